@@ -71,11 +71,12 @@ impl<'a> GroupView<'a> {
         Some(self.entries.get(usize::try_from(offset).ok()?)?.term)
     }
 
-    /// Tells whether the log here is known to be the leader's, as far as is known to be committed.
+    /// Tells whether the log here is known to be the leader's, as far as that was committed when
+    /// the two came to talk.
     ///
     /// A peer that has just started hears a leader before it hears what it lacks.
     pub fn is_level(&self) -> bool {
-        let level = |raft: &Raft| raft.matched() >= raft.commit();
+        let level = |raft: &Raft| raft.matched() >= raft.commit() && raft.has_what_is_owed();
         self.raft().is_some_and(level)
     }
 

@@ -70,6 +70,7 @@ impl Raft {
         if run != self.run {
             self.run = run;
             self.matched = Index(0);
+            self.owed = None;
             self.read_seen = 0;
             self.restage(out);
         }
@@ -119,6 +120,7 @@ impl Raft {
     ) {
         if self.hear_leader(now, from, term, run, out) {
             self.raise_commit(commit);
+            self.owed = Some(commit);
             self.behind = Some(super::Behind { first });
         }
     }

@@ -149,6 +149,9 @@ pub(crate) struct Raft {
     run: u64,
     /// Up to where the log is known to equal the leader's, in this conversation.
     matched: Index,
+    /// The leader's commit index when this conversation began, or when it said last that this peer
+    /// is behind: what there is to catch up with.
+    owed: Option<Index>,
     /// The highest read sequence seen in this conversation.
     read_seen: u64,
     ack_due: bool,
@@ -235,6 +238,7 @@ impl Raft {
             election_wait: 0,
             run: 0,
             matched: Index(0),
+            owed: None,
             read_seen: 0,
             ack_due: false,
             staging: None,
@@ -422,6 +426,15 @@ impl Raft {
         }
     }
 
+    /// Tells whether all is known here to be committed that was when the leader was first heard.
+    ///
+    /// The commit index here says nothing of that: a checkpoint raises it, too. Nor does that of a
+    /// leader, before it has reached an entry of its own term.
+    pub(crate) fn has_what_is_owed(&self) -> bool {
+        let has = self.is_leader() || self.owed.is_some_and(|owed| owed <= self.commit);
+        has && self.log.term_at(self.commit) == Some(self.ballot.term)
+    }
+
     /// Returns the log.
     pub(crate) fn log(&self) -> &Log {
         &self.log
@@ -481,6 +494,7 @@ impl Raft {
 
     /// Raises the commit index to `commit`, as far as the log is known to equal the leader's.
     fn raise_commit(&mut self, commit: Index) {
+        self.owed.get_or_insert(commit);
         let matched = self.known_to_match();
         self.commit = self.commit.max(commit.min(matched));
     }

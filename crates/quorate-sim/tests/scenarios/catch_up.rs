@@ -269,3 +269,33 @@ fn a_calm_scenario_has_no_faults_of_its_own() {
     let scenario = Scenario::calm(1, quorate_sim::Storage::Memory, &FOUNDERS);
     assert!(scenario.faults.is_empty() && scenario.operations.is_empty());
 }
+
+/// A checkpoint that was read after the first heartbeat once passed for all that the leader has.
+#[test]
+fn who_starts_again_is_not_level_before_it_has_what_was_committed_meanwhile() {
+    for seed in 0..12 {
+        let mut world = world(seed, &FOUNDERS, |scenario| {
+            scenario.storage = quorate_sim::Storage::Disk;
+            scenario.profile.keep_log = true;
+            scenario.profile.reserve_entries = 16;
+            scenario.profile.checkpoints = Some(quorate_core::CheckpointPolicy {
+                entries: Some(50),
+                ..Default::default()
+            });
+            scenario.network.delay = Span::micros(2_000, 5_000);
+            scenario.peers[2].load_delay = Duration::from_millis(seed * 10);
+        });
+        fill(&mut world);
+        world.run_for(Duration::from_secs(4));
+        assert!(world.kill(2));
+        world.run_for(Duration::from_secs(2));
+        write(&mut world, 0, 0..300, 100);
+        let committed = world.view(0).unwrap().commit;
+        world.start(2);
+        wait(&mut world, 20, "level log", |world| {
+            let view = world.view(2);
+            view.is_some_and(|view| view.leader.is_some() && view.is_level())
+        });
+        assert!(world.view(2).unwrap().commit >= committed, "seed {seed}");
+    }
+}
