@@ -69,6 +69,7 @@ pub enum Canary {
     ChunkUnchecked,
     ChecksumIgnored,
     WindowUnbounded,
+    ReplayUnchecked,
     Openraft1802,
     Openraft1220,
     Openraft1960,
@@ -107,7 +108,7 @@ impl From<Option<Canary>> for Planted {
 #[cfg(feature = "canary")]
 impl Canary {
     /// All of them, in the order in which they are told.
-    pub const ALL: [Self; 55] = [
+    pub const ALL: [Self; 56] = [
         Self::AckBeforeSync,
         Self::VoteBeforeSync,
         Self::TermNotWritten,
@@ -155,6 +156,7 @@ impl Canary {
         Self::ChunkUnchecked,
         Self::ChecksumIgnored,
         Self::WindowUnbounded,
+        Self::ReplayUnchecked,
         Self::Openraft1802,
         Self::Openraft1220,
         Self::Openraft1960,

@@ -161,6 +161,15 @@ pub enum GroupEvent {
         /// How many items the snapshot has.
         total: u64,
     },
+    /// A member that the leader has referred to brought committed entries.
+    Replayed {
+        /// Who brought them.
+        from: PeerId,
+        /// How many they are.
+        entries: u64,
+        /// About how many bytes they have.
+        bytes: u64,
+    },
     /// A provider is set aside for a time.
     ProviderSetAside {
         /// Who.
@@ -239,6 +248,6 @@ pub enum Refusal {
     NotLeader,
     /// It did not answer in time.
     TimedOut,
-    /// What it sent does not belong to the snapshot.
+    /// What it sent does not belong to the snapshot, or is not the entries that the leader named.
     WrongChunk,
 }

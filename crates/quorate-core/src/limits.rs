@@ -69,6 +69,13 @@ pub const OUTCOME: usize = APPEND_BYTES + COMMAND;
 /// Frames of entries on their way to one follower without an ack.
 pub const INFLIGHT_FRAMES: usize = 256;
 
+/// Referrals on their way to one follower: enough to keep a few providers busy, and a few megabytes
+/// where their entries wait for those before them.
+pub const REFERRALS: usize = 8;
+
+/// Bytes of entries that a peer replays to others within a heartbeat: a few bytes ask for them.
+pub const REPLAYED_BYTES: usize = REFERRALS * APPEND_BYTES;
+
 /// Bytes of commands a leader holds without a commit, or that its own disk has not taken, before it
 /// answers Busy.
 pub const UNCOMMITTED_BYTES: usize = 64 << 20;

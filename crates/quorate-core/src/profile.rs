@@ -35,7 +35,7 @@ pub struct GroupProfile {
     pub snapshot_ttl: Duration,
     /// How many items a session asks for at once.
     pub batch_items: u64,
-    /// How many bytes a session asks for at once.
+    /// How many bytes a session asks for at once; a leader has others replay a gap that is larger.
     pub batch_bytes: u64,
     /// How long a session waits for an offer before it asks again.
     pub request_timeout: Duration,

@@ -36,6 +36,7 @@ pub fn family_of(canary: Canary) -> Family {
         Canary::Cockroach87581 | Canary::MixedAnchors => Family::Lagging,
         Canary::Openraft1960 => Family::LossyDisk,
         Canary::UsedDissolves => Family::Meeting,
+        Canary::ReplayUnchecked => Family::Replaying,
         _ => Family::General,
     }
 }

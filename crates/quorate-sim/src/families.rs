@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use quorate_core::Form;
+use quorate_core::{Form, GroupProfile};
 
 use crate::{
     apart::Apart,
@@ -40,11 +40,13 @@ pub enum Family {
     LossyDisk,
     /// Two parts that found apart, and meet about when clients begin.
     Meeting,
+    /// Followers fall behind within a long log, while those who replay it to them lie.
+    Replaying,
 }
 
 impl Family {
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::General,
         Self::Rejoin,
         Self::PauseReads,
@@ -53,6 +55,7 @@ impl Family {
         Self::Lagging,
         Self::LossyDisk,
         Self::Meeting,
+        Self::Replaying,
     ];
 
     /// Returns its name.
@@ -66,6 +69,7 @@ impl Family {
             Self::Lagging => "lagging",
             Self::LossyDisk => "lossy-disk",
             Self::Meeting => "meeting",
+            Self::Replaying => "replaying",
         }
     }
 
@@ -85,6 +89,7 @@ impl Family {
             Self::OneSeat => one_seat(&mut scenario, &mut dice),
             Self::Lagging => lagging(&mut scenario, &mut dice),
             Self::LossyDisk => lossy_disk(&mut scenario, &mut dice),
+            Self::Replaying => replaying(&mut scenario, &mut dice),
             Self::Meeting => meeting(&mut scenario, &mut dice),
         }
         for plan in &mut scenario.peers {
@@ -300,6 +305,18 @@ fn lagging(scenario: &mut Scenario, dice: &mut Dice) {
     if dice.coin() {
         let every = millis(dice, 500, 5_000);
         add_named(scenario, dice, "narrow", every);
+    }
+}
+
+fn replaying(scenario: &mut Scenario, dice: &mut Dice) {
+    scenario.faults.clear();
+    brisk(scenario, dice);
+    let (profile, long) = (&mut scenario.profile, GroupProfile::lan());
+    (profile.reserve_entries, profile.reserve_bytes) = (long.reserve_entries, long.reserve_bytes);
+    profile.batch_bytes = dice.scaled(1 << 10, 4 << 10);
+    for name in ["crash", "partition", "wrong-chunks", "transfer"] {
+        let every = millis(dice, 300, 3_000);
+        add_named(scenario, dice, name, every);
     }
 }
 

@@ -115,7 +115,8 @@ pub enum FaultKind {
         /// How long.
         lasts: Duration,
     },
-    /// A peer serves chunks that are not of the snapshot that was asked for.
+    /// A peer serves chunks that are not of the snapshot that was asked for, and replays entries
+    /// that are not the log's.
     WrongChunks {
         /// Which peer.
         peer: usize,

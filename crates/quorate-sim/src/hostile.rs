@@ -4,17 +4,21 @@
 //! committed is outside of what any such group survives. But no peer may crash, block or corrupt
 //! another one with bytes: what cannot be read costs the link it came over, and what a provider
 //! says of a snapshot is believed only as far as it proves itself. So what a hostile peer sends is
-//! either unreadable, or a chunk that is not of the snapshot. What an alteration happens to leave
-//! readable, and another message, does not arrive: a copy of the receiver takes it, and is thrown
-//! away. It has to survive it: to go on, within its bounds, with its groups and its other links.
+//! either unreadable, or a chunk that is not of the snapshot, or replayed entries that are not the
+//! log's. What an alteration happens to leave readable, and another message, does not arrive: a
+//! copy of the receiver takes it, and is thrown away. It has to survive it: to go on, within its
+//! bounds, with its groups and its other links.
 //!
 //! And nobody else pays: a link is closed for what was sent over it, and a provider set aside for a
 //! wrong chunk, only if that peer was hostile.
 
 use bytes::Bytes;
 use quorate_core::{
-    CloseCode, Effect, Effects, Event, GroupEvent, Input, Lane, LinkId, Now, Peer, Refusal,
-    wire::{BulkChunk, decode_bulk, decode_control, decode_replication, encode_bulk},
+    Body, CloseCode, Effect, Effects, Event, GroupEvent, Input, Lane, LinkId, Now, Peer, Refusal,
+    wire::{
+        BulkChunk, Replication, decode_bulk, decode_control, decode_replication, encode_bulk,
+        encode_replication,
+    },
 };
 
 use crate::{checkers::bounds, dice::Dice, network::Sent, turn::IDLE_TURNS, world::World};
@@ -53,6 +57,11 @@ impl Hostile {
     fn alter(self, lane: Lane, frame: Bytes, dice: &mut Dice) -> Altered {
         if lane == Lane::Bulk && dice.chance(self.lies) {
             return Altered::Goes(lie(&frame, dice).unwrap_or(frame));
+        }
+        if matches!(lane, Lane::Entries(_))
+            && let Some(lie) = other_entries(&frame, self.lies, dice)
+        {
+            return Altered::Goes(lie);
         }
         if !dice.chance(self.garbles) {
             return Altered::Goes(frame);
@@ -123,6 +132,24 @@ fn lie(frame: &Bytes, dice: &mut Dice) -> Option<Bytes> {
     }
     let chunk = chunk.into();
     Some(encode_bulk(&BulkChunk { chunk, ..sent }))
+}
+
+/// Makes other entries of those that are replayed, by `chance`; nothing if it is another frame.
+fn other_entries(frame: &Bytes, chance: u32, dice: &mut Dice) -> Option<Bytes> {
+    let Ok((address, Replication::Replayed(mut sent))) = decode_replication(frame.clone()) else {
+        return None;
+    };
+    if sent.entries.is_empty() || !dice.chance(chance) {
+        return None;
+    }
+    let mut entries = sent.entries.to_vec();
+    let at = dice.index(entries.len());
+    match dice.coin() {
+        true => entries[at].body = Body::Command(nonsense(dice).collect()),
+        false => drop(entries.remove(at)),
+    }
+    sent.entries = entries.into();
+    Some(encode_replication(&address, &Replication::Replayed(sent)))
 }
 
 fn nonsense(dice: &mut Dice) -> impl Iterator<Item = u8> + '_ {

@@ -332,6 +332,7 @@ fn brief_frame(lane: Lane, frame: &bytes::Bytes) -> String {
             Ok((_, Replication::Forward(forward))) => {
                 format!("forward {:?} {}", forward.term, forward.proposals.len())
             }
+            Ok((_, Replication::Replayed(it))) => format!("replayed {}", it.entries.len()),
             Ok((_, Replication::Outcomes(_))) => "outcomes".to_owned(),
             Err(_) => "unreadable".to_owned(),
         },
@@ -450,6 +451,9 @@ fn tell_frame(lane: Lane, frame: &bytes::Bytes) -> String {
                 forward.first,
                 forward.proposals.len()
             ),
+            Ok((_, Replication::Replayed(it))) => {
+                format!("Replayed {} after {:?}", it.entries.len(), it.previous)
+            }
             Ok((_, Replication::Outcomes(outcomes))) => format!("{outcomes:?}"),
             Err(error) => format!("entries frame of {} bytes: {error}", frame.len()),
         },

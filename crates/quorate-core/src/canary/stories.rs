@@ -4,7 +4,7 @@ use super::Canary;
 
 /// What there is to say of each: its name, its story, and where it was published, if it was.
 #[cfg(feature = "canary")]
-pub(super) const ABOUT: [(Canary, &str, &str, &str); 55] = [
+pub(super) const ABOUT: [(Canary, &str, &str, &str); 56] = [
     (
         Canary::AckBeforeSync,
         "ack-before-sync",
@@ -330,6 +330,13 @@ pub(super) const ABOUT: [(Canary, &str, &str, &str); 55] = [
         "window-unbounded",
         "A leader sends a follower all that it has, however much of it is on its \
          way without an answer.",
+        "",
+    ),
+    (
+        Canary::ReplayUnchecked,
+        "replay-unchecked",
+        "Entries that another member replays are appended without being compared \
+         with the leader's hash: what a liar makes of them becomes the log.",
         "",
     ),
     (

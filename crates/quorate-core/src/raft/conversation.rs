@@ -5,8 +5,9 @@
 //!
 //! | mode | sends | leaves it |
 //! |---|---|---|
-//! | probe | one append at a time, again after a timeout | ack: replicate; reject: probe |
+//! | probe | one append at a time, again after a timeout | ack: replicate or refer; reject: probe |
 //! | replicate | appends as long as the window allows | reject or timeout: probe |
+//! | refer | who else has what is missing | all is acked: replicate; reject or timeout: probe |
 //! | behind | only "you are behind" | stage-from: stage |
 //! | stage | appends after the anchor, staged, not acked | ack: replicate; long silence: behind |
 //!
@@ -20,6 +21,8 @@ use std::time::Duration;
 
 use crate::{
     cursor::{Cursor, Index},
+    id::Member,
+    limits,
     time::Time,
     versions::Versions,
 };
@@ -63,6 +66,10 @@ pub(crate) struct Conversation {
     behind_at: Index,
     /// The leader's last index when it was last told that it is behind; for a planted bug.
     pub(crate) requested: Index,
+    /// Up to where it was last to be referred to others.
+    referred: Index,
+    /// To whom it was referred last.
+    pub(crate) provider: Option<Member>,
     /// What is on its way.
     window: Window,
 }
@@ -77,6 +84,8 @@ pub(crate) enum Mode {
     Probe,
     /// Streaming.
     Replicate,
+    /// Others send it the committed entries up to this one.
+    Refer(Index),
     /// The entries it needs are gone here; it must restore.
     Behind,
     /// It restores from the anchor; what follows is streamed to be staged.
@@ -104,6 +113,8 @@ impl Conversation {
             told_behind: Time(0),
             behind_at: Index(0),
             requested: Index(0),
+            referred: Index(0),
+            provider: None,
             window: Window::new(now),
         }
     }
@@ -118,7 +129,7 @@ impl Conversation {
         match self.mode {
             Mode::Probe => self.window.is_empty(),
             Mode::Replicate | Mode::Stage(_) => self.window.has_room(),
-            Mode::Behind => false,
+            Mode::Behind | Mode::Refer(_) => false,
         }
     }
 
@@ -195,6 +206,14 @@ impl Conversation {
                 }
                 return false;
             }
+            Mode::Refer(upto) => {
+                self.window.answered(matched, now, patience * 2);
+                self.next = self.next.max(self.matched.next());
+                if self.matched >= upto {
+                    self.restart(Mode::Replicate, self.matched.next());
+                }
+                return false;
+            }
             Mode::Probe => !self.is_idle() && matched >= self.probed.index,
             Mode::Stage(anchor) => matched >= anchor.index,
             // It restored without having been streamed to.
@@ -206,6 +225,32 @@ impl Conversation {
             self.restart(Mode::Replicate, self.matched.next());
         }
         restored
+    }
+
+    /// Has others send what is missing up to `upto`; false if that was tried for this gap.
+    pub(crate) fn refer(&mut self, upto: Index) -> bool {
+        let untried = self.matched >= self.referred;
+        if untried {
+            (self.mode, self.referred) = (Mode::Refer(upto), upto);
+        }
+        untried
+    }
+
+    /// Returns up to where it is referred to others, if another referral may be sent now.
+    pub(crate) fn to_refer(&self) -> Option<Index> {
+        let room = self.window.has_room() && self.in_flight().0 < limits::REFERRALS;
+        match self.mode {
+            Mode::Refer(upto) if room && self.next <= upto => Some(upto),
+            _ => None,
+        }
+    }
+
+    /// Goes on with appends, once what it was referred to is acknowledged.
+    pub(crate) fn refer_no_more(&mut self) {
+        self.mode = match self.is_idle() {
+            true => Mode::Replicate,
+            false => Mode::Refer(self.next.previous()),
+        };
     }
 
     /// Streams what follows `anchor`, to be staged.
@@ -240,7 +285,7 @@ impl Conversation {
     pub(crate) fn resend(&mut self) {
         match self.mode {
             Mode::Probe | Mode::Behind => self.restart(self.mode, self.probed.index.next()),
-            Mode::Replicate => self.restart(Mode::Probe, self.matched.next()),
+            Mode::Replicate | Mode::Refer(_) => self.restart(Mode::Probe, self.matched.next()),
             Mode::Stage(_) => self.restart(self.mode, self.staged.next()),
         }
     }
@@ -257,7 +302,7 @@ impl Conversation {
     /// Returns the first index that this conversation still needs from the log.
     pub(crate) fn needs(&self) -> Option<Index> {
         match self.mode {
-            Mode::Replicate => Some(self.matched.next()),
+            Mode::Replicate | Mode::Refer(_) => Some(self.matched.next()),
             Mode::Stage(_) => Some(self.staged.next()),
             Mode::Probe | Mode::Behind => None,
         }

@@ -72,6 +72,7 @@ impl Raft {
             self.matched = Index(0);
             self.owed = None;
             self.read_seen = 0;
+            self.referrals.forget();
             self.restage(out);
         }
         true
@@ -125,23 +126,30 @@ impl Raft {
         }
     }
 
-    /// Takes entries: stages them behind an anchor, or puts them into the log.
+    /// Takes entries that the leader sends itself.
     pub(super) fn on_append(&mut self, now: Time, from: Member, append: Append, out: &mut Out) {
         if !self.hear_leader(now, from, append.term, append.run, out) {
             return;
         }
         self.read_seen = self.read_seen.max(append.read);
+        self.referrals.forget();
+        self.take_entries(from, append.previous, append.entries, append.commit, out);
+    }
+
+    /// Takes entries of the leader's log: stages them behind an anchor, or puts them into this one.
+    pub(super) fn take_entries(
+        &mut self,
+        from: Member,
+        previous: Cursor,
+        entries: Entries,
+        commit: Index,
+        out: &mut Out,
+    ) {
         if self.disk.is_full() {
             // They will be sent again; what waits to be written must not grow meanwhile.
             out.mark("disk.no_space_for_entries");
             return;
         }
-        let Append {
-            previous,
-            commit,
-            entries,
-            ..
-        } = append;
         // A log that holds the anchor takes what follows it: only the state is restored.
         let held = |staging: &Staging| self.log.matches(staging.anchor());
         let apart = !self.staging.as_ref().is_some_and(held);
@@ -248,7 +256,7 @@ impl Raft {
 
     /// Says where to look for the last common entry: at the end of this log, or before the term
     /// that conflicts (section 5.3, the optimisation at its end).
-    fn reject(&mut self, to: Member, previous: Cursor, out: &mut Out) {
+    pub(super) fn reject(&mut self, to: Member, previous: Cursor, out: &mut Out) {
         let last = self.log.last();
         let hint = match self.log.term_at(previous.index) {
             Some(conflict) if previous.index <= last.index => {

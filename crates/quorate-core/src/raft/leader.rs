@@ -38,6 +38,8 @@ pub(crate) struct Leader {
     pub(super) furthest: Index,
     /// Of which configuration, by its index, the conversations are.
     conversing: Option<Index>,
+    /// Whether any follower may be being referred to others.
+    pub(super) refers: bool,
     heartbeat_at: Time,
     /// Whether somebody has asked to join since the membership was looked at.
     pub(super) asked_to_join: bool,
@@ -66,6 +68,7 @@ impl Leader {
             conversations: BTreeMap::new(),
             furthest: Index(0),
             conversing: None,
+            refers: false,
             heartbeat_at: Time(0),
             asked_to_join: false,
             admits_at: Time(0),
@@ -234,6 +237,7 @@ impl Raft {
         // A quorum that has become smaller may have confirmed a round already.
         self.confirm_reads(out);
         self.refresh_conversations(now);
+        self.refer_all(now, out);
         self.pump(now, out);
         self.proposals.flush_outcomes(self.ballot.term, out);
         self.retire(now, out);

@@ -26,6 +26,7 @@
 //! | [`leader`], [`replication`], [`follower`] | the log, from the leader to the others | 5.3 |
 //! | [`conversation`] | one stream: modes, losses, late answers | D 10.2.1; run ids ours |
 //! | [`window`] | how much of a stream is on its way | D 10.2.1; its size as TCP Vegas |
+//! | [`referral`] | committed entries that others send in the leader's place | ours |
 //! | [`heartbeat`] | keeping the lead, and giving it up without a quorum | 5.2; D 6.2 |
 //! | [`commit`] | counting durable replicas | 5.4.2, figure 8 |
 //! | [`log`] | entries, and how much of them is durable | 5.3; D 10.2.1 |
@@ -64,6 +65,7 @@ mod proposal;
 mod proposals;
 mod read;
 mod receive;
+mod referral;
 mod replication;
 mod reserve;
 mod role;
@@ -100,6 +102,7 @@ use self::{
     log::Log,
     proposals::Proposals,
     read::Reads,
+    referral::Referrals,
     role::RoleState,
     staging::Staging,
     transfer::Wish,
@@ -156,6 +159,7 @@ pub(crate) struct Raft {
     read_seen: u64,
     ack_due: bool,
     staging: Option<Staging>,
+    referrals: Referrals,
     proposals: Proposals,
     /// What the wall clock showed when this peer last settled: the stamp of entries.
     wall: Wall,
@@ -242,6 +246,7 @@ impl Raft {
             read_seen: 0,
             ack_due: false,
             staging: None,
+            referrals: Referrals::default(),
             proposals: Proposals::starting_at(first_number, start.planted),
             wall: Wall(0),
             reads: Reads::starting_at(first_number, start.planted),

@@ -75,6 +75,10 @@ impl Raft {
                 self.on_stage_from(now, from, term, run, anchor, out);
             }
             Message::Staged { term, run, upto } => self.on_staged(now, from, term, run, upto, out),
+            Message::Refer(referral) => self.on_refer(now, from, *referral, out),
+            Message::FetchEntries { previous, last } => {
+                self.on_fetch_entries(now, from, (previous, last), out);
+            }
             Message::TimeoutNow { term } => self.on_timeout_now(now, from, term, out),
             Message::ReadIndex { id } => self.on_read_index(from, id, out),
             Message::ReadAt { id, index } => self.on_read_at(id, index),
@@ -112,13 +116,16 @@ impl Raft {
     ) {
         let term = match &message {
             Replication::Append(append) => append.term,
-            Replication::Forward(_) | Replication::Outcomes(_) => Term(0),
+            Replication::Forward(_) | Replication::Outcomes(_) | Replication::Replayed(_) => {
+                Term(0)
+            }
         };
         if self.poisoned.is_some() || !self.believes(from, term, out) {
             return;
         }
         match message {
             Replication::Append(append) => self.on_append(now, from, append, out),
+            Replication::Replayed(replayed) => self.on_replayed(from, replayed, out),
             Replication::Forward(forward) => self.on_forward(from, forward, out),
             Replication::Outcomes(outcomes) => self.on_outcomes(from, outcomes, out),
         }
@@ -153,6 +160,7 @@ fn message_term(message: &Message) -> Term {
         | Message::StageFrom { term, .. }
         | Message::Staged { term, .. }
         | Message::TimeoutNow { term } => *term,
+        Message::Refer(referral) => referral.term,
         _ => Term(0),
     }
 }

@@ -143,6 +143,8 @@ impl Raft {
         }
         if found && self.state_is_cheaper(matched) {
             self.leave_behind(from, out);
+        } else if found {
+            self.weigh_referring(from);
         }
         self.advance_commit(now, out);
         self.confirm_reads(out);
@@ -241,7 +243,7 @@ impl Raft {
         };
         let expected = match conversation.mode {
             Mode::Probe => conversation.probed == previous && !conversation.is_idle(),
-            Mode::Replicate => previous.index > conversation.matched,
+            Mode::Replicate | Mode::Refer(_) => previous.index > conversation.matched,
             // It stages nothing any more: a late append made it take its restore for needless.
             Mode::Stage(anchor) if previous.index >= anchor.index => {
                 conversation.fall_behind(last);

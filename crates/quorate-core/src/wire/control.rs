@@ -358,6 +358,34 @@ pub enum Message {
         /// Why.
         reason: Refusal,
     },
+
+    // Replay from others than the leader.
+    /// The receiver is to ask somebody else for committed entries.
+    Refer(Box<Referral>),
+    /// Asks for committed entries; answered on the entries lane.
+    FetchEntries {
+        /// The cursor before the first one.
+        previous: Cursor,
+        /// The cursor of the last one.
+        last: Cursor,
+    },
+}
+
+/// What a leader sends in the place of committed entries that another member has, too.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Referral {
+    /// The leader's term.
+    pub term: Term,
+    /// The conversation.
+    pub run: u64,
+    /// The cursor before the first entry.
+    pub previous: Cursor,
+    /// The cursor of the last one.
+    pub last: Cursor,
+    /// The hash of `previous` and the entries.
+    pub hash: Digest,
+    /// Who has them.
+    pub provider: Member,
 }
 
 /// Where a peer stands in a group.

@@ -15,12 +15,13 @@ mod replication;
 
 pub use codec::{Malformed, Reader, decode_entry, encode_entry, entry_size, put_bytes, put_varint};
 pub use control::{
-    Address, Control, Envelope, Founding, Hello, Message, PROTOCOL_VERSION, Proof, Standing,
+    Address, Control, Envelope, Founding, Hello, Message, PROTOCOL_VERSION, Proof, Referral,
+    Standing,
 };
 pub(crate) use control_frame::encode_control_in;
 pub use control_frame::{decode_control, decode_control_into, encode_control};
 pub(crate) use replication::Encoder;
 pub use replication::{
-    Append, BulkChunk, Forward, ForwardOutcome, Outcomes, Proposal, Replication, decode_bulk,
-    decode_replication, encode_bulk, encode_replication,
+    Append, BulkChunk, Forward, ForwardOutcome, Outcomes, Proposal, Replayed, Replication,
+    decode_bulk, decode_replication, encode_bulk, encode_replication,
 };

@@ -27,6 +27,19 @@ pub enum Replication {
     Forward(Forward),
     /// What became of forwarded commands, from the leader.
     Outcomes(Outcomes),
+    /// Committed entries, from a member that the leader has referred to.
+    Replayed(Replayed),
+}
+
+/// The answer to [`super::Message::FetchEntries`]; worth nothing but by the leader's hash.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Replayed {
+    /// The cursor before the first entry that was asked for.
+    pub previous: Cursor,
+    /// The cursor of the last one.
+    pub last: Cursor,
+    /// The entries; none if they are not to be had there.
+    pub entries: Entries,
 }
 
 /// Entries for a follower (Raft, section 5.3).
@@ -137,6 +150,7 @@ const APPEND: u8 = 1;
 const FORWARD: u8 = 2;
 const OUTCOMES: u8 = 3;
 const CHUNK: u8 = 4;
+const REPLAYED: u8 = 5;
 
 /// Encodes one message of an entries lane.
 pub fn encode_replication(address: &Address, message: &Replication) -> Bytes {
@@ -174,6 +188,9 @@ impl Encoder {
         match message {
             Replication::Append(append) => self.append(address, append),
             Replication::Forward(forward) => self.other(address, |out| put_forward(out, &forward)),
+            Replication::Replayed(replayed) => {
+                self.other(address, |out| put_replayed(out, &replayed))
+            }
             Replication::Outcomes(outcomes) => {
                 self.other(address, |out| put_outcomes(out, &outcomes))
             }
@@ -227,6 +244,16 @@ fn put_forward(out: &mut Vec<u8>, forward: &Forward) {
     }
 }
 
+fn put_replayed(out: &mut Vec<u8>, replayed: &Replayed) {
+    out.push(REPLAYED);
+    put_cursor(out, replayed.previous);
+    put_cursor(out, replayed.last);
+    put_varint(out, replayed.entries.len() as u64);
+    for entry in &replayed.entries {
+        encode_entry(out, entry);
+    }
+}
+
 fn put_outcomes(out: &mut Vec<u8>, outcomes: &Outcomes) {
     out.push(OUTCOMES);
     put_varint(out, outcomes.term.0);
@@ -247,6 +274,7 @@ pub fn decode_replication(frame: Bytes) -> Result<(Address, Replication), Malfor
     let message = match reader.u8()? {
         APPEND => Replication::Append(take_append(&mut reader)?),
         FORWARD => Replication::Forward(take_forward(&mut reader)?),
+        REPLAYED => Replication::Replayed(take_replayed(&mut reader)?),
         OUTCOMES => Replication::Outcomes(take_outcomes(&mut reader)?),
         _ => return Err(Malformed("unknown kind of entries frame")),
     };
@@ -297,6 +325,28 @@ fn take_append(reader: &mut Reader) -> Result<Append, Malformed> {
     let previous = take_cursor(reader)?;
     let commit = Index(reader.varint()?);
     let read = reader.varint()?;
+    let entries = take_entries(reader, previous, term)?;
+    Ok(Append {
+        term,
+        run,
+        previous,
+        commit,
+        read,
+        entries,
+    })
+}
+
+fn take_replayed(reader: &mut Reader) -> Result<Replayed, Malformed> {
+    let (previous, last) = (take_cursor(reader)?, take_cursor(reader)?);
+    Ok(Replayed {
+        previous,
+        last,
+        entries: take_entries(reader, previous, last.term)?,
+    })
+}
+
+/// Takes entries that follow `previous`, none of them of a later term than `term`.
+fn take_entries(reader: &mut Reader, previous: Cursor, term: Term) -> Result<Entries, Malformed> {
     let mut newest = previous.term;
     let mut in_order = true;
     let entries: Entries = take_counted(reader, limits::APPEND_ENTRIES, |reader| {
@@ -312,14 +362,7 @@ fn take_append(reader: &mut Reader) -> Result<Append, Malformed> {
     if !in_order {
         return Err(Malformed("terms out of order"));
     }
-    Ok(Append {
-        term,
-        run,
-        previous,
-        commit,
-        read,
-        entries,
-    })
+    Ok(entries)
 }
 
 fn take_forward(reader: &mut Reader) -> Result<Forward, Malformed> {

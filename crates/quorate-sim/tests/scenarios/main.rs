@@ -16,6 +16,7 @@ mod machine_failure;
 mod meeting;
 mod membership;
 mod quorum_alone;
+mod replay;
 mod slow_ways;
 mod transfer;
 mod upgrade;
