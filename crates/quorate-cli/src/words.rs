@@ -11,9 +11,9 @@ pub(crate) const CONFLICT: &str = "take over by hand what is missing in one, sto
                                    their data away and start them with --form join";
 
 /// What to do where peers have different data at one cursor.
-pub(crate) const DIVERGED: &str = "compare `GET /v1/digest` of all peers; stop the one that is not \
-                                   like most, and start it with an empty data directory: it gets \
-                                   what the others have";
+pub(crate) const DIVERGED: &str = "whoever differs from most voters fetches their state by itself, \
+                                   and without such a majority all wait; look for the cause: \
+                                   another program, or bad memory";
 
 /// Says what an acknowledged write survives.
 pub(crate) fn durability(network: &Network) -> &'static str {

@@ -70,6 +70,9 @@ pub enum Canary {
     ChecksumIgnored,
     WindowUnbounded,
     ReplayUnchecked,
+    OneOfferTrusted,
+    TtlByWallClock,
+    TailPruned,
     Openraft1802,
     Openraft1220,
     Openraft1960,
@@ -108,7 +111,7 @@ impl From<Option<Canary>> for Planted {
 #[cfg(feature = "canary")]
 impl Canary {
     /// All of them, in the order in which they are told.
-    pub const ALL: [Self; 56] = [
+    pub const ALL: [Self; 59] = [
         Self::AckBeforeSync,
         Self::VoteBeforeSync,
         Self::TermNotWritten,
@@ -157,6 +160,9 @@ impl Canary {
         Self::ChecksumIgnored,
         Self::WindowUnbounded,
         Self::ReplayUnchecked,
+        Self::OneOfferTrusted,
+        Self::TtlByWallClock,
+        Self::TailPruned,
         Self::Openraft1802,
         Self::Openraft1220,
         Self::Openraft1960,

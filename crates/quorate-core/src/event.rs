@@ -5,6 +5,7 @@ use crate::{
     cursor::{Cursor, Term},
     effect::CloseCode,
     id::{GenesisId, GroupId, Member, PeerId, SessionId},
+    sync::Doubt,
     versions::Versions,
 };
 
@@ -195,9 +196,19 @@ pub enum GroupEvent {
     Diverged {
         /// Where.
         anchor: Cursor,
-        /// Who states another digest than this peer's session or snapshot has.
+        /// Who has another digest than most voters, which may be this peer; while they have not
+        /// spoken, another than this peer's session or snapshot.
         peer: PeerId,
     },
+    /// The state here may not be what the log gives: nothing is applied to it. Log and votes go on.
+    InDoubt {
+        /// Where digests differ.
+        anchor: Cursor,
+        /// What is known, and what happens now.
+        doubt: Doubt,
+    },
+    /// The state here is in doubt no more: it was borne out, or replaced.
+    DoubtLifted,
     /// A leader asked to drop what is committed; nothing was changed.
     CommittedTruncationRefused {
         /// Who asked.

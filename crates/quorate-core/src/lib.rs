@@ -61,5 +61,6 @@ pub use random::{Purpose, Random};
 pub use state_op::{
     Applied, FetchId, Part, Recalled, Remembered, Restored, StateDone, StateOp, Verdict,
 };
+pub use sync::Doubt;
 pub use time::{Now, Time, Wall};
 pub use versions::Versions;

@@ -117,6 +117,9 @@ pub const APPLY_ENTRIES: usize = 4_096;
 /// Snapshots one peer keeps per group; the oldest idle one goes first.
 pub const SNAPSHOTS: usize = 4;
 
+/// Anchors of which one peer remembers the voters' digests: those of live snapshots, and as many.
+pub const TALLIES: usize = 2 * SNAPSHOTS;
+
 /// Bytes of log that live snapshots may pin beyond the reserve: what joins must replay at the end.
 pub const PINNED_BYTES: u64 = 256 << 20;
 

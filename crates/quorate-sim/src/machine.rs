@@ -14,13 +14,34 @@ use quorate_state::{
     tree::OpaqueKind,
 };
 
-use crate::subject::Tested;
+use crate::{subject::Tested, world::World};
+
+impl World {
+    /// Has a peer's machine write an item beside its next command that no other machine writes.
+    ///
+    /// Its state is not compared with the log until it has restored another. No seed draws this: a
+    /// group stands still, and rightly so, if no majority of its voters agrees.
+    pub fn diverge(&mut self, peer: usize) {
+        if let Some(living) = &self.nodes[peer].life {
+            let Failures(_, stray) = &living.failures;
+            stray.store(peer as u32 + 1, Ordering::Relaxed);
+            self.checkers.diverged.insert(peer);
+            self.mark(DIVERGES);
+        }
+    }
+}
+
+/// The mark of a run in which a machine was made to diverge.
+pub(crate) const DIVERGES: &str = "machine: diverges";
 
 /// The name of the clients' map.
 const MAP: &str = "simulated";
 
 /// The map in which the machine notes by which version it was run.
 const VERSIONS: &str = "versions";
+
+/// The map in which a machine diverges.
+const STRAY: &str = "stray";
 
 /// The real collections, which from version 2 on also note the version: a replica that runs a
 /// command by another version than the others do has another digest.
@@ -34,26 +55,28 @@ impl Machine for Simulated {
     fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes {
         let version = cx.version();
         if version > Versions::BEGINNING {
-            let note = MapOp::Insert {
-                key: Raw(b"latest"),
-                value: Raw(&version.to_be_bytes()),
-            };
-            let note = Op::Map {
-                name: VERSIONS,
-                op: note,
-            };
-            Collections.apply(cx, &Command::One(note).encode());
+            note(cx, VERSIONS, version);
         }
         Collections.apply(cx, command)
     }
 }
 
+/// Writes a number into a map that no client reads.
+fn note(cx: &mut ApplyContext<'_>, name: &str, number: u32) {
+    let op = MapOp::Insert {
+        key: Raw(b"latest"),
+        value: Raw(&number.to_be_bytes()),
+    };
+    Collections.apply(cx, &Command::One(Op::Map { name, op }).encode());
+}
+
 /// What a machine says that fails because a fault has it fail.
 pub(crate) const FAILS: &str = "a fault has it fail";
 
-/// How often a peer's machine still fails when it is given a command.
+/// How often a peer's machine still fails when it is given a command; and, unless it is 0, what it
+/// writes beside the next one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Failures(Arc<AtomicU32>);
+pub(crate) struct Failures(Arc<AtomicU32>, Arc<AtomicU32>);
 
 impl Failures {
     /// Has the machine fail with its next commands, so many times.
@@ -101,6 +124,10 @@ impl Machine for Faulty {
 
     fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes {
         let outcome = self.machine.apply(cx, command);
+        let Failures(_, stray) = &self.failures;
+        if stray.load(Ordering::Relaxed) > 0 {
+            note(cx, STRAY, stray.swap(0, Ordering::Relaxed));
+        }
         if self.failures.take() {
             // Half way: the changes are made, and nobody must see them. No hook prints a panic that
             // is only passed on.

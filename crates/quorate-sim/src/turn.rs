@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{
-    Effect, Effects, Event, GroupEvent, Input, Lane, LinkId, Reply, RequestId, StateOp,
-};
+use quorate_core::{Effect, Effects, Input, Lane, LinkId, Reply, RequestId, StateOp};
 
 use quorate_store::{
     DiskCompletion,
@@ -271,11 +269,9 @@ impl World {
                 self.close(number, life, link, code);
             }
             Effect::Event(event) => {
-                self.judge_blame(number, &event);
-                self.mark_event(&event);
                 self.take_event(number, event);
             }
-            Effect::Mark(name) => self.mark(name),
+            Effect::Mark(name) => self.take_mark(number, name),
             Effect::Authenticated(link) => self.open_gate(number, life, link),
         }
     }
@@ -341,53 +337,6 @@ impl World {
     /// Counts a named situation.
     pub(crate) fn mark(&mut self, name: &'static str) {
         *self.marks.entry(name).or_insert(0) += 1;
-    }
-
-    /// Hears an event; a process that is poisoned is ended by whoever runs it.
-    fn take_event(&mut self, number: usize, event: Event) {
-        if let Event::Group {
-            event: GroupEvent::Poisoned { .. },
-            ..
-        } = event
-        {
-            self.poisoned(number);
-        }
-        self.hear(number, event);
-    }
-
-    fn mark_event(&mut self, event: &Event) {
-        let name = match event {
-            Event::PeerUp { .. } => "event: peer up",
-            Event::PeerDown { .. } => "event: peer down",
-            Event::PeerRefused { .. } => "event: peer refused",
-            Event::IncarnationEnded => "event: incarnation ended",
-            Event::Group { event, .. } => match event {
-                GroupEvent::Formed { .. } => "event: formed",
-                GroupEvent::Dissolved { .. } => "event: dissolved",
-                GroupEvent::Conflict { .. } => "event: conflict",
-                GroupEvent::LeaderChanged { .. } => "event: leader changed",
-                GroupEvent::RoleChanged { .. } => "event: role changed",
-                GroupEvent::ConfigurationChanged { .. } => "event: configuration changed",
-                GroupEvent::SnapshotCut { .. } => "event: snapshot cut",
-                GroupEvent::SnapshotForgotten { .. } => "event: snapshot forgotten",
-                GroupEvent::FetchRefused { .. } => "event: fetch refused",
-                GroupEvent::SessionStarted { .. } => "event: session started",
-                GroupEvent::RestoreStarted { .. } => "event: restore started",
-                GroupEvent::RestoreProgress { .. } => "event: restore progress",
-                GroupEvent::ProviderSetAside { .. } => "event: provider set aside",
-                GroupEvent::Restored { .. } => "event: restored",
-                GroupEvent::CaughtUp { .. } => "event: caught up",
-                GroupEvent::Diverged { .. } => "event: diverged",
-                GroupEvent::CommittedTruncationRefused { .. } => "event: truncation refused",
-                GroupEvent::StateLost { .. } => "event: state lost",
-                GroupEvent::Upgraded { .. } => "event: upgraded",
-                GroupEvent::CannotRun { .. } => "event: cannot run",
-                GroupEvent::Poisoned { .. } => "event: poisoned",
-                _ => "event: other",
-            },
-            _ => "event: other",
-        };
-        self.mark(name);
     }
 
     fn plan_disk(&mut self, number: usize, life: u64) {

@@ -179,9 +179,9 @@ pub use open::{GroupBuilder, OpenError};
 pub use position::{Position, PositionError};
 pub use progress::{SessionPhase, SessionProgress, SourceProgress};
 pub use quorate_core::{
-    CheckpointPolicy, CloseCode, Configuration, Cursor, Digest, Event, Form, GenesisId, GroupEvent,
-    GroupId, GroupKey, GroupProfile, Incarnation, Index, Member, NetworkId, PeerId, Refusal, Role,
-    SessionId, SessionView, Term, Versions, WhyLearner,
+    CheckpointPolicy, CloseCode, Configuration, Cursor, Digest, Doubt, Event, Form, GenesisId,
+    GroupEvent, GroupId, GroupKey, GroupProfile, Incarnation, Index, Member, NetworkId, PeerId,
+    Refusal, Role, SessionId, SessionView, Term, Versions, WhyLearner,
 };
 pub use quorate_net::{ALPN, Address, Switchboard, Transport, Tuning, iroh, presets, with_causes};
 pub use quorate_state::collections::{Key, KeyReader, KeyWriter, Lookup, Refusal as WriteRefusal};

@@ -6,7 +6,7 @@
 use std::{fmt, path::PathBuf};
 
 use chrono::{DateTime, TimeDelta, Utc};
-use quorate_core::{CloseCode, Form, GenesisId, PeerId, Role, Versions};
+use quorate_core::{CloseCode, Cursor, Doubt, Form, GenesisId, PeerId, Role, Versions};
 
 use crate::{
     driver::clock,
@@ -46,6 +46,13 @@ pub enum StandstillCause {
         version: u32,
         /// What the machine here runs.
         runs: Versions,
+    },
+    /// Peers have different states at one cursor, and this one applies nothing to its own.
+    Diverged {
+        /// The cursor.
+        anchor: Cursor,
+        /// Whether a majority of the voters has decided.
+        doubt: Doubt,
     },
     /// There is no group here, and no peer is in sight.
     NobodyInSight,
@@ -121,6 +128,9 @@ impl StandstillCause {
         }
         if status.genesis.is_none() {
             return Some(Self::without_history(status));
+        }
+        if let Some((doubt, anchor)) = status.doubt {
+            return Some(Self::Diverged { anchor, doubt });
         }
         if !status.versions.contains(status.version) {
             return Some(Self::OtherVersion {
@@ -253,6 +263,7 @@ impl Standstill {
                  back as itself, and without a majority of the others the group must be founded \
                  anew, by a peer with the form `alone`"
             }
+            StandstillCause::Diverged { doubt, .. } => doubt_in_words(doubt).1,
             StandstillCause::NoLeader => "an election is under way",
             StandstillCause::LogCutShort => {
                 "if there were others, start them; the log as it was is set aside in the data \
@@ -282,6 +293,10 @@ impl Standstill {
                     "too {how} for {ago}: the group's machine is at version {version}, this \
                      program runs {runs}"
                 )
+            }
+            StandstillCause::Diverged { anchor, doubt } => {
+                let (what, _) = doubt_in_words(*doubt);
+                write!(f, "nothing is applied for {ago}: at cursor {anchor} {what}")
             }
             StandstillCause::Left => write!(f, "this peer gave up its seat {ago} ago"),
             StandstillCause::NotAdmitted => {
@@ -321,6 +336,23 @@ impl Standstill {
             | StandstillCause::NoGroup { .. }
             | StandstillCause::Dissolved { .. }) => describe_waiting(f, cause, &ago),
         }
+    }
+}
+
+/// Says what is wrong with a state in doubt, and what helps.
+fn doubt_in_words(doubt: Doubt) -> (&'static str, &'static str) {
+    match doubt {
+        Doubt::Outvoted => (
+            "most voters have another state than this peer",
+            "it fetches theirs by itself; look for what made them differ: a machine that is not \
+             deterministic, another program, bad memory",
+        ),
+        Doubt::Disputed => (
+            "states differ, and none has a majority of the voters",
+            "bring back the voters that are missing; if all are there, choose a state by local \
+             reads, have each peer with another one leave, and start it with an empty data \
+             directory",
+        ),
     }
 }
 

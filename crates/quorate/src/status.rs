@@ -4,8 +4,8 @@ use std::{mem::discriminant, sync::Arc};
 
 use chrono::{DateTime, Utc};
 use quorate_core::{
-    CloseCode, Configuration, Cursor, Form, GenesisId, GroupId, GroupView, Member, MemberView,
-    PeerId, Role, SessionView, Term, Versions, WhyLearner,
+    CloseCode, Configuration, Cursor, Doubt, Form, GenesisId, GroupId, GroupView, Member,
+    MemberView, PeerId, Role, SessionView, Term, Versions, WhyLearner,
 };
 use quorate_net::rendezvous::Reminder;
 
@@ -69,9 +69,11 @@ pub struct GroupStatus {
     pub snapshots: Vec<Cursor>,
     /// The peer that was refused last, and why; a wrong group key shows here.
     pub refused: Option<(PeerId, CloseCode)>,
-    /// Another peer whose digest was not this one's or the others' for the same cursor, and that
+    /// A peer, maybe this one, whose digest was not the others' for the same cursor, and that
     /// cursor: somebody has other data than the group has decided. It stays until this peer ends.
     pub diverged: Option<(PeerId, Cursor)>,
+    /// What speaks against the state here, and where digests differ: nothing is applied to it.
+    pub doubt: Option<(Doubt, Cursor)>,
     /// Whether this peer has given up its seat, in this life.
     pub left: bool,
     /// Another history of the group that is in sight, if both have user commands: they do not mix,
@@ -138,6 +140,7 @@ impl GroupStatus {
             snapshots: Vec::new(),
             refused: None,
             diverged: None,
+            doubt: None,
             left: false,
             conflict: None,
             awaits: None,
@@ -183,6 +186,7 @@ impl GroupStatus {
         let member = self.is_voter() || self.is_learner();
         member
             && self.level
+            && self.doubt.is_none()
             && self.leader.is_some()
             && self.session.is_none()
             && self.applied.index >= self.commit
@@ -252,6 +256,7 @@ impl GroupStatus {
             snapshots: view.snapshots().collect(),
             refused: self.refused,
             diverged: self.diverged,
+            doubt: view.doubt(),
             succeeds: self.succeeds,
             elsewhere: self.elsewhere.clone().filter(|_| view.genesis.is_none()),
             left: view.has_left(),

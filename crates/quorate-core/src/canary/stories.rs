@@ -4,7 +4,7 @@ use super::Canary;
 
 /// What there is to say of each: its name, its story, and where it was published, if it was.
 #[cfg(feature = "canary")]
-pub(super) const ABOUT: [(Canary, &str, &str, &str); 56] = [
+pub(super) const ABOUT: [(Canary, &str, &str, &str); 59] = [
     (
         Canary::AckBeforeSync,
         "ack-before-sync",
@@ -337,6 +337,27 @@ pub(super) const ABOUT: [(Canary, &str, &str, &str); 56] = [
         "replay-unchecked",
         "Entries that another member replays are appended without being compared \
          with the leader's hash: what a liar makes of them becomes the log.",
+        "",
+    ),
+    (
+        Canary::OneOfferTrusted,
+        "one-offer-trusted",
+        "A late peer takes the digest of the first offer for confirmed: one \
+         provider whose state has diverged passes it on.",
+        "",
+    ),
+    (
+        Canary::TtlByWallClock,
+        "ttl-by-wall-clock",
+        "How long a marker has waited is told by the leader's stamp and the wall \
+         clock here: a peer whose clock is off never serves anybody.",
+        "",
+    ),
+    (
+        Canary::TailPruned,
+        "tail-pruned",
+        "The log is cut back past the anchor of a live snapshot: whoever restores \
+         from that finds nothing to go on with.",
         "",
     ),
     (

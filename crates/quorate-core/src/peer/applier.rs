@@ -246,7 +246,7 @@ impl Group {
     /// Hands over what the state has room for.
     pub(super) fn feed_state(&mut self, now: Now, out: &mut Out) {
         while let Some(raft) = &self.raft {
-            if self.syncing.is_installing() || self.awaits_checkpoint() {
+            if self.syncing.is_installing() || self.awaits_checkpoint() || self.is_in_doubt() {
                 break;
             }
             let Some(marker) = self.applier.hand_over(raft, out) else {
@@ -254,6 +254,7 @@ impl Group {
             };
             if let Some((anchor, marker)) = marker {
                 self.on_marker(now, anchor, &marker, out);
+                self.judge_digests(now.time, out);
             }
         }
         if let Some(raft) = &mut self.raft {

@@ -152,7 +152,9 @@ impl Group {
             wishes,
             ..
         } = &mut self.syncing;
+        let mut terms = None;
         if let Some(catching) = catching.as_mut().filter(|c| c.session.id() == session) {
+            terms = catching.session.terms();
             catching
                 .session
                 .on_installed(now.time, restored.as_deref(), wishes);
@@ -162,6 +164,9 @@ impl Group {
         };
         raft.install(restored.anchor, restored.configuration.clone(), out);
         self.state_is_kept(now, restored.anchor, out);
+        if let Some(terms) = terms {
+            self.on_restored_digest(restored.anchor, terms.digest, out);
+        }
         self.stand_at(now, *restored, out);
     }
 
@@ -191,7 +196,9 @@ impl Group {
     /// Starts, moves on and ends the catch-up as the consensus asks for it.
     pub(super) fn follow_sync(&mut self, now: Now, out: &mut Out) {
         let awaits_checkpoint = self.awaits_checkpoint();
+        let (in_doubt, outvoted) = (self.is_in_doubt(), self.is_outvoted());
         let Some(raft) = &mut self.raft else { return };
+        raft.note_doubt(in_doubt);
         let leads = raft.is_leader();
         match (self.syncing.was_leader, leads) {
             (true, false) => self.syncing.requests.on_leadership_lost(),
@@ -200,9 +207,11 @@ impl Group {
         }
         self.syncing.was_leader = leads;
         self.applier.look_ahead(raft);
-        // The log cannot bring the state here on: it begins later, or with what cannot be run here.
-        let begins_late =
-            self.applier.handed().index < raft.log().base().index || self.applier.is_passed_over();
+        // The log cannot bring the state here on: it begins later, or with what cannot be run here,
+        // or the state is the wrong one.
+        let begins_late = outvoted
+            || self.applier.handed().index < raft.log().base().index
+            || self.applier.is_passed_over();
         // Who waits for a checkpoint has no state either, and may wait for good: for one of a newer
         // program, say.
         let lacks = begins_late || awaits_checkpoint;
@@ -274,7 +283,8 @@ impl Group {
             term: raft.ballot().term,
         };
         let wishes = &mut self.syncing.wishes;
-        let session = Session::new(now.time, start, &self.profile, wishes);
+        let mut session = Session::new(now.time, start, &self.profile, wishes);
+        session.plant(self.planted);
         self.syncing.session = Some(Catching {
             session,
             matched: raft.matched(),
@@ -299,7 +309,7 @@ impl Group {
             raft.ballot().term,
             &mut self.syncing.wishes,
         );
-        let followed = is_followed(raft, &self.applier);
+        let followed = is_followed(raft, &self.applier) && self.syncing.divergence.doubt.is_none();
         match session.phase() {
             Phase::Following if followed => {
                 let session = session.id();

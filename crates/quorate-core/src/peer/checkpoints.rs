@@ -206,6 +206,7 @@ impl Group {
             && retry_at.is_none()
             && self.applier.handed().index > kept[1].index
             && !self.syncing.is_installing()
+            && !self.is_in_doubt()
             && !self.is_poisoned()
     }
 
@@ -300,7 +301,8 @@ impl Group {
             return;
         }
         let applied = self.applier.applied;
-        let oldest_anchor = self.syncing.oldest_anchor();
+        let pins = !self.planted.has(Canary::TailPruned);
+        let oldest_anchor = self.syncing.oldest_anchor().filter(|_| pins);
         let most = if self.profile.keep_log {
             let trusted = self.planted.has(Canary::LatestCheckpointTrusted);
             self.checkpoints.kept[usize::from(trusted)].index

@@ -536,6 +536,7 @@ impl Group {
         if self.is_poisoned() {
             return;
         }
+        self.judge_digests(now.time, out);
         self.follow_sync(now, out);
         self.feed_state(now, out);
     }

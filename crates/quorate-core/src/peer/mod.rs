@@ -12,6 +12,7 @@ mod boots;
 mod catching;
 mod checkpoints;
 mod copying;
+mod divergence;
 mod due;
 mod early;
 mod flush;

@@ -31,6 +31,7 @@ impl Group {
             raft.on_link(now.time, member);
         }
         self.on_source_up(now, member, out);
+        self.tell_of_divergence(member, out);
         self.follow_up(now, out);
     }
 

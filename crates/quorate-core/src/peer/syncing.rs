@@ -4,9 +4,10 @@
 //! turned into messages, operations and proposals, and what happens is told to them.
 
 use crate::{
+    canary::Canary,
     cursor::{Cursor, Index},
     entry::{Body, Marker, Requester},
-    id::{Member, SessionId},
+    id::{Digest, Member, SessionId},
     out::{Chunk, Out},
     profile::GroupProfile,
     state_op::{StateDone, StateOp},
@@ -18,7 +19,7 @@ use crate::{
     wire::Message,
 };
 
-use super::{catching::Catching, group::Group};
+use super::{catching::Catching, divergence::Divergence, group::Group};
 
 /// The parts of state sync, and what ties them to the group.
 #[derive(Clone, Hash, Debug)]
@@ -26,6 +27,7 @@ pub(crate) struct Syncing {
     pub(super) requests: Requests,
     provider: Provider,
     pub(super) session: Option<Catching>,
+    pub(super) divergence: Divergence,
     /// The commit index at which this peer started: older markers are nobody's any more.
     started_commit: Index,
     pub(super) was_leader: bool,
@@ -39,6 +41,7 @@ impl Syncing {
             requests: Requests::new(profile),
             provider: Provider::new(profile),
             session: None,
+            divergence: Divergence::default(),
             started_commit: Index(0),
             was_leader: false,
             wishes: Vec::new(),
@@ -54,18 +57,23 @@ impl Syncing {
     pub(crate) fn deadline(&self, leads: bool) -> Time {
         let leads = leads && !self.requests.is_idle();
         if self.session.is_none() && !leads && self.provider.is_idle() {
-            return Time::NEVER;
+            return self.divergence.ask_at.unwrap_or(Time::NEVER);
         }
         let session = self
             .session
             .as_ref()
             .and_then(|catching| catching.session.deadline());
         let requests = leads.then(|| self.requests.deadline()).flatten();
-        [session, requests, self.provider.deadline()]
-            .into_iter()
-            .flatten()
-            .min()
-            .unwrap_or(Time::NEVER)
+        [
+            session,
+            requests,
+            self.provider.deadline(),
+            self.divergence.ask_at,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+        .unwrap_or(Time::NEVER)
     }
 
     /// Tells whether the state puts a restored snapshot in place just now.
@@ -81,6 +89,13 @@ impl Syncing {
     /// Returns where live snapshots were cut.
     pub(crate) fn anchors(&self) -> impl ExactSizeIterator<Item = Cursor> {
         self.provider.anchors()
+    }
+
+    /// Serves no more what was cut so far.
+    pub(super) fn forget_snapshots(&mut self) {
+        for anchor in self.provider.anchors().collect::<Vec<_>>() {
+            self.provider.forget(anchor, &mut self.wishes);
+        }
     }
 
     fn phase(&self) -> Option<Phase> {
@@ -115,6 +130,11 @@ impl Group {
                 );
             }
             Message::Authorize { session, anchor } => self.on_authorize(from, session, anchor),
+            Message::Digests {
+                anchor,
+                stated,
+                asks,
+            } => self.on_digests(from, anchor, (stated, asks), out),
             Message::Fetch {
                 session,
                 fetch,
@@ -200,17 +220,7 @@ impl Group {
                 } = &mut self.syncing;
                 provider.on_cut(anchor, items, bytes, wishes);
             }
-            StateDone::Hashed { anchor, digest } => {
-                let voters = self.leading_voters();
-                let leading = voters.as_ref().map(|(term, voters)| Leading {
-                    term: *term,
-                    voters,
-                });
-                let Syncing {
-                    provider, wishes, ..
-                } = &mut self.syncing;
-                provider.on_hashed(time, anchor, digest, leading, wishes);
-            }
+            StateDone::Hashed { anchor, digest } => self.on_hashed(time, anchor, digest, out),
             StateDone::Read { fetch, chunk, .. } => {
                 let Syncing {
                     provider, wishes, ..
@@ -247,6 +257,21 @@ impl Group {
             | StateDone::Recalled { .. } => {}
         }
         self.carry_out(out);
+    }
+
+    fn on_hashed(&mut self, time: Time, anchor: Cursor, digest: Option<Digest>, out: &mut Out) {
+        let voters = self.leading_voters();
+        let leading = voters.as_ref().map(|(term, voters)| Leading {
+            term: *term,
+            voters,
+        });
+        let Syncing {
+            provider, wishes, ..
+        } = &mut self.syncing;
+        provider.on_hashed(time, anchor, digest, leading, wishes);
+        if let Some(digest) = digest {
+            self.on_own_digest(anchor, digest, out);
+        }
     }
 
     fn leading_voters(&self) -> Option<(crate::cursor::Term, Vec<Member>)> {
@@ -292,7 +317,8 @@ impl Group {
     /// Does what is due in state sync.
     pub(super) fn tick_sync(&mut self, now: Now, out: &mut Out) {
         let voters = self.leading_voters();
-        let handed = Some(self.applier.handed()).filter(|_| !self.syncing.is_installing());
+        let offers = !self.syncing.is_installing() && !self.is_in_doubt();
+        let handed = offers.then(|| self.applier.handed());
         let Syncing {
             requests,
             provider,
@@ -316,7 +342,11 @@ impl Group {
 
     /// Cuts a snapshot at a marker that was just handed to the state.
     pub(super) fn on_marker(&mut self, now: Now, anchor: Cursor, marker: &Marker, out: &mut Out) {
-        let appended_at = self.markers.get(&anchor.index).copied().unwrap_or(now.time);
+        let mut appended_at = self.markers.get(&anchor.index).copied().unwrap_or(now.time);
+        if self.planted.has(Canary::TtlByWallClock) {
+            let millis = now.wall.0.abs_diff(marker.requested_at.0);
+            appended_at = Time(now.time.0.saturating_sub(millis.saturating_mul(1_000_000)));
+        }
         let me = self.me;
         let Syncing {
             requests,

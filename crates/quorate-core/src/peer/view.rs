@@ -12,6 +12,7 @@ use crate::{
     fate::Fate,
     id::{GenesisId, Member, SessionId},
     raft::Raft,
+    sync::Doubt,
     time::Time,
     versions::Versions,
 };
@@ -137,6 +138,11 @@ impl<'a> GroupView<'a> {
     /// Returns where live snapshots were cut, in order.
     pub fn snapshots(&self) -> impl ExactSizeIterator<Item = Cursor> + 'a {
         self.group.syncing.anchors()
+    }
+
+    /// Returns what speaks against the state here, and at which anchor: nothing is applied to it.
+    pub fn doubt(&self) -> Option<(Doubt, Cursor)> {
+        self.group.syncing.divergence.doubt
     }
 
     /// Returns where the two latest checkpoints were cut, the older one first; zero where there is

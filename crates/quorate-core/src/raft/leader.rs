@@ -221,7 +221,7 @@ impl Raft {
             return;
         }
         let handing_over = self.drive_handover(now, out);
-        if !handing_over && !self.is_at_a_loss() {
+        if !handing_over && self.serves_clients() {
             self.order(out);
         }
         self.adopt_reads();

@@ -201,6 +201,8 @@ pub(crate) struct Raft {
     lacks_state: bool,
     /// Whether it lacks one for good, unless another peer brings it.
     state_is_gone: bool,
+    /// Whether digests speak against the state here: nothing is ordered for it, or read of it.
+    in_doubt: bool,
     expiry_at: Time,
 }
 
@@ -268,6 +270,7 @@ impl Raft {
             poisoned: None,
             lacks_state: false,
             state_is_gone: false,
+            in_doubt: false,
             expiry_at: Time::NEVER,
         };
         raft.reset_election(now);
@@ -448,6 +451,12 @@ impl Raft {
     /// Returns the latest configuration in the log and its index.
     pub(crate) fn configuration(&self) -> (Index, &Configuration) {
         self.configurations.latest()
+    }
+
+    /// Returns the configuration in effect at `cursor`, if that is in the log or its base.
+    pub(crate) fn configuration_at(&self, cursor: Cursor) -> Option<&Configuration> {
+        let held = self.log.matches(cursor);
+        held.then(|| self.configurations.at(cursor.index))
     }
 
     /// Returns why this peer takes no part any more, if so.

@@ -275,7 +275,7 @@ impl Raft {
             return;
         }
         let read = Local { request, deadline };
-        let applied = applied.filter(|_| !self.is_at_a_loss());
+        let applied = applied.filter(|_| self.serves_clients());
         match freshness {
             Freshness::AtLeast(cursor) => {
                 if let Some(applied) = applied.filter(|applied| cursor.index <= applied.index) {
@@ -319,7 +319,7 @@ impl Raft {
 
     /// Answers reads whose index the state has reached.
     pub(crate) fn answer_reads(&mut self, applied: Cursor, out: &mut Out) {
-        if !self.reads.until.is_empty() && !self.is_at_a_loss() {
+        if !self.reads.until.is_empty() && self.serves_clients() {
             self.reads.applied(applied, out);
         }
     }

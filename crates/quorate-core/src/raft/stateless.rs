@@ -50,6 +50,16 @@ impl Raft {
         (self.lacks_state, self.state_is_gone) = (lacks_state, for_good);
     }
 
+    /// Takes note of whether digests speak against the state here.
+    pub(crate) fn note_doubt(&mut self, in_doubt: bool) {
+        self.in_doubt = in_doubt;
+    }
+
+    /// Tells whether commands can be applied to the state here, and reads be answered from it.
+    pub(super) fn serves_clients(&self) -> bool {
+        !self.in_doubt && !self.is_at_a_loss()
+    }
+
     /// On a leader: hands over if only a snapshot can bring the state here on, or gives up.
     pub(super) fn judge_state(&mut self, now: Time, out: &mut Out) {
         if self.lacks_state && !self.is_handing_over() {

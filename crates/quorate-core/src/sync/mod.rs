@@ -61,7 +61,8 @@
 //!   time. Its chunk is wrong: it is named and set aside for longer. Nobody is given up for ever.
 //! - An answer is short: the rest is asked for again. Late: verified all the same. Doubled: known.
 //!   Not ours: counted and dropped.
-//! - Two peers state different digests: an alarm, and the majority of voters is believed.
+//! - Two peers state different digests: an alarm, and the majority of voters is believed. The
+//!   leader's word alone is not, against a voter's. For those who differ see [`Doubt`].
 //! - The leader changes: fetching goes on, and the new leader is asked whether it still has the
 //!   tail behind the anchor. The tail is gone: the session moves to a newer anchor.
 //! - The parts do not make the digest: everybody who stated it is suspect for a while, and all
@@ -81,6 +82,7 @@ mod requests;
 mod restore;
 mod session;
 mod sources;
+mod tally;
 #[cfg(test)]
 mod testing;
 
@@ -100,6 +102,8 @@ pub use progress::{Progress, SourceProgress};
 pub use provider::{FetchRequest, MarkerApplied, Provider};
 pub use requests::{Requests, pass_on};
 pub use session::{Phase, Session, SessionStart};
+pub use tally::Doubt;
+pub(crate) use tally::Tally;
 
 /// One thing that a part of state sync wants done.
 #[derive(Clone, Hash, Debug)]

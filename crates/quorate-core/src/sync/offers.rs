@@ -4,7 +4,8 @@
 //! cursor whose tail it still has, and enough voters state one digest: a majority of them, or the
 //! leader and one other. When only the leader answers (its followers are gone, or the requester is
 //! the quorum that is missing) its word alone counts after a while, and is reported as
-//! unconfirmed, because a session that waited for a second voice could wait for ever.
+//! unconfirmed, because a session that waited for a second voice could wait for ever. It does not
+//! count against another voter's.
 //!
 //! Learners may serve, but their digests do not weigh: nobody counted on them when the entries
 //! were committed.
@@ -12,6 +13,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
+    canary::{Canary, Planted},
     cursor::{Cursor, Term},
     id::{Digest, Member},
     limits,
@@ -51,6 +53,9 @@ pub(super) struct Offers {
     have: Cursor,
     /// How long the leader's word waits for a second one.
     patience: Duration,
+    /// Whether equal states have equal digests.
+    canonical: bool,
+    pub(super) planted: Planted,
     anchors: BTreeMap<Cursor, Anchor>,
     /// When the present window for questions began, and how many were asked in it.
     window: (Time, usize),
@@ -74,10 +79,12 @@ struct Authority {
 }
 
 impl Offers {
-    pub(super) fn new(have: Cursor, patience: Duration) -> Self {
+    pub(super) fn new(have: Cursor, patience: Duration, canonical: bool) -> Self {
         Self {
             have,
             patience,
+            canonical,
+            planted: Planted::default(),
             anchors: BTreeMap::new(),
             window: (Time(0), 0),
         }
@@ -239,7 +246,9 @@ impl Offers {
     ) -> Option<Choice> {
         let entry = self.anchors.get(&anchor).filter(|entry| !entry.refused)?;
         let authority = entry.authority.as_ref()?;
-        let accepted = entry.majority(authority).map(|terms| (terms, true));
+        let any = entry.stated.values().next().map(|(terms, _)| *terms);
+        let any = any.filter(|_| self.planted.has(Canary::OneOfferTrusted));
+        let accepted = entry.majority(authority).or(any).map(|terms| (terms, true));
         let (terms, confirmed) = accepted.or_else(|| {
             let (terms, since) = entry.leaders_word(leader, authority)?;
             let second = authority.voters.iter().any(|voter| {
@@ -249,7 +258,9 @@ impl Offers {
                         .get(voter)
                         .is_some_and(|(other, _)| *other == terms)
             });
-            (second || since.after(self.patience) <= now).then_some((terms, second))
+            let differs = |voter| entry.stated.get(voter).is_some_and(|it| it.0 != terms);
+            let contested = self.canonical && authority.voters.iter().any(differs);
+            (second || (!contested && since.after(self.patience) <= now)).then_some((terms, second))
         })?;
         let providers = self.who_state(anchor, terms).filter(|m| usable(*m)).count();
         Some(Choice {

@@ -138,7 +138,8 @@ impl Requests {
     }
 
     /// Does what is due; `applied` is the last cursor handed to the state so far, and nothing while
-    /// a restored one is put in its place: it would be offered under the cursor of the old one.
+    /// that is in doubt, or a restored one is put in its place: it would be offered under the
+    /// cursor of the old one.
     pub fn tick(
         &mut self,
         now: Now,

@@ -16,25 +16,24 @@
 //! is there, or when the leader no longer has what follows. It never gives up, and it sets no
 //! deadline on anything but its own questions: elections go on beside it.
 
+mod answers;
 mod course;
 
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use super::{
     Progress, SourceProgress, SyncOut,
-    missing::{Kept, Outline},
     offers::{Offers, Terms},
     restore::{Restore, set_aside},
     sources::Sources,
 };
 use crate::{
+    canary::Planted,
     cursor::{Cursor, Term},
     event::{GroupEvent, Refusal},
     id::{GenesisId, Member, SessionId},
     profile::GroupProfile,
-    state_op::{FetchId, Restored, StateOp, Verdict},
+    state_op::{Restored, StateOp},
     time::Time,
 };
 
@@ -134,7 +133,7 @@ impl Session {
             session: start.session,
         }));
         let mut session = Self {
-            offers: Offers::new(start.have, confirm_patience(profile)),
+            offers: Offers::new(start.have, confirm_patience(profile), !profile.one_source),
             leader: start.leader,
             term: start.term,
             start,
@@ -169,6 +168,16 @@ impl Session {
     /// Returns the anchor it restores, once one is chosen.
     pub fn anchor(&self) -> Option<Cursor> {
         self.restore.as_ref().map(|restore| restore.anchor)
+    }
+
+    /// Returns what it restores, once that is chosen.
+    pub fn terms(&self) -> Option<Terms> {
+        self.restore.as_ref().map(|restore| restore.terms)
+    }
+
+    /// Plants a bug, for simulations.
+    pub(crate) fn plant(&mut self, planted: Planted) {
+        self.offers.planted = planted;
     }
 
     /// Takes note of who leads (or who passes requests on), and in which term.
@@ -280,37 +289,6 @@ impl Session {
         out.push(SyncOut::Mark("session.request_refused"));
     }
 
-    /// Takes a chunk; passes it on to be verified if it answers a fetch of this session.
-    pub fn on_chunk(
-        &mut self,
-        now: Time,
-        from: Member,
-        (session, fetch, anchor): (SessionId, u64, Cursor),
-        chunk: Bytes,
-        out: &mut Vec<SyncOut>,
-    ) {
-        self.now = now;
-        let expected = session == self.start.session && self.phase == Phase::Fetching;
-        let restore = self
-            .restore
-            .as_mut()
-            .filter(|r| expected && r.anchor == anchor);
-        let taken = restore.and_then(|restore| restore.on_chunk(from, fetch, out));
-        let Some((part, expected)) = taken else {
-            return self.stray("session.stray_chunk", out);
-        };
-        self.sources.pace.settle(now, expected, chunk.len() as u64);
-        if let Some(source) = self.sources.get_mut(from) {
-            source.answered = now;
-        }
-        out.push(SyncOut::State(StateOp::Verify {
-            session,
-            fetch: FetchId(fetch),
-            part,
-            chunk,
-        }));
-    }
-
     /// Takes the news that a slice of the own state is hashed.
     pub fn on_gathered(&mut self, now: Time, more: bool, any: bool, out: &mut Vec<SyncOut>) {
         self.now = now;
@@ -339,108 +317,6 @@ impl Session {
         (self.own, self.brought) = (Own::Gathering(self.now), false);
         let session = self.start.session;
         out.push(SyncOut::State(StateOp::Gather { session }));
-    }
-
-    /// Takes what the state says of a chunk.
-    pub fn on_verified(
-        &mut self,
-        now: Time,
-        FetchId(fetch): FetchId,
-        verdict: Verdict,
-        out: &mut Vec<SyncOut>,
-    ) {
-        self.now = now;
-        let Some(restore) = self.restore.as_mut() else {
-            return;
-        };
-        // Nothing to end: it was asked for an anchor that was left since.
-        let Some((from, part, asked)) = restore.end(fetch) else {
-            return;
-        };
-        let answers = match verdict {
-            Verdict::Kept {
-                items,
-                unfinished,
-                pieces,
-                bytes,
-            } => {
-                let kept = Kept {
-                    items,
-                    unfinished,
-                    pieces,
-                };
-                let (new, answers) = restore.keep(part, &kept);
-                if answers || new > 0 {
-                    self.on_progress((from, asked), (new, bytes), out);
-                }
-                answers
-            }
-            Verdict::Outlined {
-                here,
-                nodes,
-                leaves,
-            } => {
-                let outline = Outline {
-                    here,
-                    nodes,
-                    leaves,
-                };
-                let (here, answers) = restore.keep_outline(part, &outline);
-                if answers {
-                    out.push(SyncOut::Mark("session.outline"));
-                    self.on_progress((from, asked), (here, 0), out);
-                }
-                answers
-            }
-            Verdict::Known => {
-                out.push(SyncOut::Mark("session.doubled_answer"));
-                restore.known(part)
-            }
-            Verdict::Wrong { .. } => {
-                restore.put_back(part);
-                false
-            }
-        };
-        if let Some(restore) = self.restore.as_mut().filter(|_| !answers) {
-            restore.release(from);
-            set_aside(now, from, Refusal::WrongChunk, &mut self.sources, out);
-        }
-        self.advance(out);
-    }
-
-    /// Takes a provider's refusal to serve a fetch.
-    pub fn on_fetch_refused(
-        &mut self,
-        now: Time,
-        from: Member,
-        (session, fetch): (SessionId, u64),
-        reason: Refusal,
-        out: &mut Vec<SyncOut>,
-    ) {
-        self.now = now;
-        let expected = session == self.start.session;
-        let Some(restore) = self.restore.as_mut().filter(|_| expected) else {
-            return self.stray("session.stray_refusal", out);
-        };
-        if !restore.on_refused(from, fetch) {
-            return self.stray("session.stray_refusal", out);
-        }
-        if let Some(source) = self.sources.get_mut(from) {
-            source.answered = now;
-        }
-        match reason {
-            Refusal::UnknownAnchor => {
-                self.offers.withdraw(restore.anchor, from);
-                restore.release(from);
-                out.push(SyncOut::Mark("session.provider_lost_anchor"));
-            }
-            Refusal::Busy => set_aside(now, from, reason, &mut self.sources, out),
-            _ => {
-                restore.release(from);
-                set_aside(now, from, reason, &mut self.sources, out);
-            }
-        }
-        self.advance(out);
     }
 
     /// Takes the end of the link to a peer: what it owed goes to others.

@@ -369,6 +369,17 @@ pub enum Message {
         /// The cursor of the last one.
         last: Cursor,
     },
+
+    // Divergence.
+    /// The digests that voters have at an anchor, as far as the sender knows.
+    Digests {
+        /// Where.
+        anchor: Cursor,
+        /// Whose, and which.
+        stated: Vec<(Member, Digest)>,
+        /// Whether a voter that knows more is to say so.
+        asks: bool,
+    },
 }
 
 /// What a leader sends in the place of committed entries that another member has, too.

@@ -19,6 +19,7 @@ mod names;
 mod order;
 pub(crate) mod promises;
 mod record;
+mod snapshots;
 mod succession;
 pub(crate) mod synced;
 mod table;
@@ -47,6 +48,7 @@ use fold::Fold;
 use glance::Glance;
 use matching::{Matching, Mirror};
 pub(crate) use order::Cursors;
+use snapshots::Snapshots;
 use succession::Succession;
 use synced::DurableLog;
 pub(crate) use synced::Synced;
@@ -76,6 +78,8 @@ struct Life {
     /// What it looked like when it was last looked at.
     glance: Option<Glance>,
     bounds: Bounds,
+    /// Where its log began then.
+    base: Index,
     mirror: Mirror,
     cursors: Cursors,
     copies: Copies,
@@ -101,6 +105,9 @@ pub(crate) struct Checkers {
     synced: BTreeMap<Member, Synced>,
     twin: BTreeMap<Member, Synced>,
     upgrades: Upgrades,
+    pub(crate) snapshots: Snapshots,
+    /// Peers whose state was made to differ from what the log gives.
+    pub(crate) diverged: BTreeSet<usize>,
     limits: ClientLimits,
     /// The user's machine, if there is one.
     tested: Option<Tested>,
@@ -134,6 +141,8 @@ impl Checkers {
             copied: BTreeMap::new(),
             twin: BTreeMap::new(),
             upgrades: Upgrades::default(),
+            snapshots: Snapshots::default(),
+            diverged: BTreeSet::new(),
             limits,
             apart,
             messages: Vec::new(),
@@ -248,6 +257,7 @@ impl Checkers {
         if op.group != self.group {
             return;
         }
+        self.snapshots.submitted(spot.at, &op.write);
         if let DiskWrite::Dissolve { genesis, into } = op.write {
             let result = dissolved::judge_burial(genesis, into, self.fate(genesis));
             self.note(spot, result);
@@ -284,6 +294,8 @@ impl Checkers {
 
     /// Looks at a peer that has changed in a step.
     pub(crate) fn observe(&mut self, spot: Spot, view: &GroupView<'_>) {
+        let before = std::mem::replace(&mut self.lives[spot.peer].base, view.base.index);
+        self.note(spot, snapshots::judge_tail(view, before));
         let result = self.look(spot.peer, view);
         self.note(spot, result);
     }
@@ -401,6 +413,7 @@ impl Checkers {
             if message.group().is_some_and(|group| group != self.group) {
                 return Ok(());
             }
+            self.snapshots.sent(from.peer, message);
             dissolved::judge_promise(from, message, log)?;
             promises::judge(from, to, message, log)
         };
@@ -442,7 +455,10 @@ impl Checkers {
         }
         let genesis = self.lives[spot.peer].state;
         let history = genesis.and_then(|genesis| self.histories.get_mut(&genesis));
-        if let Some(history) = history {
+        if matches!(done, StateDone::Installed { .. }) {
+            self.diverged.remove(&spot.peer);
+        }
+        if let Some(history) = history.filter(|_| !self.diverged.contains(&spot.peer)) {
             let result = history.fold.observe(replica, before, done);
             self.note(spot, result);
         }

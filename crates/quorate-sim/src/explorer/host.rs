@@ -519,7 +519,7 @@ impl Turn<'_> {
                 return;
             }
             GroupEvent::CommittedTruncationRefused { .. } => "committed-immutable",
-            GroupEvent::Diverged { .. } => "state-machine",
+            GroupEvent::Diverged { .. } | GroupEvent::InDoubt { .. } => "state-machine",
             GroupEvent::Poisoned { .. } => "not-poisoned",
             _ => return,
         };

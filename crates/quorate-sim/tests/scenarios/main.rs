@@ -7,6 +7,7 @@ mod clients;
 mod cluster;
 mod copied;
 mod disks;
+mod divergence;
 mod formation;
 mod founders;
 mod groups;

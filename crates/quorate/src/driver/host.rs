@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use quorate_core::{
-    Cursor, Event, Form, GroupEvent, GroupView, Index, MemberView, Now, OpenGroup, Reply,
+    Cursor, Doubt, Event, Form, GroupEvent, GroupView, Index, MemberView, Now, OpenGroup, Reply,
     StateDone, StateOp, Verdict,
 };
 use quorate_net::rendezvous::{FounderLock, Reminder};
@@ -70,6 +70,8 @@ pub(super) struct Host {
     commands: Option<u64>,
     /// Whether this peer takes no part in the group any more.
     poisoned: bool,
+    /// Whether the state is known to be the wrong one.
+    outvoted: bool,
     /// Whether the log starts behind a state that only a checkpoint or the others have.
     pruned: bool,
     /// Held as long as this peer has the group open and its seat, if it may found it.
@@ -134,6 +136,7 @@ impl Host {
             bytes: 0,
             commands: Some(0),
             poisoned: false,
+            outvoted: false,
             pruned: false,
             founder: None,
         }
@@ -414,7 +417,7 @@ impl Host {
         if self.poisoned {
             return Err(Reply::Closed);
         }
-        if self.replica.has_failed() {
+        if self.replica.has_failed() || self.outvoted {
             return Err(Reply::Unavailable);
         }
         let version = self.replica.version();
@@ -481,6 +484,10 @@ impl Host {
         peers: &Arc<[PeerStatus]>,
         now: DateTime<Utc>,
     ) {
+        self.outvoted = matches!(view.doubt(), Some((Doubt::Outvoted, _)));
+        if self.outvoted {
+            self.seat.published.take_back();
+        }
         if view.session().is_none() {
             self.sessions.none_under_way();
         }

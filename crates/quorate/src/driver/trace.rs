@@ -150,6 +150,10 @@ fn sync(label: &str, event: &GroupEvent) {
             let what = "two peers state different digests at one cursor";
             error!(target: SYNC, group = label, %anchor, peer = peer.short(), "{what}");
         }
+        GroupEvent::InDoubt { anchor, doubt } => {
+            error!(target: SYNC, group = label, %anchor, ?doubt, "the state here is in doubt");
+        }
+        GroupEvent::DoubtLifted => info!(target: SYNC, group = label, "the doubt is lifted"),
         GroupEvent::SnapshotCut { anchor, items } => {
             debug!(target: SYNC, group = label, %anchor, items, "a snapshot is kept for others");
         }

@@ -1,0 +1,226 @@
+//! Divergence: states that differ although their logs do not.
+//!
+//! **The problem.** A machine that reads a clock, or a bit that flips in memory, makes a state that
+//! is not what the log gives. Consensus cannot see that. At a marker, though, every peer hashes its
+//! state at one cursor, so that comparing costs one small message.
+//!
+//! **Messages.** Whoever has its digest at an anchor sends [`Message::Digests`], a voter to all and
+//! a learner to the voters, and is answered by voters that know more. Voters pass on what they have
+//! heard of voters: they are trusted with that as with the order of entries.
+//!
+//! | the voters at the anchor | this peer |
+//! |---|---|
+//! | agree with it, as far as they have spoken | goes on |
+//! | have a majority for its digest | goes on, and names those who differ |
+//! | have a majority for another | is *outvoted*: leads, serves and applies no more, and restores |
+//! | differ, from it or each other, without a majority | applies nothing: it is *disputed* |
+//!
+//! Log, ballot and votes are never touched: they are not in doubt. A state that is outvoted stays
+//! until the restored one takes its place, so only what differs is fetched.
+//!
+//! **The end of a dispute.** More voters speak. Or one that was started again has made its state
+//! anew from the log, and states another digest. Or one side is no more: its members have left,
+//! were replaced, or are back as other incarnations. No time ends it.
+//!
+//! **What can go wrong.** A message is lost: who is in a dispute asks again every election timeout.
+//! A peer is started again and has forgotten: it is told over each new link, its own digest too if
+//! it votes. All are started again at once, from checkpoints behind the anchor: the difference
+//! shows at the next marker.
+//!
+//! *Alternative, rejected:* digests as entries of the log. They would outlive every process, and
+//! could not be committed in the very case in which the late peer is needed for a quorum.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    cursor::Cursor,
+    event::GroupEvent,
+    id::{Digest, Member},
+    limits,
+    out::Out,
+    sync::{Doubt, Tally},
+    time::Time,
+    wire::Message,
+};
+
+use super::group::Group;
+
+/// What is known here of the digests of a group.
+#[derive(Clone, Hash, Debug, Default)]
+pub(super) struct Divergence {
+    tallies: BTreeMap<Cursor, Tally>,
+    /// Whether there is anything to judge: hardly ever.
+    suspect: bool,
+    /// What speaks against the state here, and since which anchor.
+    pub(super) doubt: Option<(Doubt, Cursor)>,
+    /// When the voters are asked again.
+    pub(super) ask_at: Option<Time>,
+}
+
+impl Group {
+    /// Tells whether the state here is not the one that most voters have.
+    pub(super) fn is_outvoted(&self) -> bool {
+        matches!(self.syncing.divergence.doubt, Some((Doubt::Outvoted, _)))
+    }
+
+    /// Tells whether the state here is to stay as it is, and nobody is to build on it.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.syncing.divergence.doubt.is_some()
+    }
+
+    /// Takes the digest of a snapshot that was cut here.
+    pub(super) fn on_own_digest(&mut self, anchor: Cursor, digest: Digest, out: &mut Out) {
+        let tally = self.tally(anchor);
+        if tally.is_some_and(|tally| tally.note_own(digest, false)) {
+            self.state_digests(anchor, out);
+        }
+    }
+
+    /// Takes the digest of a state that has replaced the one here, and all doubt of that.
+    pub(super) fn on_restored_digest(&mut self, anchor: Cursor, digest: Digest, out: &mut Out) {
+        self.syncing
+            .divergence
+            .tallies
+            .retain(|at, _| *at >= anchor);
+        self.set_doubt(None, out);
+        if let Some(tally) = self.tally(anchor) {
+            tally.note_own(digest, true);
+            self.state_digests(anchor, out);
+        }
+    }
+
+    /// Takes what another peer knows of the digests at an anchor.
+    pub(super) fn on_digests(
+        &mut self,
+        from: Member,
+        anchor: Cursor,
+        (stated, asks): (Vec<(Member, Digest)>, bool),
+        out: &mut Out,
+    ) {
+        let (me, raft) = (self.me, self.raft.as_ref());
+        let then = raft.and_then(|raft| raft.configuration_at(anchor));
+        let known = self.syncing.divergence.tallies.contains_key(&anchor);
+        // Nobody else may push out what voters have said.
+        if !known && !then.is_some_and(|then| then.is_voter(from)) {
+            return;
+        }
+        let Some(tally) = self.tally(anchor) else {
+            return;
+        };
+        tally.hear(from, &stated);
+        if asks && tally.weighs(me) && tally.stated() != stated {
+            out.send(from, digests(anchor, tally, false));
+        }
+    }
+
+    /// Tells a peer with a new link where states differ.
+    pub(super) fn tell_of_divergence(&self, member: Member, out: &mut Out) {
+        for (anchor, tally) in &self.syncing.divergence.tallies {
+            if tally.is_split() {
+                out.send(member, digests(*anchor, tally, true));
+            }
+        }
+    }
+
+    /// Looks what follows from the digests for the state here.
+    #[inline]
+    pub(super) fn judge_digests(&mut self, now: Time, out: &mut Out) {
+        if self.syncing.divergence.suspect {
+            self.judge_tallies(now, out);
+        }
+    }
+
+    fn judge_tallies(&mut self, now: Time, out: &mut Out) {
+        let Some(raft) = &self.raft else { return };
+        let is_gone = |member: Member| {
+            let succeeds = |other: &Member| other.peer == member.peer && *other != member;
+            let mut all = self.peers.iter().chain([&self.me]);
+            !raft.configuration().1.contains(member) || all.any(succeeds)
+        };
+        let (divergence, mut gravest) = (&mut self.syncing.divergence, None);
+        divergence.suspect = false;
+        for (&anchor, tally) in &mut divergence.tallies {
+            for Member { peer, .. } in tally.name() {
+                out.event(GroupEvent::Diverged { anchor, peer });
+            }
+            tally.note_gone(is_gone);
+            let doubt = tally.doubt().map(|doubt| (doubt, anchor));
+            divergence.suspect |= doubt.is_some();
+            // Up to the anchor it goes on: its digest may be the one that is missing.
+            if anchor.index <= self.applier.handed().index {
+                gravest = gravest.max(doubt);
+            }
+        }
+        if self.is_outvoted() {
+            return;
+        }
+        self.set_doubt(gravest, out);
+        match gravest {
+            Some((Doubt::Outvoted, _)) => {
+                self.syncing.forget_snapshots();
+                if let Some(raft) = &mut self.raft {
+                    raft.lose_state(now, out);
+                }
+            }
+            Some((Doubt::Disputed, anchor)) => {
+                let next = now.after(self.profile.election_max);
+                let ask_at = self.syncing.divergence.ask_at.get_or_insert(next);
+                if *ask_at <= now {
+                    *ask_at = next;
+                    self.state_digests(anchor, out);
+                }
+            }
+            None => {}
+        }
+    }
+
+    fn set_doubt(&mut self, doubt: Option<(Doubt, Cursor)>, out: &mut Out) {
+        let divergence = &mut self.syncing.divergence;
+        if divergence.doubt != doubt {
+            (divergence.doubt, divergence.ask_at) = (doubt, None);
+            out.event(match doubt {
+                Some((doubt, anchor)) => GroupEvent::InDoubt { anchor, doubt },
+                None => GroupEvent::DoubtLifted,
+            });
+        }
+    }
+
+    /// Says what is known here of an anchor to those whom it concerns, and asks what they know.
+    fn state_digests(&self, anchor: Cursor, out: &mut Out) {
+        let Some(tally) = self.syncing.divergence.tallies.get(&anchor) else {
+            return;
+        };
+        for peer in &self.peers {
+            if tally.weighs(self.me) || tally.weighs(*peer) {
+                out.send(*peer, digests(anchor, tally, true));
+            }
+        }
+    }
+
+    /// Finds the tally of an anchor, or begins it if the log says who voted there.
+    fn tally(&mut self, anchor: Cursor) -> Option<&mut Tally> {
+        let raft = self.raft.as_ref().filter(|_| !self.profile.one_source)?;
+        let Divergence {
+            tallies, suspect, ..
+        } = &mut self.syncing.divergence;
+        if !tallies.contains_key(&anchor) {
+            let configuration = raft.configuration_at(anchor)?.clone();
+            if tallies.len() >= limits::TALLIES {
+                let settled = tallies.iter().find(|(_, tally)| tally.doubt().is_none());
+                let oldest = *settled?.0;
+                tallies.remove(&oldest);
+            }
+            tallies.insert(anchor, Tally::new(self.me, configuration));
+        }
+        *suspect = true;
+        tallies.get_mut(&anchor)
+    }
+}
+
+fn digests(anchor: Cursor, tally: &Tally, asks: bool) -> Message {
+    Message::Digests {
+        anchor,
+        stated: tally.stated(),
+        asks,
+    }
+}

@@ -1,0 +1,152 @@
+//! What becomes of a fetch: a chunk and the state's verdict on it, or a refusal.
+
+use bytes::Bytes;
+
+use super::{Phase, Session};
+use crate::{
+    cursor::Cursor,
+    event::Refusal,
+    id::{Member, SessionId},
+    state_op::{FetchId, StateOp, Verdict},
+    sync::{
+        SyncOut,
+        missing::{Kept, Outline},
+        restore::set_aside,
+    },
+    time::Time,
+};
+
+impl Session {
+    /// Takes a chunk; passes it on to be verified if it answers a fetch of this session.
+    pub fn on_chunk(
+        &mut self,
+        now: Time,
+        from: Member,
+        (session, fetch, anchor): (SessionId, u64, Cursor),
+        chunk: Bytes,
+        out: &mut Vec<SyncOut>,
+    ) {
+        self.now = now;
+        let expected = session == self.start.session && self.phase == Phase::Fetching;
+        let restore = self
+            .restore
+            .as_mut()
+            .filter(|r| expected && r.anchor == anchor);
+        let taken = restore.and_then(|restore| restore.on_chunk(from, fetch, out));
+        let Some((part, expected)) = taken else {
+            return self.stray("session.stray_chunk", out);
+        };
+        self.sources.pace.settle(now, expected, chunk.len() as u64);
+        if let Some(source) = self.sources.get_mut(from) {
+            source.answered = now;
+        }
+        out.push(SyncOut::State(StateOp::Verify {
+            session,
+            fetch: FetchId(fetch),
+            part,
+            chunk,
+        }));
+    }
+
+    /// Takes what the state says of a chunk.
+    pub fn on_verified(
+        &mut self,
+        now: Time,
+        FetchId(fetch): FetchId,
+        verdict: Verdict,
+        out: &mut Vec<SyncOut>,
+    ) {
+        self.now = now;
+        let Some(restore) = self.restore.as_mut() else {
+            return;
+        };
+        // Nothing to end: it was asked for an anchor that was left since.
+        let Some((from, part, asked)) = restore.end(fetch) else {
+            return;
+        };
+        let answers = match verdict {
+            Verdict::Kept {
+                items,
+                unfinished,
+                pieces,
+                bytes,
+            } => {
+                let kept = Kept {
+                    items,
+                    unfinished,
+                    pieces,
+                };
+                let (new, answers) = restore.keep(part, &kept);
+                if answers || new > 0 {
+                    self.on_progress((from, asked), (new, bytes), out);
+                }
+                answers
+            }
+            Verdict::Outlined {
+                here,
+                nodes,
+                leaves,
+            } => {
+                let outline = Outline {
+                    here,
+                    nodes,
+                    leaves,
+                };
+                let (here, answers) = restore.keep_outline(part, &outline);
+                if answers {
+                    out.push(SyncOut::Mark("session.outline"));
+                    self.on_progress((from, asked), (here, 0), out);
+                }
+                answers
+            }
+            Verdict::Known => {
+                out.push(SyncOut::Mark("session.doubled_answer"));
+                restore.known(part)
+            }
+            Verdict::Wrong { .. } => {
+                restore.put_back(part);
+                false
+            }
+        };
+        if let Some(restore) = self.restore.as_mut().filter(|_| !answers) {
+            restore.release(from);
+            set_aside(now, from, Refusal::WrongChunk, &mut self.sources, out);
+        }
+        self.advance(out);
+    }
+
+    /// Takes a provider's refusal to serve a fetch.
+    pub fn on_fetch_refused(
+        &mut self,
+        now: Time,
+        from: Member,
+        (session, fetch): (SessionId, u64),
+        reason: Refusal,
+        out: &mut Vec<SyncOut>,
+    ) {
+        self.now = now;
+        let expected = session == self.start.session;
+        let Some(restore) = self.restore.as_mut().filter(|_| expected) else {
+            return self.stray("session.stray_refusal", out);
+        };
+        if !restore.on_refused(from, fetch) {
+            return self.stray("session.stray_refusal", out);
+        }
+        if let Some(source) = self.sources.get_mut(from) {
+            source.answered = now;
+        }
+        match reason {
+            Refusal::UnknownAnchor => {
+                self.offers.withdraw(restore.anchor, from);
+                restore.release(from);
+                out.push(SyncOut::Mark("session.provider_lost_anchor"));
+            }
+            Refusal::Busy => set_aside(now, from, reason, &mut self.sources, out),
+            _ => {
+                restore.release(from);
+                set_aside(now, from, reason, &mut self.sources, out);
+            }
+        }
+        self.advance(out);
+    }
+}

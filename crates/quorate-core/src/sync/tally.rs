@@ -1,0 +1,195 @@
+//! Who has which digest at one anchor, and what follows from that for the state here.
+//!
+//! Invariant: the finding is a function of what the voters *at the anchor* have stated, so that all
+//! who have heard the same come to the same, and two digests never both have a majority.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    configuration::Configuration,
+    id::{Digest, Member},
+};
+
+/// What a peer makes of digests that differ at one anchor; each is graver than the one before.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Doubt {
+    /// No digest has a majority of the voters: this peer applies nothing until one has, or until
+    /// those who differ are gone.
+    Disputed,
+    /// A majority of the voters has another state: this peer fetches that.
+    Outvoted,
+}
+
+/// The digests at one anchor.
+#[derive(Clone, Hash, Debug)]
+pub(crate) struct Tally {
+    me: Member,
+    configuration: Configuration,
+    /// What voters have hashed of their own states.
+    stated: BTreeMap<Member, Digest>,
+    /// That of the state here, hashed or restored.
+    own: Option<Digest>,
+    /// Voters whose states are no more.
+    gone: BTreeSet<Member>,
+    /// Who was named to the user.
+    named: BTreeSet<Member>,
+}
+
+impl Tally {
+    /// Starts with the configuration at the anchor, and no digest.
+    pub(crate) fn new(me: Member, configuration: Configuration) -> Self {
+        Self {
+            me,
+            configuration,
+            stated: BTreeMap::new(),
+            own: None,
+            gone: BTreeSet::new(),
+            named: BTreeSet::new(),
+        }
+    }
+
+    /// Takes the digest of the state here; false if it was known.
+    ///
+    /// One that was `restored` is a copy of somebody's, and no second opinion.
+    pub(crate) fn note_own(&mut self, digest: Digest, restored: bool) -> bool {
+        let new = self.own.replace(digest) != Some(digest);
+        if new && !restored && self.weighs(self.me) {
+            self.stated.insert(self.me, digest);
+        }
+        new
+    }
+
+    /// Takes what a voter knows. Its own word replaces an earlier one; hearsay only fills gaps.
+    pub(crate) fn hear(&mut self, from: Member, stated: &[(Member, Digest)]) {
+        for (member, digest) in stated {
+            let counts = *member == from || !self.stated.contains_key(member);
+            if counts && self.weighs(from) && self.weighs(*member) {
+                self.stated.insert(*member, *digest);
+            }
+        }
+    }
+
+    /// Takes note of whose states are no more: nobody waits on their account.
+    pub(crate) fn note_gone(&mut self, is_gone: impl Fn(Member) -> bool) {
+        let stated = self.stated.keys().copied();
+        self.gone.extend(stated.filter(|member| is_gone(*member)));
+    }
+
+    /// Tells whether a member's digest counts.
+    pub(crate) fn weighs(&self, member: Member) -> bool {
+        self.configuration.is_voter(member)
+    }
+
+    /// Returns what the voters have stated.
+    pub(crate) fn stated(&self) -> Vec<(Member, Digest)> {
+        self.stated.clone().into_iter().collect()
+    }
+
+    /// Tells whether two states that still are differ.
+    pub(crate) fn is_split(&self) -> bool {
+        let mut all = self.living().map(|(_, digest)| digest).chain(self.own);
+        let first = all.next();
+        all.any(|digest| Some(digest) != first)
+    }
+
+    /// Returns what speaks against the state here, if anything does.
+    pub(crate) fn doubt(&self) -> Option<Doubt> {
+        match self.majority() {
+            Some(true_one) => (self.mine()? != true_one).then_some(Doubt::Outvoted),
+            None => self.is_split().then_some(Doubt::Disputed),
+        }
+    }
+
+    /// Returns, once each, those who differ from the majority; without one, from this peer.
+    pub(crate) fn name(&mut self) -> Vec<Member> {
+        let Some(measure) = self.majority().or(self.mine()) else {
+            return Vec::new();
+        };
+        let all = self.living().chain(self.own.map(|own| (self.me, own)));
+        let others = all.filter(|(_, digest)| *digest != measure);
+        let mut others: Vec<Member> = others.map(|(member, _)| member).collect();
+        others.retain(|member| self.named.insert(*member));
+        others
+    }
+
+    /// Returns the digest of the state here; after a new start the others remember it.
+    fn mine(&self) -> Option<Digest> {
+        self.own.or(self.stated.get(&self.me).copied())
+    }
+
+    fn majority(&self) -> Option<Digest> {
+        let has = |digest: &&Digest| {
+            let states = |voter| self.stated.get(&voter) == Some(*digest);
+            self.configuration.quorum(states)
+        };
+        self.stated.values().find(has).copied()
+    }
+
+    fn living(&self) -> impl Iterator<Item = (Member, Digest)> + '_ {
+        let all = self.stated.iter().map(|(member, it)| (*member, *it));
+        all.filter(|(member, _)| !self.gone.contains(member))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::sync::testing::{digest, member, members};
+
+    /// Members 0 to 4 vote.
+    fn tally(me: u8) -> Tally {
+        let configuration = Configuration {
+            voters: members(5),
+            ..Configuration::default()
+        };
+        Tally::new(member(me), configuration)
+    }
+
+    fn says(tally: &mut Tally, from: u8, hash: u8) {
+        tally.hear(member(from), &[(member(from), digest(hash))]);
+    }
+
+    proptest! {
+        #[test]
+        fn the_finding_is_what_counting_the_voters_gives(
+            said in prop::collection::vec(prop::option::of(0_u8..3), 8),
+            me in 0_u8..8,
+        ) {
+            let mut tally = tally(me);
+            for (from, hash) in (0..).zip(&said) {
+                match hash {
+                    Some(hash) if from == me => drop(tally.note_own(digest(*hash), false)),
+                    Some(hash) => says(&mut tally, from, *hash),
+                    None => {}
+                }
+            }
+            let (mine, votes) = (said[usize::from(me)], || said[..5].iter().flatten().copied());
+            let most = (0..3).find(|hash| votes().filter(|it| it == hash).count() >= 3);
+            let kinds: BTreeSet<u8> = votes().chain(mine).collect();
+            let expected = match most {
+                Some(_) if mine.is_some() && mine != most => Some(Doubt::Outvoted),
+                None if kinds.len() > 1 => Some(Doubt::Disputed),
+                _ => None,
+            };
+            prop_assert_eq!(tally.doubt(), expected);
+        }
+    }
+
+    #[test]
+    fn neither_a_copy_nor_a_learners_tale_makes_a_majority() {
+        let mut tally = tally(0);
+        tally.note_own(digest(1), true);
+        // It is hashed when it is served.
+        tally.note_own(digest(1), false);
+        for (from, hash) in [(1, 1), (2, 1), (3, 2)] {
+            says(&mut tally, from, hash);
+        }
+        tally.hear(member(7), &[(member(4), digest(1))]);
+        assert_eq!(tally.doubt(), Some(Doubt::Disputed));
+        tally.hear(member(1), &[(member(4), digest(1))]);
+        assert_eq!(tally.doubt(), None);
+        assert_eq!((tally.name(), tally.name()), (vec![member(3)], vec![]));
+    }
+}
