@@ -60,6 +60,8 @@ struct Walk<'a> {
     nodes: Vec<&'a [Child]>,
     /// The leaf that was entered, and where in it the walk is.
     leaf: Option<(&'a Leaf, usize)>,
+    /// Large values in that leaf before the walk: counted anew each time, a wide one would be slow.
+    large: usize,
     #[cfg(test)]
     entered: usize,
 }
@@ -69,6 +71,7 @@ impl<'a> Walk<'a> {
         let mut walk = Self {
             nodes: vec![std::slice::from_ref(root)],
             leaf: None,
+            large: 0,
             #[cfg(test)]
             entered: 0,
         };
@@ -88,6 +91,7 @@ impl<'a> Walk<'a> {
                 Kind::Leaf(leaf) => {
                     let (Ok(at) | Err(at)) = leaf.search(from);
                     walk.leaf = (at < leaf.len()).then_some((leaf, at));
+                    walk.large = leaf.large_before(at);
                     break;
                 }
             }
@@ -136,7 +140,7 @@ impl<'a> Walk<'a> {
         self.skip();
         match &child.node.kind {
             Kind::Inner(inner) => self.nodes.push(&inner.children),
-            Kind::Leaf(leaf) => self.leaf = Some((leaf, 0)),
+            Kind::Leaf(leaf) => (self.leaf, self.large) = (Some((leaf, 0)), 0),
         }
     }
 
@@ -147,7 +151,10 @@ impl<'a> Walk<'a> {
         }
         let (leaf, at) = self.leaf?;
         self.leaf = (at + 1 < leaf.len()).then_some((leaf, at + 1));
-        Some((leaf.key(at), leaf.value(at)))
+        let entry = leaf.entry(at);
+        let value = leaf.value_of(entry, self.large);
+        self.large += usize::from(entry.large);
+        Some((entry.key, value))
     }
 }
 

@@ -4,7 +4,7 @@ use super::{
     codec::Reader,
     digest::{HASH_LEN, Hash},
     edit::Last,
-    packed::Packed,
+    packed::{Packed, trim},
     value::{Draft, Pieces, ValueRef, nth_hash, piece_count},
 };
 use crate::limits;
@@ -171,7 +171,13 @@ impl Leaf {
     }
 
     pub(super) fn value(&self, at: usize) -> ValueRef<'_> {
-        self.value_of(self.entry(at), self.large_before(at))
+        let entry = self.entry(at);
+        let before = if entry.large {
+            self.large_before(at)
+        } else {
+            0
+        };
+        self.value_of(entry, before)
     }
 
     /// The value of `entry`, before which lie `before` large ones.
@@ -199,6 +205,7 @@ impl Leaf {
         let (was_large, bytes) = (old.large, old.bytes());
         if was_large {
             self.large.remove(before);
+            trim(&mut self.large);
         }
         self.bytes = self.bytes - bytes + draft.bytes();
         self.items.replace(at, &draft.parts());
@@ -215,6 +222,7 @@ impl Leaf {
         if large {
             let before = self.large_before(at);
             self.large.remove(before);
+            trim(&mut self.large);
         }
         self.bytes -= bytes;
         self.items.remove(at);
@@ -224,6 +232,7 @@ impl Leaf {
     pub(super) fn split_off(&mut self, at: usize) -> Self {
         let before = self.large_before(at);
         let large = self.large.split_off(before);
+        trim(&mut self.large);
         let items = self.items.split_off(at);
         let bytes = items.iter().map(|item| Entry::of(item).bytes()).sum();
         self.bytes -= bytes;

@@ -2,7 +2,11 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::{digest::Hash, leaf::Leaf, packed::Packed};
+use super::{
+    digest::Hash,
+    leaf::Leaf,
+    packed::{Packed, trim},
+};
 
 /// A node and its remembered hash.
 #[derive(Debug)]
@@ -154,6 +158,7 @@ impl Inner {
         let mut children = Vec::with_capacity(self.children.len() - at);
         children.push(child);
         children.extend(self.children.drain(at + 1..));
+        trim(&mut self.children);
         Child::inner(self.height, keys, children)
     }
 
@@ -161,7 +166,9 @@ impl Inner {
         if !self.keys.is_empty() {
             self.keys.remove(at.saturating_sub(1));
         }
-        self.children.remove(at)
+        let child = self.children.remove(at);
+        trim(&mut self.children);
+        child
     }
 }
 

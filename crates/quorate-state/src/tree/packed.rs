@@ -95,6 +95,7 @@ impl Packed {
         let removed = span.len();
         let added = self.write(span, parts);
         shift(&mut self.ends[at..], added.wrapping_sub(removed));
+        trim(&mut self.data);
     }
 
     pub(super) fn remove(&mut self, at: usize) {
@@ -160,14 +161,17 @@ impl Packed {
         added
     }
 
-    /// Gives back memory when less than half of it is in use.
     fn trim(&mut self) {
-        if self.data.capacity() > 2 * self.data.len() {
-            self.data.shrink_to(self.data.len() + self.data.len() / 8);
-        }
-        if self.ends.capacity() > 2 * self.ends.len() {
-            self.ends.shrink_to(self.ends.len() + self.ends.len() / 4);
-        }
+        trim(&mut self.data);
+        trim(&mut self.ends);
+    }
+}
+
+/// Gives back memory when less than half of it is in use: else what is left of a node that somebody
+/// made wide would keep the room of all of it.
+pub(super) fn trim<T>(list: &mut Vec<T>) {
+    if list.capacity() > 2 * list.len() {
+        list.shrink_to(list.len() + list.len() / 8);
     }
 }
 
