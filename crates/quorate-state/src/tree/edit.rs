@@ -9,7 +9,7 @@ use std::{ops::Deref, sync::Arc};
 use super::{
     leaf::Leaf,
     node::{Child, Inner, Kind, Node, edit, take},
-    packed::Packed,
+    packed::{Packed, compare},
     salt::Salt,
     value::{Draft, ValueRef},
 };
@@ -83,7 +83,10 @@ fn put(child: &mut Child, key: &[u8], end: Option<&[u8]>, in_leaf: InLeaf<'_>) -
         }
         Kind::Inner(inner) => inner,
     };
-    let at = inner.covering(key);
+    // Keys often come in their order: at the tree's end, one look may save the search.
+    let last = inner.keys.len();
+    let behind = end.is_none() && last > 0 && compare(inner.keys.get(last - 1), key).is_le();
+    let at = if behind { last } else { inner.covering(key) };
     let end = (at < inner.keys.len()).then(|| inner.keys.get(at)).or(end);
     let below = &mut inner.children[at];
     let (count, bytes) = (below.count, below.bytes);

@@ -4,7 +4,7 @@ use super::{
     codec::Reader,
     digest::{HASH_LEN, Hash},
     edit::Last,
-    packed::{Packed, trim},
+    packed::{Packed, compare, trim},
     value::{Draft, Pieces, ValueRef, nth_hash, piece_count},
 };
 use crate::limits;
@@ -149,7 +149,7 @@ impl Leaf {
 
     /// Where `key` is, or where it belongs.
     pub(super) fn search(&self, key: &[u8]) -> Result<usize, usize> {
-        self.items.search(|item| Entry::key_of(item).cmp(key))
+        self.items.search(|item| compare(Entry::key_of(item), key))
     }
 
     /// The large values, in the order of their items.

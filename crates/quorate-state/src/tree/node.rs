@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use super::{
     digest::Hash,
     leaf::Leaf,
-    packed::{Packed, trim},
+    packed::{Packed, compare, trim},
 };
 
 /// A node and its remembered hash.
@@ -142,7 +142,8 @@ impl Child {
 impl Inner {
     /// The child whose span contains `key`.
     pub(super) fn covering(&self, key: &[u8]) -> usize {
-        self.keys.partition_point(|first| first <= key)
+        self.keys
+            .partition_point(|first| compare(first, key).is_le())
     }
 
     /// Inserts `child`, which begins with `key`, after the child at `at`.

@@ -44,6 +44,7 @@ impl Packed {
         &self.data
     }
 
+    #[inline]
     pub(super) fn get(&self, at: usize) -> &[u8] {
         &self.data[self.span(at)]
     }
@@ -167,6 +168,21 @@ impl Packed {
     }
 }
 
+/// Compares as slices do, eight bytes at a time: for usual keys, calling the system's comparison
+/// costs more than comparing.
+#[inline]
+pub(super) fn compare(mut a: &[u8], mut b: &[u8]) -> Ordering {
+    while let (Some((x, after_x)), Some((y, after_y))) =
+        (a.split_first_chunk(), b.split_first_chunk())
+    {
+        if x != y {
+            return u64::from_be_bytes(*x).cmp(&u64::from_be_bytes(*y));
+        }
+        (a, b) = (after_x, after_y);
+    }
+    a.iter().cmp(b)
+}
+
 /// Gives back memory when less than half of it is in use: else what is left of a node that somebody
 /// made wide would keep the room of all of it.
 pub(super) fn trim<T>(list: &mut Vec<T>) {
@@ -190,10 +206,23 @@ fn with_room<T: Copy>(list: &[T]) -> Vec<T> {
     copy
 }
 
-/// Makes room for `more`, by an eighth at a time: a vector's own doubling would leave a third of
-/// all memory unused.
+/// Makes room for `more`, by an eighth or a few at a time: a vector's own doubling would leave a
+/// third of all memory unused.
 fn reserve<T>(list: &mut Vec<T>, more: usize) {
     if list.capacity() - list.len() < more {
-        list.reserve_exact(more.max(list.len() / 8));
+        list.reserve_exact(more.max(list.len() / 8).max(4));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn keys_compare_as_slices_do(both in "[ab]{0,20}", a in "[\0a]{0,12}", b in "[\0a]{0,12}") {
+            let (a, b) = (format!("{both}{a}"), format!("{both}{b}"));
+            prop_assert_eq!(super::compare(a.as_bytes(), b.as_bytes()), a.cmp(&b));
+        }
     }
 }
