@@ -6,9 +6,9 @@
 //!
 //! Read in this order: [`tree`] (the structure under everything), [`tree::chunk`] and
 //! [`tree::assembly`] (moving it between peers), [`space`] (who owns which keys), [`machine`] (what
-//! commands may do, in bytes), [`typed`] and [`table`] (machines as applications write them),
-//! [`opaque`] (those whose state is no set of items), [`collections`] (the machine most groups
-//! run), [`replica`] (what the core talks to).
+//! commands may do, in bytes), [`typed`], [`table`] and [`sequence`] (machines as applications
+//! write them), [`opaque`] (those whose state is no set of items), [`collections`] (the machine
+//! most groups run), [`replica`] (what the core talks to).
 
 #![forbid(unsafe_code)]
 
@@ -18,6 +18,7 @@ pub mod limits;
 pub mod machine;
 pub mod opaque;
 pub mod replica;
+pub mod sequence;
 pub mod space;
 pub mod staged;
 pub mod table;
@@ -30,5 +31,6 @@ pub use collections::Collections;
 pub use machine::{ApplyContext, Change, Machine, View};
 pub use opaque::OpaqueMachine;
 pub use replica::{Errand, Fork, Replica};
+pub use sequence::{ItemId, Sequence, SequenceError};
 pub use table::{ItemError, Table};
 pub use typed::{StateMachine, Typed};

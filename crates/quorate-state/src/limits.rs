@@ -40,6 +40,18 @@ pub const HASH_SLICE: usize = 256 << 10;
 /// Nodes freed in one slice: some hundred microseconds.
 pub const SWEEP_SLICE: usize = 256;
 
+// The limits of a sequence's pages decide what is written: with others, digests would differ.
+
+/// Lines of a page at most: some 250 bytes to write anew, and four heights for a million items.
+pub const SEQUENCE_PAGE: usize = 64;
+
+/// Lines of a page below the top at least: well below half, so that inserts and removals in turns
+/// do not divide and join it each time.
+pub const SEQUENCE_PAGE_LEAST: usize = SEQUENCE_PAGE / 4;
+
+/// The height of a page: below a higher one would be more items than can be counted.
+pub const SEQUENCE_HEIGHT: u8 = 15;
+
 // The limits of the client table decide what is applied, on every peer alike: a peer with other
 // numbers would diverge. To change one is to change what the log means.
 

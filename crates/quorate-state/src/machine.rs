@@ -76,6 +76,11 @@ impl<'a> View<'a> {
         self.tree.get(own)
     }
 
+    /// Returns how many items the tree has, whoever owns them; O(1).
+    pub(crate) fn all_items(&self) -> u64 {
+        self.tree.len()
+    }
+
     /// Returns the state of a [`crate::OpaqueMachine`], if it is of this type.
     pub fn opaque<S: 'static>(&self) -> Option<&'a S> {
         self.tree.opaque()?.get()

@@ -156,7 +156,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     }
 }
 
-fn refusal(error: InsertError) -> ItemError {
+pub(crate) fn refusal(error: InsertError) -> ItemError {
     match error {
         InsertError::KeyTooLong { .. } => ItemError::Key,
         InsertError::ValueTooLong { .. } => ItemError::Value,

@@ -186,7 +186,8 @@ pub use quorate_core::{
 pub use quorate_net::{ALPN, Address, Switchboard, Transport, Tuning, iroh, presets, with_causes};
 pub use quorate_state::collections::{Key, KeyReader, KeyWriter, Lookup, Refusal as WriteRefusal};
 pub use quorate_state::{
-    ApplyContext, Collections, ItemError, OpaqueMachine, StateMachine, Table, View,
+    ApplyContext, Collections, ItemError, ItemId, OpaqueMachine, Sequence, SequenceError,
+    StateMachine, Table, View,
 };
 pub use read::{Read, ReadError, Reading};
 pub use recovery::RecoveryReport;
