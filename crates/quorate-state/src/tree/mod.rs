@@ -34,6 +34,7 @@ mod familiar;
 mod graveyard;
 mod iter;
 mod leaf;
+mod memory;
 mod node;
 mod opaque;
 pub mod outline;
@@ -257,12 +258,6 @@ impl Tree {
         let found = found.or_else(|| self.from_key(prefix).next());
         found.filter(|(key, _)| key.starts_with(prefix))
     }
-
-    /// Returns the bytes of memory that the tree needs beyond keys and values, without counting
-    /// what the allocator adds; O(n), for measurements.
-    pub fn overhead(&self) -> u64 {
-        overhead(&self.root)
-    }
 }
 
 fn check_lengths(key: &[u8], value: &[u8]) -> Result<(), InsertError> {
@@ -273,26 +268,4 @@ fn check_lengths(key: &[u8], value: &[u8]) -> Result<(), InsertError> {
         return Err(InsertError::ValueTooLong { len: value.len() });
     }
     Ok(())
-}
-
-fn overhead(child: &Child) -> u64 {
-    // The two counters of an Arc come on top of the node.
-    let own = size_of::<node::Node>() + 2 * size_of::<usize>();
-    match &child.node.kind {
-        Kind::Leaf(leaf) => {
-            let inline: u64 = leaf.entries().filter(|e| !e.large).map(|e| e.bytes()).sum();
-            let large: u64 = leaf
-                .entries()
-                .filter(|e| e.large)
-                .map(|e| e.key.len() as u64)
-                .sum();
-            own as u64 + leaf.overhead() as u64 + leaf.encoded().len() as u64 - inline - large
-        }
-        Kind::Inner(inner) => {
-            let list = inner.children.capacity() * size_of::<Child>();
-            let keys = inner.keys.overhead() + inner.keys.data().len();
-            let below: u64 = inner.children.iter().map(overhead).sum();
-            (own + list + keys) as u64 + below
-        }
-    }
 }

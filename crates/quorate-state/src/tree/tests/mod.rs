@@ -2,6 +2,7 @@
 
 mod familiar;
 mod golden;
+mod hostile;
 mod model;
 mod section;
 mod spec;

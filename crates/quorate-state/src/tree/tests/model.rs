@@ -160,12 +160,16 @@ proptest! {
         model in model(), key in any::<Index>(), value in any::<u8>()
     ) {
         let before = build(&model);
+        before.digest();
         let mut after = before.clone();
         after.insert(key.get(keys()).as_slice(), &[value]).unwrap();
         // At most the way to the leaf, and on a split as many nodes again.
         let height = before.root.node.height().max(after.root.node.height());
         let fresh = nodes(&after).difference(&nodes(&before)).count();
         prop_assert!(fresh <= 2 * (usize::from(height) + 1), "{fresh} at height {height}");
+        prop_assert_eq!(after.unshared().0, fresh as u64);
+        // The next digest hashes these nodes and no others.
+        prop_assert_eq!(unhashed(&after.root), fresh);
         // Nothing to remove touches nothing.
         let mut same = before.clone();
         prop_assert!(same.remove(b"absent").is_none());
@@ -211,7 +215,15 @@ proptest! {
     }
 }
 
-fn nodes(tree: &Tree) -> std::collections::BTreeSet<usize> {
+fn unhashed(child: &Child) -> usize {
+    let below = match &child.node.kind {
+        Kind::Inner(inner) => inner.children.iter().map(unhashed).sum(),
+        Kind::Leaf(_) => 0,
+    };
+    below + usize::from(child.node.hash.get().is_none())
+}
+
+pub(super) fn nodes(tree: &Tree) -> std::collections::BTreeSet<usize> {
     fn add(child: &Child, nodes: &mut std::collections::BTreeSet<usize>) {
         nodes.insert(std::sync::Arc::as_ptr(&child.node) as usize);
         if let Kind::Inner(inner) = &child.node.kind {

@@ -1,0 +1,58 @@
+//! What a tree occupies, and how much of it is its own: for measurements.
+//!
+//! Nodes are asked, not the operating system, which cannot tell one tree from another and counts
+//! what was freed long ago. So what the allocator adds is left out.
+
+use std::sync::Arc;
+
+use super::{
+    Tree,
+    node::{Child, Kind, Node},
+};
+
+impl Tree {
+    /// Returns the bytes of memory that the tree needs beyond keys and values; O(n).
+    pub fn overhead(&self) -> u64 {
+        overhead(&self.root)
+    }
+
+    /// Returns how many nodes no other tree shares, and their bytes without large values.
+    ///
+    /// Of a snapshot, that is what it costs to keep it. Costs a look at each of these nodes.
+    pub fn unshared(&self) -> (u64, u64) {
+        let (mut nodes, mut bytes, mut open) = (0, 0, vec![&self.root]);
+        while let Some(child) = open.pop() {
+            if Arc::strong_count(&child.node) == 1 {
+                nodes += 1;
+                bytes += size(&child.node);
+                if let Kind::Inner(inner) = &child.node.kind {
+                    open.extend(&inner.children);
+                }
+            }
+        }
+        (nodes, bytes)
+    }
+}
+
+fn overhead(child: &Child) -> u64 {
+    let own = size(&child.node);
+    match &child.node.kind {
+        Kind::Leaf(leaf) => {
+            let large: u64 = leaf.entries().filter(|e| e.large).map(|e| e.len).sum();
+            own - (leaf.bytes() - large)
+        }
+        Kind::Inner(inner) => own + inner.children.iter().map(overhead).sum::<u64>(),
+    }
+}
+
+fn size(node: &Node) -> u64 {
+    let lists = match &node.kind {
+        Kind::Leaf(leaf) => leaf.overhead() + leaf.encoded().len(),
+        Kind::Inner(inner) => {
+            let keys = inner.keys.overhead() + inner.keys.data().len();
+            keys + inner.children.capacity() * size_of::<Child>()
+        }
+    };
+    // The two counters of an Arc come on top of the node.
+    (size_of::<Node>() + 2 * size_of::<usize>() + lists) as u64
+}

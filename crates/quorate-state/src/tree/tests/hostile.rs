@@ -1,0 +1,116 @@
+//! Who chooses keys by their levels, or makes all values equal, bends neither content nor memory.
+
+use quorate_core::{Cursor, Index, Term};
+
+use super::{model::nodes, transfer::fetch, *};
+use crate::{ApplyContext, Sequence, limits, tree::Assembly};
+
+/// A key of this level that sorts by `place`.
+fn ground(place: u32, level: u8) -> Vec<u8> {
+    (0_u64..)
+        .map(|attempt| (u64::from(place) << 32 | attempt).to_be_bytes())
+        .find(|key| SALT.level(key) == level)
+        .unwrap()
+        .to_vec()
+}
+
+/// Checks that a tree is that of its content, in not much more memory than one built at once.
+#[track_caller]
+fn sound(tree: &Tree) {
+    let model = content(tree);
+    assert_eq!(spec::shape(tree), spec::shape_of(&model));
+    assert_eq!(tree.digest().0, spec::digest_of(&model));
+    let (has, needs) = (tree.overhead(), build(&model).overhead());
+    assert!(has <= 2 * needs, "{has} bytes where {needs} do");
+}
+
+#[test]
+fn keys_of_one_level_make_a_tree_that_can_be_fetched() {
+    for (level, len) in [(0, 5_000), (1, 2_000), (2, 100), (3, 8)] {
+        let (mut tree, mut model) = (Tree::new(SALT), Model::new());
+        for key in (0..len).map(|i| ground(i * 7 % len, level)) {
+            tree.insert(&key, &[level; 60]).unwrap();
+            model.insert(key, vec![level; 60]);
+        }
+        assert_eq!(tree.root.node.height(), level);
+        sound(&tree);
+        let mut assembly = Assembly::new(tree.digest(), tree.len(), SALT);
+        fetch(&mut assembly, &tree, || (500, 1 << 20));
+        assert_eq!(content(&assembly.finish().unwrap()), model);
+    }
+}
+
+/// What stayed of a wide node that was cut near its front kept the room of all of it, and so with
+/// each further cut: memory grew with the square of the items.
+#[test]
+fn a_wide_node_that_is_cut_again_and_again_gives_its_room_back() {
+    let large = vec![0; limits::INLINE_VALUE as usize + 1];
+    for (level, value) in [(1, &[][..]), (0, &large)] {
+        let mut tree = Tree::new(SALT);
+        for place in 0..300 {
+            tree.insert(&ground(2 * place, level), value).unwrap();
+        }
+        for place in 0..100 {
+            tree.insert(&ground(2 * place + 1, level + 1), b"").unwrap();
+        }
+        sound(&tree);
+    }
+}
+
+#[test]
+fn a_wide_node_that_is_emptied_gives_its_room_back() {
+    let large = vec![0; limits::INLINE_VALUE as usize + 1];
+    for (level, value) in [(1, &[][..]), (0, &large)] {
+        let keys = (0..300).map(|place| ground(place, level));
+        let model: Model = keys.map(|key| (key, value.to_vec())).collect();
+        let mut tree = build(&model);
+        for key in model.keys().skip(3) {
+            tree.remove(key).unwrap();
+        }
+        sound(&tree);
+    }
+}
+
+#[test]
+fn values_that_shrink_give_their_room_back() {
+    let mut tree = Tree::new(SALT);
+    for len in [10_000, 1] {
+        for key in inner_keys(50) {
+            tree.insert(&key, &vec![0; len]).unwrap();
+        }
+    }
+    sound(&tree);
+}
+
+#[test]
+fn differences_in_a_wide_leaf_have_the_right_large_values() {
+    let keys = inner_keys(12);
+    let value = |at: usize| vec![at as u8; 1 + at % 2 * limits::INLINE_VALUE as usize];
+    let tree = build(&keys.iter().cloned().zip((0..).map(value)).collect());
+    let empty = Tree::new(SALT);
+    for (from, key) in keys.iter().enumerate() {
+        let found = empty.differences_from(&tree, key);
+        assert!(
+            found
+                .map(|item| item.new.unwrap().to_bytes())
+                .eq((from..12).map(value))
+        );
+    }
+}
+
+#[test]
+fn equal_items_of_a_sequence_make_a_usual_tree_of_which_an_insert_changes_little() {
+    let insert = |tree: &mut Tree, rank| {
+        let cx = &mut ApplyContext::new(tree, Cursor::new(Term(1), Index(1)), 1, None);
+        Sequence::new(1).insert(cx, rank, &0_u8).unwrap();
+    };
+    let mut tree = Tree::new(SALT);
+    (0..10_000).for_each(|len| insert(&mut tree, len / 2));
+    assert!((16..32).contains(&(tree.len() / spec::leaves(&tree).count() as u64)));
+    for _ in 0..100 {
+        let before = tree.clone();
+        insert(&mut tree, 3_000);
+        let fresh = nodes(&tree).difference(&nodes(&before)).count();
+        assert!(fresh <= 16, "{fresh} of some 450 nodes");
+    }
+}
