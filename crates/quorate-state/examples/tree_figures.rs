@@ -12,11 +12,11 @@
     clippy::print_stdout
 )]
 
-use std::{
-    hint::black_box,
-    time::{Duration, Instant},
-};
+mod common;
 
+use std::{hint::black_box, time::Duration};
+
+use common::{Timer, scatter};
 use quorate_state::tree::{Assembly, Builder, Graveyard, Salt, Tree, chunk::Want};
 
 const SALT: Salt = Salt([42; 32]);
@@ -38,12 +38,6 @@ fn main() {
     transfer(&tree);
     build(&tree);
     free(tree);
-}
-
-/// A fixed permutation of 64 bits: neighbours end up far apart.
-fn scatter(i: u64) -> u64 {
-    let mixed = (i ^ (i >> 31)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9)
 }
 
 fn value(i: u64) -> [u8; VALUE] {
@@ -221,39 +215,6 @@ fn rate(name: &str, count: u64, start: Timer) {
         "{name}: {seconds:.3} s, {:.0} per second",
         count as f64 / seconds
     );
-}
-
-/// Several of the ticks in which the operating system counts processor time.
-const TICKS: Duration = Duration::from_millis(50);
-
-/// Measures the time for which this thread has a processor, or else the time that passes.
-struct Timer {
-    started: Instant,
-    used: Option<Duration>,
-}
-
-impl Timer {
-    fn start() -> Self {
-        Self {
-            used: used(),
-            started: Instant::now(),
-        }
-    }
-
-    fn elapsed(&self) -> Duration {
-        let passed = self.started.elapsed();
-        match (used(), self.used) {
-            // The system counts in ticks: what is shorter is measured by the clock.
-            (Some(now), Some(then)) if passed > TICKS => now - then,
-            _ => passed,
-        }
-    }
-}
-
-fn used() -> Option<Duration> {
-    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
-    let nanoseconds = stat.split(' ').next()?.parse().ok()?;
-    Some(Duration::from_nanos(nanoseconds))
 }
 
 /// Bytes of memory that the process occupies, where the operating system tells.
