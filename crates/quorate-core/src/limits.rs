@@ -164,6 +164,12 @@ const _: () = assert!(STAGED_BYTES > UNCOMMITTED_BYTES + COMMAND);
 /// Providers one session asks; the leader and the voters find room beyond that.
 pub const PROVIDERS: usize = 64;
 
+/// Other late peers that one session shares the work with: each is told of every chunk.
+pub const FELLOWS: usize = 32;
+
+/// Ranges of which a late peer says that it holds them: about two for each stripe, in a kilobyte.
+pub const HELD_RANGES: usize = 2 * FELLOWS;
+
 /// Anchors one session remembers: what so many providers may keep.
 pub const ANCHORS: usize = PROVIDERS * SNAPSHOTS;
 

@@ -33,6 +33,10 @@ pub struct GroupProfile {
     pub reserve_bytes: u64,
     /// How long a snapshot is kept after its last valid fetch.
     pub snapshot_ttl: Duration,
+    /// How many bytes snapshots may keep in memory that the state has dropped; beyond, those go
+    /// that nobody fetches from, and no new one is cut.
+    #[serde(default = "pinned_bytes", skip_serializing_if = "pins_as_usual")]
+    pub pinned_bytes: u64,
     /// How many items a session asks for at once.
     pub batch_items: u64,
     /// How many bytes a session asks for at once; a leader has others replay a gap that is larger.
@@ -104,6 +108,7 @@ impl GroupProfile {
             reserve_entries: 8_192,
             reserve_bytes: 8 << 20,
             snapshot_ttl: Duration::from_secs(10),
+            pinned_bytes: pinned_bytes(),
             batch_items: 2_000,
             batch_bytes: 1 << 20,
             request_timeout: Duration::from_secs(15),
@@ -177,6 +182,14 @@ impl Default for GroupProfile {
     fn default() -> Self {
         Self::lan()
     }
+}
+
+fn pinned_bytes() -> u64 {
+    1 << 30
+}
+
+fn pins_as_usual(bytes: &u64) -> bool {
+    *bytes == pinned_bytes()
 }
 
 #[cfg(test)]

@@ -65,6 +65,12 @@ pub enum StateOp {
         /// Which snapshot.
         anchor: Cursor,
     },
+    /// Counts, in a bounded slice, what the snapshot at `anchor` does not share with the next newer
+    /// one, or with the state; answered by [`StateDone::Weighed`].
+    Weigh {
+        /// Which snapshot.
+        anchor: Cursor,
+    },
     /// Forgets the snapshot at `anchor`; freed in slices by [`StateOp::Sweep`].
     ///
     /// Answered by nothing.
@@ -74,7 +80,8 @@ pub enum StateOp {
     },
     /// Frees a bounded slice of what was forgotten; answered by [`StateDone::Swept`].
     Sweep,
-    /// Reads a range of the snapshot at `anchor` for a fetch; answered by [`StateDone::Read`].
+    /// Reads a range of the snapshot at `anchor` for a fetch, or of what has come of it if it is
+    /// being restored; answered by [`StateDone::Read`].
     Read {
         /// Names the fetch in the answer.
         fetch: FetchId,
@@ -232,6 +239,13 @@ pub enum StateDone {
         anchor: Cursor,
         /// Its digest, once the last slice is done.
         digest: Option<Digest>,
+    },
+    /// A slice of a snapshot was weighed.
+    Weighed {
+        /// Which snapshot.
+        anchor: Cursor,
+        /// The bytes that it pins, once the last slice is done; 0 if it is gone.
+        pinned: Option<u64>,
     },
     /// A slice of what was forgotten was freed.
     Swept {

@@ -290,6 +290,10 @@ fn draw_profile(storage: Storage, nodes: usize, on: &Features, seed: u64) -> Gro
     if nodes > 2 && profile.voters == 1 && dice.coin() {
         profile.voters = 3;
     }
+    let dice = &mut Dice::new(seed, "pinned", 0);
+    if dice.below(4) == 0 {
+        profile.pinned_bytes = dice.scaled(1 << 10, 1 << 20);
+    }
     let dice = &mut Dice::new(seed, "pace", 0);
     for (rate, wait) in [
         (&mut profile.catch_up_rate, profile.snapshot_ttl),

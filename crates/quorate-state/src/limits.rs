@@ -40,6 +40,9 @@ pub const HASH_SLICE: usize = 256 << 10;
 /// Nodes freed in one slice: some hundred microseconds.
 pub const SWEEP_SLICE: usize = 256;
 
+/// Nodes of a snapshot that are looked for in the state in one slice: some hundred microseconds.
+pub const WEIGH_SLICE: usize = 256;
+
 // The limits of a sequence's pages decide what is written: with others, digests would differ.
 
 /// Lines of a page at most: some 250 bytes to write anew, and four heights for a million items.

@@ -35,7 +35,7 @@ use crate::{
     limits,
     machine::{ApplyContext, Change, Machine, View},
     space,
-    tree::{Assembly, Digesting, Familiar, Graveyard, Salt, Tree, chunk::Want},
+    tree::{Assembly, Digesting, Familiar, Graveyard, Salt, Tree, Weighing, chunk::Want},
 };
 
 /// A machine, its state, and the snapshots and restores of that state.
@@ -71,6 +71,7 @@ struct Snapshot {
     tree: Tree,
     /// The digest under way; nothing once it is known, the tree remembers it then.
     digesting: Option<Digesting>,
+    weighing: Option<Weighing>,
 }
 
 /// A copy is the same state at the same point, and goes on by itself; it shares every node until
@@ -228,6 +229,7 @@ impl Replica {
             StateOp::Recall { names } => Some(self.recall(&names)),
             StateOp::Cut { anchor } => self.cut(anchor),
             StateOp::Hash { anchor } => Some(self.hash(anchor)),
+            StateOp::Weigh { anchor } => Some(self.weigh(anchor)),
             StateOp::Forget { anchor } => {
                 self.forget(anchor);
                 None
@@ -417,11 +419,24 @@ impl Replica {
         StateDone::Hashed { anchor, digest }
     }
 
+    fn weigh(&mut self, anchor: Cursor) -> StateDone {
+        let mut from_there = self.snapshots.range_mut(anchor..);
+        let mut pinned = Some(0);
+        if let Some((_, snapshot)) = from_there.next().filter(|(at, _)| **at == anchor) {
+            let newer = from_there.next().map(|(_, newer)| &newer.tree);
+            let begun = snapshot.weighing.take();
+            let mut weighing = begun.unwrap_or_else(|| Weighing::new(&snapshot.tree));
+            pinned = weighing.advance(newer.unwrap_or(self.state.machines()), limits::WEIGH_SLICE);
+            snapshot.weighing = pinned.is_none().then_some(weighing);
+        }
+        StateDone::Weighed { anchor, pinned }
+    }
+
     fn forget(&mut self, anchor: Cursor) {
         self.errands.forget(anchor);
         if let Some(snapshot) = self.snapshots.remove(&anchor) {
             // The digest under way shares the snapshot's nodes: it must not be their last owner.
-            drop(snapshot.digesting);
+            drop((snapshot.digesting, snapshot.weighing));
             self.graveyard.bury(snapshot.tree);
         }
     }
@@ -433,7 +448,8 @@ impl Replica {
         max_items: u64,
         max_bytes: u64,
     ) -> Option<(Bytes, u64)> {
-        let tree = &self.snapshots.get(&anchor)?.tree;
+        let tree = self.snapshots.get(&anchor).map(|snapshot| &snapshot.tree);
+        let restore = self.restore.as_ref().filter(|it| it.anchor == anchor);
         match part {
             Part::Items { start, end, offset } => {
                 let want = Want {
@@ -443,7 +459,10 @@ impl Replica {
                     max_items,
                     max_bytes,
                 };
-                let chunk = tree.read_range(&want).ok()?;
+                let chunk = match tree {
+                    Some(tree) => tree.read_range(&want).ok()?,
+                    None => restore?.assembly.read_range(&want)?,
+                };
                 let items = match chunk.next_offset {
                     // The last part of a leaf brings its items.
                     Some(_) => 0,
@@ -453,9 +472,12 @@ impl Replica {
             }
             Part::Outline { start, end, told } => {
                 let nodes = max_items.min(WIDE_OUTLINE_NODES);
-                Some((tree.read_outline((start, end), nodes, told).ok()?, 0))
+                Some((tree?.read_outline((start, end), nodes, told).ok()?, 0))
             }
-            Part::Piece { rank, piece } => Some((tree.read_piece(rank, piece).ok()?, 0)),
+            Part::Piece { rank, piece } => match tree {
+                Some(tree) => Some((tree.read_piece(rank, piece).ok()?, 0)),
+                None => Some((restore?.assembly.read_piece(rank, piece)?, 0)),
+            },
         }
     }
 

@@ -81,6 +81,7 @@ struct Gauges {
     waiting: Arc<Gauge>,
     session: Arc<Gauge>,
     snapshots: Arc<Gauge>,
+    pinned: Arc<Gauge>,
 }
 
 #[derive(Debug)]
@@ -133,6 +134,7 @@ impl Meter {
                 waiting: group.waiting_requests.get_or_create(&of),
                 session: sync.session_active.get_or_create(&of),
                 snapshots: sync.snapshots_held.get_or_create(&of),
+                pinned: sync.pinned_bytes.get_or_create(&of),
             },
             counters: Counters {
                 leader_changes: group.leader_changes.get_or_create(&of),
@@ -212,6 +214,7 @@ impl Meter {
         gauges.waiting.set(number(view.waiting));
         gauges.session.set(i64::from(view.session().is_some()));
         gauges.snapshots.set(number(view.snapshots().len()));
+        gauges.pinned.set(number(view.pinned_bytes()));
         for ((role, _), gauge) in ROLES.iter().zip(&self.roles) {
             gauge.set(i64::from(*role == view.role));
         }

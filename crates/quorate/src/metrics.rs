@@ -38,6 +38,7 @@ use crate::{
 /// | `quorate_sync_fetched_bytes_total` | group, provider | bytes that it brought |
 /// | `quorate_sync_fetched_items_total` | group, provider | items that it brought |
 /// | `quorate_sync_snapshots_held`, `_snapshots_cut_total` | group | snapshots kept for others |
+/// | `quorate_sync_pinned_bytes` | group | what they keep in memory that the state does not |
 /// | `quorate_sync_served_chunks_total`, `_served_bytes_total` | group | parts of them sent |
 /// | `quorate_checkpoint_index` | group | up to where the latest checkpoint here goes |
 /// | `quorate_checkpoints_kept`, `_written_total` | group | those there are; those written |
@@ -158,6 +159,8 @@ pub(crate) struct SyncMetrics {
     pub(crate) fetched_items: Family<OfProvider, Counter>,
     /// Snapshots that are kept for others
     pub(crate) snapshots_held: Family<OfGroup, Gauge>,
+    /// Bytes that they keep in memory and the state does not
+    pub(crate) pinned_bytes: Family<OfGroup, Gauge>,
     /// Snapshots that were cut for others
     pub(crate) snapshots_cut: Family<OfGroup, Counter>,
     /// Parts of snapshots that were read for others

@@ -67,6 +67,8 @@ pub struct GroupStatus {
     pub learners: Vec<(PeerId, WhyLearner)>,
     /// Where the snapshots that it keeps for others were cut.
     pub snapshots: Vec<Cursor>,
+    /// About how many bytes they keep in memory that its state does not.
+    pub pinned_bytes: u64,
     /// The peer that was refused last, and why; a wrong group key shows here.
     pub refused: Option<(PeerId, CloseCode)>,
     /// A peer, maybe this one, whose digest was not the others' for the same cursor, and that
@@ -138,6 +140,7 @@ impl GroupStatus {
             peers: Arc::default(),
             learners: Vec::new(),
             snapshots: Vec::new(),
+            pinned_bytes: 0,
             refused: None,
             diverged: None,
             doubt: None,
@@ -254,6 +257,7 @@ impl GroupStatus {
             peers: Arc::clone(shown.peers),
             learners: shown.members.iter().filter_map(why).collect(),
             snapshots: view.snapshots().collect(),
+            pinned_bytes: view.pinned_bytes(),
             refused: self.refused,
             diverged: self.diverged,
             doubt: view.doubt(),

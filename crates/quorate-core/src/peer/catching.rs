@@ -152,9 +152,9 @@ impl Group {
             wishes,
             ..
         } = &mut self.syncing;
-        let mut terms = None;
+        let (mut terms, mut fellows) = (None, Vec::new());
         if let Some(catching) = catching.as_mut().filter(|c| c.session.id() == session) {
-            terms = catching.session.terms();
+            (terms, fellows) = (catching.session.terms(), catching.session.fellows());
             catching
                 .session
                 .on_installed(now.time, restored.as_deref(), wishes);
@@ -167,6 +167,10 @@ impl Group {
         if let Some(terms) = terms {
             self.on_restored_digest(restored.anchor, terms.digest, out);
         }
+        let Syncing {
+            provider, wishes, ..
+        } = &mut self.syncing;
+        provider.keep_for(now.time, restored.anchor, fellows, wishes);
         self.stand_at(now, *restored, out);
     }
 

@@ -62,6 +62,7 @@ impl Group {
                 bytes,
             } => {
                 self.applier.applied(last, items, bytes);
+                self.syncing.provider.on_applied(now.time, last);
                 if let Some(raft) = &mut self.raft {
                     raft.note_state(bytes);
                     raft.applied(last, outcomes, out);

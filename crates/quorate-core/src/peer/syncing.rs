@@ -25,7 +25,7 @@ use super::{catching::Catching, divergence::Divergence, group::Group};
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Syncing {
     pub(super) requests: Requests,
-    provider: Provider,
+    pub(super) provider: Provider,
     pub(super) session: Option<Catching>,
     pub(super) divergence: Divergence,
     /// The commit index at which this peer started: older markers are nobody's any more.
@@ -98,6 +98,13 @@ impl Syncing {
         }
     }
 
+    fn on_fetch(&mut self, now: Time, request: FetchRequest) {
+        let session = self.session.as_ref().map(|catching| &catching.session);
+        let restoring = session.and_then(|it| Some((it.anchor()?, it.terms()?.items)));
+        self.provider.note_restoring(restoring);
+        self.provider.on_fetch(now, request, &mut self.wishes);
+    }
+
     fn phase(&self) -> Option<Phase> {
         self.session
             .as_ref()
@@ -135,6 +142,16 @@ impl Group {
                 stated,
                 asks,
             } => self.on_digests(from, anchor, (stated, asks), out),
+            Message::Holds {
+                anchor,
+                digest,
+                ranks,
+            } => {
+                if let Some(Catching { session, .. }) = &mut self.syncing.session {
+                    let wishes = &mut self.syncing.wishes;
+                    session.on_holds(now.time, from, (anchor, digest), &ranks, wishes);
+                }
+            }
             Message::Fetch {
                 session,
                 fetch,
@@ -152,10 +169,7 @@ impl Group {
                     max_items,
                     max_bytes,
                 };
-                let Syncing {
-                    provider, wishes, ..
-                } = &mut self.syncing;
-                provider.on_fetch(now.time, request, wishes);
+                self.syncing.on_fetch(now.time, request);
             }
             other => return self.on_session_message(now.time, from, other, out),
         }
@@ -226,6 +240,12 @@ impl Group {
                     provider, wishes, ..
                 } = &mut self.syncing;
                 provider.on_read(time, fetch, chunk, wishes);
+            }
+            StateDone::Weighed { anchor, pinned } => {
+                let Syncing {
+                    provider, wishes, ..
+                } = &mut self.syncing;
+                provider.on_weighed(time, anchor, pinned, wishes);
             }
             StateDone::Swept { more } => {
                 let Syncing {
@@ -386,6 +406,11 @@ impl Group {
                 SyncOut::State(StateOp::Install { session }) => self.install(session, out),
                 SyncOut::State(op) => out.state.push(op),
                 SyncOut::Send { to, message } => out.send(to, message),
+                SyncOut::Announce(message) => {
+                    for peer in &self.peers {
+                        out.send(*peer, message.clone());
+                    }
+                }
                 SyncOut::Chunk {
                     to,
                     session,

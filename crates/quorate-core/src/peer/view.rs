@@ -140,6 +140,11 @@ impl<'a> GroupView<'a> {
         self.group.syncing.anchors()
     }
 
+    /// Returns how many bytes they keep in memory that the state does not, as last weighed.
+    pub fn pinned_bytes(&self) -> u64 {
+        self.group.syncing.provider.pinned_bytes()
+    }
+
     /// Returns what speaks against the state here, and at which anchor: nothing is applied to it.
     pub fn doubt(&self) -> Option<(Doubt, Cursor)> {
         self.group.syncing.divergence.doubt

@@ -232,6 +232,7 @@ impl Conversation {
         let untried = self.matched >= self.referred;
         if untried {
             (self.mode, self.referred) = (Mode::Refer(upto), upto);
+            self.window.unlearn();
         }
         untried
     }

@@ -170,6 +170,11 @@ impl Window {
         self.resend_at = Time::NEVER;
     }
 
+    /// Forgets how long answers took: the last one may have waited for a peer that was away.
+    pub(crate) fn unlearn(&mut self) {
+        self.patience = Duration::ZERO;
+    }
+
     /// Forgets that an answer is waited for.
     pub(crate) fn wait_no_more(&mut self) {
         self.waiting_since = None;

@@ -18,6 +18,8 @@ use crate::{limits, state_op::Part};
 pub(super) struct Missing {
     total: u64,
     verified: Ranges,
+    /// Those of them that came in chunks, with all their pieces: there is a proof of them here.
+    held: Ranges,
     /// Ranks nobody has been asked for.
     todo: Ranges,
     /// Ranges to be looked into before their items are asked for, by first rank. Their ranks are in
@@ -71,6 +73,7 @@ impl Missing {
         Self {
             total,
             verified: Ranges::default(),
+            held: Ranges::default(),
             todo: Ranges::of(0, total),
             nodes: BTreeMap::new(),
             outlined: BTreeSet::new(),
@@ -95,6 +98,11 @@ impl Missing {
     /// Returns how many items are verified.
     pub(super) fn verified(&self) -> u64 {
         self.verified.count()
+    }
+
+    /// Returns ranges that can be served to others.
+    pub(super) fn held(&self) -> Vec<(u64, u64)> {
+        self.held.iter().take(limits::HELD_RANGES).collect()
     }
 
     /// Tells whether every item and every piece is verified.
@@ -127,19 +135,25 @@ impl Missing {
     /// Hands out the next work that is no outline: leaves begun, then pieces (so that few are
     /// remembered), then up to `max_items` ranks.
     pub(super) fn take(&mut self, max_items: u64) -> Option<Part> {
-        if let Some((start, (end, offset))) = self.resume.pop_first() {
+        self.take_within(&Ranges::of(0, u64::MAX), max_items)
+    }
+
+    /// As [`Self::take`], of these ranks only.
+    pub(super) fn take_within(&mut self, ranks: &Ranges, max_items: u64) -> Option<Part> {
+        if let Some(start) = first_within(&self.resume, ranks) {
+            let (end, offset) = self.resume.remove(&start)?;
             return Some(Part::Items { start, end, offset });
         }
-        if let Some(mut entry) = self.pieces.first_entry() {
-            let rank = *entry.key();
-            let (piece, _) = entry.get().first()?;
-            entry.get_mut().remove(piece, piece.saturating_add(1));
-            if entry.get().is_empty() {
-                entry.remove();
+        if let Some(rank) = first_within(&self.pieces, ranks) {
+            let pieces = self.pieces.get_mut(&rank)?;
+            let (piece, _) = pieces.first()?;
+            pieces.remove(piece, piece.saturating_add(1));
+            if pieces.is_empty() {
+                self.pieces.remove(&rank);
             }
             return Some(Part::Piece { rank, piece });
         }
-        let (start, end) = self.todo.first()?;
+        let (start, end) = self.todo.first_within(ranks)?;
         let end = end.min(start.saturating_add(max_items.max(1)));
         self.todo.remove(start, end);
         Some(Part::Items {
@@ -201,8 +215,12 @@ impl Missing {
     /// Takes in what the state kept of the answer to `part`.
     pub(super) fn keep(&mut self, part: Part, kept: &Kept, elsewhere: &[Part]) {
         let (start, end) = (kept.items.0, kept.items.1.min(self.total));
+        for (start, end) in self.verified.gaps(start, end) {
+            self.held.insert(start, end);
+        }
         for (rank, pieces) in &kept.pieces {
             if !self.verified.contains(*rank) && *pieces > 0 {
+                self.held.remove(*rank, rank.saturating_add(1));
                 self.wanted.insert(*rank, Ranges::of(0, *pieces));
                 self.pieces.insert(*rank, Ranges::of(0, *pieces));
             }
@@ -313,6 +331,10 @@ impl Missing {
     }
 
     fn keep_piece(&mut self, rank: u64, piece: u64) {
+        let is_last = |open: &Ranges| open.count() == 1 && open.contains(piece);
+        if self.wanted.get(&rank).is_some_and(is_last) {
+            self.held.insert(rank, rank.saturating_add(1));
+        }
         for list in [&mut self.wanted, &mut self.pieces] {
             if let Some(pieces) = list.get_mut(&rank) {
                 pieces.remove(piece, piece.saturating_add(1));
@@ -376,6 +398,12 @@ impl Missing {
             self.todo.remove(*rank, *end);
         }
     }
+}
+
+/// Returns the lowest key that is one of `ranks`.
+fn first_within<T>(map: &BTreeMap<u64, T>, ranks: &Ranges) -> Option<u64> {
+    let mut within = ranks.iter().flat_map(|(start, end)| map.range(start..end));
+    within.next().map(|(rank, _)| *rank)
 }
 
 #[cfg(test)]

@@ -37,6 +37,7 @@
 //! | a slice of the own state is not hashed | session | `fetch_timeout`, then again |
 //! | a limit of bytes a second is reached | session, provider | until what went by was due |
 //! | a fetch is not answered | session | `fetch_timeout` after the provider's last answer |
+//! | other late peers do not bring their stripes | session | as long as alone, or half a TTL |
 //! | a busy provider is left alone | session | 50 ms, doubling to 1 s |
 //! | a silent provider is set aside | session | 1 s, doubling to 30 s |
 //! | a provider that sent a wrong chunk is set aside | session | 30 s, doubling to 5 min |
@@ -59,6 +60,7 @@
 //! - Most of the snapshot is here already: outlines say what is not, and only that is fetched.
 //! - A provider is slow, silent or gone: others take its ranges over, and it is set aside for a
 //!   time. Its chunk is wrong: it is named and set aside for longer. Nobody is given up for ever.
+//! - Many are late at once: each fetches a stripe, and the rest from the others.
 //! - An answer is short: the rest is asked for again. Late: verified all the same. Doubled: known.
 //!   Not ours: counted and dropped.
 //! - Two peers state different digests: an alarm, and the majority of voters is believed. The
@@ -72,6 +74,7 @@
 //! The rejected alternative is a snapshot sent by the leader: it costs the one peer that has writes
 //! to order, and it dies with it.
 
+mod fellows;
 mod missing;
 mod offers;
 mod pace;
@@ -117,6 +120,8 @@ pub enum SyncOut {
         /// What.
         message: Message,
     },
+    /// Send a message of the control lane to all in sight.
+    Announce(Message),
     /// Send a chunk on the bulk lane.
     Chunk {
         /// To whom.

@@ -6,13 +6,15 @@
 //! hashing, one of freeing and a few reads are under way at a time, so that a burst of fetches
 //! delays an apply by milliseconds, not by the burst.
 
+mod fetches;
+mod pinned;
+
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
 };
 
-use bytes::Bytes;
-
+use self::{fetches::refuse, pinned::Weighing};
 use super::{Leading, SyncOut, pace::Paces};
 use crate::{
     cursor::{Cursor, Index},
@@ -76,6 +78,11 @@ pub struct Provider {
     /// The snapshot of which a slice is being hashed.
     hashing: Option<Cursor>,
     sweep: Sweep,
+    /// The snapshot that this peer restores, and its length.
+    restoring: Option<(Cursor, u64)>,
+    /// How many bytes all snapshots together may pin.
+    most_pinned: u64,
+    weighing: Weighing,
 }
 
 #[derive(Clone, Hash, Debug)]
@@ -89,6 +96,10 @@ struct Snapshot {
     digest: Option<Digest>,
     /// When it was last of use.
     used: Time,
+    /// Who restores it as this peer did, and waits to hear that all of it is here.
+    fellows: Vec<Member>,
+    /// Bytes that it alone keeps in memory, when it was last weighed.
+    pinned: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -111,6 +122,9 @@ impl Provider {
             paces: Paces::new(profile.serve_rate),
             hashing: None,
             sweep: Sweep::Idle,
+            restoring: None,
+            most_pinned: profile.pinned_bytes,
+            weighing: Weighing::default(),
         }
     }
 
@@ -169,6 +183,24 @@ impl Provider {
         self.cut(now, applied, requesters, out)
     }
 
+    /// Keeps the state that was just restored at `anchor` for those who still restore it.
+    ///
+    /// They get no offer: it is a copy, and must confirm no digest.
+    pub fn keep_for(
+        &mut self,
+        now: Time,
+        anchor: Cursor,
+        fellows: Vec<Member>,
+        out: &mut Vec<SyncOut>,
+    ) {
+        if !fellows.is_empty()
+            && self.cut(now, anchor, &[], out)
+            && let Some(snapshot) = self.kept.get_mut(&anchor)
+        {
+            snapshot.fellows = fellows;
+        }
+    }
+
     /// Takes the size of a snapshot that was cut.
     pub fn on_cut(&mut self, anchor: Cursor, items: u64, bytes: u64, out: &mut Vec<SyncOut>) {
         if let Some(snapshot) = self.kept.get_mut(&anchor) {
@@ -196,50 +228,6 @@ impl Provider {
         }
         self.offer(now, anchor, leading, out);
         self.hash(out);
-    }
-
-    /// Takes a fetch: it is read, or refused with the reason.
-    pub fn on_fetch(&mut self, now: Time, request: FetchRequest, out: &mut Vec<SyncOut>) {
-        match self.check(now, request) {
-            Ok(request) => {
-                self.queue.push_back(request);
-                self.read(now, out);
-            }
-            Err(reason) => refuse(&request, reason, out),
-        }
-    }
-
-    /// Takes what was read; only this prolongs the snapshot's life.
-    pub fn on_read(
-        &mut self,
-        now: Time,
-        fetch: FetchId,
-        chunk: Option<Bytes>,
-        out: &mut Vec<SyncOut>,
-    ) {
-        let Some(request) = self.reading.remove(&fetch) else {
-            return;
-        };
-        let snapshot = self.kept.get_mut(&request.anchor);
-        match (chunk, snapshot) {
-            (Some(chunk), snapshot) => {
-                if let Some(snapshot) = snapshot {
-                    snapshot.used = now;
-                }
-                let (to, length) = (request.from.peer, chunk.len() as u64);
-                self.paces.spend(now, to, length);
-                out.push(SyncOut::Chunk {
-                    to: request.from,
-                    session: request.session,
-                    fetch: request.fetch,
-                    anchor: request.anchor,
-                    chunk,
-                });
-            }
-            (None, Some(_)) => refuse(&request, Refusal::OutOfRange, out),
-            (None, None) => refuse(&request, Refusal::UnknownAnchor, out),
-        }
-        self.read(now, out);
     }
 
     /// Takes the answer to a sweep.
@@ -301,6 +289,7 @@ impl Provider {
             out.push(SyncOut::Mark("provider.snapshot_expired"));
             self.forget(anchor, out);
         }
+        self.weigh(now, out);
         self.read(now, out);
     }
 
@@ -310,12 +299,12 @@ impl Provider {
         // Whoever waits for a read alone goes on when one is done.
         let waiting = self.queue.iter().filter(|_| self.reading.is_empty());
         let open = waiting.filter_map(|request| self.paces.opens(request.from.peer));
-        expire.chain(open).min()
+        expire.chain(open).chain(self.weighs_at()).min()
     }
 
     /// Tells whether no snapshot lives here.
     pub fn is_idle(&self) -> bool {
-        self.kept.is_empty()
+        self.kept.is_empty() && self.queue.is_empty()
     }
 
     /// Returns the lowest anchor of a live snapshot: the log behind it is needed by whoever
@@ -347,7 +336,7 @@ impl Provider {
         requesters: &[Requester],
         out: &mut Vec<SyncOut>,
     ) -> bool {
-        if self.kept.len() >= limits::SNAPSHOTS {
+        while self.kept.len() >= limits::SNAPSHOTS || self.pinned_bytes() > self.most_pinned {
             let Some(idle) = self.oldest_idle(now) else {
                 out.push(SyncOut::Mark("provider.no_room"));
                 return false;
@@ -363,6 +352,8 @@ impl Provider {
                 size: None,
                 digest: None,
                 used: now,
+                fellows: Vec::new(),
+                pinned: 0,
             },
         );
         out.push(SyncOut::State(StateOp::Cut { anchor }));
@@ -396,66 +387,6 @@ impl Provider {
         fetches.any(|request| request.anchor == anchor)
     }
 
-    /// Checks a fetch and brings it within the limits.
-    fn check(&self, now: Time, request: FetchRequest) -> Result<FetchRequest, Refusal> {
-        let snapshot = self
-            .kept
-            .get(&request.anchor)
-            .filter(|snapshot| snapshot.digest.is_some() && now < snapshot.used.after(self.ttl))
-            .ok_or(Refusal::UnknownAnchor)?;
-        let (len, _) = snapshot.size.ok_or(Refusal::UnknownAnchor)?;
-        let max_items = request.max_items.clamp(1, limits::FETCH_ITEMS);
-        let part = match request.part {
-            Part::Items { start, end, .. } if start >= end => return Err(Refusal::EmptyRange),
-            Part::Items { start, .. } if start >= len => return Err(Refusal::OutOfRange),
-            Part::Items { start, end, offset } => Part::Items {
-                start,
-                end: end.min(start.saturating_add(max_items)).min(len),
-                offset,
-            },
-            Part::Outline { start, end, .. } if start >= end => return Err(Refusal::EmptyRange),
-            Part::Outline { start, .. } if start >= len => return Err(Refusal::OutOfRange),
-            Part::Outline { start, end, told } => Part::Outline {
-                start,
-                end: end.min(len),
-                told,
-            },
-            Part::Piece { rank, .. } if rank >= len => return Err(Refusal::OutOfRange),
-            piece @ Part::Piece { .. } => piece,
-        };
-        let fetches = self.queue.iter().chain(self.reading.values());
-        let same_peer = fetches.filter(|other| other.from.peer == request.from.peer);
-        if same_peer.count() >= limits::FETCHES_PER_PEER {
-            return Err(Refusal::Busy);
-        }
-        Ok(FetchRequest {
-            part,
-            max_items,
-            max_bytes: request.max_bytes.clamp(1, limits::FETCH_BYTES),
-            ..request
-        })
-    }
-
-    /// Hands the next reads to the state.
-    fn read(&mut self, now: Time, out: &mut Vec<SyncOut>) {
-        let may_go = |request: &FetchRequest| self.paces.is_open(request.from.peer, now);
-        while self.reading.len() < limits::READS
-            && let Some(first) = self.queue.iter().position(may_go)
-            && let Some(request) = self.queue.remove(first)
-        {
-            self.next_read += 1;
-            let fetch = FetchId(self.next_read);
-            self.reading.insert(fetch, request);
-            out.push(SyncOut::State(StateOp::Read {
-                fetch,
-                anchor: request.anchor,
-                part: request.part,
-                max_items: request.max_items,
-                max_bytes: request.max_bytes,
-            }));
-        }
-    }
-
     /// Asks for the next slice of hashing, oldest anchor first.
     fn hash(&mut self, out: &mut Vec<SyncOut>) {
         if self.hashing.is_some() {
@@ -483,8 +414,17 @@ impl Provider {
         let Some(snapshot) = self.kept.get_mut(&anchor) else {
             return;
         };
-        if snapshot.digest.is_none() {
+        let (Some((items, _)), Some(digest)) = (snapshot.size, snapshot.digest) else {
             return;
+        };
+        for to in std::mem::take(&mut snapshot.fellows) {
+            let ranks = vec![(0, items)];
+            let message = Message::Holds {
+                anchor,
+                digest,
+                ranks,
+            };
+            out.push(SyncOut::Send { to, message });
         }
         snapshot.used = now;
         for requester in std::mem::take(&mut snapshot.requesters) {
@@ -537,21 +477,6 @@ impl Snapshot {
         };
         out.push(SyncOut::Send { to, message });
     }
-}
-
-fn refuse(request: &FetchRequest, reason: Refusal, out: &mut Vec<SyncOut>) {
-    out.push(SyncOut::Event(GroupEvent::FetchRefused {
-        peer: request.from.peer,
-        reason,
-    }));
-    out.push(SyncOut::Send {
-        to: request.from,
-        message: Message::FetchRefused {
-            session: request.session,
-            fetch: request.fetch,
-            reason,
-        },
-    });
 }
 
 #[cfg(test)]

@@ -38,6 +38,21 @@ impl Ranges {
             .map(|(start, end)| (*start, *end))
     }
 
+    /// Returns the ranges in order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
+        self.ends.iter().map(|(start, end)| (*start, *end))
+    }
+
+    /// Returns the lowest range that is in `other`, too.
+    pub(super) fn first_within(&self, other: &Self) -> Option<(u64, u64)> {
+        other.iter().find_map(|(start, end)| {
+            let before = self.ends.range(..start).next_back();
+            let mut near = before.into_iter().chain(self.ends.range(start..end));
+            let (first, reach) = near.find(|(_, reach)| **reach > start)?;
+            Some((start.max(*first), end.min(*reach)))
+        })
+    }
+
     /// Tells whether `rank` is in the set.
     pub(super) fn contains(&self, rank: u64) -> bool {
         self.ends
@@ -145,6 +160,10 @@ mod tests {
                     ranges.gaps(start, end).into_iter().flat_map(|(a, b)| a..b).collect();
                 let missing = (start..end).filter(|rank| !plain.contains(rank)).collect();
                 prop_assert_eq!(gaps, missing);
+                let within = ranges.first_within(&Ranges::of(start, end));
+                let from = (start..end).skip_while(|rank| !plain.contains(rank));
+                let run = from.take_while(|rank| plain.contains(rank));
+                prop_assert!(within.into_iter().flat_map(|(a, b)| a..b).eq(run));
                 prop_assert_eq!(ranges.contains(start), plain.contains(&start));
             }
         }

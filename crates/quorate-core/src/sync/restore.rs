@@ -13,8 +13,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::{
     SyncOut,
+    fellows::Fellows,
     missing::{Kept, Missing, Outline},
     offers::Terms,
+    ranges::Ranges,
     sources::{Source, Sources},
 };
 use crate::{
@@ -47,6 +49,7 @@ pub(super) struct Restore {
     pub(super) terms: Terms,
     /// Whether enough voters state the digest.
     pub(super) confirmed: bool,
+    pub(super) fellows: Fellows,
     missing: Missing,
     under_way: BTreeMap<u64, Fetch>,
     late: BTreeMap<u64, Fetch>,
@@ -71,16 +74,20 @@ struct Fetch {
 pub(super) struct Around<'a> {
     pub(super) session: SessionId,
     pub(super) leader: Option<Member>,
+    pub(super) me: Member,
+    /// Those who offer the whole, and fellows.
     pub(super) providers: &'a [Member],
+    pub(super) snapshot_ttl: Duration,
     pub(super) fetch_timeout: Duration,
 }
 
 impl Restore {
-    pub(super) fn new(anchor: Cursor, terms: Terms, confirmed: bool) -> Self {
+    pub(super) fn new(now: Time, anchor: Cursor, terms: Terms, confirmed: bool) -> Self {
         Self {
             anchor,
             terms,
             confirmed,
+            fellows: Fellows::new(now),
             missing: Missing::new(terms.items),
             under_way: BTreeMap::new(),
             late: BTreeMap::new(),
@@ -135,21 +142,18 @@ impl Restore {
         self.steal_at = None;
         let unspent = std::mem::take(&mut self.unspent);
         sources.pace.settle(now, unspent, 0);
+        let stripe = self
+            .fellows
+            .stripe(now, (around.me, self.terms.items), sources);
         while self.missing.has_work() && self.may_ask(now, sources) {
-            let Some((member, source)) = self.free(now, around, sources).into_iter().next() else {
+            let Some(work) = self.next_work(now, around, sources, stripe.as_ref()) else {
+                let of_fellows = |fetch: &Fetch| self.fellows.holds(fetch.from).is_some();
+                if stripe.is_some() && self.under_way.values().all(of_fellows) {
+                    self.fellows.stripe_is_here(now, around.snapshot_ttl / 2);
+                }
                 return;
             };
-            if let Some((part, nodes)) = self.missing.take_outline() {
-                let batch = (nodes, limits::OUTLINE_BYTES);
-                let asked = self.ask(now, (member, part, batch), around, next, out);
-                sources.pace.spend(now, asked);
-                continue;
-            }
-            let Some(part) = self.missing.take(self.share(now, around, sources, source)) else {
-                return;
-            };
-            let batch = source.batch;
-            let asked = self.ask(now, (member, part, batch), around, next, out);
+            let asked = self.ask(now, work, around, next, out);
             sources.pace.spend(now, asked);
         }
         while self.may_ask(now, sources) {
@@ -159,6 +163,40 @@ impl Restore {
             out.push(SyncOut::Mark("session.stole_work"));
             let asked = self.ask(now, (member, part, batch), around, next, out);
             sources.pace.spend(now, asked);
+        }
+    }
+
+    /// Finds the best one who is free and has something that is missing: whom, what, how much.
+    fn next_work(
+        &mut self,
+        now: Time,
+        around: &Around<'_>,
+        sources: &Sources,
+        stripe: Option<&Ranges>,
+    ) -> Option<(Member, Part, (u64, u64))> {
+        let mut free = self.free(now, around, sources).into_iter();
+        free.find_map(|(member, source)| {
+            let holds = self.fellows.holds(member);
+            if holds.is_none()
+                && let Some((part, nodes)) = self.missing.take_outline()
+            {
+                return Some((member, part, (nodes, limits::OUTLINE_BYTES)));
+            }
+            let share = self.share(now, around, sources, source);
+            let part = match holds.or(stripe) {
+                Some(ranks) => self.missing.take_within(ranks, share),
+                None => self.missing.take(share),
+            };
+            Some((member, part?, source.batch))
+        })
+    }
+
+    /// Returns what tells fellows what is here.
+    pub(super) fn holds(&self) -> Message {
+        Message::Holds {
+            anchor: self.anchor,
+            digest: self.terms.digest,
+            ranks: self.missing.held(),
         }
     }
 
@@ -287,6 +325,7 @@ impl Restore {
             .filter(|f| !f.verifying)
             .map(|f| f.due(sources, fetch_timeout))
             .chain(self.steal_at)
+            .chain(self.fellows.deadline(now))
             .chain(Some(sources.pace.opens()).filter(|at| *at > now))
             .min()
     }
@@ -354,7 +393,7 @@ impl Restore {
         let others = around
             .providers
             .iter()
-            .any(|m| !leads(m) && open(m).is_some());
+            .any(|m| !leads(m) && self.fellows.holds(*m).is_none() && open(m).is_some());
         let first = around.session.0;
         let mut free: Vec<_> = around
             .providers
@@ -405,7 +444,7 @@ impl Restore {
     ) -> Option<(Member, Part, (u64, u64))> {
         let mut soonest: Option<Time> = None;
         for (thief, source) in self.free(now, around, sources) {
-            if self.busy(thief) > 0 {
+            if self.busy(thief) > 0 || self.fellows.holds(thief).is_some() {
                 continue;
             }
             for owed in self.under_way.values() {

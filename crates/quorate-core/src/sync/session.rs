@@ -31,7 +31,7 @@ use crate::{
     canary::Planted,
     cursor::{Cursor, Term},
     event::{GroupEvent, Refusal},
-    id::{GenesisId, Member, SessionId},
+    id::{Digest, GenesisId, Member, SessionId},
     profile::GroupProfile,
     state_op::{Restored, StateOp},
     time::Time,
@@ -235,8 +235,9 @@ impl Session {
         if !self.offers.state(now, from, (anchor, terms), chosen) {
             return out.push(SyncOut::Mark("session.offer_too_old"));
         }
-        if let Some(restore) = self.restore.as_ref().filter(|r| r.anchor == anchor) {
+        if let Some(restore) = self.restore.as_mut().filter(|r| r.anchor == anchor) {
             if restore.terms == terms {
+                restore.fellows.forget(from);
                 out.push(SyncOut::Mark("session.provider_joined"));
             } else if !self.profile.one_source {
                 out.push(SyncOut::Event(GroupEvent::Diverged {
@@ -246,6 +247,36 @@ impl Session {
             }
         }
         self.advance(out);
+    }
+
+    /// Takes another late peer's word on what it holds; it is of use if that is of this snapshot.
+    pub fn on_holds(
+        &mut self,
+        now: Time,
+        from: Member,
+        snapshot: (Cursor, Digest),
+        ranks: &[(u64, u64)],
+        out: &mut Vec<SyncOut>,
+    ) {
+        self.now = now;
+        let Some(restore) = self.restore.as_mut() else {
+            return;
+        };
+        if snapshot != (restore.anchor, restore.terms.digest) {
+            restore.fellows.forget(from);
+        } else if self.sources.admit(from, false, &self.profile)
+            && restore.fellows.note(from, ranks)
+        {
+            let message = restore.holds();
+            out.push(SyncOut::Send { to: from, message });
+        }
+        self.advance(out);
+    }
+
+    /// Returns those who restore the same snapshot, as far as is known.
+    pub fn fellows(&self) -> Vec<Member> {
+        let restore = self.restore.iter();
+        restore.flat_map(|it| it.fellows.members()).collect()
     }
 
     /// Takes the leader's word on an anchor.
@@ -324,6 +355,7 @@ impl Session {
         self.now = now;
         if let Some(restore) = self.restore.as_mut() {
             restore.release(member);
+            restore.fellows.forget(member);
         }
         set_aside(now, member, Refusal::TimedOut, &mut self.sources, out);
         self.advance(out);
@@ -334,6 +366,12 @@ impl Session {
         self.now = now;
         if let Some(source) = self.sources.get_mut(member) {
             source.revive();
+        }
+        if let Some(restore) = self.restore.as_ref()
+            && self.is_worth_sharing(restore.terms)
+        {
+            let (to, message) = (member, restore.holds());
+            out.push(SyncOut::Send { to, message });
         }
         self.advance(out);
     }

@@ -380,6 +380,17 @@ pub enum Message {
         /// Whether a voter that knows more is to say so.
         asks: bool,
     },
+
+    // Late peers among themselves.
+    /// The sender restores a snapshot, or just has, and serves what it holds of it.
+    Holds {
+        /// Where it was cut.
+        anchor: Cursor,
+        /// Its root digest.
+        digest: Digest,
+        /// What is there with all its pieces: start included, end excluded.
+        ranks: Vec<(u64, u64)>,
+    },
 }
 
 /// What a leader sends in the place of committed entries that another member has, too.

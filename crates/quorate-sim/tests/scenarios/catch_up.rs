@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use quorate_core::{Form, GroupEvent};
-use quorate_sim::{Action, PeerPlan, Scenario, Span, World};
+use quorate_sim::{Action, FaultKind, PeerPlan, Scenario, Span, World};
 
 use crate::cluster::{Load, events, restores, settle, sound, wait, world, write, write_at_last};
 
@@ -297,5 +297,87 @@ fn who_starts_again_is_not_level_before_it_has_what_was_committed_meanwhile() {
             view.is_some_and(|view| view.leader.is_some() && view.is_level())
         });
         assert!(world.view(2).unwrap().commit >= committed, "seed {seed}");
+    }
+}
+
+/// Ten joiners that come at once, to founders with so many values of such a size.
+fn crowd(seed: u64, (keys, size): (u32, u32)) -> World {
+    let mut world = world(seed, &FOUNDERS, |scenario| {
+        scenario.profile.reserve_entries = 8;
+        scenario.profile.batch_items = 20;
+        scenario.profile.voters = 3;
+        scenario.network.delay = Span::micros(2_000, 5_000);
+        scenario.peers.extend((0..10).map(|_| PeerPlan {
+            start: Duration::from_secs(1_000_000),
+            ..PeerPlan::calm(Form::Join)
+        }));
+    });
+    wait(&mut world, 10, "leader", |world| world.leader().is_some());
+    write(&mut world, 0, 0..keys, size);
+    (3..13).for_each(|peer| world.start(peer));
+    world
+}
+
+#[test]
+fn ten_joiners_cost_the_members_far_less_than_ten_states() {
+    for (seed, (keys, size)) in [(1, (6_000, 100)), (2, (6_000, 100)), (3, (300, 40_000))] {
+        let mut world = crowd(seed, (keys, size));
+        wait(&mut world, 20, "restored joiners", |world| {
+            (3..13).all(|peer| world.view(peer).is_some_and(|view| view.is_level()))
+        });
+        let members = [0, 1, 2].map(|peer| world.member(peer).unwrap().peer);
+        let of_members = |event: &GroupEvent| match event {
+            GroupEvent::RestoreProgress { from, bytes, .. } if members.contains(from) => {
+                Some(*bytes)
+            }
+            _ => None,
+        };
+        let served: u64 = (3..13).flat_map(|it| events(&world, it, of_members)).sum();
+        let state = u64::from(keys * (size + 20));
+        assert!(served < 4 * state, "seed {seed}: {served} for {state}");
+        settle(&mut world);
+    }
+}
+
+#[test]
+fn joiners_that_lie_hang_or_die_hold_up_no_other() {
+    for seed in 1..4 {
+        let mut world = crowd(seed, (3_000, 100));
+        wait(&mut world, 20, "fellows", |world| {
+            world.marks().contains_key("session.served_by_a_fellow")
+        });
+        let (chance, lasts) = (1_000_000, Duration::from_secs(600));
+        world.inject(FaultKind::WrongChunks {
+            peer: 10,
+            chance,
+            lasts,
+        });
+        world.inject(FaultKind::Pause { peer: 11, lasts });
+        assert!(world.kill(12));
+        wait(&mut world, 2, "restored joiners", |world| {
+            (3..11).all(|peer| world.view(peer).is_some_and(|view| view.is_level()))
+        });
+    }
+}
+
+#[test]
+fn a_snapshot_that_pins_too_much_goes_before_its_time() {
+    for (most, stays) in [(1 << 20, true), (50_000, false)] {
+        let mut world = world(1, &FOUNDERS, |scenario| {
+            scenario.profile.reserve_entries = 64;
+            scenario.profile.pinned_bytes = most;
+            scenario.peers.push(PeerPlan {
+                start: Duration::from_secs(1_000_000),
+                ..PeerPlan::calm(Form::Join)
+            });
+        });
+        fill(&mut world);
+        world.start(3);
+        wait(&mut world, 20, "restore", |world| caught_up(world, 3));
+        assert_eq!(world.view(0).unwrap().pinned_bytes(), 0);
+        (0..3).for_each(|_| write(&mut world, 0, 0..1_200, 99));
+        assert_eq!(snapshot(&world, 0).is_some(), stays);
+        let pinned = world.view(0).unwrap().pinned_bytes();
+        assert_eq!((120_000..200_000).contains(&pinned), stays, "{pinned}");
     }
 }

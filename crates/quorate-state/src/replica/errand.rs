@@ -194,7 +194,11 @@ impl Replica {
     fn keep_snapshot(&mut self, anchor: Cursor, tree: Tree) -> StateDone {
         let (items, bytes) = (tree.len(), tree.bytes());
         let digesting = Some(tree.digesting());
-        let snapshot = Snapshot { tree, digesting };
+        let snapshot = Snapshot {
+            tree,
+            digesting,
+            weighing: None,
+        };
         if let Some(before) = self.snapshots.insert(anchor, snapshot) {
             self.graveyard.bury(before.tree);
         }

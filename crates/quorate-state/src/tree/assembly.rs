@@ -5,12 +5,15 @@
 //! tree has is taken over as it is, with all below it; only the inner nodes above are made at the
 //! end, and the digest of the whole is compared once more before anybody sees the tree.
 
+mod gaps;
+mod relay;
+
 use std::{
     collections::{BTreeMap, btree_map::IntoValues},
     ops::Range,
 };
 
-use quorate_core::{Digest, Part};
+use quorate_core::Digest;
 
 use super::{
     Tree,
@@ -29,6 +32,7 @@ use super::{
 
 pub use super::proof::Rejected;
 use crate::limits;
+use relay::Skeleton;
 
 /// The parts of a tree that were received and verified so far.
 #[derive(Clone, Debug)]
@@ -44,6 +48,8 @@ pub struct Assembly {
     values: BTreeMap<u64, Pieces>,
     /// The hashes of nodes that are not here, by their ranges.
     told: BTreeMap<(u64, u64), Hash>,
+    /// What proves the leaves that came in chunks, by the first rank of each chunk.
+    skeletons: BTreeMap<u64, Skeleton>,
     /// Items in `nodes`.
     items: u64,
     /// Bytes kept: encoded leaves and pieces.
@@ -120,6 +126,7 @@ impl Assembly {
             len,
             nodes: BTreeMap::new(),
             told: BTreeMap::new(),
+            skeletons: BTreeMap::new(),
             oversize: BTreeMap::new(),
             values: BTreeMap::new(),
             items: 0,
@@ -331,8 +338,12 @@ impl Assembly {
             ranks: first.rank..last.rank + last.count,
             ..Accepted::default()
         };
+        let skeleton = Skeleton::of(input, &found, accepted.ranks.clone());
         for found in found {
             self.keep(found, &mut accepted)?;
+        }
+        if accepted.new && accepted.unfinished.is_none() {
+            self.keep_skeleton(skeleton);
         }
         Ok(accepted)
     }
@@ -436,56 +447,6 @@ impl Assembly {
         self.items += count;
         self.nodes.insert(rank, Child::hashed_leaf(leaf, hashed));
         Ok(())
-    }
-
-    /// Returns up to `max` parts that are missing: ranges of items first, then pieces.
-    pub fn missing(&self, max: usize) -> Vec<Part> {
-        let mut missing = Vec::new();
-        let mut next = 0;
-        let kept = self
-            .nodes
-            .iter()
-            .map(|(rank, child)| (*rank, child.count))
-            .chain(std::iter::once((self.len, 0)));
-        for (rank, count) in kept {
-            if next < rank {
-                self.missing_items(next..rank, max, &mut missing);
-            }
-            next = rank + count;
-            if missing.len() >= max {
-                return missing;
-            }
-        }
-        for (rank, pieces) in &self.values {
-            for piece in pieces.missing() {
-                if missing.len() >= max {
-                    return missing;
-                }
-                missing.push(Part::Piece { rank: *rank, piece });
-            }
-        }
-        missing
-    }
-
-    /// Splits a gap at the oversize leaves in it that are partly there.
-    fn missing_items(&self, gap: Range<u64>, max: usize, missing: &mut Vec<Part>) {
-        let mut next = gap.start;
-        for (rank, oversize) in self.oversize.range(gap.clone()) {
-            if next < *rank {
-                missing.push(items(next, *rank, 0));
-            }
-            next = rank + oversize.count;
-            for number in oversize.pieces.missing() {
-                if missing.len() >= max {
-                    return;
-                }
-                let offset = number * limits::PIECE as u64;
-                missing.push(items(*rank, next, offset));
-            }
-        }
-        if next < gap.end && missing.len() < max {
-            missing.push(items(next, gap.end, 0));
-        }
     }
 
     /// Makes the tree.
@@ -593,8 +554,4 @@ impl Remains {
     pub(super) fn free_one(&mut self) -> bool {
         self.oversize.next().is_some() || self.values.next().is_some()
     }
-}
-
-fn items(start: u64, end: u64, offset: u64) -> Part {
-    Part::Items { start, end, offset }
 }

@@ -105,20 +105,10 @@ impl Tree {
         if want.start >= self.len() {
             return Err(ReadError::OutOfRange);
         }
-        let plan = Plan::new(self, want)?;
-        let mut writer = Writer {
-            out: Vec::with_capacity(plan.bytes + 2_048),
-            plan,
-        };
-        writer.out.push(VERSION);
-        writer.out.push(RANGE);
-        writer.out.push(self.root.node.height());
+        let plan = Plan::new(Leaves::at(&self.root, want.start), want)?;
+        let mut writer = Writer::new(plan, self.root.node.height());
         writer.node(&self.root, 0);
-        Ok(Chunk {
-            encoded: writer.out.into(),
-            ranks: writer.plan.ranks,
-            next_offset: writer.plan.next_offset,
-        })
+        Ok(writer.finish())
     }
 
     /// Reads one piece of the value at `rank`, to be verified against the hash in its leaf.
@@ -132,18 +122,23 @@ impl Tree {
         let pieces = value.pieces().ok_or(ReadError::Piece)?;
         let at = usize::try_from(piece).map_err(|_| ReadError::Piece)?;
         let bytes = pieces.get(at).ok_or(ReadError::Piece)?;
-        let mut out = Vec::with_capacity(bytes.len() + 24);
-        out.push(VERSION);
-        out.push(VALUE);
-        put_varint(&mut out, rank);
-        put_varint(&mut out, piece);
-        out.extend_from_slice(bytes);
-        Ok(out.into())
+        Ok(piece_chunk(rank, piece, bytes))
     }
 }
 
+/// Encodes a piece of the value at `rank`.
+pub(super) fn piece_chunk(rank: u64, piece: u64, bytes: &[u8]) -> Bytes {
+    let mut out = Vec::with_capacity(bytes.len() + 24);
+    out.push(VERSION);
+    out.push(VALUE);
+    put_varint(&mut out, rank);
+    put_varint(&mut out, piece);
+    out.extend_from_slice(bytes);
+    out.into()
+}
+
 /// Which leaves a chunk brings.
-struct Plan {
+pub(super) struct Plan {
     ranks: Range<u64>,
     /// The encoded bytes it brings.
     bytes: usize,
@@ -153,13 +148,16 @@ struct Plan {
 }
 
 impl Plan {
-    fn new(tree: &Tree, want: &Want) -> Result<Self, ReadError> {
+    /// Takes as many of the leaves from the start of the range on as are wanted.
+    pub(super) fn new<'a>(
+        mut leaves: impl Iterator<Item = (u64, &'a Child, &'a Leaf)>,
+        want: &Want,
+    ) -> Result<Self, ReadError> {
         let end = want
             .end
             .min(want.start.saturating_add(want.max_items.max(1)));
         let max_bytes = want.max_bytes.min(limits::CHUNK_BYTES) as usize;
-        let mut leaves = Leaves::at(tree, want.start);
-        let (first, leaf) = leaves.next().ok_or(ReadError::OutOfRange)?;
+        let (first, _, leaf) = leaves.next().ok_or(ReadError::OutOfRange)?;
         let mut plan = Self {
             ranks: first..first + leaf.len() as u64,
             bytes: leaf.encoded().len(),
@@ -173,7 +171,7 @@ impl Plan {
         if want.offset != 0 {
             return Err(ReadError::Offset);
         }
-        for (rank, leaf) in leaves {
+        for (rank, _, leaf) in leaves {
             let len = leaf.encoded().len();
             let bytes = len + LEAF_HEAD;
             if rank >= end || len > limits::PIECE || plan.bytes + bytes > max_bytes {
@@ -203,16 +201,16 @@ impl Plan {
 }
 
 /// Leaves in order with the ranks of their first items.
-struct Leaves<'a> {
+pub(super) struct Leaves<'a> {
     path: Vec<&'a [Child]>,
     rank: u64,
 }
 
 impl<'a> Leaves<'a> {
     /// Starts with the leaf that holds the item at `rank`.
-    fn at(tree: &'a Tree, rank: u64) -> Self {
+    pub(super) fn at(top: &'a Child, rank: u64) -> Self {
         let mut leaves = Self {
-            path: vec![std::slice::from_ref(&tree.root)],
+            path: vec![std::slice::from_ref(top)],
             rank: 0,
         };
         // Skips subtrees that end at or before the rank, then goes into the one that holds it.
@@ -234,7 +232,7 @@ impl<'a> Leaves<'a> {
 }
 
 impl<'a> Iterator for Leaves<'a> {
-    type Item = (u64, &'a Leaf);
+    type Item = (u64, &'a Child, &'a Leaf);
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
@@ -249,7 +247,7 @@ impl<'a> Iterator for Leaves<'a> {
                 Kind::Leaf(leaf) => {
                     let rank = self.rank;
                     self.rank += child.count;
-                    return Some((rank, leaf));
+                    return Some((rank, child, leaf));
                 }
             }
         }
@@ -264,12 +262,32 @@ pub(super) fn put_sealed(out: &mut Vec<u8>, summary: &Summary) {
     out.extend_from_slice(&summary.hash);
 }
 
-struct Writer {
-    out: Vec<u8>,
+pub(super) struct Writer {
+    pub(super) out: Vec<u8>,
     plan: Plan,
 }
 
 impl Writer {
+    /// Begins a chunk of a tree of this height.
+    pub(super) fn new(plan: Plan, height: u8) -> Self {
+        let mut out = Vec::with_capacity(plan.bytes + 2_048);
+        out.extend([VERSION, RANGE, height]);
+        Self { out, plan }
+    }
+
+    pub(super) fn finish(self) -> Chunk {
+        Chunk {
+            encoded: self.out.into(),
+            ranks: self.plan.ranks,
+            next_offset: self.plan.next_offset,
+        }
+    }
+
+    /// Tells whether any of `count` items from `rank` on is in the chunk.
+    pub(super) fn brings(&self, rank: u64, count: u64) -> bool {
+        rank < self.plan.ranks.end && self.plan.ranks.start < rank.saturating_add(count)
+    }
+
     /// Writes a node that overlaps the range and whose first item has this rank.
     fn node(&mut self, child: &Child, rank: u64) {
         match &child.node.kind {
@@ -284,7 +302,7 @@ impl Writer {
 
     fn parts(&mut self, children: &[Child], rank: u64) {
         let count: u64 = children.iter().map(|child| child.count).sum();
-        if rank + count <= self.plan.ranks.start || rank >= self.plan.ranks.end {
+        if !self.brings(rank, count) {
             return put_sealed(&mut self.out, &fold(children));
         }
         if let [child] = children {
@@ -297,7 +315,7 @@ impl Writer {
         self.parts(right, rank + before);
     }
 
-    fn leaf(&mut self, child: &Child, leaf: &Leaf) {
+    pub(super) fn leaf(&mut self, child: &Child, leaf: &Leaf) {
         let encoded = leaf.encoded();
         let pieces = self.plan.pieces.clone();
         self.out.push(if pieces.is_some() { PIECES } else { LEAF });

@@ -45,7 +45,8 @@ fn overhead(child: &Child) -> u64 {
     }
 }
 
-fn size(node: &Node) -> u64 {
+/// Returns the bytes of one node, without its large values and what is below it.
+pub(super) fn size(node: &Node) -> u64 {
     let lists = match &node.kind {
         Kind::Leaf(leaf) => leaf.overhead() + leaf.encoded().len(),
         Kind::Inner(inner) => {

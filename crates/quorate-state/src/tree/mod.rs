@@ -44,6 +44,7 @@ mod proof;
 mod salt;
 pub mod section;
 mod value;
+mod weighing;
 
 #[cfg(test)]
 mod tests;
@@ -61,6 +62,7 @@ pub use outline::Outlined;
 pub use salt::{MAX_HEIGHT, MEAN_FANOUT, Salt};
 pub use section::{Rebuild, Section};
 pub use value::{Value, ValueRef};
+pub(crate) use weighing::Weighing;
 
 use std::{cell::OnceCell, ops::Deref};
 

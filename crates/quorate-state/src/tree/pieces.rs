@@ -44,6 +44,10 @@ impl Pieces {
         }
     }
 
+    pub(super) fn get(&self, number: u64) -> Option<&Bytes> {
+        self.kept.get(usize::try_from(number).ok()?)?.as_ref()
+    }
+
     pub(super) fn missing(&self) -> impl Iterator<Item = u64> {
         let absent = self.kept.iter().enumerate().filter(|(_, p)| p.is_none());
         absent.map(|(number, _)| number as u64)

@@ -5,6 +5,8 @@
 //! to be what the providers hashed, and hands out the leaves. So bytes that prove nothing never
 //! make us allocate more than a fraction of what they brought.
 
+use std::ops::Range;
+
 use quorate_core::Digest;
 
 use super::{
@@ -64,6 +66,8 @@ pub(super) struct Found<'a> {
     /// Bytes of keys and values.
     pub(super) bytes: u64,
     pub(super) hash: Hash,
+    /// Where it stands in the range, from its tag on.
+    pub(super) span: Range<usize>,
     pub(super) body: FoundBody<'a>,
 }
 
@@ -161,6 +165,8 @@ enum Place {
 
 struct Walk<'a> {
     reader: Reader<'a>,
+    /// How many bytes there are in all.
+    len: usize,
     /// Items passed so far.
     rank: u64,
     place: Place,
@@ -171,6 +177,7 @@ impl<'a> Walk<'a> {
     fn new(input: &'a [u8], pass: Pass<'a>) -> Self {
         Self {
             reader: Reader::new(input),
+            len: input.len(),
             rank: 0,
             place: Place::Before,
             pass,
@@ -266,6 +273,7 @@ impl<'a> Walk<'a> {
     }
 
     fn leaf(&mut self) -> Result<Summary, Rejected> {
+        let tag = self.len - self.reader.remaining() - 1;
         let (count, bytes, len) = self.leaf_head()?;
         if len > limits::PIECE as u64 {
             return Err(Rejected::Malformed);
@@ -290,6 +298,7 @@ impl<'a> Walk<'a> {
                     count,
                     bytes,
                     hash,
+                    span: tag..self.len - self.reader.remaining(),
                     body: FoundBody::Whole { encoded },
                 });
                 hash
@@ -299,6 +308,7 @@ impl<'a> Walk<'a> {
     }
 
     fn pieces(&mut self) -> Result<Summary, Rejected> {
+        let tag = self.len - self.reader.remaining() - 1;
         let (count, bytes, len) = self.leaf_head()?;
         let (first, pieces) = (self.number()?, self.number()?);
         let all = piece_count(len);
@@ -330,6 +340,7 @@ impl<'a> Walk<'a> {
                 count,
                 bytes,
                 hash,
+                span: tag..self.len - self.reader.remaining(),
                 body: FoundBody::Pieces {
                     len,
                     hashes,

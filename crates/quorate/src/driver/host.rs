@@ -185,7 +185,7 @@ impl Host {
         }
         let slice = matches!(
             self.asked.front()?,
-            StateOp::Hash { .. } | StateOp::Gather { .. } | StateOp::Sweep
+            StateOp::Hash { .. } | StateOp::Weigh { .. } | StateOp::Gather { .. } | StateOp::Sweep
         );
         if slice && self.sliced {
             return None;

@@ -138,6 +138,7 @@ impl Session {
         match reason {
             Refusal::UnknownAnchor => {
                 self.offers.withdraw(restore.anchor, from);
+                restore.fellows.pause(from);
                 restore.release(from);
                 out.push(SyncOut::Mark("session.provider_lost_anchor"));
             }

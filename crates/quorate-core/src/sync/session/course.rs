@@ -8,7 +8,7 @@ use crate::{
     state_op::StateOp,
     sync::{
         SyncOut,
-        offers::Choice,
+        offers::{Choice, Terms},
         restore::{Around, Restore},
     },
     time::Time,
@@ -77,7 +77,10 @@ impl Session {
             }
         }
         self.ask_at = None;
-        let mut restore = Restore::new(anchor, terms, confirmed);
+        let mut restore = Restore::new(self.now, anchor, terms, confirmed);
+        if self.is_worth_sharing(terms) {
+            out.push(SyncOut::Announce(restore.holds()));
+        }
         if self.own == Own::Familiar {
             restore.look_first();
         }
@@ -105,6 +108,13 @@ impl Session {
             confirmed,
         }));
         self.fetch(out);
+    }
+
+    /// Tells whether a snapshot is more than one fetch brings, and the same for everybody.
+    pub(super) fn is_worth_sharing(&self, terms: Terms) -> bool {
+        let profile = &self.profile;
+        let large = terms.items > profile.batch_items || terms.bytes > profile.batch_bytes;
+        large && !profile.one_source
     }
 
     /// Looks whether the present anchor is still the one to restore.
@@ -161,11 +171,15 @@ impl Session {
         let providers: Vec<Member> = self
             .offers
             .who_state(restore.anchor, restore.terms)
+            .filter(|member| restore.fellows.holds(*member).is_none())
+            .chain(restore.fellows.members())
             .collect();
         let around = Around {
             session: self.start.session,
             leader: self.leader,
             providers: &providers,
+            me: self.start.me,
+            snapshot_ttl: self.profile.snapshot_ttl,
             fetch_timeout: self.profile.fetch_timeout,
         };
         let next = &mut self.next_fetch;
@@ -211,6 +225,10 @@ impl Session {
             source.on_answer(took, bytes, self.profile.fetch_timeout);
         }
         if let Some(restore) = &self.restore {
+            match restore.fellows.holds(from) {
+                Some(_) => out.push(SyncOut::Mark("session.served_by_a_fellow")),
+                None => restore.fellows.tell(|| restore.holds(), out),
+            }
             out.push(SyncOut::Event(GroupEvent::RestoreProgress {
                 session: self.start.session,
                 from: from.peer,

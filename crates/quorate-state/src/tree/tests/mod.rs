@@ -4,6 +4,7 @@ mod familiar;
 mod golden;
 mod hostile;
 mod model;
+mod relay;
 mod section;
 mod spec;
 mod transfer;

@@ -41,6 +41,8 @@ impl World {
                     self.marks.insert(mark);
                 }
                 SyncOut::Event(_) | SyncOut::StageFrom(_) => {}
+                // Nobody else is late here.
+                SyncOut::Announce(_) => {}
                 other => panic!("not a session's: {other:?}"),
             }
         }
@@ -103,7 +105,7 @@ impl World {
                     self.marks.insert(mark);
                 }
                 SyncOut::Event(_) => {}
-                other @ (SyncOut::StageFrom(_) | SyncOut::Replay { .. }) => {
+                other @ (SyncOut::StageFrom(_) | SyncOut::Replay { .. } | SyncOut::Announce(_)) => {
                     panic!("not a provider's: {other:?}")
                 }
             }

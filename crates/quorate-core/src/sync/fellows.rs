@@ -1,0 +1,118 @@
+//! Late peers that restore the same snapshot serve each other what they have verified.
+//!
+//! **The problem.** Ten joiners that each fetch everything cost the members ten states.
+//!
+//! **The rule.** A session says to all in sight which snapshot it restores; those that restore the
+//! same are its *fellows*, and tell each other which ranks they hold ([`Message::Holds`]). Each
+//! takes one *stripe* of the ranks, by its place among them, from those that offer the whole, and
+//! all else from fellows as they get it. What a fellow sends is verified like any chunk, and its
+//! word confirms no digest.
+//!
+//! **What can go wrong.** A fellow is slow, sees other fellows, or says what is not so. Nothing is
+//! agreed, so nothing needs mending: the others' stripes are left to them only until this session
+//! could have fetched all by itself, judged by its own stripe, and never until the snapshots
+//! expire. So fellows make a catch-up about twice as long at worst. One that is set aside or has
+//! lost its link has no stripe.
+//!
+//! *Alternative, rejected:* rarest first, as in BitTorrent. It needs a bit for each part of each
+//! peer; stripes keep what anybody holds a few ranges, which fit one small message.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use super::{SyncOut, ranges::Ranges, sources::Sources};
+use crate::{id::Member, limits, time::Time, wire::Message};
+
+/// Those who restore the same snapshot as one session.
+#[derive(Clone, Hash, Debug)]
+pub(super) struct Fellows {
+    holds: BTreeMap<Member, Ranges>,
+    began: Time,
+    /// Until when their stripes are left to them; known once the own one is here.
+    until: Option<Time>,
+}
+
+impl Fellows {
+    pub(super) fn new(now: Time) -> Self {
+        Self {
+            holds: BTreeMap::new(),
+            began: now,
+            until: None,
+        }
+    }
+
+    /// Takes note of what a fellow holds; tells whether it is a new one.
+    pub(super) fn note(&mut self, fellow: Member, ranks: &[(u64, u64)]) -> bool {
+        if self.holds.len() >= limits::FELLOWS && !self.holds.contains_key(&fellow) {
+            return false;
+        }
+        let mut holds = Ranges::default();
+        for (start, end) in ranks.iter().take(limits::HELD_RANGES) {
+            holds.insert(*start, *end);
+        }
+        self.holds.insert(fellow, holds).is_none()
+    }
+
+    /// Forgets one that has lost its link.
+    pub(super) fn forget(&mut self, fellow: Member) {
+        self.holds.remove(&fellow);
+    }
+
+    /// Asks one for nothing until it speaks again: it puts its state in place, or has moved on.
+    pub(super) fn pause(&mut self, fellow: Member) {
+        if let Some(holds) = self.holds.get_mut(&fellow) {
+            *holds = Ranges::default();
+        }
+    }
+
+    pub(super) fn members(&self) -> impl Iterator<Item = Member> + '_ {
+        self.holds.keys().copied()
+    }
+
+    /// Returns what a member holds, if it is a fellow.
+    pub(super) fn holds(&self, member: Member) -> Option<&Ranges> {
+        self.holds.get(&member)
+    }
+
+    /// Sends all of them a message.
+    pub(super) fn tell(&self, message: impl Fn() -> Message, out: &mut Vec<SyncOut>) {
+        out.extend(self.members().map(|to| SyncOut::Send {
+            to,
+            message: message(),
+        }));
+    }
+
+    /// Returns which of `total` ranks `me` fetches from those who offer the whole; nothing if any.
+    pub(super) fn stripe(
+        &self,
+        now: Time,
+        (me, total): (Member, u64),
+        sources: &Sources,
+    ) -> Option<Ranges> {
+        let usable = |member: &Member| sources.get(*member).is_some_and(|it| it.is_usable(now));
+        let others = || self.holds.iter().filter(|(member, _)| usable(member));
+        let all = others().count() as u128 + 1;
+        if all == 1 || self.until.is_some_and(|until| until <= now) {
+            return None;
+        }
+        let place = others().filter(|(member, _)| **member < me).count() as u128;
+        let edge = |place: u128| (u128::from(total) * place / all) as u64;
+        let mut stripe = Ranges::of(edge(place), edge(place + 1));
+        for (start, end) in others().flat_map(|(_, holds)| holds.iter()) {
+            stripe.remove(start, end);
+        }
+        Some(stripe)
+    }
+
+    /// Takes note that the own stripe is here; the others' are waited for for `longest` at most.
+    pub(super) fn stripe_is_here(&mut self, now: Time, longest: Duration) {
+        let others = u32::try_from(self.holds.len()).unwrap_or(u32::MAX);
+        let alone = now.since(self.began).saturating_mul(others);
+        let wait = alone.min(longest).max(Duration::from_nanos(1));
+        self.until.get_or_insert(now.after(wait));
+    }
+
+    /// Returns when, after `now`, their stripes are left to them no more.
+    pub(super) fn deadline(&self, now: Time) -> Option<Time> {
+        self.until.filter(|until| *until > now)
+    }
+}
