@@ -55,7 +55,7 @@ pub enum StateOp {
     /// Keeps a snapshot of the state as it is now, at `anchor`, the last applied cursor.
     ///
     /// O(1). Answered by [`StateDone::Cut`], at once unless the machine has to write its state out:
-    /// then later operations are answered meanwhile.
+    /// then later operations are answered meanwhile, and it may end in [`StateDone::NotCut`].
     Cut {
         /// The last applied cursor.
         anchor: Cursor,
@@ -232,6 +232,11 @@ pub enum StateDone {
         items: u64,
         /// How many bytes of keys and values it has.
         bytes: u64,
+    },
+    /// There is no snapshot: the machine could not write its state.
+    NotCut {
+        /// Where it was to be cut.
+        anchor: Cursor,
     },
     /// A slice of a snapshot was hashed.
     Hashed {

@@ -117,6 +117,9 @@ pub trait OpaqueMachine: Send + Sync + 'static {
 
     /// Writes all of `state`, of any length: to a snapshot or a checkpoint.
     ///
+    /// If the bytes are canonical, all programs that run side by side must write the same ones for
+    /// one state, or they count as diverged: let a new format begin with a command.
+    ///
     /// # Errors
     ///
     /// Those of `to`. A state that cannot be written is in no snapshot: nobody can restore it.

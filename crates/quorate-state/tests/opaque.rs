@@ -476,15 +476,7 @@ fn a_state_that_cannot_be_written_is_in_no_snapshot() {
     let errand = run(&mut one);
     assert_eq!(errand.failure(), Some("it cannot be written"));
     let done = one.finish(errand);
-    let offer = hash(&mut one, done);
-    let mut late = replica();
-    edit(&mut late, Edit::Append(b"mine".to_vec()));
-    fetch(&mut late, std::slice::from_mut(&mut one), offer);
-    assert!(matches!(
-        install(&mut late),
-        Some(StateDone::Installed { restored: None, .. })
-    ));
-    assert_eq!(page(&late), b"mine");
+    assert!(matches!(done, Some(StateDone::NotCut { anchor: at }) if at == anchor));
     assert_eq!(page(&one), UNWRITABLE, "and goes on where it is");
 }
 

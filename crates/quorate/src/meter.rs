@@ -181,6 +181,9 @@ impl Meter {
             GroupEvent::SnapshotCut { .. } => {
                 self.counters.snapshots_cut.inc();
             }
+            GroupEvent::Replayed { from, bytes, .. } => {
+                self.provider(*from).bytes.inc_by(*bytes);
+            }
             GroupEvent::RestoreProgress {
                 from, items, bytes, ..
             } => {

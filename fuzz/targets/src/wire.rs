@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use quorate_core::{
-    Cursor, Lane,
+    Cursor, Digest, Index, Lane, Member, PeerId,
     wire::{
-        BulkChunk, Control, Replication, decode_bulk, decode_control, decode_replication,
-        encode_bulk, encode_control, encode_replication,
+        BulkChunk, Control, Envelope, Message, Referral, Replayed, Replication, decode_bulk,
+        decode_control, decode_replication, encode_bulk, encode_control, encode_replication,
     },
 };
 
 use crate::{
+    cluster::Sent,
     limits::{BULK, CONTROL, ENTRIES},
     scene::conversation,
 };
@@ -54,7 +55,7 @@ pub(crate) fn bulk(frame: &[u8]) -> bool {
 pub(crate) fn control_samples() -> Vec<(String, Vec<u8>)> {
     let mut known = BTreeSet::new();
     let mut samples = Vec::new();
-    for sent in conversation() {
+    for sent in conversation().into_iter().chain(seldom_said()) {
         let Ok(messages) = decode_control(&sent.frame) else {
             continue;
         };
@@ -69,6 +70,58 @@ pub(crate) fn control_samples() -> Vec<(String, Vec<u8>)> {
         }
     }
     samples
+}
+
+/// What only a large gap, or several late peers, have anybody say.
+fn seldom_said() -> Vec<Sent> {
+    let append = |sent: Sent| match decode_replication(sent.frame.clone()) {
+        Ok((address, Replication::Append(it))) if !it.entries.is_empty() => {
+            Some((sent, address, it))
+        }
+        _ => None,
+    };
+    let found = conversation().into_iter().find_map(append);
+    let (sent, address, append) = found.expect("entries are sent");
+    let (term, previous, entries) = (append.term, append.previous, append.entries);
+    let last = Cursor::new(term, Index(previous.index.0 + entries.len() as u64));
+    let provider = Member {
+        peer: PeerId([1; 32]),
+        incarnation: address.to,
+    };
+    let (run, hash) = (append.run, Digest([2; 32]));
+    let replayed = Replication::Replayed(Replayed {
+        previous,
+        last,
+        entries,
+    });
+    let frame = encode_replication(&address, &replayed);
+    let mut said = vec![Sent { frame, ..sent }];
+    for message in [
+        Message::Refer(Box::new(Referral {
+            term,
+            run,
+            previous,
+            last,
+            hash,
+            provider,
+        })),
+        Message::FetchEntries { previous, last },
+        Message::Holds {
+            anchor: last,
+            digest: hash,
+            ranks: vec![(0, 40), (300, 7_000)],
+        },
+    ] {
+        let lane = Lane::Control;
+        encode_control(&[Control::Group(Envelope { address, message })], |frame| {
+            said.push(Sent {
+                frame,
+                lane,
+                ..sent
+            });
+        });
+    }
+    said
 }
 
 /// Names the kind of a control message.
@@ -89,6 +142,7 @@ fn first_word(text: &str) -> String {
 pub(crate) fn entries_samples() -> Vec<(String, Vec<u8>)> {
     let frames = conversation()
         .into_iter()
+        .chain(seldom_said())
         .filter(|sent| matches!(sent.lane, Lane::Entries(_)));
     let mut samples = Vec::new();
     let mut known = BTreeSet::new();

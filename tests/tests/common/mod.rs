@@ -95,6 +95,24 @@ pub async fn assert_equal(cluster: &Cluster) -> u64 {
     digests[0].1.items
 }
 
+/// Returns how many bytes of snapshots a peer has sent.
+pub fn served(net: &Network) -> u64 {
+    let text = net.metrics().openmetrics();
+    let mut lines = text.lines().filter_map(|line| line.split_once(' '));
+    let name = "quorate_sync_served_bytes_total{";
+    let line = lines.find(|(found, _)| found.starts_with(name));
+    line.map_or(0, |(_, bytes)| bytes.parse().unwrap())
+}
+
+/// Prints what catch-ups have cost those who still run; `--nocapture` shows it.
+pub fn report_bytes(cluster: &Cluster) {
+    let living = cluster.living();
+    let state = cluster.peer(living[0]).group.status().bytes;
+    let each = living.iter().map(|i| served(&cluster.peer(*i).net));
+    let each: Vec<u64> = each.collect();
+    println!("a state of {state} bytes; chunks sent by each peer, in bytes: {each:?}");
+}
+
 /// Makes a directory where peers meet, for this user alone.
 pub fn meeting_place() -> TempDir {
     let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);

@@ -166,14 +166,7 @@ async fn a_state_that_was_fetched_from_others_outlives_the_process() {
 
 /// Returns how many bytes of snapshots peers have sent.
 fn served(peers: &[Running]) -> u64 {
-    let of = |peer: &Running| -> u64 {
-        let text = peer.net.metrics().openmetrics();
-        let mut lines = text.lines().filter_map(|line| line.split_once(' '));
-        let name = "quorate_sync_served_bytes_total{";
-        let line = lines.find(|(found, _)| found.starts_with(name));
-        line.map_or(0, |(_, bytes)| bytes.parse().unwrap())
-    };
-    peers.iter().map(of).sum()
+    peers.iter().map(|it| crate::common::served(&it.net)).sum()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

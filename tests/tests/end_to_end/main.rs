@@ -11,6 +11,7 @@ mod catch_up;
 mod checkpoints;
 mod clients;
 mod data_dir;
+mod divergence;
 mod faults;
 mod formation;
 mod hostile;

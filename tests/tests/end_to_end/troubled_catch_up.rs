@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::{
     catch_up::{assert_held, write_through},
-    common::{assert_equal, fill, small_reserve, soon, wait_restored},
+    common::{assert_equal, fill, report_bytes, served, small_reserve, soon, wait_restored},
     insider::{Conduct, HONEST, Insider, Lie},
 };
 use futures::{StreamExt, future::join_all};
@@ -78,6 +78,7 @@ impl Writers {
         let keys: Vec<u64> = (0..ITEMS).chain(written).collect();
         assert_held(cluster, &keys).await;
         late.agrees_with(cluster).await;
+        report_bytes(cluster);
     }
 }
 
@@ -187,6 +188,31 @@ async fn ten_late_peers_at_once_all_catch_up() {
     let written = soon(join_all(writers.1)).await.swap_remove(0).unwrap();
     let keys: Vec<u64> = (0..ITEMS).chain(written).collect();
     assert_held(&cluster, &keys).await;
+    report_bytes(&cluster);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_peers_take_work_off_the_only_member() {
+    // Whoever asks within one heartbeat shares a marker.
+    let profile = GroupProfile {
+        heartbeat: Duration::from_secs(1),
+        election_min: Duration::from_secs(5),
+        election_max: Duration::from_secs(10),
+        serve_rate: Some(110_000),
+        voters: 1,
+        ..small_parts()
+    };
+    let mut cluster = filled(1, &profile).await;
+    for _ in 0..10 {
+        cluster.add().await.unwrap();
+    }
+    for i in 1..=10 {
+        soon(cluster.caught_up(i)).await.unwrap();
+    }
+    assert_equal(&cluster).await;
+    report_bytes(&cluster);
+    let by_the_late: u64 = (1..=10).map(|i| served(&cluster.peer(i).net)).sum();
+    assert!(by_the_late > cluster.peer(0).group.status().bytes);
 }
 
 /// Writes as much as a peer takes, until it is stopped; returns what was acknowledged.
@@ -227,6 +253,7 @@ async fn a_late_peer_catches_up_with_a_flood_of_writes() {
     let keys: Vec<u64> = (0..ITEMS).chain(written).collect();
     assert!(keys.len() as u64 > ITEMS + 1_000);
     assert_held(&cluster, &keys).await;
+    report_bytes(&cluster);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -290,7 +317,8 @@ async fn who_reads_nothing_in_mid_catch_up_disturbs_no_group() {
         heartbeat: Duration::from_millis(100),
         election_min: Duration::from_millis(1_000),
         election_max: Duration::from_millis(2_000),
-        snapshot_ttl: Duration::from_secs(3),
+        // It is deaf until its snapshot has expired.
+        snapshot_ttl: Duration::from_secs(10),
         ..small_parts()
     };
     let cluster = filled(3, &profile).await;

@@ -6,7 +6,7 @@
 //!
 //! **Messages.** Whoever has its digest at an anchor sends [`Message::Digests`], a voter to all and
 //! a learner to the voters, and is answered by voters that know more. Voters pass on what they have
-//! heard of voters: they are trusted with that as with the order of entries.
+//! heard of voters; that may stop a peer or let it go on, and never costs it its state.
 //!
 //! | the voters at the anchor | this peer |
 //! |---|---|
@@ -20,12 +20,14 @@
 //!
 //! **The end of a dispute.** More voters speak. Or one that was started again has made its state
 //! anew from the log, and states another digest. Or one side is no more: its members have left,
-//! were replaced, or are back as other incarnations. No time ends it.
+//! were replaced, or are back as other incarnations. Or a majority agrees at a later anchor: who has
+//! its digest there is borne out, and who has stopped before it restores. No time ends it.
 //!
 //! **What can go wrong.** A message is lost: who is in a dispute asks again every election timeout.
 //! A peer is started again and has forgotten: it is told over each new link, its own digest too if
 //! it votes. All are started again at once, from checkpoints behind the anchor: the difference
-//! shows at the next marker.
+//! shows at the next marker. A voter's digest is forgotten by all who knew it: it is missing for
+//! good, and a dispute that it would have decided is left to an operator.
 //!
 //! *Alternative, rejected:* digests as entries of the log. They would outlive every process, and
 //! could not be committed in the very case in which the late peer is needed for a quorum.
@@ -49,6 +51,8 @@ use super::group::Group;
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct Divergence {
     tallies: BTreeMap<Cursor, Tally>,
+    /// The latest anchor at which the state here was that of a majority: earlier ones are moot.
+    borne_out: Cursor,
     /// Whether there is anything to judge: hardly ever.
     suspect: bool,
     /// What speaks against the state here, and since which anchor.
@@ -94,29 +98,41 @@ impl Group {
         &mut self,
         from: Member,
         anchor: Cursor,
-        (stated, asks): (Vec<(Member, Digest)>, bool),
+        (mut stated, asks): (Vec<(Member, Digest)>, bool),
         out: &mut Out,
     ) {
         let (me, raft) = (self.me, self.raft.as_ref());
         let then = raft.and_then(|raft| raft.configuration_at(anchor));
-        let known = self.syncing.divergence.tallies.contains_key(&anchor);
-        // Nobody else may push out what voters have said.
-        if !known && !then.is_some_and(|then| then.is_voter(from)) {
-            return;
+        let votes = raft.is_some_and(|raft| raft.configuration().1.is_voter(from));
+        stated.retain(|(member, _)| votes || *member == from);
+        let Divergence {
+            tallies, borne_out, ..
+        } = &self.syncing.divergence;
+        if !tallies.contains_key(&anchor) {
+            if anchor < *borne_out {
+                if let Some(later) = tallies.get(borne_out).filter(|_| asks) {
+                    out.send(from, digests(*borne_out, later, false));
+                }
+                return;
+            }
+            // Nobody else may push out what voters have said.
+            if !votes || !then.is_some_and(|then| then.is_voter(from)) {
+                return;
+            }
         }
         let Some(tally) = self.tally(anchor) else {
             return;
         };
         tally.hear(from, &stated);
-        if asks && tally.weighs(me) && tally.stated() != stated {
+        if asks && tally.weighs(me) && (tally.is_split() || tally.stated() != stated) {
             out.send(from, digests(anchor, tally, false));
         }
     }
 
-    /// Tells a peer with a new link where states differ.
+    /// Tells a peer with a new link where states differ, or could not be compared.
     pub(super) fn tell_of_divergence(&self, member: Member, out: &mut Out) {
         for (anchor, tally) in &self.syncing.divergence.tallies {
-            if tally.is_split() {
+            if tally.is_open() {
                 out.send(member, digests(*anchor, tally, true));
             }
         }
@@ -144,12 +160,17 @@ impl Group {
                 out.event(GroupEvent::Diverged { anchor, peer });
             }
             tally.note_gone(is_gone);
-            let doubt = tally.doubt().map(|doubt| (doubt, anchor));
+            let mut doubt = tally.doubt().map(|doubt| (doubt, anchor));
             divergence.suspect |= doubt.is_some();
-            // Up to the anchor it goes on: its digest may be the one that is missing.
-            if anchor.index <= self.applier.handed().index {
-                gravest = gravest.max(doubt);
+            if tally.bears_out() {
+                (gravest, divergence.borne_out) = (None, anchor.max(divergence.borne_out));
             }
+            // Up to the anchor it goes on, unless it has stopped: its digest may be missing.
+            if anchor.index > self.applier.handed().index {
+                let passed = gravest.filter(|_| tally.is_decided());
+                doubt = passed.map(|(_, since)| (Doubt::Outvoted, since));
+            }
+            gravest = gravest.max(doubt);
         }
         if self.is_outvoted() {
             return;
@@ -201,13 +222,18 @@ impl Group {
     fn tally(&mut self, anchor: Cursor) -> Option<&mut Tally> {
         let raft = self.raft.as_ref().filter(|_| !self.profile.one_source)?;
         let Divergence {
-            tallies, suspect, ..
+            tallies,
+            suspect,
+            borne_out,
+            ..
         } = &mut self.syncing.divergence;
         if !tallies.contains_key(&anchor) {
             let configuration = raft.configuration_at(anchor)?.clone();
             if tallies.len() >= limits::TALLIES {
-                let settled = tallies.iter().find(|(_, tally)| tally.doubt().is_none());
-                let oldest = *settled?.0;
+                let may_go = |(at, tally): &(&Cursor, &Tally)| {
+                    **at < *borne_out || (**at > *borne_out && tally.doubt().is_none())
+                };
+                let oldest = *tallies.iter().find(may_go)?.0;
                 tallies.remove(&oldest);
             }
             tallies.insert(anchor, Tally::new(self.me, configuration));

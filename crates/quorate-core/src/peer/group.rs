@@ -534,6 +534,7 @@ impl Group {
             }
         }
         if self.is_poisoned() {
+            self.syncing.divergence.ask_at = None;
             return;
         }
         self.judge_digests(now.time, out);

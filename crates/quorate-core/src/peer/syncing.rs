@@ -100,6 +100,7 @@ impl Syncing {
 
     fn on_fetch(&mut self, now: Time, request: FetchRequest) {
         let session = self.session.as_ref().map(|catching| &catching.session);
+        let session = session.filter(|it| it.phase() == Phase::Fetching);
         let restoring = session.and_then(|it| Some((it.anchor()?, it.terms()?.items)));
         self.provider.note_restoring(restoring);
         self.provider.on_fetch(now, request, &mut self.wishes);
@@ -223,36 +224,22 @@ impl Group {
     /// Takes an answer of the state that concerns snapshots.
     pub(super) fn on_sync_done(&mut self, now: Now, done: StateDone, out: &mut Out) {
         let time = now.time;
+        let Syncing {
+            provider, wishes, ..
+        } = &mut self.syncing;
         match done {
             StateDone::Cut {
                 anchor,
                 items,
                 bytes,
-            } => {
-                let Syncing {
-                    provider, wishes, ..
-                } = &mut self.syncing;
-                provider.on_cut(anchor, items, bytes, wishes);
-            }
+            } => provider.on_cut(anchor, items, bytes, wishes),
+            StateDone::NotCut { anchor } => provider.forget(anchor, wishes),
             StateDone::Hashed { anchor, digest } => self.on_hashed(time, anchor, digest, out),
-            StateDone::Read { fetch, chunk, .. } => {
-                let Syncing {
-                    provider, wishes, ..
-                } = &mut self.syncing;
-                provider.on_read(time, fetch, chunk, wishes);
-            }
+            StateDone::Read { fetch, chunk, .. } => provider.on_read(time, fetch, chunk, wishes),
             StateDone::Weighed { anchor, pinned } => {
-                let Syncing {
-                    provider, wishes, ..
-                } = &mut self.syncing;
-                provider.on_weighed(time, anchor, pinned, wishes);
+                provider.on_weighed(time, anchor, pinned, wishes)
             }
-            StateDone::Swept { more } => {
-                let Syncing {
-                    provider, wishes, ..
-                } = &mut self.syncing;
-                provider.on_swept(more, wishes);
-            }
+            StateDone::Swept { more } => provider.on_swept(more, wishes),
             StateDone::Verified {
                 session,
                 fetch,

@@ -27,6 +27,8 @@ pub(crate) struct Tally {
     configuration: Configuration,
     /// What voters have hashed of their own states.
     stated: BTreeMap<Member, Digest>,
+    /// Who of them has said so itself.
+    spoke: BTreeSet<Member>,
     /// That of the state here, hashed or restored.
     own: Option<Digest>,
     /// Voters whose states are no more.
@@ -42,6 +44,7 @@ impl Tally {
             me,
             configuration,
             stated: BTreeMap::new(),
+            spoke: BTreeSet::from([me]),
             own: None,
             gone: BTreeSet::new(),
             named: BTreeSet::new(),
@@ -65,6 +68,7 @@ impl Tally {
             let counts = *member == from || !self.stated.contains_key(member);
             if counts && self.weighs(from) && self.weighs(*member) {
                 self.stated.insert(*member, *digest);
+                self.spoke.extend((*member == from).then_some(from));
             }
         }
     }
@@ -92,10 +96,31 @@ impl Tally {
         all.any(|digest| Some(digest) != first)
     }
 
+    /// Tells whether a majority of the voters has told this peer of one digest, each by itself.
+    pub(crate) fn is_decided(&self) -> bool {
+        self.majority().is_some_and(|most| {
+            let says = |it| self.spoke.contains(&it) && self.stated.get(&it) == Some(&most);
+            self.configuration.quorum(says)
+        })
+    }
+
+    /// Tells whether the state here is known to be that of a majority.
+    pub(crate) fn bears_out(&self) -> bool {
+        self.own.is_some() && self.own == self.majority()
+    }
+
+    /// Tells whether there is something to say to a peer that was out of reach, or to ask it.
+    pub(crate) fn is_open(&self) -> bool {
+        self.is_split() || (self.own.is_some() && !self.bears_out())
+    }
+
     /// Returns what speaks against the state here, if anything does.
     pub(crate) fn doubt(&self) -> Option<Doubt> {
         match self.majority() {
-            Some(true_one) => (self.mine()? != true_one).then_some(Doubt::Outvoted),
+            Some(most) if self.mine()? == most => None,
+            // No state is given up on hearsay.
+            Some(_) if self.is_decided() => Some(Doubt::Outvoted),
+            Some(_) => Some(Doubt::Disputed),
             None => self.is_split().then_some(Doubt::Disputed),
         }
     }
@@ -175,6 +200,17 @@ mod tests {
             };
             prop_assert_eq!(tally.doubt(), expected);
         }
+    }
+
+    #[test]
+    fn no_state_is_given_up_on_the_word_of_one() {
+        let mut tally = tally(0);
+        tally.note_own(digest(1), false);
+        tally.hear(member(1), &[1, 2, 3].map(|it| (member(it), digest(2))));
+        says(&mut tally, 2, 2);
+        assert_eq!(tally.doubt(), Some(Doubt::Disputed));
+        says(&mut tally, 3, 2);
+        assert_eq!(tally.doubt(), Some(Doubt::Outvoted));
     }
 
     #[test]

@@ -167,3 +167,31 @@ fn of_three_states_the_one_stays_that_an_operator_leaves() {
         sound(&world);
     }
 }
+
+/// Who comes back with what it heard long ago once stopped those who had forgotten the rest.
+#[test]
+fn an_old_dispute_stops_nobody_who_was_borne_out_since() {
+    let (mut world, leader) = group(1, |scenario| {
+        scenario.profile.reserve_entries = 100_000;
+    });
+    // A state that is cheaper than its log, so that the late peer restores each time.
+    (0..3).for_each(|_| write(&mut world, leader, 0..25, 20_000));
+    let (odd, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    diverge(&mut world, &[odd]);
+    let apart = world.ways_of(other);
+    world.cut(&apart);
+    all_dispute(&mut world, &[leader, odd]);
+    let ways = world.ways_of(odd);
+    world.cut(&ways);
+    world.mend(&apart);
+    for round in 0..=quorate_core::limits::TALLIES + 1 {
+        wait(&mut world, 30, "restore", |it| restores(it, 4) > round);
+        assert!(world.crash(4, Duration::from_secs(4)));
+    }
+    assert_eq!(doubt(&world, odd), Some(Doubt::Disputed));
+    world.mend(&ways);
+    wait(&mut world, 20, "restore", |world| {
+        assert_eq!([doubt(world, leader), doubt(world, other)], [None; 2]);
+        restores(world, odd) > 0
+    });
+}

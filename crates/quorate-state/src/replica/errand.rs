@@ -136,17 +136,17 @@ impl Replica {
         let wanted = &mut self.errands.wanted;
         let place = wanted.iter().position(|(other, _)| *other == number);
         let done = place.map(|place| wanted.remove(place)).and(done);
-        // Without its bytes it is no state, and nobody takes it for one.
-        let written = |done: Result<Tree, String>| done.unwrap_or_else(|_| tree.clone());
         let answer = done.map(|done| match purpose {
             Purpose::Cut { anchor } => {
-                let written = written(done);
+                let Ok(written) = done else {
+                    return StateDone::NotCut { anchor };
+                };
                 self.errands.bytes = written.bytes().saturating_sub(tree.bytes());
                 self.keep_snapshot(anchor, written)
             }
             Purpose::Gather { session } => {
                 self.bury_familiar();
-                let familiar = self.familiar_from(&written(done));
+                let familiar = self.familiar_from(done.as_ref().unwrap_or(&tree));
                 self.familiar = Some((session, familiar));
                 StateDone::Gathered {
                     session,
@@ -233,7 +233,6 @@ impl Replica {
                 return self.leave(Purpose::Install { session, anchor }, kind, tree);
             }
             (None, Some((anchor, tree))) => self.stand_at(anchor, tree),
-            // Whoever cut it could not write its state.
             _ => None,
         };
         Some(StateDone::Installed {

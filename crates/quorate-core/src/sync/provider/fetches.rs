@@ -58,8 +58,10 @@ impl Provider {
                     chunk,
                 });
             }
-            (None, Some(_)) => refuse(&request, Refusal::OutOfRange, out),
-            (None, None) => refuse(&request, Refusal::UnknownAnchor, out),
+            (None, Some(whole)) if whole.digest.is_some() => {
+                refuse(&request, Refusal::OutOfRange, out)
+            }
+            (None, _) => refuse(&request, Refusal::UnknownAnchor, out),
         }
         self.read(now, out);
     }
