@@ -334,7 +334,10 @@ fn ten_joiners_cost_the_members_far_less_than_ten_states() {
         };
         let served: u64 = (3..13).flat_map(|it| events(&world, it, of_members)).sum();
         let state = u64::from(keys * (size + 20));
-        assert!(served < 4 * state, "seed {seed}: {served} for {state}");
+        assert!(
+            (state..3 * state).contains(&served),
+            "seed {seed}: {served} for {state}"
+        );
         settle(&mut world);
     }
 }
