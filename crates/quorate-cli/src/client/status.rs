@@ -375,7 +375,7 @@ mod tests {
             panic!("one trouble");
         };
         assert_eq!(*name, "ALARM");
-        assert!(text.starts_with("peer cc has other data at cursor (2, 9): compare"));
+        assert!(text.starts_with("peer cc has other data at cursor (2, 9): whoever differs"));
         let session = status.session.expect("a catch-up");
         let lanes = lanes(&session, false);
         let row = lanes.lines().nth(1).expect("one provider");

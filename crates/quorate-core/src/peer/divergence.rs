@@ -20,8 +20,8 @@
 //!
 //! **The end of a dispute.** More voters speak. Or one that was started again has made its state
 //! anew from the log, and states another digest. Or one side is no more: its members have left,
-//! were replaced, or are back as other incarnations. Or a majority agrees at a later anchor: who has
-//! its digest there is borne out, and who has stopped before it restores. No time ends it.
+//! were replaced, or are back as other incarnations. Or a majority agrees at a later anchor: who
+//! has its digest there is borne out, and who has stopped before it restores. No time ends it.
 //!
 //! **What can go wrong.** A message is lost: who is in a dispute asks again every election timeout.
 //! A peer is started again and has forgotten: it is told over each new link, its own digest too if
