@@ -9,10 +9,7 @@ use std::{
 use crate::common::{
     assert_equal, fill, meeting_place, peer_in, small_reserve, soon, wait_caught_up, wait_for,
 };
-use futures::{
-    StreamExt,
-    future::{join, join_all},
-};
+use futures::{StreamExt, future::join_all};
 use quorate::{
     ChangesError, Cursor, Form, GroupEvent, GroupKey, GroupProfile, Map, PeerId, Read, Since,
     WriteError, testing::Cluster,
@@ -121,8 +118,8 @@ async fn a_late_peer_restores_from_several_while_writes_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_late_peers_at_once_share_one_snapshot() {
-    // Requests that come within one heartbeat share a marker: long enough for a busy machine.
+async fn late_peers_behind_the_first_share_a_snapshot() {
+    // The first request has its marker at once, and those within a heartbeat share the next.
     let profile = GroupProfile {
         heartbeat: Duration::from_secs(1),
         election_min: Duration::from_secs(3),
@@ -138,27 +135,26 @@ async fn two_late_peers_at_once_share_one_snapshot() {
     for i in 0..3 {
         founders.push(cluster.peer(i).group.events().await.unwrap());
     }
-    let first = cluster.add().await.unwrap();
-    // Before the next one is added: on a busy machine that may take longer than the restore.
-    let mut one = cluster.events(first);
-    let second = cluster.add().await.unwrap();
-    let mut two = cluster.events(second);
+    let mut late = Vec::new();
+    for _ in 0..5 {
+        let peer = cluster.add().await.unwrap();
+        late.push(cluster.events(peer));
+    }
     let restored = |event| match event {
         GroupEvent::Restored { anchor, .. } => Some(anchor),
         _ => None,
     };
-    let (one, two) = soon(join(
-        wait_for(&mut one, restored),
-        wait_for(&mut two, restored),
-    ))
-    .await;
-    assert_eq!(one, two);
+    let restores = late.iter_mut().map(|events| wait_for(events, restored));
+    let mut anchors = soon(join_all(restores)).await;
+    anchors.sort_unstable();
+    let shared = anchors.windows(2).find(|pair| pair[0] == pair[1]);
+    let shared = shared.unwrap_or_else(|| panic!("each has its own: {anchors:?}"))[0];
     for cuts in &mut founders {
-        let cut = soon(wait_for(cuts, |event| match event {
-            GroupEvent::SnapshotCut { anchor, .. } => Some(anchor),
+        let cut = wait_for(cuts, |event| match event {
+            GroupEvent::SnapshotCut { anchor, .. } if anchor >= shared => Some(anchor),
             _ => None,
-        }));
-        assert_eq!(cut.await, one);
+        });
+        assert_eq!(soon(cut).await, shared);
     }
     assert_equal(&cluster).await;
     cluster.close().await;

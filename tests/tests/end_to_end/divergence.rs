@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::common::{meeting_place, small_reserve, soon};
+use crate::common::{PATIENCE, meeting_place, small_reserve, soon};
 use quorate::{
     ApplyContext, Doubt, Form, Group, GroupKey, GroupProfile, GroupStatus, Network, Read,
     StateMachine, Table, View,
@@ -68,16 +68,15 @@ async fn who_differs_from_two_others_is_named_by_all_and_gets_their_state() {
     let peers = group(directory.path(), [1_000, 0, 0]).await;
     let odd = peers[0].0.peer();
     for (_, group) in &peers[..3] {
-        let names = move |status: &GroupStatus| {
-            status.diverged.is_some_and(|(peer, _)| peer == odd) && status.is_caught_up()
-        };
+        let names =
+            move |status: &GroupStatus| status.diverged.is_some_and(|(peer, _)| peer == odd);
         soon(group.when().holds(names)).await.unwrap();
-    }
-    for (_, group) in &peers {
-        soon(group.when().caught_up()).await.unwrap();
-        let sum = soon(group.query((), Read::Linearizable)).await;
+        // Where the state is the wrong one, this waits for the right one.
+        let sum = soon(group.query((), Read::Linearizable).timeout(PATIENCE)).await;
         assert_eq!(sum, Ok(Some(WRITES)));
     }
+    let late = peers[3].1.query((), Read::Linearizable).timeout(PATIENCE);
+    assert_eq!(soon(late).await, Ok(Some(WRITES)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -97,9 +96,7 @@ async fn three_that_all_differ_say_so_and_wait_until_two_have_left() {
         assert_eq!(sum, Ok(Some(WRITES + bias)));
     }
     for (_, group) in &peers[..2] {
-        soon(group.leave(false).timeout(crate::common::PATIENCE))
-            .await
-            .unwrap();
+        soon(group.leave(false).timeout(PATIENCE)).await.unwrap();
     }
     let (_, late) = &peers[3];
     soon(late.when().caught_up()).await.unwrap();

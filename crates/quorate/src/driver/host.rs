@@ -445,6 +445,8 @@ impl Host {
             self.sessions.on_event(event, now.time, Clock::date(now));
             self.meter.on_event(event);
             trace::group(&self.seat.label, event);
+            // Reads that have waited for this are answered before the turn is shown.
+            self.outvoted &= !matches!(event, GroupEvent::DoubtLifted);
             if matches!(event, GroupEvent::Left) {
                 // Whoever comes next may found the group anew, should it have ended.
                 self.founder = None;
