@@ -251,8 +251,9 @@ impl Offers {
         let accepted = entry.majority(authority).or(any).map(|terms| (terms, true));
         let (terms, confirmed) = accepted.or_else(|| {
             let (terms, since) = entry.leaders_word(leader, authority)?;
+            // Its own former life is no second witness: that had the same memory and program.
             let second = authority.voters.iter().any(|voter| {
-                Some(*voter) != leader
+                Some(voter.peer) != leader.map(|it| it.peer)
                     && entry
                         .stated
                         .get(voter)
