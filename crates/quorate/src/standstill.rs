@@ -348,7 +348,7 @@ fn doubt_in_words(doubt: Doubt) -> (&'static str, &'static str) {
              deterministic, another program, bad memory",
         ),
         Doubt::Disputed => (
-            "states differ, and none has a majority of the voters",
+            "states differ, and none has a majority of the voters that this peer has heard",
             "bring back the voters that are missing; if all are there, choose a state by local \
              reads, have each peer with another one leave, and start it with an empty data \
              directory",

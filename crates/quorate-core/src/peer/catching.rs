@@ -218,7 +218,7 @@ impl Group {
             || self.applier.is_passed_over();
         // Who waits for a checkpoint has no state either, and may wait for good: for one of a newer
         // program, say.
-        let lacks = begins_late || awaits_checkpoint;
+        let lacks = begins_late || awaits_checkpoint || self.syncing.divergence.contradicted;
         raft.note_lack(now.time, (lacks, begins_late && !awaits_checkpoint));
         if let Some(behind) = raft.take_behind() {
             self.on_behind(now, behind.first, out);

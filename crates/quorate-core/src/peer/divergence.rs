@@ -13,6 +13,7 @@
 //! | agree with it, as far as they have spoken | goes on |
 //! | have a majority for its digest | goes on, and names those who differ |
 //! | have a majority for another | is *outvoted*: leads, serves and applies no more, and restores |
+//! | have one by hearsay only | is *disputed*, and lets another lead as one without a state does |
 //! | differ, from it or each other, without a majority | applies nothing: it is *disputed* |
 //!
 //! Log, ballot and votes are never touched: they are not in doubt. A state that is outvoted stays
@@ -22,6 +23,10 @@
 //! anew from the log, and states another digest. Or one side is no more: its members have left,
 //! were replaced, or are back as other incarnations. Or a majority agrees at a later anchor: who
 //! has its digest there is borne out, and who has stopped before it restores. No time ends it.
+//!
+//! **Recount.** A peer may be alone in its dispute, for want of a word that others have heard. So
+//! while the voters that it reaches could decide without it, it asks for a marker now and then.
+//! Where all dispute none is applied, and a leader proposes no second one behind it.
 //!
 //! **What can go wrong.** A message is lost: who is in a dispute asks again every election timeout.
 //! A peer is started again and has forgotten: it is told over each new link, its own digest too if
@@ -36,16 +41,21 @@ use std::collections::BTreeMap;
 
 use crate::{
     cursor::Cursor,
+    entry::Requester,
     event::GroupEvent,
-    id::{Digest, Member},
+    id::{Digest, Member, SessionId},
     limits,
     out::Out,
+    random::Purpose,
     sync::{Doubt, Tally},
     time::Time,
     wire::Message,
 };
 
 use super::group::Group;
+
+/// Questions to the voters for each recount, which costs all a snapshot: eight seconds on a LAN.
+const ASKS_PER_RECOUNT: u8 = 16;
 
 /// What is known here of the digests of a group.
 #[derive(Clone, Hash, Debug, Default)]
@@ -59,6 +69,10 @@ pub(super) struct Divergence {
     pub(super) doubt: Option<(Doubt, Cursor)>,
     /// When the voters are asked again.
     pub(super) ask_at: Option<Time>,
+    /// How often they were since the last recount.
+    asked: u8,
+    /// Whether a majority is said to have another state.
+    pub(super) contradicted: bool,
 }
 
 impl Group {
@@ -108,11 +122,17 @@ impl Group {
         let Divergence {
             tallies, borne_out, ..
         } = &self.syncing.divergence;
+        let moot = anchor < *borne_out;
+        let differ = stated.windows(2).any(|two| two[0].1 != two[1].1);
+        let withheld = tallies
+            .get(&anchor)
+            .is_none_or(|it| it.stops_bystander(from));
+        let wants_later = asks && moot && (differ || withheld);
+        if let Some(later) = tallies.get(borne_out).filter(|_| wants_later) {
+            tell(from, *borne_out, later, false, out);
+        }
         if !tallies.contains_key(&anchor) {
-            if anchor < *borne_out {
-                if let Some(later) = tallies.get(borne_out).filter(|_| asks) {
-                    out.send(from, digests(*borne_out, later, false));
-                }
+            if moot {
                 return;
             }
             // Nobody else may push out what voters have said.
@@ -124,16 +144,18 @@ impl Group {
             return;
         };
         tally.hear(from, &stated);
-        if asks && tally.weighs(me) && (tally.is_split() || tally.stated() != stated) {
-            out.send(from, digests(anchor, tally, false));
+        let knows_more = || tally.is_split() || tally.stated_for(from) != stated;
+        if asks && tally.weighs(me) && knows_more() && !(moot && tally.stops_bystander(from)) {
+            tell(from, anchor, tally, false, out);
         }
     }
 
     /// Tells a peer with a new link where states differ, or could not be compared.
     pub(super) fn tell_of_divergence(&self, member: Member, out: &mut Out) {
         for (anchor, tally) in &self.syncing.divergence.tallies {
-            if tally.is_open() {
-                out.send(member, digests(*anchor, tally, true));
+            let moot = *anchor < self.syncing.divergence.borne_out;
+            if tally.is_open() && !(moot && tally.stops_bystander(member)) {
+                tell(member, *anchor, tally, true, out);
             }
         }
     }
@@ -189,14 +211,33 @@ impl Group {
                 if *ask_at <= now {
                     *ask_at = next;
                     self.state_digests(anchor, out);
+                    self.ask_for_recount();
                 }
             }
             None => {}
         }
     }
 
+    fn ask_for_recount(&mut self) {
+        let Some(raft) = &self.raft else { return };
+        let asked = &mut self.syncing.divergence.asked;
+        *asked = (*asked + 1) % ASKS_PER_RECOUNT;
+        let could_decide = raft.configuration().1.quorum(|it| self.peers.contains(&it));
+        // An install ends the doubt anyway.
+        if *asked == 0 && could_decide && !self.syncing.is_restoring() {
+            let requester = Requester {
+                member: self.me,
+                session: SessionId(self.random.draw(Purpose::Session)),
+                have: self.applier.applied,
+            };
+            self.on_snapshot_request(self.me, requester);
+        }
+    }
+
     fn set_doubt(&mut self, doubt: Option<(Doubt, Cursor)>, out: &mut Out) {
         let divergence = &mut self.syncing.divergence;
+        let tally = doubt.and_then(|(_, anchor)| divergence.tallies.get(&anchor));
+        divergence.contradicted = tally.is_some_and(Tally::contradicts);
         if divergence.doubt != doubt {
             (divergence.doubt, divergence.ask_at) = (doubt, None);
             out.event(match doubt {
@@ -213,7 +254,7 @@ impl Group {
         };
         for peer in &self.peers {
             if tally.weighs(self.me) || tally.weighs(*peer) {
-                out.send(*peer, digests(anchor, tally, true));
+                tell(*peer, anchor, tally, true, out);
             }
         }
     }
@@ -243,10 +284,14 @@ impl Group {
     }
 }
 
-fn digests(anchor: Cursor, tally: &Tally, asks: bool) -> Message {
-    Message::Digests {
-        anchor,
-        stated: tally.stated(),
-        asks,
-    }
+fn tell(to: Member, anchor: Cursor, tally: &Tally, asks: bool, out: &mut Out) {
+    let stated = tally.stated_for(to);
+    out.send(
+        to,
+        Message::Digests {
+            anchor,
+            stated,
+            asks,
+        },
+    );
 }

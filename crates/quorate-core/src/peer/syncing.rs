@@ -81,6 +81,11 @@ impl Syncing {
         self.phase() == Some(Phase::Installing)
     }
 
+    /// Tells whether a session here is to replace the state.
+    pub(super) fn is_restoring(&self) -> bool {
+        self.phase().is_some_and(|phase| phase != Phase::Following)
+    }
+
     /// Returns the index of the oldest live snapshot here.
     pub(crate) fn oldest_anchor(&self) -> Option<Index> {
         self.provider.oldest_anchor().map(|anchor| anchor.index)
@@ -178,7 +183,8 @@ impl Group {
         None
     }
 
-    fn on_snapshot_request(&mut self, from: Member, requester: Requester) {
+    /// Takes a request for a marker, or passes it on to the leader.
+    pub(super) fn on_snapshot_request(&mut self, from: Member, requester: Requester) {
         let Some(raft) = &self.raft else { return };
         let Syncing {
             requests, wishes, ..

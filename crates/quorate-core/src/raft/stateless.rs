@@ -14,6 +14,9 @@
 //! election timeouts it gives up, if a voter that has a state is heard, and calls the next election
 //! after those who have one.
 //!
+//! A state that most voters are said to differ from counts as none. One that is merely in doubt
+//! counts, since all may be and one has to stay; but a leader orders no command on top of it.
+//!
 //! *Alternative, rejected:* not to campaign. The others may have shorter logs, and then nobody
 //! could be elected.
 

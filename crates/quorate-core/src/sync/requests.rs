@@ -4,7 +4,8 @@
 //! leader's own offer, or by a refusal with a time to retry; never by silence. The marker alone
 //! would not do: a voter that lags may be the one whose ack its commit waits for. Hence the leader
 //! offers what it has applied itself (an applied cursor is committed, so it is a valid anchor) as
-//! soon as a marker has waited for an election timeout.
+//! soon as a marker has waited for an election timeout. Only while its own state is in doubt do
+//! requests wait, for the end of that.
 //!
 //! A request has its marker at once, unless there was one within the interval before it: those that
 //! wait for its end share the next. So a thousand requests cost as many snapshots as ten, and the

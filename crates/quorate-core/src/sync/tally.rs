@@ -1,7 +1,8 @@
 //! Who has which digest at one anchor, and what follows from that for the state here.
 //!
-//! Invariant: the finding is a function of what the voters *at the anchor* have stated, so that all
-//! who have heard the same come to the same, and two digests never both have a majority.
+//! Invariant: only what the voters *at the anchor* have stated makes a majority, so two digests
+//! never both have one. Findings may differ all the same: one peer has first hand what another
+//! knows by hearsay, or has seen a member go.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +14,8 @@ use crate::{
 /// What a peer makes of digests that differ at one anchor; each is graver than the one before.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Doubt {
-    /// No digest has a majority of the voters: this peer applies nothing until one has, or until
-    /// those who differ are gone.
+    /// No majority of the voters has told this peer of one digest: it applies nothing until one
+    /// has, or until those who differ are gone.
     Disputed,
     /// A majority of the voters has another state: this peer fetches that.
     Outvoted,
@@ -84,9 +85,32 @@ impl Tally {
         self.configuration.is_voter(member)
     }
 
-    /// Returns what the voters have stated.
-    pub(crate) fn stated(&self) -> Vec<(Member, Digest)> {
-        self.stated.clone().into_iter().collect()
+    /// Returns what the voters have stated, as far as `to` is to know it.
+    ///
+    /// Who has not seen a member go would begin the dispute anew that ended with it.
+    pub(crate) fn stated_for(&self, to: Member) -> Vec<(Member, Digest)> {
+        let ended = |(member, digest): &(Member, Digest)| {
+            self.gone.contains(member)
+                && *member != to
+                && self.living().any(|(_, other)| other != *digest)
+                && self.majority().is_none()
+        };
+        let all = self.stated.clone().into_iter();
+        all.filter(|stated| !ended(stated)).collect()
+    }
+
+    /// Tells whether this would stop a member that is not known to differ from this peer.
+    pub(crate) fn stops_bystander(&self, member: Member) -> bool {
+        let differs = self
+            .stated
+            .get(&member)
+            .is_some_and(|it| Some(*it) != self.mine());
+        !differs && self.majority().is_none() && self.is_split()
+    }
+
+    /// Tells whether a majority has another digest than this peer, be it by hearsay.
+    pub(crate) fn contradicts(&self) -> bool {
+        self.majority().is_some() && self.doubt().is_some()
     }
 
     /// Tells whether two states that still are differ.
@@ -211,6 +235,20 @@ mod tests {
         assert_eq!(tally.doubt(), Some(Doubt::Disputed));
         says(&mut tally, 3, 2);
         assert_eq!(tally.doubt(), Some(Doubt::Outvoted));
+    }
+
+    #[test]
+    fn a_dispute_that_ended_with_a_member_is_retold_to_that_one_alone() {
+        let mut ours = tally(0);
+        ours.note_own(digest(1), false);
+        says(&mut ours, 1, 2);
+        assert!(ours.stops_bystander(member(2)) && !ours.stops_bystander(member(1)));
+        ours.note_gone(|it| it == member(1));
+        for (restarted, doubt) in [(1, Some(Doubt::Disputed)), (2, None)] {
+            let mut theirs = tally(restarted);
+            theirs.hear(member(0), &ours.stated_for(member(restarted)));
+            assert_eq!(theirs.doubt(), doubt);
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{CheckpointPolicy, Doubt, Form, GroupEvent};
+use quorate_core::{CheckpointPolicy, Doubt, Form, GroupEvent, PeerId, Purpose, Random};
 use quorate_sim::{Action, FaultKind, PeerPlan, Scenario, Storage, Told, World};
 
 use crate::cluster::{Load, events, restores, settle, sound, wait, world, write, write_at_last};
@@ -194,4 +194,54 @@ fn an_old_dispute_stops_nobody_who_was_borne_out_since() {
         assert_eq!([doubt(world, leader), doubt(world, other)], [None; 2]);
         restores(world, odd) > 0
     });
+}
+
+/// The deciding digest reaches the odd one through a third voter only, and its owner never returns.
+#[test]
+fn who_knows_the_majority_by_hearsay_lets_another_lead_and_restores_after_a_recount() {
+    for seed in 0..4 {
+        let (mut world, leader) = group(seed, |scenario| {
+            scenario.profile.replace_after = Duration::from_secs(15);
+        });
+        let (odd, witness) = ((leader + 1) % 3, (leader + 2) % 3);
+        diverge(&mut world, &[odd]);
+        world.cut(&[(witness, odd)]);
+        all_dispute(&mut world, &[odd]);
+        let ways = world.ways_of(witness);
+        world.run_for(Duration::from_millis(20));
+        world.cut(&ways);
+        world.transfer(leader, Some(odd), Duration::from_millis(100));
+        world.run_for(Duration::from_secs(3));
+        write(&mut world, leader, 0..1, 100);
+        assert_eq!(doubt(&world, odd), Some(Doubt::Disputed));
+        wait(&mut world, 40, "restore", |world| restores(world, odd) > 0);
+        write_at_last(&mut world, odd, 1);
+        sound(&world);
+    }
+}
+
+/// Digests are lost on cut ways and forgotten in crashes while they are compared.
+#[test]
+fn one_wrong_state_is_replaced_under_cuts_and_crashes() {
+    for seed in 0..4 {
+        let mut random = Random::new(seed, PeerId([0; 32]));
+        let mut below = |bound| random.draw(Purpose::Run) % bound;
+        let (mut world, _) = group(seed, on_disk);
+        let odd = below(3) as usize;
+        diverge(&mut world, &[odd]);
+        for _ in 0..8 {
+            let ways = [0; 3]
+                .map(|_| below(4) as usize)
+                .map(|from| (from, (from + 1 + below(3) as usize) % 4));
+            world.cut(&ways);
+            let lasts = 4 << below(9);
+            world.run_for(Duration::from_millis(lasts));
+            world.crash(below(5) as usize, Duration::from_millis(below(500)));
+            world.mend(&ways);
+        }
+        wait(&mut world, 30, "restore", |world| {
+            restores(world, odd) > 0 && (0..5).all(|peer| doubt(world, peer).is_none())
+        });
+        settle(&mut world);
+    }
 }
