@@ -21,6 +21,7 @@ use quorate_core::{GenesisId, GroupView, Member, Role, wire::entry_size};
 
 use crate::{
     checkers::{Found, Told},
+    fault::FaultKind,
     operation::Action,
     survivable,
     world::World,
@@ -57,7 +58,7 @@ impl World {
     /// Demands that those who are healed are led, converge, and serve.
     fn settle_down(&mut self) {
         let astray = self.network.astray_until().saturating_sub(self.at);
-        self.run_for(Duration::from_nanos(astray));
+        self.run_for(Duration::from_nanos(astray).max(self.overhang()));
         let timeout = self.scenario.profile.election_max;
         let healed = self.at;
         let slowest = Duration::from_nanos(
@@ -86,6 +87,25 @@ impl World {
         if took > timeout * LEADER_TIMEOUTS {
             self.mark("liveness: slow to come back");
         }
+    }
+
+    /// Returns for how long an operation may still hang that a fault has delayed by more than a
+    /// client waits; the bounds have room for shorter ones.
+    fn overhang(&self) -> Duration {
+        let ends = self
+            .scenario
+            .faults
+            .iter()
+            .filter_map(|fault| match fault.kind {
+                FaultKind::SlowDisk { delay, lasts, .. }
+                | FaultKind::SlowPeer { delay, lasts, .. }
+                | FaultKind::LateReports { delay, lasts, .. } => {
+                    let delay = Duration::from_nanos(delay.high);
+                    (delay >= PATIENCE).then(|| (fault.at + lasts).min(self.now()) + delay)
+                }
+                _ => None,
+            });
+        ends.max().unwrap_or_default().saturating_sub(self.now())
     }
 
     /// Returns how long the network takes for the entries that one peer has and another may lack:

@@ -158,9 +158,12 @@ impl Raft {
                 self.become_follower(now, cause, None, out);
             }
         } else if now >= self.disk.stays_until {
-            out.mark("disk.slow_leader_hands_over");
-            self.disk.stays_until = now.after(self.profile.election_max * STAYS);
             self.step_aside(now, out);
+            // Nobody may be fit just now; then it is tried again with the next tick.
+            if self.is_handing_over() {
+                out.mark("disk.slow_leader_hands_over");
+                self.disk.stays_until = now.after(self.profile.election_max * STAYS);
+            }
         }
     }
 

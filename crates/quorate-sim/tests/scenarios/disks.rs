@@ -218,6 +218,28 @@ fn a_leader_whose_syncs_outlast_an_election_timeout_hands_over() {
 }
 
 #[test]
+fn a_slow_leader_that_cannot_hand_over_at_once_does_so_as_soon_as_it_can() {
+    for seed in 0..4 {
+        let mut world = three_with(seed, 1 << 20);
+        let (at, away) = (leader(&world), follower(&world));
+        world.inject(FaultKind::SlowDisk {
+            peer: at,
+            delay: Span::micros(900_000, 1_100_000),
+            lasts: Duration::from_secs(10),
+        });
+        write(&mut world, at, 0..1, 100);
+        // A handover that is called off, after which none begins for a while.
+        assert!(world.crash(away, Duration::from_secs(1)));
+        world.transfer(at, Some(away), Duration::from_millis(100));
+        Load::new(&[at]).until(&mut world, 5, "other leader", |world| {
+            world.leader().is_some_and(|leader| leader != at)
+        });
+        marked(&world, "transfer.called_off");
+        settle(&mut world);
+    }
+}
+
+#[test]
 fn disks_that_are_all_slower_than_an_election_timeout_still_elect_a_leader() {
     for seed in 0..4 {
         let mut world = three(seed);
@@ -368,4 +390,22 @@ fn nobody_leaves_while_another_one_s_log_is_lost() {
         sound(&world);
         assert_eq!(count(&world, "fault left out: not survivable"), 1);
     }
+}
+
+#[test]
+fn a_write_that_hangs_for_longer_than_its_fault_lasts_is_waited_for() {
+    let mut world = world(1, &[Form::Expect(3); 3], |scenario| {
+        scenario.storage = Storage::Disk;
+        scenario.profile.keep_log = true;
+        scenario.safety = Duration::from_secs(3);
+        let kind = FaultKind::SlowDisk {
+            peer: 1,
+            delay: Span::micros(100_000_000, 100_000_000),
+            lasts: Duration::from_secs(2),
+        };
+        let at = Duration::from_millis(10);
+        scenario.faults.push(quorate_sim::Fault { at, kind });
+    });
+    quorate_sim::run_world(&mut world);
+    sound(&world);
 }
