@@ -1,5 +1,5 @@
 //! The leader's side of one replication stream: what a follower has, and what is on its way (Raft,
-//! section 5.3; pipelined as in the dissertation, section 10.2.1).
+//! section 5.3; pipelined as in the dissertation, section 10.2.2).
 //!
 //! Modes and what moves between them:
 //!
@@ -8,8 +8,11 @@
 //! | probe | one append at a time, again after a timeout | ack: replicate or refer; reject: probe |
 //! | replicate | appends as long as the window allows | reject or timeout: probe |
 //! | refer | who else has what is missing | all is acked: replicate; reject or timeout: probe |
-//! | behind | only "you are behind" | stage-from: stage |
-//! | stage | appends after the anchor, staged, not acked | ack: replicate; long silence: behind |
+//! | behind | only "you are behind" | stage-from: stage; ack of a restore: replicate |
+//! | stage | appends after the anchor, not acked | ack: replicate; long silence or reject: behind |
+//!
+//! Whoever needs what the log no longer has, or more than a restore costs, is behind. Whoever turns
+//! out to need no snapshot is probed again.
 //!
 //! Each conversation has a run id that comes back in whatever the follower answers; a follower that
 //! lost its memory or a conversation that started anew never has a late answer of an older one

@@ -1,8 +1,8 @@
 //! The follower's side of replication (Raft, section 5.3).
 //!
 //! Invariants: an ack covers only what is durable here and known to equal the leader's log in this
-//! conversation; the commit index never passes that; nothing committed is ever dropped, whoever
-//! asks for it.
+//! conversation; the commit index never passes what is known to equal it; nothing committed is ever
+//! dropped, whoever asks for it.
 
 use crate::{
     canary::Canary,

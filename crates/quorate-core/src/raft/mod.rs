@@ -24,8 +24,8 @@
 //! | [`role`] | roles, and all ways between them | 5.1, figure 4 |
 //! | [`election`] | pre-votes and votes | 5.2, 5.4.1; D 9.6 |
 //! | [`leader`], [`replication`], [`follower`] | the log, from the leader to the others | 5.3 |
-//! | [`conversation`] | one stream: modes, losses, late answers | D 10.2.1; run ids ours |
-//! | [`window`] | how much of a stream is on its way | D 10.2.1; its size as TCP Vegas |
+//! | [`conversation`] | one stream: modes, losses, late answers | D 10.2.2; run ids ours |
+//! | [`window`] | how much of a stream is on its way | D 10.2.2; its size as TCP Vegas |
 //! | [`referral`] | committed entries that others send in the leader's place | ours |
 //! | [`heartbeat`] | keeping the lead, and giving it up without a quorum | 5.2; D 6.2 |
 //! | [`commit`] | counting durable replicas | 5.4.2, figure 8 |
@@ -36,7 +36,7 @@
 //! | [`reserve`], [`staging`] | what is kept of the log, and what replaces it | 7; staging ours |
 //! | [`proposal`], [`proposals`], [`outcome`] | clients' commands | 8; D 6.3 |
 //! | [`read`] | linearizable reads | 8; D 6.4 |
-//! | [`receive`] | who is heard at all, by run, term and life | 5.1; runs and lives ours |
+//! | [`receive`] | which part takes which message | 5.1 |
 //! | [`disk`] | votes and acks after damage, and without space | ours |
 //! | [`stateless`] | a member whose state is lost, its log whole | ours |
 //! | [`ending`] | poisoned, closed, disbanded | ours |

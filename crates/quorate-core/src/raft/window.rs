@@ -1,6 +1,6 @@
 //! The window of one replication stream: what is on its way, how much may be, and for how long.
 //!
-//! Appends are sent without waiting for the answers to those before (dissertation, section 10.2.1);
+//! Appends are sent without waiting for the answers to those before (dissertation, section 10.2.2);
 //! how many, is left open there.
 //!
 //! **Size.** QUIC bounds what is on the wire, not what waits in front of it, and a queue in front

@@ -104,3 +104,19 @@ fn a_silent_provider_costs_one_timeout() {
         assert!((400..800).contains(&took.as_millis()), "{took:?}");
     }
 }
+
+#[test]
+fn a_gap_is_filled_although_who_referred_it_dies_with_its_answers_under_way() {
+    for seed in 0..4 {
+        let (mut world, late, _) = gap(seed, 600);
+        wait(&mut world, 10, "referral", |world| {
+            world.marks().contains_key("referral.sent")
+        });
+        let leader = world.leader().expect("it refers");
+        assert!(world.view(late).unwrap().applied < world.view(leader).unwrap().applied);
+        assert!(world.crash(leader, Duration::from_secs(2)));
+        world.run_for(Duration::from_secs(3));
+        settle(&mut world);
+        assert_eq!(restores(&world, late), 0);
+    }
+}
