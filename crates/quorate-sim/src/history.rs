@@ -13,7 +13,7 @@
 //! A group that was founded twice has two histories until one is given up for the other, or for
 //! good. Each is linearizable by itself, so where clients were answered in several, a key is one of
 //! each: its name says of which. What nobody knows the end of may have happened in any of them, and
-//! is told in all.
+//! is told in all, as is what was refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 

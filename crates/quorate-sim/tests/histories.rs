@@ -13,7 +13,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_sim::{
-    Keep, Scenario,
+    Canary, Keep, Scenario,
     history::{Event, Function, Kind, Value},
     run_scenario,
 };
@@ -218,6 +218,37 @@ fn a_read_that_is_changed_to_an_older_value_is_not_linearizable() {
         changed > 3,
         "{changed} histories were changed: that shows little"
     );
+}
+
+#[test]
+fn the_stale_read_of_a_planted_bug_is_in_the_history_for_others_to_find() {
+    let found = (0..40).any(|seed| {
+        let mut scenario = Scenario::draw(seed, 5, 20);
+        scenario.bug = Some(Canary::ReadBeforeOwnEntry);
+        // With one key every stale state shows in what is read.
+        scenario.operations.truncate(JUDGED);
+        for operation in &mut scenario.operations {
+            use quorate_sim::Action::{Exchange, Insert, Read, Remove};
+            if let Insert { key, .. } | Exchange { key, .. } | Read { key, .. } | Remove { key } =
+                &mut operation.action
+            {
+                *key = 0;
+            }
+        }
+        let report = run_scenario(scenario, 20, Keep::History);
+        !report.violations.is_empty() && !broken(&report.history).is_empty()
+    });
+    assert!(found);
+}
+
+#[test]
+fn a_refusal_by_a_peer_without_a_history_makes_no_second_one() {
+    for seed in (0..8).filter(|seed| !Scenario::draw(*seed, 3, 5).apart) {
+        assert!(
+            history(seed).iter().all(|event| !event.key.contains('@')),
+            "seed {seed}"
+        );
+    }
 }
 
 /// Finds a read's end and a value that it cannot have seen.

@@ -229,7 +229,7 @@ impl Clients {
         for number in lost {
             self.outstanding.remove(&number);
             self.records[number].told = Some(Told::Lost);
-            self.tell_end(number, None, Told::Lost);
+            self.tell_end(number, Told::Lost);
         }
     }
 
@@ -391,7 +391,7 @@ impl Clients {
             | Reply::Done => Told::Refused,
         };
         self.records[number].told = Some(told);
-        self.tell_end(number, Some(genesis), told);
+        self.tell_end(number, told);
         if matches!(told, Told::Superseded | Told::Refused) {
             self.release(number);
         }
@@ -446,7 +446,7 @@ impl Clients {
     pub(crate) fn settle(&mut self, number: usize, told: Told) -> Result<(), Found> {
         self.outstanding.remove(&number);
         self.records[number].told = Some(told);
-        self.tell_end(number, None, told);
+        self.tell_end(number, told);
         match (told, self.records[number].committed) {
             (Told::Refused, Some(cursor)) => Err(Found::new(
                 "exactly-once",
@@ -462,6 +462,7 @@ impl Clients {
         (genesis, cursor): (GenesisId, Cursor),
         outcome: &Bytes,
     ) -> Result<Told, Found> {
+        self.tell_outcome(number, genesis, outcome);
         if !self.records[number].named {
             self.claim(number, (genesis, cursor));
         }
@@ -516,12 +517,13 @@ impl Clients {
     }
 
     fn read(
-        &self,
+        &mut self,
         number: usize,
         genesis: GenesisId,
         applied: Cursor,
         replica: &Replica,
     ) -> Result<Told, Found> {
+        self.tell_read(number, genesis, replica);
         let record = &self.records[number];
         let Action::Read { key, linearizable } = record.action else {
             return Err(Found::new(
@@ -570,7 +572,7 @@ impl Clients {
     }
 }
 
-fn key_of(key: u32) -> Bytes {
+pub(super) fn key_of(key: u32) -> Bytes {
     Bytes::from(format!("key-{key:06}"))
 }
 

@@ -1,13 +1,16 @@
 //! Writes what clients do and are told into a history, for checkers that know nothing of the log.
+//!
+//! An answer is written down as it came, before it is judged here: so a wrong one is in the history
+//! too, and whoever judges that owes nothing to our books.
 
+use bytes::Bytes;
 use quorate_core::GenesisId;
+use quorate_state::Replica;
 
-use super::{
-    clients::{Clients, Told},
-    ledger::Expected,
-};
+use super::clients::{Clients, Told, key_of};
 use crate::{
     history::{self, Function, History, Kind, Value},
+    machine::{self, Answer},
     operation::Action,
 };
 
@@ -52,39 +55,44 @@ impl Clients {
         }
     }
 
-    /// Tells the end of an operation; a read was answered in the history `genesis`.
-    pub(super) fn tell_end(&mut self, number: usize, genesis: Option<GenesisId>, told: Told) {
-        if self.history.is_none() {
-            return;
-        }
-        let (mut kind, mut read) = match told {
-            Told::Written(_) | Told::Read(_) => (Kind::Ok, None),
-            Told::Superseded | Told::Refused => (Kind::Fail, None),
-            Told::Unknown | Told::Forgotten | Told::Lost => (Kind::Info, None),
-        };
-        let record = &self.records[number];
-        let place = record
-            .committed
-            .map_or(genesis, |(genesis, _)| Some(genesis));
-        let ledger = place.and_then(|genesis| self.ledgers.get(&genesis));
-        match (&record.action, told) {
-            (Action::Read { key, .. }, Told::Read(state)) => {
-                let found = ledger.and_then(|ledger| ledger.version_at(*key, state.index));
-                read = Some(Value::One(found.map(|writer| writer.to_string())));
-            }
-            (Action::Exchange { .. }, Told::Written(cursor)) => {
-                let answer = ledger.and_then(|ledger| ledger.answers.get(&cursor.index));
-                kind = match answer {
-                    Some(Expected { done: false, .. }) => Kind::Fail,
-                    _ => Kind::Ok,
-                };
-            }
-            _ => {}
-        }
-        let at = self.at;
+    /// Tells that a write was acknowledged in the history `genesis`.
+    pub(super) fn tell_outcome(&mut self, number: usize, genesis: GenesisId, outcome: &[u8]) {
         if let Some(history) = &mut self.history {
-            let place = place.filter(|_| kind == Kind::Ok || kind == Kind::Fail);
-            history.end(at, number, (kind, place), read);
+            let kind = match machine::answer(outcome) {
+                Some(Answer::Exchanged(false, _)) => Kind::Fail,
+                _ => Kind::Ok,
+            };
+            history.end(self.at, number, (kind, Some(genesis)), None);
         }
+    }
+
+    /// Tells what a read finds in the state that answers it.
+    pub(super) fn tell_read(&mut self, number: usize, genesis: GenesisId, replica: &Replica) {
+        if let Some(history) = &mut self.history
+            && let Action::Read { key, .. } = self.records[number].action
+        {
+            let found = Value::One(machine::read(replica, &key_of(key)).map(name_of));
+            history.end(self.at, number, (Kind::Ok, Some(genesis)), Some(found));
+        }
+    }
+
+    /// Tells the end of an operation that has got neither.
+    pub(super) fn tell_end(&mut self, number: usize, told: Told) {
+        let kind = match told {
+            Told::Written(_) | Told::Read(_) => return,
+            Told::Superseded | Told::Refused => Kind::Fail,
+            Told::Unknown | Told::Forgotten | Told::Lost => Kind::Info,
+        };
+        if let Some(history) = &mut self.history {
+            history.end(self.at, number, (kind, None), None);
+        }
+    }
+}
+
+/// Names a value by the number that it begins with, which is its writer's.
+fn name_of(value: Bytes) -> String {
+    match value.first_chunk() {
+        Some(number) => u64::from_be_bytes(*number).to_string(),
+        None => format!("{value:?}"),
     }
 }
