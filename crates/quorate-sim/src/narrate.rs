@@ -8,8 +8,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_core::{
-    Body, ClientOp, DiskWrite, Effect, Entry, Input, Lane, LinkId, PeerId, StateDone, StateOp,
-    wire::{self, Control, Replication},
+    Body, ClientOp, DiskWrite, Effect, Entry, Event, GroupEvent, Input, Lane, LinkId, Member,
+    PeerId, StateDone, StateOp,
+    wire::{self, Control, Message, Replication},
 };
 
 /// How much of one event is kept.
@@ -170,6 +171,13 @@ impl Narration {
                 format!("{}> {text}", self.other(peer, *link))
             }
             Input::Disk { id, result: Ok(()) } => format!("disk {} done", id.0),
+            Input::Client { request, op, .. } => {
+                let op = match op {
+                    ClientOp::Write { .. } => "Write".to_owned(),
+                    op => brief(&format!("{op:?}")),
+                };
+                format!("op{}> {op}", request.0 & 0xffff_ffff)
+            }
             _ => format!("> {}", brief(&full)),
         };
         self.tell(at, peer, brief, format!("> {full}"));
@@ -184,6 +192,15 @@ impl Narration {
             }
             Effect::Disk(op) => format!("disk {} {}", op.id.0, brief_write(&op.write)),
             Effect::Mark(name) => format!("* {name}"),
+            Effect::Reply { request, reply } => {
+                format!(
+                    ">op{} {}",
+                    request.0 & 0xffff_ffff,
+                    brief(&format!("{reply:?}"))
+                )
+            }
+            Effect::Event(Event::Group { event, .. }) => brief_event(event),
+            Effect::Event(event) => brief(&format!("{event:?}")),
             _ => brief(&full),
         };
         self.tell(at, peer, brief, format!("< {full}"));
@@ -342,7 +359,10 @@ fn brief_frame(lane: Lane, frame: &bytes::Bytes) -> String {
 
 fn brief_message(message: &Control) -> String {
     match message {
-        Control::Group(envelope) => brief(&format!("{:?}", envelope.message)),
+        Control::Group(envelope) => match &envelope.message {
+            Message::Standing(standing) => led_by(standing.leader),
+            message => brief(&format!("{message:?}")),
+        },
         Control::Hello(hello) => {
             let boot = hello.lineage.present().number;
             format!("hello {:?} boot {boot}", hello.incarnation)
@@ -353,12 +373,25 @@ fn brief_message(message: &Control) -> String {
     }
 }
 
+fn brief_event(event: &GroupEvent) -> String {
+    match event {
+        GroupEvent::RoleChanged { role, .. } => format!("is {role:?}"),
+        GroupEvent::LeaderChanged { leader, .. } => led_by(*leader),
+        event => brief(&format!("{event:?}")),
+    }
+}
+
+fn led_by(leader: Option<Member>) -> String {
+    leader.map_or("no leader".to_owned(), |it| format!("led by {:?}", it.peer))
+}
+
 fn brief_write(write: &DiskWrite) -> String {
     match write {
         DiskWrite::Append { previous, entries } => format!("{previous:?} +{}", entries.len()),
         DiskWrite::CopyForward { base, entries } => {
             format!("all after {:?}: {}", base.cursor, entries.len())
         }
+        DiskWrite::Ballot(ballot) => brief(&format!("{ballot:?}")),
         write => brief(&format!("{write:?}")),
     }
 }
