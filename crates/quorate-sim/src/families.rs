@@ -153,6 +153,7 @@ fn late_frames(scenario: &mut Scenario, dice: &mut Dice) {
 
 /// The first `founders` peers found together, the others join, all at once.
 fn found_together(scenario: &mut Scenario, founders: usize) {
+    let founders = founders.min(scenario.peers.len());
     for (number, peer) in scenario.peers.iter_mut().enumerate() {
         let form = match number {
             number if number < founders => Form::Expect(founders),
@@ -191,7 +192,7 @@ fn pause_reads(scenario: &mut Scenario, dice: &mut Dice) {
     scenario.faults.clear();
     brisk(scenario, dice);
     let founders = if dice.coin() { 3 } else { 5 };
-    found_together(scenario, founders.min(scenario.peers.len()));
+    found_together(scenario, founders);
     late_frames(scenario, dice);
     let peers = scenario.peers.len();
     scenario.operations =
@@ -212,7 +213,7 @@ fn churn(scenario: &mut Scenario, dice: &mut Dice) {
     scenario.faults.clear();
     brisk(scenario, dice);
     let founders = [3, 4, 5][dice.index(3)];
-    found_together(scenario, founders.min(scenario.peers.len()));
+    found_together(scenario, founders);
     scenario.profile.voters = 5;
     scenario.profile.replace_after = millis(dice, 300, 2_000);
     let peers = scenario.peers.len();
@@ -361,6 +362,17 @@ fn meeting(scenario: &mut Scenario, dice: &mut Dice) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn whatever_a_family_draws_for_any_number_of_peers_may_stand_in_a_file() {
+        for family in Family::ALL {
+            for seed in 0..70 {
+                let scenario = family.draw(seed, 1 + seed as usize % 7, 2);
+                let checked = crate::scenario_file::check(&scenario);
+                assert_eq!(checked, Ok(()), "{}, seed {seed}", family.name());
+            }
+        }
+    }
 
     #[test]
     fn a_family_draws_one_scenario_of_a_seed_and_faults_within_it_in_order() {

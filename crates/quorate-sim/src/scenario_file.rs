@@ -11,9 +11,11 @@
 //! refusal says where it is and what to do. A file may come from anybody, so it is bounded in every
 //! direction before a world is built of it.
 
+pub(crate) mod viability;
+
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate_core::{Form, limits::COMMAND};
+use quorate_core::{GroupProfile, limits::COMMAND};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
@@ -22,8 +24,9 @@ use crate::{
     broken::{self, StaysBroken},
     dice::MILLION,
     duration_text,
-    fault::Fault,
+    fault::{Fault, FaultKind},
     limits,
+    network::NetworkPlan,
     operation::{Action, Operation},
     scenario::{PeerPlan, Scenario, Storage},
     survivable::{self, Losses},
@@ -58,7 +61,7 @@ pub enum ScenarioError {
     #[error("the file has more than {} MiB; leave operations out", limits::FILE_BYTES >> 20)]
     TooLarge,
     /// It is not what a scenario looks like.
-    #[error("{0}; `quorate simulate --seed S --shrink` writes files to start from")]
+    #[error("{0}; `quorate simulate --bug unnamed-resent --shrink` writes a file to start from")]
     Malformed(String),
     /// It was written by a newer program.
     #[error("the file has format {0}, and this program reads up to {FORMAT}: use a newer quorate")]
@@ -105,6 +108,7 @@ impl ScenarioFile {
         let mut value = body.scenario;
         durations_from_text(&mut value);
         let scenario = read_scenario(value)?;
+        check_durations("scenario", &value_of(&scenario))?;
         check(&scenario)?;
         Ok(Self {
             story: body.story,
@@ -209,7 +213,27 @@ fn read_scenario(value: Value) -> Result<Scenario, ScenarioError> {
     each_at::<PeerPlan>("peers", &value)?;
     each_at::<Fault>("faults", &value)?;
     each_at::<Operation>("operations", &value)?;
+    field_at("profile", &value, &GroupProfile::lan())?;
+    field_at("network", &value, &NetworkPlan::calm())?;
     Err(whole)
+}
+
+/// Finds the field of a part that spoils a `good` one.
+fn field_at<T>(part: &str, value: &Value, good: &T) -> Result<(), ScenarioError>
+where
+    T: Serialize + DeserializeOwned,
+{
+    for (name, field) in value
+        .get(part)
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten()
+    {
+        let mut with = value_of(good);
+        with[name] = field.clone();
+        read_at::<T>(&format!("{part}.{name}"), with)?;
+    }
+    Ok(())
 }
 
 fn each_at<T: DeserializeOwned>(list: &str, value: &Value) -> Result<(), ScenarioError> {
@@ -269,6 +293,20 @@ fn durations_from_text(value: &mut Value) {
     }
 }
 
+/// Refuses durations that are too long, and were not written as text.
+fn check_durations(name: &str, value: &Value) -> Result<(), ScenarioError> {
+    match value {
+        _ if value["secs"].as_u64() > Some(limits::LASTS.as_secs()) => Err(ScenarioError::Unfit(
+            format!("\"{name}\" must be a duration of at most a year, such as \"50ms\""),
+        )),
+        Value::Object(fields) => fields
+            .iter()
+            .try_for_each(|(name, it)| check_durations(name, it)),
+        Value::Array(items) => items.iter().try_for_each(|it| check_durations(name, it)),
+        _ => Ok(()),
+    }
+}
+
 /// Refuses what cannot be run, or would show nothing.
 pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
     let unfit = |what: String| Err(ScenarioError::Unfit(what));
@@ -276,7 +314,6 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
     if peers == 0 {
         return unfit("a cluster has at least one peer: add one to \"peers\"".to_owned());
     }
-    check_founders(&scenario.peers)?;
     let mut machines = BTreeSet::new();
     for (number, plan) in scenario.peers.iter().enumerate() {
         check_peer(number, plan)?;
@@ -288,14 +325,8 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
         }
     }
     check_profile(scenario)?;
-    if scenario.network.rate == 0 {
-        return unfit("the network's \"rate\" must be at least one byte a second".to_owned());
-    }
     check_weather("the network", &scenario.network.weather)?;
-    if scenario.network.weather.loss == MILLION {
-        let what = "the network loses every frame; \"loss\" must be below 1000000";
-        return Err(ScenarioError::NoQuorum(what.to_owned()));
-    }
+    viability::check(scenario)?;
     if !scenario.faults.is_sorted_by_key(|fault| fault.at) {
         return unfit("faults must be in order of \"at\"".to_owned());
     }
@@ -322,7 +353,7 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
                 peers - 1
             ));
         }
-        check_fault(number, fault)?;
+        check_fault(number, fault, scenario)?;
     }
     for (number, operation) in scenario.operations.iter().enumerate() {
         check_operation(number, operation, peers)?;
@@ -399,32 +430,6 @@ fn check_broken(
     Err(ScenarioError::Unfit(problem))
 }
 
-/// Refuses a cluster in which the group can never have a quorum.
-fn check_founders(peers: &[PeerPlan]) -> Result<(), ScenarioError> {
-    let expecting = |plan: &&PeerPlan| matches!(plan.form, Form::Expect(_));
-    let together = peers.iter().filter(expecting).count();
-    let founds = peers.iter().any(|plan| match plan.form {
-        Form::Alone | Form::Auto { .. } => true,
-        Form::Expect(count) => (1..=together).contains(&count),
-        Form::Join => false,
-    });
-    if founds {
-        return Ok(());
-    }
-    Err(ScenarioError::NoQuorum(if together == 0 {
-        "every peer waits to join, and nobody founds the group; give one the form \"alone\""
-            .to_owned()
-    } else {
-        format!(
-            "{} for more founders than there are; write {{\"expect\": {together}}}",
-            match together {
-                1 => "one peer waits".to_owned(),
-                more => format!("{more} peers wait"),
-            }
-        )
-    }))
-}
-
 fn check_peer(number: usize, plan: &PeerPlan) -> Result<(), ScenarioError> {
     let limit = |what: &str| Err(ScenarioError::Unfit(format!("peers[{number}]: {what}")));
     if plan.drift.unsigned_abs() > limits::DRIFT.unsigned_abs() {
@@ -461,13 +466,42 @@ fn check_weather(place: &str, weather: &Weather) -> Result<(), ScenarioError> {
     Ok(())
 }
 
-fn check_fault(number: usize, fault: &Fault) -> Result<(), ScenarioError> {
-    match &fault.kind {
-        crate::fault::FaultKind::Storm { weather, .. } => {
-            check_weather(&format!("faults[{number}]"), weather)
+fn check_fault(number: usize, fault: &Fault, scenario: &Scenario) -> Result<(), ScenarioError> {
+    use FaultKind::*;
+    let what = match &fault.kind {
+        _ if fault.at > scenario.safety => "it is due when faults have ended; raise \"safety\"",
+        Storm { weather, .. } => return check_weather(&format!("faults[{number}]"), weather),
+        WallJump { by, .. } if by.unsigned_abs() > limits::SKEW.unsigned_abs() => {
+            "\"by\" must be within a century"
         }
-        _ => Ok(()),
-    }
+        Partition { side, .. } | Deaf { side, .. } if side.is_empty() => {
+            "\"side\" must name a peer"
+        }
+        Apart { one, other, .. } | Reset { one, other } | Narrow { one, other, .. }
+            if one == other && scenario.peers.len() > 1 =>
+        {
+            "\"one\" and \"other\" must be two peers"
+        }
+        GarbledFrames { chance, .. } | WrongChunks { chance, .. } | NoDials { chance, .. }
+            if *chance > MILLION =>
+        {
+            "chances are parts of a million"
+        }
+        BitRot { place, .. }
+        | TruncatedFile { place, .. }
+        | MissingFile { place, .. }
+        | MisdirectedWrite { place, .. }
+        | MisdirectedWrite { meant: place, .. }
+            if *place > MILLION =>
+        {
+            "places are parts of a million"
+        }
+        _ => return Ok(()),
+    };
+    let name = fault.kind.name();
+    Err(ScenarioError::Unfit(format!(
+        "faults[{number}], {name}: {what}"
+    )))
 }
 
 fn check_operation(number: usize, one: &Operation, peers: usize) -> Result<(), ScenarioError> {

@@ -21,7 +21,7 @@ use crate::{
     panics,
     run::{Report, run_world},
     scenario::Scenario,
-    scenario_file::{ScenarioError, ScenarioFile},
+    scenario_file::{ScenarioError, ScenarioFile, viability},
     shrink::{Shrunk, shrink},
     subject::{Subject, Tested},
     swarm::{Drawing, Kinds},
@@ -114,6 +114,9 @@ pub struct Simulation {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SimulationError {
+    /// No group can work over the network that was set.
+    #[error("{0}")]
+    Network(ScenarioError),
     /// There are no peers, or more than a group has voters.
     #[error("a cluster has from 1 to {most} peers, not {0}", most = limits::PEERS)]
     Peers(usize),
@@ -206,6 +209,7 @@ impl Simulation {
         scenario.subject = Some(self.tested.name().to_owned());
         if let Some(network) = &self.network {
             scenario.network = network.clone();
+            viability::check(&scenario).map_err(SimulationError::Network)?;
         }
         // Small client tables are for the simulator's own tests.
         scenario.client_limits = Default::default();

@@ -78,11 +78,10 @@ pub(crate) fn run(args: DemoArgs, started: Instant) -> Outcome {
     let played = runtime.block_on(demo.play());
     demo.story.end_progress();
     demo.report.ok = played.is_ok();
-    if demo.args.json {
-        match serde_json::to_string(&demo.report) {
-            Ok(line) => println!("{line}"),
-            Err(error) => return Outcome::Failed(error.into()),
-        }
+    if demo.args.json
+        && let Err(error) = crate::output::print(crate::output::line(&demo.report).as_bytes())
+    {
+        return Outcome::Failed(error.into());
     }
     match played {
         Ok(()) => Outcome::Well,

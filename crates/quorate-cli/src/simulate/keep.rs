@@ -3,7 +3,7 @@
 
 use std::{
     fs,
-    io::{IsTerminal, Write as _},
+    io::{IsTerminal, Read as _, Write as _},
     panic,
     path::{Path, PathBuf},
     time::{Duration, Instant},
@@ -24,11 +24,11 @@ const PATIENCE: Duration = Duration::from_secs(110);
 pub(crate) fn read(path: &Path) -> anyhow::Result<ScenarioFile> {
     let name = path.display();
     let hint = || format!("{name} cannot be read; name a file that `--shrink` wrote");
-    let size = fs::metadata(path).with_context(hint)?.len();
-    if size > limits::FILE_BYTES as u64 {
-        return Err(ScenarioError::TooLarge).with_context(|| format!("{name} is no scenario"));
-    }
-    let text = fs::read_to_string(path).with_context(hint)?;
+    // A pipe or a device tells no size.
+    let (mut text, most) = (String::new(), limits::FILE_BYTES as u64);
+    fs::File::open(path)
+        .and_then(|file| file.take(most + 1).read_to_string(&mut text))
+        .with_context(hint)?;
     let parsed = ScenarioFile::parse(&text).and_then(|file| match file.scenario.subject {
         // The peers of this program run a map.
         Some(other) => Err(ScenarioError::Subject(other)),

@@ -20,6 +20,7 @@ use std::{
     time::Duration,
 };
 
+use anyhow::Context as _;
 use quorate_sim::{Batch, Drawing, Keep, Report, Scenario, run_drawn, run_scenario, run_told};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -37,8 +38,13 @@ const TOLD: usize = 3;
 /// What the simulator calls it when it mends a peer that the others cannot decide without.
 const SPARED: &str = "liveness: too many to stay broken";
 
-/// What the simulator calls it when it leaves a fault out that the cluster would not survive.
-const LEFT_OUT: &str = "fault left out: not survivable";
+/// Why the simulator leaves a fault out: what it calls that, and what it means.
+const LEFT_OUT: [(&str, &str); 4] = [
+    ("not survivable", "the cluster could not have survived them"),
+    ("no disk", "their peers had no disk"),
+    ("nothing runs there", "their peers did not run"),
+    ("nothing to damage", "there was nothing to damage"),
+];
 
 /// What is run.
 enum Work {
@@ -100,7 +106,9 @@ fn carry_out(args: &SimulateArgs, work: &Work) -> anyhow::Result<Outcome> {
         Ok(None)
     };
     let shrunk = shrunk.map(|shrunk| summary.shrunk = shrunk);
-    summary.print(args.json)?;
+    summary
+        .print(args.json)
+        .context("the result cannot be printed")?;
     shrunk?;
     Ok(if summary.violations == 0 {
         Outcome::Well
@@ -116,11 +124,12 @@ fn note_what_was_spared(batch: &Batch) {
             "note: not all that \"broken\" names stayed broken: the rest would have had no quorum",
         );
     }
-    if let Some(count) = batch.marks.get(LEFT_OUT) {
-        crate::output::say(format_args!(
-            "note: {count} of the faults did not happen: when they were due, the cluster could not \
-             have survived them"
-        ));
+    for (mark, why) in LEFT_OUT {
+        if let Some(count) = batch.marks.get(format!("fault left out: {mark}").as_str()) {
+            crate::output::say(format_args!(
+                "note: {count} of the faults did not happen: when they were due, {why}"
+            ));
+        }
     }
 }
 
@@ -140,6 +149,7 @@ fn shrink(
     let failed = batch.failures.first();
     let broken = failed.and_then(|report| Some((report, report.violations.first()?)));
     let Some((report, violation)) = broken else {
+        crate::output::say("note: nothing was violated, so there is nothing to shrink");
         return Ok(None);
     };
     let scenario = match work {
@@ -155,6 +165,8 @@ fn shrink(
 fn run_one(scenario: &Scenario, replay: String, history: Option<&Path>) -> anyhow::Result<Batch> {
     let mut report = match history {
         Some(path) => {
+            // Before the run, which may take hours.
+            keep::write_history(path, &[])?;
             let seconds = scenario.safety.as_secs();
             let report = run_scenario(scenario.clone(), seconds, Keep::History);
             keep::write_history(path, &report.history)?;

@@ -163,7 +163,7 @@ fn seconds(text: &str) -> Result<u64, String> {
         Ok(0) => Err("nothing happens in no time: use --seconds 1 or more".to_owned()),
         Ok(n) if n > MOST_SECONDS => Err(format!("at most {MOST_SECONDS}, a day: run more seeds")),
         Ok(n) => Ok(n),
-        Err(_) => Err("expected a number of seconds, such as 60".to_owned()),
+        Err(_) => Err("expected a whole number of seconds, such as 60".to_owned()),
     }
 }
 
@@ -172,7 +172,7 @@ fn hours(text: &str) -> Result<u64, String> {
         Ok(0) => Err("nothing happens in no time: use --hours 1 or more".to_owned()),
         Ok(n) if n > MOST_SECONDS / 3_600 => Err("at most 24, a day: run more seeds".to_owned()),
         Ok(n) => Ok(n),
-        Err(_) => Err("expected a number of hours, such as 2".to_owned()),
+        Err(_) => Err("expected a whole number of hours, such as 2".to_owned()),
     }
 }
 

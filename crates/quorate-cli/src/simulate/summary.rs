@@ -5,6 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_sim::{Batch, Report};
 use serde::Serialize;
 
+use crate::output;
+
 /// Failing seeds that are listed in JSON: the first ones say enough of thousands.
 const LISTED: usize = 100;
 
@@ -77,24 +79,26 @@ impl Summary {
     }
 
     /// Prints it as one line of JSON, or for people.
-    pub(crate) fn print(&self, json: bool) -> Result<(), serde_json::Error> {
+    pub(crate) fn print(&self, json: bool) -> std::io::Result<()> {
         if json {
-            println!("{}", serde_json::to_string(self)?);
-            return Ok(());
+            return output::print(output::line(self).as_bytes());
         }
         let faults: u64 = self.faults.values().sum();
-        println!("seeds            {}", self.seeds);
-        println!("simulated_hours  {:.3}", self.simulated_hours);
-        println!("events           {}", self.events);
-        println!("faults           {faults} of {} kinds", self.faults.len());
-        println!("marks            {} situations reached", self.marks.len());
-        println!("violations       {}", self.violations);
-        println!(
-            "speed            {:.0} simulated seconds per core-second",
-            self.speed
-        );
-        println!("trace_hash       {}", self.trace_hash);
-        Ok(())
+        let rows = [
+            ("seeds", self.seeds.to_string()),
+            ("simulated_hours", format!("{:.3}", self.simulated_hours)),
+            ("events", self.events.to_string()),
+            ("faults", format!("{faults} of {} kinds", self.faults.len())),
+            ("marks", format!("{} situations reached", self.marks.len())),
+            ("violations", self.violations.to_string()),
+            (
+                "speed",
+                format!("{:.0} simulated seconds per core-second", self.speed),
+            ),
+            ("trace_hash", self.trace_hash.clone()),
+        ];
+        let rows = rows.map(|(name, value)| vec![name.to_owned(), value]);
+        output::print(output::columns(&rows).as_bytes())
     }
 }
 

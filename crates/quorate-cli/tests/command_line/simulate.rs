@@ -249,6 +249,19 @@ fn a_history_is_lines_in_which_each_operation_that_ends_has_begun() {
     assert!((5_000_000_000..600_000_000_000).contains(&time), "{time}");
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_file_without_an_end_and_an_output_without_room_are_errors() {
+    let home = tempfile::tempdir().unwrap();
+    refused(home.path(), &["--scenario", "/dev/zero"], &["64 MiB"]);
+    let output = Command::new(env!("CARGO_BIN_EXE_quorate"))
+        .args(["simulate", "--seed", "1", "--seconds", "1"])
+        .stdout(fs::File::create("/dev/full").unwrap())
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+}
+
 #[test]
 fn a_history_is_of_one_run() {
     let home = tempfile::tempdir().unwrap();

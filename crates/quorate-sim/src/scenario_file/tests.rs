@@ -231,3 +231,53 @@ fn renumbering_drops_what_cannot_do_without_a_peer() {
     assert_eq!(renumber(&cut(vec![0, 1, 3]), &gone), Some(cut(vec![0, 2])));
     assert_eq!(renumber(&cut(vec![1]), &gone), None);
 }
+
+#[test]
+fn what_would_overflow_do_nothing_or_blame_the_protocols_is_refused_by_name() {
+    use serde_json::json;
+    let kind = "/faults/0/kind";
+    for (place, value, says) in [
+        ("/safety", json!([u64::MAX, 0]), "\"safety\" must be"),
+        ("/safety", json!("0s"), "raise \"safety\""),
+        (
+            "/profile/election_max",
+            json!({"secs": u64::MAX, "nanos": 0}),
+            "at most a year",
+        ),
+        ("/profile/voters", json!("a"), "profile.voters"),
+        ("/network/rate", json!(1), "\"rate\""),
+        ("/network/delay", json!("100s..100s"), "\"delay\""),
+        ("/peers/1/disk_delay", json!("9s..9s"), "\"disk_delay\""),
+        (
+            kind,
+            json!({"wall-jump": {"peer": 0, "by": i64::MAX}}),
+            "a century",
+        ),
+        (kind, json!({"reset": {"one": 1, "other": 1}}), "two peers"),
+        (
+            kind,
+            json!({"deaf": {"side": [], "lasts": "1s"}}),
+            "name a peer",
+        ),
+        (
+            kind,
+            json!({"no-dials": {"chance": u32::MAX, "lasts": "1s"}}),
+            "a million",
+        ),
+    ] {
+        refused_with(says, |file| {
+            *file["scenario"].pointer_mut(place).unwrap() = value
+        });
+    }
+    for (field, value, says) in [
+        ("reader", json!(true), "founds votes"),
+        ("form", json!("alone"), "several"),
+    ] {
+        refused_with(says, |file| {
+            file["scenario"]["apart"] = false.into();
+            for peer in file["scenario"]["peers"].as_array_mut().unwrap() {
+                peer[field] = value.clone();
+            }
+        });
+    }
+}

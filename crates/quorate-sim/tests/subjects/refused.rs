@@ -27,6 +27,14 @@ fn what_cannot_be_run_is_refused_with_the_reason() {
         let simulation = of(subject(true).invariant(name, kept));
         assert_eq!(refused(simulation), SimulationError::Name(name));
     }
+    let narrow = quorate_sim::NetworkPlan {
+        rate: 1,
+        ..quorate_sim::NetworkPlan::calm()
+    };
+    assert!(matches!(
+        refused(bank().network(narrow)),
+        SimulationError::Network(_)
+    ));
     let silent = of(Subject::new(|| Bank { mended: true }));
     assert_eq!(refused(silent.clone()), SimulationError::NoCommands);
     assert!(silent.operations(0).run(0..1).unwrap().is_clean());
