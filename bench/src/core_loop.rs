@@ -5,7 +5,8 @@
 //! core's own, in memory; a disk operation is finished as soon as it is asked for, which is what
 //! the other library's log in memory does too. The loop is a driver's: inputs are stepped until
 //! none is left, then the peer settles. The clock is read once for a turn of all three, as it is
-//! for the other library.
+//! for the other library. Between two rounds it stands still, as the other's ticks do: peers that
+//! nobody drove for an election timeout would begin the round with an election.
 
 use std::{
     collections::VecDeque,
@@ -33,7 +34,10 @@ pub(crate) struct Trio {
     nodes: Vec<Node>,
     /// Which two peers each link joins, by its number.
     links: Vec<(usize, usize)>,
+    /// When the peers' clock began, had it never stood still.
     began: Instant,
+    /// When they were last driven.
+    stopped: Instant,
     group: GroupId,
     leader: usize,
     next: u64,
@@ -58,18 +62,21 @@ impl Trio {
             nodes: (0..PEERS).map(Node::new).collect(),
             links: Vec::new(),
             began: Instant::now(),
+            stopped: Instant::now(),
             group: key().group_id(MACHINE),
             leader: 0,
             next: 0,
             effects: Effects::new(),
         };
         trio.leader = trio.wait_for(Self::find_leader)?;
+        trio.stopped = Instant::now();
         Ok(trio)
     }
 
     /// Has the leader order `commands` commands, `depth` of them under way; returns how many were
     /// answered per second.
     pub(crate) fn run(&mut self, depth: usize, commands: u64) -> anyhow::Result<f64> {
+        self.began += self.stopped.elapsed();
         let began = Instant::now();
         let end = self.next + commands;
         let mut progress = self.now();
@@ -92,11 +99,13 @@ impl Trio {
                 self.write(now);
             }
         }
+        self.stopped = Instant::now();
         Ok(commands as f64 / began.elapsed().as_secs_f64())
     }
 
     /// Waits until all have applied everything, and checks that they made the same sums.
     pub(crate) fn finish(mut self) -> anyhow::Result<()> {
+        self.began += self.stopped.elapsed();
         self.wait_for(|trio| {
             let applied = trio.nodes[trio.leader].applied;
             trio.nodes
