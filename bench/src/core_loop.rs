@@ -34,7 +34,7 @@ pub(crate) struct Trio {
     nodes: Vec<Node>,
     /// Which two peers each link joins, by its number.
     links: Vec<(usize, usize)>,
-    /// When the peers' clock began, had it never stood still.
+    /// The zero of the peers' clock, moved on by every pause.
     began: Instant,
     /// When they were last driven.
     stopped: Instant,
