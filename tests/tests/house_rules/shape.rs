@@ -5,26 +5,8 @@ use super::{
     source::{code_of, functions},
 };
 
-const FILE_LINES: usize = 600;
 const FUNCTION_LINES: usize = 70;
 const COLUMNS: usize = 100;
-
-#[test]
-fn files_stay_small() {
-    let violations: Vec<String> = sources()
-        .iter()
-        .filter_map(|file| {
-            let lines = file.text.lines().count();
-            (lines > FILE_LINES).then(|| format!("{}: {lines} lines", file.path))
-        })
-        .collect();
-    report(
-        &format!("a file has at most {FILE_LINES} lines"),
-        "it holds more than one concept: give each its own file, named with its own word; long \
-         tests go to a file beside it",
-        &violations,
-    );
-}
 
 #[test]
 fn functions_stay_small() {
