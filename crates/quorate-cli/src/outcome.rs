@@ -2,6 +2,11 @@
 
 use std::process::ExitCode;
 
+/// Parses the command line. Exits after a usage error, `--help` or `--version`.
+pub(crate) fn parse_arguments<T: clap::Parser>() -> T {
+    T::parse()
+}
+
 /// How a command ended.
 #[derive(Debug)]
 pub(crate) enum Outcome {

@@ -1,5 +1,7 @@
 //! How things are called when people read them.
 
+pub(crate) mod parse;
+
 use chrono::{DateTime, Local};
 use quorate::{
     Checkpoints, Cursor, GroupStatus, LinkState, Network, PeerStatus, Role, StandstillCause,

@@ -1,12 +1,12 @@
 //! The options of `quorate simulate`, read strictly: a misspelled name must not be a fault that
 //! silently never happens.
 
-use std::{collections::BTreeSet, ops::Range, path::PathBuf};
+use std::{collections::BTreeSet, ops::Range, path::PathBuf, time::Duration};
 
 use clap::Args;
 use quorate_sim::{BUDGET, Canary, Drawing, FaultKind, Kinds, SHORT};
 
-use crate::outcome::Outcome;
+use crate::{outcome::Outcome, words::parse};
 
 /// Options of `quorate simulate`.
 #[derive(Debug, Args)]
@@ -45,9 +45,9 @@ pub(crate) struct SimulateArgs {
     )]
     pub(crate) scenario: Option<PathBuf>,
     /// How many simulated seconds of faults each seed has, before everything must heal: 60, or 20
-    /// with --bug alone.
+    /// with --bug alone. A duration such as 5m works too.
     #[arg(long, value_name = "T", allow_negative_numbers = true, value_parser = seconds)]
-    pub(crate) seconds: Option<u64>,
+    seconds: Option<Duration>,
     /// The same in hours.
     #[arg(
         long,
@@ -56,7 +56,7 @@ pub(crate) struct SimulateArgs {
         conflicts_with = "seconds",
         value_parser = hours
     )]
-    pub(crate) hours: Option<u64>,
+    hours: Option<Duration>,
     /// Which kinds of faults there are: a list with commas, `none`, or `all`, of which each seed
     /// switches some on.
     #[arg(long, value_name = "LIST", default_value = "all")]
@@ -102,9 +102,9 @@ impl SimulateArgs {
 
     /// Returns how many seconds of faults each seed has.
     fn length(&self) -> u64 {
-        let hours = self.hours.map(|hours| hours * 3_600);
         let otherwise = if self.hunts() { SHORT.1 } else { SECONDS };
-        hours.or(self.seconds).unwrap_or(otherwise)
+        let length = self.hours.or(self.seconds);
+        length.map_or(otherwise, |length| length.as_secs())
     }
 
     /// Returns what seeds are drawn for; an unknown name ends the command.
@@ -158,21 +158,28 @@ fn nodes(text: &str) -> Result<usize, String> {
     }
 }
 
-fn seconds(text: &str) -> Result<u64, String> {
-    match text.parse() {
-        Ok(0) => Err("nothing happens in no time: use --seconds 1 or more".to_owned()),
-        Ok(n) if n > MOST_SECONDS => Err(format!("at most {MOST_SECONDS}, a day: run more seeds")),
-        Ok(n) => Ok(n),
-        Err(_) => Err("expected a whole number of seconds, such as 60".to_owned()),
-    }
+fn seconds(text: &str) -> Result<Duration, String> {
+    length(text, "seconds", MOST_SECONDS)
 }
 
-fn hours(text: &str) -> Result<u64, String> {
-    match text.parse() {
-        Ok(0) => Err("nothing happens in no time: use --hours 1 or more".to_owned()),
-        Ok(n) if n > MOST_SECONDS / 3_600 => Err("at most 24, a day: run more seeds".to_owned()),
-        Ok(n) => Ok(n),
-        Err(_) => Err("expected a whole number of hours, such as 2".to_owned()),
+fn hours(text: &str) -> Result<Duration, String> {
+    length(text, "hours", MOST_SECONDS / 3_600)
+}
+
+/// Parses the length of a run. `unit` is both the flag's name and the unit of a bare number.
+fn length(text: &str, unit: &str, most: u64) -> Result<Duration, String> {
+    match parse::duration_in(text, unit) {
+        Ok(Duration::ZERO) => Err(format!(
+            "nothing happens in no time: use --{unit} 1 or more"
+        )),
+        Ok(length) if length > Duration::from_secs(MOST_SECONDS) => {
+            Err(format!("at most {most}, a day: run more seeds"))
+        }
+        Ok(length) if length.subsec_nanos() == 0 => Ok(length),
+        Ok(_) => Err("a run lasts a whole number of seconds: round the value".to_owned()),
+        Err(_) => Err(format!(
+            "expected a number of {unit} from 1 to {most}, or a duration such as 90m"
+        )),
     }
 }
 
@@ -198,6 +205,22 @@ mod tests {
         assert_eq!(seeds("3..7"), Ok(3..7));
         for text in ["7..3", "3..3", "3", "..", "a..b", "3..", "-1..2"] {
             assert!(seeds(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_length_of_a_run_is_a_number_or_a_duration() {
+        for length in [
+            seconds("5400"),
+            seconds("90m"),
+            hours("1.5"),
+            hours("1h30m"),
+        ] {
+            assert_eq!(length, Ok(Duration::from_secs(5_400)));
+        }
+        assert_eq!(hours("24"), seconds("1d"));
+        for text in ["0", "0s", "-1", "0.5", "1500ms", "86401", "2d", "soon"] {
+            assert!(seconds(text).is_err(), "{text}");
         }
     }
 

@@ -8,6 +8,7 @@ use quorate::{Form, Ticket, TicketError};
 use crate::{
     names::{self, GROUP, NETWORK, name},
     outcome::Failure,
+    words::parse::listen_address,
 };
 
 use super::policy::{Policy, policy};
@@ -25,10 +26,10 @@ pub(crate) struct UpArgs {
     #[arg(long, value_name = "NAME", default_value = GROUP, value_parser = name)]
     pub(crate) group: String,
     /// Where to listen for other peers; port 0 is any free one.
-    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0", value_parser = address)]
+    #[arg(long, value_name = "ADDRESS", default_value = ANY_PORT, value_parser = listen_address)]
     pub(crate) listen: SocketAddr,
     /// Where to serve HTTP; port 0 is any free one.
-    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0", value_parser = address)]
+    #[arg(long, value_name = "ADDRESS", default_value = ANY_PORT, value_parser = listen_address)]
     pub(crate) http: SocketAddr,
     /// A ticket of a peer elsewhere, as its `quorate up` printed it; may be given several times.
     ///
@@ -53,6 +54,9 @@ pub(crate) struct UpArgs {
     /// When to keep the state, so that the log before it can go: each time that so much was written
     /// (32MiB), so many entries (100000) or after so long (60s), several of these separated by
     /// commas; `manual` for only when asked, `never` for the whole log to stay.
+    ///
+    /// Sizes may be written as 32MB, 32M or 1.5GiB, and durations as 5m, 1.5h or 1d. A lower-case m
+    /// means minutes.
     ///
     /// [default: 32MiB]
     #[arg(long, value_name = "POLICY", value_parser = policy)]
@@ -92,6 +96,8 @@ pub(crate) enum HowToForm {
     /// Never found one: wait for one to join.
     Join,
 }
+
+const ANY_PORT: &str = "127.0.0.1:0";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -164,11 +170,6 @@ impl UpArgs {
 
 fn ticket(text: &str) -> Result<Ticket, String> {
     text.parse().map_err(|error: TicketError| error.to_string())
-}
-
-fn address(text: &str) -> Result<SocketAddr, String> {
-    text.parse()
-        .map_err(|_| "expected an address and a port, such as 127.0.0.1:0".to_owned())
 }
 
 fn founders(text: &str) -> Result<usize, String> {

@@ -1,17 +1,17 @@
 //! When a peer keeps its state, as people say it.
 //!
 //! ```text
-//! 32MiB           so many bytes of entries were applied        KiB, MiB, GiB
+//! 32MiB           so many bytes of entries were applied        also 32MB, 32M, 1.5GiB
 //! 100000          so many entries
-//! 60s             so much time has passed                      s, min, h
+//! 60s             so much time has passed                      also 5m, 1.5h, 1d
 //! 32MiB,60s       whichever comes first
 //! manual          only when somebody asks for it
 //! never           never: the whole log stays
 //! ```
 
-use std::time::Duration;
-
 use quorate::CheckpointPolicy;
+
+use crate::words::parse;
 
 /// When a peer keeps its state; never if nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,29 +20,31 @@ pub(crate) struct Policy(pub(super) Option<CheckpointPolicy>);
 const EXPECTED: &str = "expected 32MiB, 100000 (entries) or 60s, several of these separated by \
                         commas, or manual, or never";
 
-const BYTES: [(&str, u64); 3] = [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
-const SECONDS: [(&str, u64); 3] = [("s", 1), ("min", 60), ("h", 3_600)];
-
 /// Reads a policy.
 pub(super) fn policy(text: &str) -> Result<Policy, String> {
-    match text {
+    match text.trim().to_ascii_lowercase().as_str() {
         "never" => return Ok(Policy(None)),
         "manual" => return Ok(Policy(Some(CheckpointPolicy::default()))),
         _ => {}
     }
     let mut policy = CheckpointPolicy::default();
-    for part in text.split(',') {
-        let bytes = &mut policy.bytes;
-        let known = if let Some(count) = amount(part, &BYTES) {
-            bytes.replace(count).is_some()
-        } else if let Some(seconds) = amount(part, &SECONDS) {
-            let interval = Duration::from_secs(seconds);
-            policy.interval.replace(interval).is_some()
-        } else if let Some(entries) = amount(part, &[("", 1)]) {
-            policy.entries.replace(entries).is_some()
+    for part in text.split(',').map(str::trim) {
+        // The order matters: `5` and `5m` are sizes too, but here they mean entries and minutes.
+        let (is_zero, known) = if part.bytes().all(|byte| byte.is_ascii_digit()) {
+            let entries = part.parse().map_err(|_| EXPECTED)?;
+            (entries == 0, policy.entries.replace(entries).is_some())
+        } else if let Ok(interval) = parse::duration(part) {
+            let known = policy.interval.replace(interval).is_some();
+            (interval.is_zero(), known)
+        } else if part.ends_with(char::is_alphabetic) {
+            let bytes = parse::size(part).map_err(|_| EXPECTED)?;
+            (bytes == 0, policy.bytes.replace(bytes).is_some())
         } else {
             return Err(EXPECTED.to_owned());
         };
+        if is_zero {
+            return Err(format!("{part:?} is zero: {EXPECTED}"));
+        }
         if known {
             return Err(format!("{part:?} is the second of its kind: {EXPECTED}"));
         }
@@ -50,18 +52,10 @@ pub(super) fn policy(text: &str) -> Result<Policy, String> {
     Ok(Policy(Some(policy)))
 }
 
-/// Reads a number with one of these units behind it: digits alone, and more than nothing.
-fn amount(text: &str, units: &[(&str, u64)]) -> Option<u64> {
-    units.iter().find_map(|(unit, worth)| {
-        let digits = text.strip_suffix(unit)?;
-        let plain = digits.bytes().all(|byte| byte.is_ascii_digit());
-        let number: u64 = digits.parse().ok().filter(|number| plain && *number > 0)?;
-        number.checked_mul(*worth)
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
@@ -78,6 +72,11 @@ mod tests {
         assert_eq!(policy("100000"), of(Some(100_000), None, None));
         assert_eq!(policy("60s"), of(None, None, Some(60)));
         assert_eq!(policy("2min,5,1GiB"), of(Some(5), Some(1 << 30), Some(120)));
+        assert_eq!(policy("32M"), of(None, Some(32_000_000), None));
+        assert_eq!(policy("1.5GiB"), of(None, Some(3 << 29), None));
+        assert_eq!(policy("5m"), of(None, None, Some(300)));
+        assert_eq!(policy("32 MiB, 1d"), of(None, Some(32 << 20), Some(86_400)));
+        assert_eq!(policy(" Never"), Ok(Policy(None)));
         assert_eq!(policy("manual"), of(None, None, None));
         assert_eq!(policy("never"), Ok(Policy(None)));
     }
@@ -90,10 +89,10 @@ mod tests {
             "0s",
             "-1",
             "+1",
-            "32MB",
-            "32 MiB",
+            "0MB",
+            "100,000",
             "MiB",
-            "1.5h",
+            "1.5",
             "1,",
             "1,2",
             "never,5",

@@ -26,7 +26,7 @@ fn wrong_arguments_are_usage_errors_with_a_hint() {
             "cannot be used with",
         ),
         (
-            &["up", "--data-dir", "x", "--checkpoint", "32MB"],
+            &["up", "--data-dir", "x", "--checkpoint", "32XB"],
             "expected 32MiB, 100000 (entries) or 60s",
         ),
         (&["checkpoint", "pin", "x", "latest"], "expected a number"),
