@@ -4,6 +4,17 @@ use std::time::Duration;
 
 pub use quorate_core::limits::{COMMAND, VOTERS as FOUNDERS};
 
+/// Items in one [`crate::Map::insert_many`]: the most operations that peers apply as one command.
+pub const BATCH_ITEMS: usize = quorate_state::limits::TRANSACTION;
+
+/// Bytes in one [`crate::Map::insert_many`], as [`crate::Map::batch_size`] counts them: the largest
+/// command less its header.
+pub const BATCH_BYTES: usize = COMMAND - 4;
+
+/// Bytes of encoded keys and values in one [`crate::Page`]: several of the largest values, and
+/// little enough that many readers can hold a page each.
+pub const PAGE_BYTES: usize = 4 << 20;
+
 /// Requests that wait for the driver's next turn: several turns' worth, so that a burst does not
 /// make callers wait; beyond it they wait for room.
 pub const DOOR_REQUESTS: usize = 16_384;
