@@ -142,6 +142,15 @@ impl Vault {
         Ok(latest)
     }
 
+    /// Starts to read the parts of one checkpoint from the list.
+    ///
+    /// # Errors
+    /// The checkpoint's manifest is missing, damaged, unreadable or of a newer format.
+    pub async fn parts(&self, checkpoint: &ListedCheckpoint) -> Result<Parts, Unusable> {
+        let entries = Manifest::parts_of(&self.objects, checkpoint).await?;
+        Ok(Parts::new(self.objects.clone(), entries))
+    }
+
     /// Begins to read a checkpoint; tells why it is stepped over, or why none must be loaded.
     async fn parts_wanted(
         &self,

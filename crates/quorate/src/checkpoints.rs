@@ -151,7 +151,10 @@ pub enum CheckpointError {
     #[error("no checkpoint was written in time; one may still be")]
     Unavailable,
     /// Too many ask for one already.
-    #[error("too many wait for a checkpoint already")]
+    #[error(
+        "too many requests wait for a checkpoint (limit: {} per group): try again later",
+        quorate_core::limits::WISHES
+    )]
     Busy,
     /// The network is closed on this peer.
     #[error("the network is closed on this peer")]

@@ -58,7 +58,12 @@ pub struct Client {
 #[non_exhaustive]
 pub enum ClientError {
     /// A limit was reached: too much is under way, or as many clients are registered as may be.
-    #[error("too much is under way, or too many clients are registered: try again later")]
+    #[error(
+        "too many clients are registered or too many writes are in progress (limits: {} clients \
+         and {} uncommitted writes per group): try again later",
+        quorate_state::limits::CLIENTS,
+        quorate_core::limits::WAITING
+    )]
     Busy,
     /// No leader or no quorum until the deadline.
     #[error("no leader or no quorum until the deadline: no client was registered")]

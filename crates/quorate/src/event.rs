@@ -24,7 +24,10 @@ pub struct Events {
 
 /// Events were lost here because the subscriber did not take them in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("events were lost: the subscriber did not take them in time")]
+#[error(
+    "events were lost: the subscriber fell behind by more than the limit of {} events",
+    crate::limits::SUBSCRIBER_EVENTS
+)]
 #[non_exhaustive]
 pub struct EventsLagged;
 

@@ -24,6 +24,9 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Read {
     /// What this peer has; may be behind, costs no message.
+    ///
+    /// Until this peer has caught up once since it started, the read waits as a linearizable read
+    /// does, and fails with [`ReadError::NotCaughtUp`] at its deadline.
     Local,
     /// At least as fresh as this cursor, such as that of a write; waits until this peer has it.
     AtLeast(Cursor),
@@ -37,7 +40,12 @@ pub enum Read {
 #[non_exhaustive]
 pub enum ReadError {
     /// A limit was reached: too much is under way; try again later.
-    #[error("too much is under way: try again later")]
+    #[error(
+        "too many requests are in progress (limits: {} waiting reads per group, {} queued \
+         requests per peer): try again later",
+        quorate_core::limits::WAITING,
+        crate::limits::DOOR_REQUESTS
+    )]
     Busy,
     /// The state here did not become fresh enough until the deadline: no leader, no quorum, or
     /// this peer lags.
@@ -56,6 +64,13 @@ pub enum ReadError {
         /// Why.
         reason: String,
     },
+    /// A [`Read::Local`] reached its deadline before this peer had caught up with a leader for the
+    /// first time since it started. Its state may lack writes that it served earlier.
+    #[error(
+        "this peer has not caught up with a leader since it started, so it does not know the \
+         state yet: try again when the group has a quorum, or read at another peer"
+    )]
+    NotCaughtUp,
 }
 
 /// A read under way, as a future.
@@ -132,6 +147,7 @@ impl<T> Reading<T> {
             Ok(Err(Reply::Busy)) | Err(Unasked::Busy) => Err(ReadError::Busy),
             Ok(Err(Reply::Closed)) | Err(Unasked::Closed | Unasked::Gone) => Err(ReadError::Closed),
             Ok(Err(Reply::TooOld)) => Err(ReadError::TooOld),
+            Ok(Err(Reply::Unknown)) => Err(ReadError::NotCaughtUp),
             Ok(Err(_)) => Err(ReadError::Unavailable),
         })
     }

@@ -39,7 +39,10 @@ pub enum TransferError {
     #[error("nobody else votes in the group: there is nobody to hand over to")]
     LastVoter,
     /// Too many wishes are under way; try again later.
-    #[error("too much is under way: try again later")]
+    #[error(
+        "too many such requests are in progress (limit: {} per group): try again later",
+        quorate_core::limits::WISHES
+    )]
     Busy,
     /// It did not come about until the deadline: no leader, no quorum, or the peer that was to
     /// lead was not reached. It may still come about.
@@ -58,7 +61,10 @@ pub enum LeaveError {
     #[error("this peer is the group's last voter: the group ends with it, so dissolve it instead")]
     LastVoter,
     /// Too many wishes are under way; try again later.
-    #[error("too much is under way: try again later")]
+    #[error(
+        "too many such requests are in progress (limit: {} per group): try again later",
+        quorate_core::limits::WISHES
+    )]
     Busy,
     /// It did not come about until the deadline: no leader or no quorum. It may still come about.
     #[error("the seat was not given up until the deadline: no leader or no quorum")]

@@ -38,7 +38,14 @@ pub struct Committed<O> {
 #[non_exhaustive]
 pub enum WriteError<I> {
     /// A limit was reached: too much is under way. Surely not applied; try again later.
-    #[error("too much is under way: the write was not applied, try again later")]
+    #[error(
+        "too many writes are in progress (limits: {} writes or {} MiB uncommitted per group, {} \
+         requests or {} MiB queued per peer): the write was not applied, try again later",
+        quorate_core::limits::WAITING,
+        quorate_core::limits::UNCOMMITTED_BYTES >> 20,
+        crate::limits::DOOR_REQUESTS,
+        crate::limits::DOOR_BYTES >> 20
+    )]
     Busy {
         /// What was to be written.
         value: I,

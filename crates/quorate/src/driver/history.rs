@@ -17,6 +17,9 @@ use crate::{
     replacement::Replacement,
 };
 
+/// A replay's request to continue.
+pub(crate) struct Resume;
+
 /// What one change costs beyond its key and value.
 const OVERHEAD: usize = 64;
 

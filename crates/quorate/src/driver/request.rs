@@ -60,6 +60,8 @@ pub(crate) enum Request {
         since: Since,
         reply: oneshot::Sender<Subscribed>,
     },
+    /// Say how a replay for a subscriber continues.
+    Resume(Box<super::history::Resume>),
     /// Give up this peer's seats in all groups; `done` is dropped when no more can be done.
     Leave {
         deadline: Time,
