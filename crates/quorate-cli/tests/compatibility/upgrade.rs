@@ -1,0 +1,217 @@
+//! A rolling upgrade of three peers while clients write through all of them.
+//!
+//! `QUORATE_UPGRADE_FROM` names the binary to start from; `.ci/compat` sets it to the release.
+//! Without the variable the group starts from this build, which tests a rolling restart.
+
+use std::{
+    env,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    thread,
+    time::Duration,
+};
+
+use serde_json::json;
+
+use crate::common::{Request, Up, World, eventually, finish, settles};
+
+const PEERS: usize = 3;
+/// How many writes each running peer must acknowledge in each phase of the upgrade.
+const WRITES_PER_PHASE: usize = 10;
+
+#[test]
+fn a_rolling_upgrade_keeps_every_acknowledged_write() {
+    let new = PathBuf::from(env!("CARGO_BIN_EXE_quorate"));
+    let old = env::var_os("QUORATE_UPGRADE_FROM").map_or_else(|| new.clone(), PathBuf::from);
+    let world = World::new();
+    let mut peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &old, nth)).collect();
+    compact_logs(&peers);
+    let writers: [Writer; PEERS] = Default::default();
+    thread::scope(|scope| {
+        let _stop = StopOnDrop(&writers);
+        for (nth, writer) in writers.iter().enumerate() {
+            writer.point_at(Some(peers[nth].http));
+            scope.spawn(move || writer.run(nth));
+        }
+        wait_for_writes(&writers);
+        for nth in 0..PEERS {
+            writers[nth].point_at(None);
+            assert!(peers[nth].stop("TERM").0.success());
+            wait_for_writes(&writers);
+            peers[nth] = start(&world, &new, nth);
+            peers[nth].wait_ready();
+            writers[nth].point_at(Some(peers[nth].http));
+            // Each version leads the other one, and forwards writes to it.
+            for peer in &peers {
+                make_leader(peer);
+                wait_for_writes(&writers);
+            }
+            if nth == 0 {
+                for program in [&old, &new] {
+                    join_and_leave(&world, program);
+                }
+            }
+        }
+    });
+    let acknowledged = assert_all_readable(&writers, &peers);
+    settles("all peers have one digest", || {
+        let digest = |peer: &Up| Request::get("/v1/digest").send(peer.http).unwrap().json();
+        let all: Vec<_> = peers.iter().map(digest).collect();
+        let equal = |it: &serde_json::Value| it["digest"].is_string() && *it == all[0];
+        all.iter()
+            .all(equal)
+            .then_some(())
+            .ok_or(format!("{all:?}"))
+    });
+    // The old command still works as a client of the new peers.
+    let http = peers[0].http.to_string();
+    let client = |words: &[&str]| {
+        let arguments = [words, &["--http", &http]].concat();
+        finish(command(&world, &old, &arguments), b"").code(0)
+    };
+    client(&["put", "greeting", "hello"]);
+    assert_eq!(client(&["get", "greeting"]).out.trim_end(), "hello");
+    client(&["status"]);
+    // `.ci/compat` looks for this line, to be sure that the release took part.
+    println!("upgraded from {}: {acknowledged} writes", old.display());
+}
+
+/// Prepares a command of `program` in the environment of `world`.
+fn command(world: &World, program: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(program);
+    command.args(arguments);
+    for (name, value) in world.command(&[]).get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    command
+}
+
+fn start(world: &World, program: &Path, nth: usize) -> Up {
+    let mut command = command(world, program, &["up", "--expect", "3"]);
+    command.args(["--checkpoint", "2MiB", "--data-dir"]);
+    command.arg(world.path(&format!("peer-{nth}")));
+    Up::start(command)
+}
+
+/// Writes until every peer has compacted its log, so that a new peer needs a snapshot.
+fn compact_logs(peers: &[Up]) {
+    let ballast = Request::put("/v1/kv/ballast", vec![b'x'; 500_000]);
+    eventually("every peer has compacted its log", || {
+        ballast.send(peers[0].http).unwrap();
+        let compacted = |peer: &Up| peer.status()["base"].as_u64().unwrap() > 1;
+        peers.iter().all(compacted).then_some(())
+    });
+}
+
+fn make_leader(peer: &Up) {
+    let transfer = json!({ "to": peer.status()["peer"] });
+    let transfer = Request::post("/v1/transfer-leader", &transfer);
+    settles("the peer leads", || {
+        let answer = transfer.send(peer.http).unwrap();
+        let leads = peer.status()["role"] == "leader";
+        let body = String::from_utf8_lossy(&answer.body).into_owned();
+        leads.then_some(()).ok_or(body)
+    });
+}
+
+/// Has a fourth peer restore a snapshot from the mixed group, and leave again.
+fn join_and_leave(world: &World, program: &Path) {
+    let join = ["up", "--memory", "--form", "join"];
+    let mut late = Up::start(command(world, program, &join));
+    late.wait_ready();
+    assert!(late.status()["base"].as_u64().unwrap() > 1);
+    assert_value(&late, &key(0, 0));
+    assert!(late.stop("TERM").0.success());
+}
+
+/// Waits until every running peer has acknowledged more writes.
+fn wait_for_writes(writers: &[Writer]) {
+    let running = writers.iter().filter(|writer| writer.peer().is_some());
+    let goals: Vec<_> = running
+        .map(|writer| (writer, writer.acknowledged() + WRITES_PER_PHASE))
+        .collect();
+    eventually("every running peer acknowledges writes", || {
+        let reached = |(writer, goal): &(&Writer, usize)| writer.acknowledged() >= *goal;
+        goals.iter().all(reached).then_some(())
+    });
+}
+
+/// Reads every acknowledged write back through another peer, and returns their number.
+fn assert_all_readable(writers: &[Writer], peers: &[Up]) -> usize {
+    for (nth, writer) in writers.iter().enumerate() {
+        for number in 0..writer.acknowledged() {
+            assert_value(&peers[(nth + 1) % PEERS], &key(nth, number));
+        }
+    }
+    writers.iter().map(Writer::acknowledged).sum()
+}
+
+#[track_caller]
+fn assert_value(peer: &Up, key: &str) {
+    let response = eventually("the peer answers a linearizable read", || {
+        let response = Request::get(format!("/v1/kv/{key}")).send(peer.http)?;
+        (response.status < 503).then_some(response)
+    });
+    assert_eq!(String::from_utf8_lossy(&response.body), key);
+}
+
+/// Returns the key of a write, which is also its value.
+fn key(writer: usize, number: usize) -> String {
+    format!("{writer}-{number}")
+}
+
+/// A client that writes numbered keys through one peer, and repeats each until it is acknowledged.
+#[derive(Default)]
+struct Writer {
+    /// The peer's HTTP address, or nothing while it is stopped.
+    peer: Mutex<Option<SocketAddr>>,
+    acknowledged: AtomicUsize,
+    stopped: AtomicBool,
+}
+
+impl Writer {
+    fn run(&self, nth: usize) {
+        while !self.stopped.load(Ordering::Relaxed) {
+            let key = key(nth, self.acknowledged());
+            let put = Request::put(format!("/v1/kv/{key}"), key);
+            match self.peer().and_then(|peer| put.send(peer)) {
+                Some(response) if response.status == 200 => {
+                    self.acknowledged.fetch_add(1, Ordering::Relaxed);
+                }
+                // Back off while the peer is stopped or has no leader.
+                _ => thread::park_timeout(Duration::from_millis(20)),
+            }
+        }
+    }
+
+    fn point_at(&self, peer: Option<SocketAddr>) {
+        *self.peer.lock().unwrap() = peer;
+    }
+
+    fn peer(&self) -> Option<SocketAddr> {
+        *self.peer.lock().unwrap()
+    }
+
+    fn acknowledged(&self) -> usize {
+        self.acknowledged.load(Ordering::Relaxed)
+    }
+}
+
+/// Stops the writers, also when the test panics: their scope would otherwise never end.
+struct StopOnDrop<'a>(&'a [Writer]);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        for writer in self.0 {
+            writer.stopped.store(true, Ordering::Relaxed);
+        }
+    }
+}
