@@ -1,4 +1,4 @@
-# Names that people guess; `just` alone lists them. Each is one command that works without just.
+# Shortcuts; `just` alone lists them. Every command here also works without just.
 
 alias sim := simulate
 
@@ -10,19 +10,31 @@ default:
 build:
     cargo build --workspace --all-targets
 
-# Run all tests, as README.md says it
+# Run all tests
 test:
     cargo test --workspace
 
-# What to run between two edits: formatting, lints, quick tests
+# Run the fast checks: formatting, clippy, unit tests, house rules
 quick:
     .ci/run quick
 
-# Everything that must hold before a change goes in
+# Run the checks that every change must pass
 ci:
     .ci/run
 
-# Lints, warnings as errors
+# Run the slow checks: 1,000 simulator seeds, coverage marks, planted bugs, the explorer
+soak:
+    .ci/soak
+
+# Check compatibility with the last release: public API, rolling upgrade, stored data
+compat *ARGS:
+    .ci/compat {{ARGS}}
+
+# Build the command from the packaged crates and run the demo
+package *ARGS:
+    .ci/package {{ARGS}}
+
+# Run clippy with warnings as errors
 lint:
     cargo clippy --workspace --all-targets -- -D warnings
 
@@ -30,58 +42,58 @@ lint:
 fmt:
     cargo fmt --all
 
-# The reference of the libraries, in target/doc
+# Build the API documentation in target/doc
 doc:
     cargo doc --workspace --no-deps --lib
 
-# The book, in book/build (needs mdbook)
+# Build the book in book/build (needs mdbook)
 book:
     mdbook build book
 
-# Write the book's pages that are made from the program: its help, its routes
+# Regenerate the pages that are made from program output
 reference:
     QUORATE_WRITE_BOOK=1 cargo test -p quorate-cli --test book
     QUORATE_WRITE_BOOK=1 cargo test -p bank --test run
 
-# The main job: five peers, a sixth comes late
+# Run the demo: five peers replicate, and a sixth catches up
 demo *ARGS:
     cargo run --release --bin quorate -- demo {{ARGS}}
 
-# One peer of a group of keys and values; start it in three terminals
+# Start a key-value peer; three terminals make a group
 up *ARGS:
     cargo run --release --bin quorate -- up {{ARGS}}
 
-# Ask the peers that run: put, get, watch, status, ...
+# Run a client command: put, get, watch, status, ...
 ask *ARGS:
     cargo run --release --bin quorate -- {{ARGS}}
 
-# A chat in this terminal: `just chat ada`
+# Start the chat example: `just chat ada`
 chat NAME *ARGS:
     cargo run -p chat -- --name {{NAME}} {{ARGS}}
 
-# Whole clusters from a seed, with faults
+# Simulate clusters with faults, from a seed
 simulate *ARGS:
     cargo run --release --bin quorate -- simulate {{ARGS}}
 
-# Peers with data directories that are killed and started again, over and over: `just torture CYCLES=1000`
+# Kill and restart durable peers under load: `just torture CYCLES=1000`
 torture $QUORATE_TORTURE="CYCLES=25":
     cargo test --release -p quorate-cli --test torture -- restarts
 
-# Plant each bug that can be planted and see what finding it costs
+# Plant each known bug and measure how many seeds it takes to find
 canaries *ARGS:
     cargo run --release -p quorate-sim --example canaries -- {{ARGS}} shrink=300 blind=2000
 
-# Search for bytes that break what reads them, in a corpus of `fuzz`: `just fuzz peer 600`
+# Fuzz a target from fuzz/corpus: `just fuzz peer 600`
 fuzz TARGET SECONDS="60":
     rustup run nightly rustc --version || rustup toolchain install nightly --profile minimal
     cargo fuzz --version || cargo install --locked cargo-fuzz
     mkdir -p fuzz/target/found/{{TARGET}}
     RUSTUP_TOOLCHAIN=nightly cargo fuzz run --sanitizer none {{TARGET}} fuzz/target/found/{{TARGET}} fuzz/corpus/{{TARGET}} -- -max_total_time={{SECONDS}}
 
-# Quorate beside the raw transport
+# Run the benchmarks
 bench *ARGS:
     cargo run --release --manifest-path bench/Cargo.toml -- {{ARGS}}
 
-# Advisories, licences, sources (needs cargo-deny)
+# Check advisories, licences and sources (needs cargo-deny)
 deny:
     cargo deny check

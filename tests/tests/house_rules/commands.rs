@@ -58,6 +58,9 @@ fn recipes_of_the_justfile_exist_and_say_what_they_do() {
         "test",
         "quick",
         "ci",
+        "soak",
+        "compat",
+        "package",
         "lint",
         "fmt",
         "doc",
@@ -126,7 +129,8 @@ impl Names {
             .skip_while(|word| word.contains('=') && !word.starts_with('-'))
             .collect();
         match words[..] {
-            [".ci/run"] | [".ci/run", "quick"] | ["just"] | ["quorate", ..] => Ok(()),
+            [".ci/run", "quick"] | ["just"] | ["quorate", ..] => Ok(()),
+            [script] if script.starts_with(".ci/") && root().join(script).is_file() => Ok(()),
             ["just", "--list"] | ["@just", "--list"] => Ok(()),
             ["just", recipe, ..] if self.recipes.contains(recipe) => Ok(()),
             ["cargo", command, ref rest @ ..] if CARGO.contains(&command) => self.cargo(rest),
@@ -207,6 +211,7 @@ fn commands_that_cannot_work_are_found() {
         "just demo",
         "A=b cargo test --workspace",
         ".ci/run quick",
+        ".ci/soak",
     ] {
         assert_eq!(names.check(right), Ok(()), "{right}");
     }
@@ -216,6 +221,7 @@ fn commands_that_cannot_work_are_found() {
         "cargo rum",
         "just dem",
         ".ci/run quickly",
+        ".ci/absent",
         "cargo run --manifest-path nowhere/Cargo.toml",
         "cargo add --path ../quorate/nowhere",
         "",

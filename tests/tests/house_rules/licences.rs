@@ -4,7 +4,7 @@
 //! part that must hold for everybody who builds us, so they are checked here too, against the same
 //! list in `deny.toml`.
 
-use std::{collections::BTreeSet, process::Command};
+use std::{collections::BTreeSet, fs, process::Command};
 
 use serde_json::Value;
 
@@ -42,6 +42,25 @@ fn licences_are_among_those_allowed() {
     report(
         "every licence is one that deny.toml allows",
         "do without the crate, or allow its licence in deny.toml if it is permissive",
+        &violations,
+    );
+}
+
+#[test]
+fn every_package_has_the_licence_texts() {
+    let mut violations = Vec::new();
+    for manifest in files(|path| path.starts_with("crates/") && path.ends_with("/Cargo.toml")) {
+        for licence in ["LICENSE-APACHE", "LICENSE-MIT"] {
+            let path = manifest.path.replace("Cargo.toml", licence);
+            let text = fs::read(root().join(licence)).expect("the root has the licence texts");
+            if fs::read(root().join(&path)).ok() != Some(text) {
+                violations.push(path);
+            }
+        }
+    }
+    report(
+        "every published package includes both licence texts",
+        "add a symbolic link to the file in the repository's root",
         &violations,
     );
 }

@@ -1,0 +1,58 @@
+# shellcheck shell=bash
+# Functions shared by the scripts in this directory. Sourcing it changes to the repository's root.
+
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+# The scripts run the binaries that they build, so they need to know where those are.
+unset CARGO_TARGET_DIR CARGO_BUILD_TARGET_DIR
+
+timings=""
+
+# step NAME COMMAND...: runs a command under a heading and records how long it took.
+step() {
+  local name=$1 began=$SECONDS
+  shift
+  printf '\n== %s\n' "$name"
+  "$@"
+  timings+=$(printf '%6d s  %s' $((SECONDS - began)) "$name")$'\n'
+}
+
+print_timings() {
+  printf '\n%s%6d s  total\n' "$timings" "$SECONDS"
+}
+
+fail() {
+  printf '\n%s: %s\n' "$0" "$1" >&2
+  exit 1
+}
+
+# field NAME JSON: prints a scalar from one line of JSON.
+field() {
+  sed -E "s/.*\"$1\":([^,}]*).*/\1/" <<<"$2"
+}
+
+# demo BINARY ENTRIES [OPTION...]: runs the demo and checks its report.
+demo() {
+  local quorate=$1 entries=$2 json providers
+  shift 2
+  json=$("$quorate" demo --entries "$entries" --json "$@" | tail -n 1) ||
+    fail "the demo failed: $json"
+  printf '%s\n' "$json"
+  [[ $(field ok "$json") == true ]] || fail "the demo reports a failure"
+  [[ $(field digests_equal "$json") == true ]] || fail "the peers' digests differ"
+  [[ $(field entries "$json") == "$entries" ]] || fail "the demo did not load $entries entries"
+  [[ $(field writes_during_catch_up "$json") -gt 0 ]] || fail "no write during the catch-up"
+  providers=${json#*\"providers\":[}
+  providers=$(grep -o '"peer":' <<<"${providers%%]*}" | wc -l)
+  [[ $providers -ge 3 ]] || fail "only $providers peer(s) served the snapshot; expected 3 or more"
+}
+
+# simulate BINARY SEEDS: runs a range of seeds and leaves the report in target/simulated.json.
+# The report of a violation includes the command that replays it.
+simulate() {
+  local status=0
+  "$1" simulate --nodes 5 --seeds "$2" --seconds 60 --json | tail -n 1 |
+    tee target/simulated.json || status=$?
+  [[ $status == 0 && $(field violations "$(<target/simulated.json)") == 0 ]] ||
+    fail "the simulator failed or found a violation"
+}
