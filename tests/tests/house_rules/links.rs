@@ -48,6 +48,25 @@ fn the_book_lists_all_its_pages() {
     );
 }
 
+#[test]
+fn the_readme_links_to_every_page_of_the_book() {
+    let readme = files(|path| path == "README.md").remove(0).text;
+    let linked: BTreeSet<String> = links_of(&readme).into_iter().map(|(_, to)| to).collect();
+    // The README replaces these two for a reader who starts there.
+    let front = ["book/src/SUMMARY.md", "book/src/introduction.md"];
+    let violations: Vec<String> =
+        files(|path| path.starts_with("book/src/") && path.ends_with(".md"))
+            .into_iter()
+            .map(|page| page.path)
+            .filter(|path| !linked.contains(path) && !front.contains(&path.as_str()))
+            .collect();
+    report(
+        "the README lists the pages of the book",
+        "add a row to its table under Documentation",
+        &violations,
+    );
+}
+
 /// Says what is wrong with a link from `page` to `target`, if anything is.
 fn check(
     page: &str,
