@@ -8,7 +8,7 @@
 //! items, of which a snapshot costs nothing; a state that is none ([`crate::OpaqueMachine`]) lies
 //! beside them, and is written out for each.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::{Buf as _, Bytes};
 use quorate_core::Cursor;
@@ -115,6 +115,23 @@ impl<'a> View<'a> {
 }
 
 impl<'a> View<'a> {
+    /// Returns the tree's ranks of the items under `prefix` whose remaining key is at least `start`
+    /// and less than `end`; O(log n).
+    pub(crate) fn ranks(&self, prefix: &[u8], start: &[u8], end: Option<&[u8]>) -> Range<u64> {
+        let prefix = own(prefix);
+        let rank = |key: &[u8]| self.tree.rank(&[&prefix[..], key].concat());
+        let end = end.map_or_else(|| self.tree.prefix_ranks(&prefix).end, rank);
+        rank(start).min(end)..end
+    }
+
+    /// Iterates over the items with these ranks, which come from [`Self::ranks`].
+    pub(crate) fn at_ranks(&self, ranks: Range<u64>) -> Items<'a> {
+        Items {
+            iter: self.tree.range(ranks),
+            skip: 1,
+        }
+    }
+
     /// Iterates over the items in which `newer` differs from this state, in key order.
     ///
     /// For whoever watched when a restored state took the place of this one: a clone of the tree,

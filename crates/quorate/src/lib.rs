@@ -19,8 +19,10 @@
 //! # }
 //! ```
 //!
-//! Durability today is that of memory: an acknowledged write survives while a majority of the
-//! group's voters keeps running.
+//! With [`NetworkBuilder::data_dir`] on every peer, a write is acknowledged once a majority of the
+//! voters has synced it to disk, and it survives a restart of all peers. Without a data directory
+//! a peer keeps its log in memory, and a write survives while a majority of the voters keeps
+//! running.
 //!
 //! # A peer, and how it finds others
 //!
@@ -43,6 +45,8 @@
 //! cursor, with an outcome that is the same on every peer. Or it ends in a [`WriteError`], which
 //! says whether anything may have changed, and gives the value back where trying again makes sense.
 //! A read says how fresh it must be: [`Read`]. [`Map::changes`] follows a map from any cursor on.
+//! [`Map::page`] lists the keys of a [`KeyRange`], and [`Map::insert_many`] writes a batch
+//! atomically.
 //!
 //! A write whose answer was lost is [`WriteError::Unknown`]. A [`Client`] spares its user that
 //! doubt: its writes are applied once, whatever happens to leaders and links on the way.
@@ -151,6 +155,7 @@ mod open;
 mod position;
 pub mod prelude;
 mod progress;
+mod range;
 mod read;
 mod recovery;
 pub mod rendezvous;
@@ -189,6 +194,7 @@ pub use quorate_state::{
     ApplyContext, Collections, ItemError, ItemId, OpaqueMachine, Sequence, SequenceError,
     StateMachine, Table, View,
 };
+pub use range::{KeyRange, Page};
 pub use read::{Read, ReadError, Reading};
 pub use recovery::RecoveryReport;
 pub use sight::{LinkState, PeerStatus};

@@ -29,7 +29,7 @@ use crate::{
     group::Group,
     read::{Read, ReadError, Reading},
     snapshot::Snapshot,
-    write::{Undecoded, Write, WriteError},
+    write::{Rejected, Undecoded, Write, WriteError},
 };
 
 impl<M: StateMachine> Group<M> {
@@ -40,7 +40,7 @@ impl<M: StateMachine> Group<M> {
     /// does not lead. Errors: see [`WriteError`]; they give the command back where it may be tried
     /// again.
     pub fn execute(&self, command: M::Command) -> Write<M::Command, M::Outcome> {
-        let encoded = encode_command(&command).map_err(|error| error.to_string());
+        let encoded = encode_command(&command).map_err(Rejected::encoding);
         Write::new(&self.hall, self.seat.group, encoded, command, outcome)
     }
 

@@ -5,8 +5,8 @@ use std::{fmt, future::Future, marker::PhantomData, sync::Arc};
 use bytes::Bytes;
 use quorate_core::GroupId;
 use quorate_state::collections::{
-    self, Command, Key, Kind, Lookup, MapOp, MapOutcome, Op, OpOutcome, Outcome, Raw, decode_value,
-    encode_key, encode_lookup, encode_value,
+    self, Command, Key, Kind, Lookup, MapOp, MapOutcome, Op, OpOutcome, Outcome, Raw, Refusal,
+    decode_value, encode_key, encode_lookup, encode_value,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::oneshot;
@@ -16,9 +16,11 @@ use crate::{
     driver::request::{Answer, Query, Request},
     group::Seat,
     hall::Hall,
+    limits::BATCH_ITEMS,
+    range::{KeyRange, Page, PageQuery},
     read::{Read, ReadError, Reading, mismatch},
     snapshot::MapIter,
-    write::{Undecoded, Write},
+    write::{Rejected, Undecoded, Write},
 };
 
 /// A handle to one of a group's maps, from `K` to `V`; clones are handles to the same map.
@@ -75,6 +77,37 @@ where
         self.write(encoded, (key, value), previous)
     }
 
+    /// Inserts all `items` at one cursor, or none of them. The outcome is the number of inserts
+    /// that replaced a value. If a key occurs twice, its last value stays.
+    ///
+    /// A batch holds at most [`BATCH_ITEMS`] items, whose [`Self::batch_size`]s add up to at most
+    /// [`crate::limits::BATCH_BYTES`]. It costs the round trips of one [`Self::insert`], and a
+    /// temporary copy of the values that it replaces.
+    ///
+    /// # Errors
+    /// As [`Self::insert`]. A batch with too many items is [`crate::WriteError::Refused`], and a
+    /// batch with too many bytes is [`crate::WriteError::TooLarge`].
+    ///
+    /// The leader's reply contains the replaced values. If they exceed 1 MiB, the reply may not
+    /// reach this peer although the batch was applied. The error is then
+    /// [`crate::WriteError::Unknown`], or [`crate::WriteError::Dropped`] through a
+    /// [`crate::Client`]. Smaller batches avoid this.
+    pub fn insert_many(&self, items: impl IntoIterator<Item = (K, V)>) -> Write<Vec<(K, V)>, u64> {
+        let items: Vec<(K, V)> = items.into_iter().collect();
+        self.write(self.batch(&items), items, replaced)
+    }
+
+    /// Returns the bytes that one item takes in [`Self::insert_many`], to split input into batches.
+    ///
+    /// Costs one encoding of the item. A value that cannot be encoded counts as empty, and
+    /// `insert_many` reports the error.
+    pub fn batch_size(&self, key: &K, value: &V) -> usize {
+        // An operation is two tags and three byte strings, each with its length as a varint.
+        let string = |len: usize| len + len.max(1).ilog2() as usize / 7 + 1;
+        let value = encode_value(value).map_or(0, |value| value.len());
+        2 + string(self.name.len()) + string(encode_key(key).len()) + string(value)
+    }
+
     /// Removes `key`; the outcome is the value that was there. Costs and errors as of
     /// [`Self::insert`].
     pub fn remove(&self, key: K) -> Write<K, Option<V>> {
@@ -129,6 +162,39 @@ where
         };
         Reading::new(&self.hall, &self.seat, read, query, |answer| match answer {
             Answer::Len(len) => Ok(len),
+            other => Err(mismatch(&other)),
+        })
+    }
+
+    /// Returns the first `limit` items in `range`, as fresh as `read` asks for.
+    ///
+    /// Each call reads the state anew, so consecutive pages may have different cursors. To read all
+    /// pages at one cursor, use [`crate::Group::snapshot`] and [`crate::Snapshot::page`].
+    ///
+    /// Costs O(log n + page) in the calling task, beyond what [`Read`] says. Errors: see
+    /// [`ReadError`].
+    ///
+    /// ```no_run
+    /// # use quorate::{KeyRange, prelude::*};
+    /// # async fn list(stock: Map<String, u64>) -> Result<(), ReadError> {
+    /// let mut range = KeyRange::all().prefix("fruit/");
+    /// loop {
+    ///     let page = stock.page(&range, 100, Read::Linearizable).await?;
+    ///     println!("{} items at {}", page.items.len(), page.cursor);
+    ///     let Some(next) = page.next else { break };
+    ///     range = range.start_at(&next);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn page(&self, range: &KeyRange<K>, limit: usize, read: Read) -> Reading<Page<K, V>> {
+        let query = Query::Page(Arc::new(PageQuery {
+            map: Arc::clone(&self.name),
+            bounds: range.bounds(),
+            limit,
+        }));
+        Reading::new(&self.hall, &self.seat, read, query, |answer| match answer {
+            Answer::Page(snapshot, query) => query.bounds.page(&snapshot, &query.map, query.limit),
             other => Err(mismatch(&other)),
         })
     }
@@ -192,9 +258,27 @@ where
         .encode()
     }
 
+    fn batch(&self, items: &[(K, V)]) -> Result<Bytes, Rejected> {
+        if items.len() > BATCH_ITEMS {
+            return Err(Rejected::Refused(Refusal::TooMany));
+        }
+        let encoded = items
+            .iter()
+            .map(|(key, value)| Ok((encode_key(key), encode(value)?)))
+            .collect::<Result<Vec<_>, Rejected>>()?;
+        let ops = encoded.iter().map(|(key, value)| Op::Map {
+            name: &self.name,
+            op: MapOp::Insert {
+                key: Raw(key),
+                value: Raw(value),
+            },
+        });
+        Ok(Command::All(ops.collect()).encode())
+    }
+
     fn write<I, O>(
         &self,
-        command: Result<Bytes, String>,
+        command: Result<Bytes, Rejected>,
         input: I,
         decode: fn(&Bytes) -> Result<O, Undecoded>,
     ) -> Write<I, O> {
@@ -233,8 +317,8 @@ pub(crate) fn undecodable(reason: impl fmt::Display) -> ReadError {
     }
 }
 
-fn encode<V: Serialize>(value: &V) -> Result<Vec<u8>, String> {
-    encode_value(value).map_err(|error| error.to_string())
+fn encode<V: Serialize>(value: &V) -> Result<Vec<u8>, Rejected> {
+    encode_value(value).map_err(Rejected::encoding)
 }
 
 fn previous<V: DeserializeOwned>(outcome: &Bytes) -> Result<Option<V>, Undecoded> {
@@ -251,6 +335,21 @@ fn exchanged<V: DeserializeOwned>(outcome: &Bytes) -> Result<Exchange<V>, Undeco
             current: optional(current)?,
         }),
         _ => Err(Undecoded::foreign("of another operation")),
+    }
+}
+
+/// Counts the inserts of a batch that replaced a value. The old values are not decoded, so a batch
+/// can overwrite values of another type.
+fn replaced(outcome: &Bytes) -> Result<u64, Undecoded> {
+    match Outcome::decode(outcome).map_err(Undecoded::foreign)? {
+        Outcome::All(outcomes) => {
+            let replacing = outcomes
+                .iter()
+                .filter(|outcome| matches!(outcome, OpOutcome::Map(MapOutcome::Previous(Some(_)))));
+            Ok(replacing.count() as u64)
+        }
+        Outcome::Refused(refusal) => Err(Undecoded::Refused(refusal)),
+        _ => Err(Undecoded::foreign("of another command")),
     }
 }
 

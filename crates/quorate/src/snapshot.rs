@@ -3,14 +3,14 @@
 use std::{
     fmt,
     marker::PhantomData,
-    sync::{Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard},
     vec,
 };
 
 use quorate_core::Cursor;
 use quorate_state::{
     View,
-    collections::{Key, Lookup, MapView, decode_key, decode_value, encode_lookup},
+    collections::{Key, Lookup, MapView, decode_value, encode_lookup},
     tree::Tree,
 };
 use serde::de::DeserializeOwned;
@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 use crate::{
     driver::request::{Answer, Query},
     map::undecodable,
+    range::{Bounds, KeyRange, Page},
     read::ReadError,
 };
 
@@ -36,8 +37,8 @@ pub struct MapIter<K, V> {
     map: String,
     /// The items that were looked up together.
     batch: vec::IntoIter<Result<(K, V), ReadError>>,
-    /// Where the next batch begins; nothing after the last.
-    from: Option<Vec<u8>>,
+    /// The keys after the batch; `None` after the last batch.
+    rest: Option<Bounds>,
     types: PhantomData<fn() -> (K, V)>,
 }
 
@@ -90,13 +91,37 @@ impl Snapshot {
 
     /// Iterates over the map called `map`, in the order of its keys.
     pub fn iter<K, V>(&self, map: &str) -> MapIter<K, V> {
+        self.range(map, &KeyRange::all())
+    }
+
+    /// Iterates over the items in `range` of the map called `map`, in the range's direction.
+    ///
+    /// The iterator holds at most [`crate::limits::PAGE_BYTES`] of items at a time. An item that
+    /// does not decode yields an error, and the iteration continues after it.
+    pub fn range<K, V>(&self, map: &str, range: &KeyRange<K>) -> MapIter<K, V> {
         MapIter {
             snapshot: self.clone(),
             map: map.to_owned(),
             batch: Vec::new().into_iter(),
-            from: Some(Vec::new()),
+            rest: Some(range.bounds()),
             types: PhantomData,
         }
+    }
+
+    /// Returns the first `limit` items in `range` of the map called `map`; O(log n + page).
+    ///
+    /// All pages of one snapshot have the same cursor, so together they are a consistent export.
+    /// See [`Page`] for the size limit and for how to continue.
+    ///
+    /// # Errors
+    /// [`ReadError::Decoding`] if a key in the page is not a `K` or a value is not a `V`.
+    pub fn page<K: Key, V: DeserializeOwned>(
+        &self,
+        map: &str,
+        range: &KeyRange<K>,
+        limit: usize,
+    ) -> Result<Page<K, V>, ReadError> {
+        range.bounds().page(self, map, limit)
     }
 
     pub(crate) fn tree(&self) -> &Tree {
@@ -110,12 +135,13 @@ impl Snapshot {
                 Answer::Value(value.map(|value| value.to_bytes()))
             }
             Query::Len { map } => Answer::Len(self.len(map)),
+            Query::Page(page) => Answer::Page(self.clone(), Arc::clone(page)),
             Query::Snapshot => Answer::Snapshot(self.clone()),
         }
     }
 
     /// Looks at a map; nothing if no map can have that name.
-    fn map(&self, name: &str) -> Option<MapView<'_>> {
+    pub(crate) fn map(&self, name: &str) -> Option<MapView<'_>> {
         MapView::new(View::new(&self.tree), name)
     }
 }
@@ -123,18 +149,11 @@ impl Snapshot {
 impl<K: Key, V: DeserializeOwned> MapIter<K, V> {
     /// Looks up the next items; leaves the batch empty at the end.
     fn refill(&mut self) {
-        let (Some(from), Some(map)) = (self.from.take(), self.snapshot.map(&self.map)) else {
+        let Some(rest) = self.rest.take() else {
             return;
         };
-        let mut items = map.from_key(&from);
-        let mut batch = Vec::with_capacity(BATCH);
-        for (key, value) in items.by_ref().take(BATCH) {
-            batch.push(typed(key, &value.to_bytes()));
-            if batch.len() == BATCH {
-                // The smallest key after this one.
-                self.from = Some([key, &[0]].concat());
-            }
-        }
+        let (batch, next) = rest.scan(&self.snapshot, &self.map, BATCH);
+        self.rest = next.map(|next| rest.starting_at(next));
         self.batch = batch.into_iter();
     }
 }
@@ -186,9 +205,4 @@ impl Published {
             .lock()
             .expect("nothing panics while it holds the published snapshot")
     }
-}
-
-fn typed<K: Key, V: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<(K, V), ReadError> {
-    let key = decode_key(key).ok_or_else(|| undecodable("the key is none of this type"))?;
-    Ok((key, decode_value(value).map_err(undecodable)?))
 }

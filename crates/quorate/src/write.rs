@@ -137,6 +137,30 @@ impl Undecoded {
     }
 }
 
+/// The reason why a write fails on this peer, before it is proposed.
+#[derive(Clone, Debug)]
+pub(crate) enum Rejected {
+    /// The input cannot be encoded.
+    Encoding(String),
+    /// Every peer would refuse the command.
+    Refused(Refusal),
+}
+
+impl Rejected {
+    pub(crate) fn encoding(reason: impl fmt::Display) -> Self {
+        Self::Encoding(reason.to_string())
+    }
+}
+
+impl<I> From<Rejected> for WriteError<I> {
+    fn from(rejected: Rejected) -> Self {
+        match rejected {
+            Rejected::Encoding(reason) => Self::Encoding { reason },
+            Rejected::Refused(refusal) => Self::Refused(refusal),
+        }
+    }
+}
+
 /// A write under way, as a future.
 ///
 /// It does nothing before it is first polled. Dropping it later does not take the write back: it
@@ -144,7 +168,7 @@ impl Undecoded {
 /// it may be in the log, unless it has a name: see [`Write::named`] and [`crate::Client`].
 #[must_use = "a write does nothing unless it is awaited"]
 pub struct Write<I, O> {
-    ask: Result<Ask<WriteDraft>, String>,
+    ask: Result<Ask<WriteDraft>, Rejected>,
     input: Option<I>,
     decode: fn(&Bytes) -> Result<O, Undecoded>,
 }
@@ -183,7 +207,7 @@ impl<I, O> Write<I, O> {
     pub(crate) fn new(
         hall: &Arc<Hall>,
         group: GroupId,
-        command: Result<Bytes, String>,
+        command: Result<Bytes, Rejected>,
         input: I,
         decode: fn(&Bytes) -> Result<O, Undecoded>,
     ) -> Self {
@@ -255,9 +279,10 @@ impl<I, O> Write<I, O> {
     ) -> Result<Committed<O>, WriteError<I>> {
         let value = self.input.take().expect("an operation is over once");
         let Some(answer) = answer else {
-            let reason = self.ask.as_mut().err().map(std::mem::take);
-            let reason = reason.unwrap_or_default();
-            return Err(WriteError::Encoding { reason });
+            let rejected = self.ask.as_ref().err().cloned();
+            return Err(rejected
+                .expect("only a rejected write has no answer")
+                .into());
         };
         Err(match answer {
             Ok(Reply::Committed { cursor, outcome }) => {

@@ -7,6 +7,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod batches;
 mod catch_up;
 mod checkpoints;
 mod clients;
@@ -24,6 +25,7 @@ mod memory;
 mod metrics;
 mod movable;
 mod opaque;
+mod ranges;
 mod restart;
 mod standstill;
 mod tickets;

@@ -121,7 +121,10 @@ pub enum Refusal {
     #[error("the value is too long")]
     Value,
     /// There are more operations than [`limits::TRANSACTION`].
-    #[error("the transaction has too many operations")]
+    #[error(
+        "the transaction has too many operations (at most {}): split it",
+        limits::TRANSACTION
+    )]
     TooMany,
     /// A compare within a transaction did not hold.
     #[error("operation {at} of the transaction found another value than expected")]

@@ -143,4 +143,31 @@ impl<'a> MapView<'a> {
             .prefix_from(&self.prefix, from)
             .strip(self.prefix.len())
     }
+
+    /// Iterates over the items whose encoded keys are at least `start` and less than `end`, in
+    /// ascending order. Costs O(log n) to start and O(1) per item.
+    pub fn range(&self, start: &[u8], end: Option<&[u8]>) -> Items<'a> {
+        let ranks = self.state.ranks(&self.prefix, start, end);
+        self.state.at_ranks(ranks).strip(self.prefix.len())
+    }
+
+    /// Iterates over the same items as [`Self::range`], in descending order.
+    pub fn range_rev(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+    ) -> impl Iterator<Item = (&'a [u8], ValueRef<'a>)> + use<'a> {
+        let (state, prefix) = (self.state, self.prefix.len());
+        let mut ranks = state.ranks(&self.prefix, start, end);
+        // The tree only iterates forwards, so runs are taken from the end and reversed. Each run is
+        // twice as long as the last, which bounds both the lookups and the unused items.
+        let mut length = 8_u64;
+        let runs = std::iter::from_fn(move || {
+            length = length.saturating_mul(2);
+            let run = ranks.end.saturating_sub(length).max(ranks.start)..ranks.end;
+            ranks.end = run.start;
+            (!run.is_empty()).then(|| state.at_ranks(run).strip(prefix).collect::<Vec<_>>())
+        });
+        runs.flat_map(|run| run.into_iter().rev())
+    }
 }

@@ -13,6 +13,7 @@ use crate::{
     event::EventsTap,
     group::Seat,
     name::RequestName,
+    range::PageQuery,
     snapshot::Snapshot,
 };
 
@@ -114,6 +115,8 @@ pub(crate) enum Query {
     Get { map: Arc<str>, key: Bytes },
     /// How many items a map has.
     Len { map: Arc<str> },
+    /// One page of a map. The driver only takes the snapshot; the caller's task reads the page.
+    Page(Arc<PageQuery>),
     /// The whole state, as it is; O(1).
     Snapshot,
 }
@@ -123,6 +126,7 @@ pub(crate) enum Query {
 pub(crate) enum Answer {
     Value(Option<Bytes>),
     Len(u64),
+    Page(Snapshot, Arc<PageQuery>),
     Snapshot(Snapshot),
 }
 
