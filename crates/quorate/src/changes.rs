@@ -11,6 +11,9 @@
 //! Forgotten or OtherHistory, end                                       it cannot begin there
 //! ```
 //!
+//! A durable peer reproduces changes that it no longer remembers from its checkpoints and its log
+//! (see `driver::history`), and then continues with the live changes.
+//!
 //! After an install nothing is lost: what the subscriber had seen is the state before, which is
 //! kept for it (two trees at most, shared by all subscribers), and it is told in what the new one
 //! differs. A queue that ran over has no such state; there the reader must look for itself. Keeping
@@ -33,10 +36,14 @@ use quorate_state::{
     collections::{Key, decode_key, decode_value, split_key},
 };
 use serde::de::DeserializeOwned;
-use tokio::{sync::oneshot, task::JoinHandle};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::JoinHandle,
+};
 
 use crate::{
     feed::{Taken, Tap},
+    limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
     position::Position,
     replacement::{Replacement, Slice},
 };
@@ -57,7 +64,24 @@ pub(crate) enum Told {
 pub(crate) type ChangesTap = Tap<Told, Cursor>;
 
 /// What the driver answers who wants to subscribe.
-pub(crate) type Subscribed = Result<ChangesTap, ChangesError>;
+pub(crate) type Subscribed = Result<Subscription, ChangesError>;
+
+/// The source of a new subscriber's first changes.
+#[derive(Debug)]
+pub(crate) enum Subscription {
+    Live(ChangesTap),
+    Replay(mpsc::Receiver<Replayed>),
+}
+
+/// A message from a replay to its subscriber.
+#[derive(Debug)]
+pub(crate) enum Replayed {
+    /// The changes of one or more entries.
+    Changes(Batch),
+    /// The replay has sent everything up to this index, and the queue has the rest.
+    Live(ChangesTap, Index),
+    Failed(ChangesError),
+}
 
 /// Where a stream of changes begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -92,10 +116,19 @@ pub enum ChangesError {
     Lagged(Cursor),
     /// Changes up to and including this cursor are missing, because the subscriber was too slow.
     /// Read the state at this cursor or later; the stream goes on right after it.
-    #[error("changes up to cursor {0} are missing: read the state at this cursor or later")]
+    #[error(
+        "changes up to cursor {0} are missing (a subscriber may fall behind by at most {entries} \
+         entries or {mib} MiB, and a snapshot may replace entries): read the state at this cursor \
+         or later",
+        entries = SUBSCRIBER_CHANGES,
+        mib = SUBSCRIBER_BYTES >> 20
+    )]
     Missed(Cursor),
     /// The changes after the cursor that was asked for are not remembered any more; the stream
     /// ends. Read the state at `first` or later, and subscribe from there.
+    ///
+    /// A replay can also end with this error after some changes, if the peer compacts its log past
+    /// the replay. `asked` is then the cursor that the replay had reached.
     #[error(
         "the changes after cursor {asked} are forgotten here, those after {first} are not: \
          read the state and go on from its cursor"
@@ -123,6 +156,16 @@ pub enum ChangesError {
         /// Why.
         reason: String,
     },
+    /// Too many subscribers wait for old changes on this peer; the stream ends. Subscribe again
+    /// later from the same cursor. See [`crate::limits::QUEUED_REPLAYS`].
+    #[error(
+        "too many subscribers wait for old changes (limit: {limit} per group): subscribe again \
+         later from the same cursor"
+    )]
+    TooManyReplays {
+        /// The most subscribers that may wait.
+        limit: usize,
+    },
 }
 
 fn present(here: &Option<GenesisId>) -> String {
@@ -139,6 +182,13 @@ fn present(here: &Option<GenesisId>) -> String {
 /// it. To resume, remember the cursor of the last change *of which the next one has come*: the
 /// changes of one entry share its cursor, and so do the differences after a snapshot. Between
 /// these, the states before and after are kept in memory for as long as the stream is not polled.
+///
+/// A peer with a data directory resumes from any cursor that its checkpoints and its log can
+/// reproduce, also after a restart. Such a replay loads a second copy of the state; see
+/// [`crate::limits::RUNNING_REPLAYS`]. Dropping the stream frees its queue and cancels its replay.
+///
+/// The stream stays open and silent while this peer has no quorum. To notice that, wait for
+/// [`crate::When::quorum_lost`] beside it.
 pub struct Changes<K, V> {
     source: Source,
     /// What the keys begin with.
@@ -153,6 +203,8 @@ pub struct Changes<K, V> {
 enum Source {
     /// The driver has been asked.
     Asked(oneshot::Receiver<Subscribed>),
+    /// A replay sends old changes, and then the tap.
+    Replaying(mpsc::Receiver<Replayed>),
     Tapped(ChangesTap),
     /// Differences come before what the tap has.
     Comparing(ChangesTap, Comparing),
@@ -180,8 +232,19 @@ impl<K, V> Changes<K, V> {
         }
     }
 
+    /// Returns true while the stream is fed directly with the changes that this peer applies.
+    ///
+    /// If a poll returns `Pending` and this is true afterwards, the stream has yielded every change
+    /// that was applied before that poll. Otherwise older changes may still be on their way, from
+    /// a replay or from the comparison of two states.
+    pub fn is_live(&self) -> bool {
+        matches!(self.source, Source::Tapped(_))
+    }
+
     /// Fills the batch, perhaps with nothing, or says what there is in its place.
     fn poll_refill(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<(), ChangesError>>> {
+        // An idle subscriber must not keep its last batch alive.
+        (self.at, self.batch) = (0, Batch::default());
         loop {
             match std::mem::replace(&mut self.source, Source::End) {
                 Source::Asked(mut asked) => match Pin::new(&mut asked).poll(cx) {
@@ -189,15 +252,43 @@ impl<K, V> Changes<K, V> {
                         self.source = Source::Asked(asked);
                         return Poll::Pending;
                     }
-                    Poll::Ready(Ok(Ok(tap))) => self.source = Source::Tapped(tap),
+                    Poll::Ready(Ok(Ok(Subscription::Live(tap)))) => {
+                        self.source = Source::Tapped(tap)
+                    }
+                    Poll::Ready(Ok(Ok(Subscription::Replay(replay)))) => {
+                        self.source = Source::Replaying(replay)
+                    }
                     Poll::Ready(Ok(Err(refused))) => return Poll::Ready(Some(Err(refused))),
                     Poll::Ready(Err(_)) => return Poll::Ready(None),
                 },
+                Source::Replaying(replay) => return self.poll_replay(cx, replay),
                 Source::Tapped(tap) => return self.poll_tap(cx, tap),
                 Source::Comparing(tap, comparing) => return self.poll_slice(cx, tap, comparing),
                 Source::End => return Poll::Ready(None),
             }
         }
+    }
+
+    fn poll_replay(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut replay: mpsc::Receiver<Replayed>,
+    ) -> Poll<Option<Result<(), ChangesError>>> {
+        let received = replay.poll_recv(cx);
+        self.source = Source::Replaying(replay);
+        Poll::Ready(ready!(received).map(|replayed| {
+            match replayed {
+                Replayed::Changes(batch) => (self.at, self.batch) = (0, batch),
+                Replayed::Live(tap, after) => {
+                    (self.source, self.after) = (Source::Tapped(tap), after);
+                }
+                Replayed::Failed(error) => {
+                    self.source = Source::End;
+                    return Err(error);
+                }
+            }
+            Ok(())
+        }))
     }
 
     fn poll_tap(

@@ -11,6 +11,9 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
+/// Slots that an empty queue keeps, so that the memory of a burst is returned.
+const IDLE_CAPACITY: usize = 1_024;
+
 /// What a subscriber finds at the head of its queue.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Taken<T, L> {
@@ -159,6 +162,7 @@ impl<T, L> Tap<T, L> {
             queue.bytes -= bytes;
             return Poll::Ready(Taken::Item(item));
         }
+        queue.items.shrink_to(IDLE_CAPACITY);
         if queue.ended {
             return Poll::Ready(Taken::End);
         }
@@ -183,6 +187,7 @@ impl<T, L> Tap<T, L> {
 impl<T, L> Queue<T, L> {
     fn lose(&mut self, lag: L) {
         self.items.clear();
+        self.items.shrink_to(IDLE_CAPACITY);
         self.bytes = 0;
         self.lagged = Some(lag);
     }
@@ -268,6 +273,29 @@ mod tests {
             let taken = items.into_iter().map(|item| Some(Taken::Item(item)));
             assert!(taken.eq(std::iter::repeat_with(|| take(&tap)).take(3)));
             assert_eq!(take(&tap), None);
+        }
+    }
+
+    #[test]
+    fn a_dropped_subscriber_frees_its_queue_without_the_driver() {
+        let mut feed = Feed::new(LIMIT);
+        let (tap, item) = (feed.subscribe(), Arc::new(1));
+        feed.push(&item, 1, &());
+        assert_eq!(Arc::strong_count(&item), 2);
+        drop(tap);
+        assert_eq!(Arc::strong_count(&item), 1);
+    }
+
+    #[test]
+    fn a_queue_shrinks_after_a_burst() {
+        let items = 8 * IDLE_CAPACITY;
+        let mut feed = Feed::new(Limit { items, ..LIMIT });
+        let (reader, overrun) = (feed.subscribe(), feed.subscribe());
+        (0..items).for_each(|_| feed.push(&1, 0, &1));
+        while take(&reader).is_some() {}
+        feed.push(&1, 0, &1);
+        for tap in [reader, overrun] {
+            assert!(lock(&tap.queue).items.capacity() < 2 * IDLE_CAPACITY);
         }
     }
 

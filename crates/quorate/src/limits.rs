@@ -62,11 +62,23 @@ pub const REMEMBERED_CHANGES: usize = 8_192;
 /// Bytes of keys and values of those changes.
 pub const REMEMBERED_BYTES: usize = 8 << 20;
 
+/// Replays of old changes that run at once, per group. Each holds its own copy of the state, so
+/// more of them would multiply a peer's memory.
+pub const RUNNING_REPLAYS: usize = 2;
+
+/// Replays that run or are queued, per group, and as many subscriptions that wait for a restarted
+/// peer to apply its log: enough for all watchers of a peer to reconnect together.
+pub const QUEUED_REPLAYS: usize = 1_024;
+
+/// How long a replay waits for its subscriber before a queued replay may take its place: long for a
+/// subscriber that reads, short for the subscribers in the queue.
+pub const REPLAY_STALL: Duration = Duration::from_secs(1);
+
 /// Differences between two states that are looked up together: each slice costs a look-up of where
-/// to go on, and an application gets the first ones soon.
+/// to go on, and an application gets the first ones soon. A replay applies as many entries at once.
 pub const SLICE_DIFFERENCES: usize = 1_024;
 
-/// Bytes of keys and values of those differences.
+/// Bytes of keys and values of those differences, or of those entries.
 pub const SLICE_BYTES: usize = 1 << 20;
 
 /// Peers of which a status says how they stand; those out of sight for longest go first. As many as

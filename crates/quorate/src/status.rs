@@ -195,6 +195,15 @@ impl GroupStatus {
             && self.applied.index >= self.commit
     }
 
+    /// Returns true if this member follows no leader and reaches too few voters to elect one.
+    ///
+    /// Local reads and change streams then stay where they are, while the other peers may go on.
+    /// An election among reachable voters does not count. [`Self::standstill`] has the details.
+    pub fn lacks_quorum(&self) -> bool {
+        use StandstillCause::{NoQuorum, OnlyLearner};
+        matches!(self.stands, Some((NoQuorum { .. } | OnlyLearner { .. }, _)))
+    }
+
     /// Tells whether there is nothing here to which what is committed could be applied.
     pub(crate) fn lacks_state(&self) -> bool {
         let applied = self.applied.index;

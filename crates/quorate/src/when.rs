@@ -62,6 +62,20 @@ impl When {
         self.meets(GroupStatus::is_caught_up)
     }
 
+    /// Waits until this peer has lost its quorum; see [`GroupStatus::lacks_quorum`].
+    ///
+    /// A [`crate::Changes`] stream is silent on such a peer, so a watcher waits for this beside the
+    /// stream. A silent partition shows only after the links have timed out. [`Self::caught_up`]
+    /// waits for the recovery.
+    ///
+    /// # Errors
+    /// [`WhenClosed`].
+    pub fn quorum_lost(
+        &self,
+    ) -> impl Future<Output = Result<GroupStatus, WhenClosed>> + Send + use<> {
+        self.meets(GroupStatus::lacks_quorum)
+    }
+
     /// Waits until the committed configuration has at least `n` members, learners included.
     ///
     /// # Errors

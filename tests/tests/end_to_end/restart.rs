@@ -1,4 +1,8 @@
-//! A memory peer that was killed comes back as somebody else with the same key.
+//! Restarts. A memory peer that was killed comes back as somebody else with the same key; the
+//! submodules cover reads and watches on a peer with a data directory.
+
+mod reads;
+mod watches;
 
 use crate::common::{assert_equal, fill, small_reserve, soon};
 use quorate::{Incarnation, PeerId, Read, testing::Cluster};

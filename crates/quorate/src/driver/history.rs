@@ -1,5 +1,9 @@
 //! A group's changes: the recent past for those who resume, and the present for those who listen.
 
+mod replay;
+mod resume;
+mod segment;
+
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -11,21 +15,19 @@ use quorate_state::Change;
 
 use super::remembered::Remembered;
 use crate::{
-    changes::{Batch, ChangesError, ChangesTap, Since, Subscribed, Told},
+    changes::{Batch, ChangesError, ChangesTap, Since, Told},
     feed::{Feed, Limit},
     limits::{REMEMBERED_BYTES, REMEMBERED_CHANGES, SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
     replacement::Replacement,
 };
-
-/// A replay's request to continue.
-pub(crate) struct Resume;
+pub(crate) use resume::{Pending, Recovery, Replays, Resume};
 
 /// What one change costs beyond its key and value.
 const OVERHEAD: usize = 64;
 
 /// A group's changes.
 #[derive(Debug, Default)]
-pub(super) struct History {
+pub(crate) struct History {
     genesis: Option<GenesisId>,
     /// Everything after this cursor is in `past`.
     from: Cursor,
@@ -122,7 +124,11 @@ impl History {
     }
 
     /// Subscribes to the changes of keys that begin with `prefix`.
-    pub(super) fn subscribe(&mut self, prefix: Bytes, since: Since) -> Subscribed {
+    pub(super) fn subscribe(
+        &mut self,
+        prefix: Bytes,
+        since: Since,
+    ) -> Result<ChangesTap, ChangesError> {
         let after = self.begins(since)?;
         let limit = Limit {
             items: SUBSCRIBER_CHANGES,
@@ -221,7 +227,12 @@ mod tests {
     use tokio::{runtime::Handle, sync::oneshot};
 
     use super::*;
-    use crate::{changes::Changes, feed::Taken, limits::SLICE_DIFFERENCES, position::Position};
+    use crate::{
+        changes::{Changes, Subscription},
+        feed::Taken,
+        limits::SLICE_DIFFERENCES,
+        position::Position,
+    };
 
     const GENESIS: GenesisId = GenesisId([1; 16]);
     const PREFIX: &[u8] = b"\x01\x01a";
@@ -283,6 +294,43 @@ mod tests {
             let late = (from + 1..=5).map(|index| Ok((index, 2)));
             assert_eq!(drain(&tap), late.chain([Ok((7, 1))]).collect::<Vec<_>>());
         }
+    }
+
+    #[test]
+    fn subscribers_share_the_bytes_of_a_change() {
+        let mut history = History::default();
+        let live = subscribe(&mut history, Since::Now);
+        let other_prefix = history.subscribe(Bytes::new(), Since::Now).unwrap();
+        let large = Change {
+            value: Some(Bytes::from(vec![7; 1 << 20])),
+            ..change(1, "a1")
+        };
+        history.record(vec![large.clone()]);
+        let resumed = subscribe(&mut history, Since::Cursor(cursor(0)));
+        let addresses = |it: &Change| (it.key.as_ptr(), it.value.as_ref().unwrap().as_ptr());
+        for tap in [live, other_prefix, resumed] {
+            let taken = tap.poll_take(&Context::from_waker(Waker::noop()));
+            let Poll::Ready(Taken::Item(Told::Changes(batch))) = taken else {
+                panic!("every subscriber gets the change");
+            };
+            assert_eq!(addresses(&batch[0]), addresses(&large));
+        }
+    }
+
+    #[tokio::test]
+    async fn an_idle_stream_does_not_hold_its_last_change() {
+        let mut history = History::default();
+        let mut changes = watch(&mut history, Since::Now);
+        let observer = history.subscribe(Bytes::from_static(PREFIX), Since::Now);
+        history.record(vec![live(1, 0)]);
+        let mut cx = Context::from_waker(Waker::noop());
+        let Poll::Ready(Taken::Item(Told::Changes(batch))) = observer.unwrap().poll_take(&cx)
+        else {
+            panic!("every subscriber gets the change");
+        };
+        assert_eq!(take(&mut changes, 1).await, [Ok((1, 0, true))]);
+        assert!(futures::StreamExt::poll_next_unpin(&mut changes, &mut cx).is_pending());
+        assert_eq!(Arc::strong_count(&batch), 1);
     }
 
     #[test]
@@ -387,7 +435,7 @@ mod tests {
         let prefix = Bytes::from_static(PREFIX);
         let (reply, asked) = oneshot::channel();
         let subscribed = history.subscribe(prefix.clone(), since);
-        reply.send(subscribed).unwrap();
+        reply.send(subscribed.map(Subscription::Live)).unwrap();
         Changes::new(asked, prefix, since)
     }
 

@@ -1,12 +1,18 @@
 //! One group at work: its state, and those who watch it.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+mod readiness;
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use quorate_core::{
     Cursor, Doubt, Event, Form, GroupEvent, GroupView, Index, MemberView, Now, OpenGroup, Reply,
-    StateDone, StateOp, Verdict,
+    RequestId, StateDone, StateOp, Verdict,
 };
 use quorate_net::rendezvous::{FounderLock, Reminder};
 use quorate_state::{Errand, Fork, Machine, Replica, tree::Tree};
@@ -20,14 +26,14 @@ use tokio::{
 use super::{
     clock::{self, Clock},
     errands::{Errands, judge_fork},
-    history::History,
+    history::{History, Pending, Recovery, Replays},
     keeper::{Counted, Keeper, Outcome},
     request::{Answer, Query},
     staging::Staging,
     trace,
 };
 use crate::{
-    changes::{Since, Subscribed},
+    changes::Subscription,
     checkpoints::Shelf,
     data_dir::STAGING,
     event::EventsTap,
@@ -42,6 +48,7 @@ use crate::{
     snapshot::{Published, Snapshot},
     status::{GroupStatus, Shown},
 };
+use readiness::Readiness;
 
 /// One group at work.
 #[derive(Debug)]
@@ -62,6 +69,11 @@ pub(super) struct Host {
     sliced: bool,
     feed: Feed<Event, ()>,
     history: History,
+    /// Reproduces older changes than `history` has, if there is a disk.
+    replays: Option<Replays>,
+    readiness: Readiness,
+    /// Local reads that wait in the core because the state was not ready; the core bounds them.
+    deferred: BTreeSet<RequestId>,
     sessions: Sessions,
     meter: Meter,
     items: u64,
@@ -91,7 +103,7 @@ enum Waits {
 
 impl Host {
     pub(super) fn new(
-        hall: &Hall,
+        hall: &Arc<Hall>,
         errands: Errands,
         open: &OpenGroup,
         machine: Arc<dyn Machine>,
@@ -105,6 +117,16 @@ impl Host {
             (status.form, status.succeeds) = (Form::Join, true);
         }
         let (sender, status) = watch::channel(status);
+        let durable = hall.disk.clone().zip(checkpoints.as_ref());
+        let replays = durable.map(|(vaults, shelf)| {
+            Replays::new(
+                hall,
+                group,
+                Arc::clone(&machine),
+                vaults,
+                shelf.shown.clone(),
+            )
+        });
         let seat = Seat {
             group,
             label: label.to_owned(),
@@ -130,6 +152,9 @@ impl Host {
                 bytes: usize::MAX,
             }),
             history: History::default(),
+            replays,
+            readiness: Readiness::default(),
+            deferred: BTreeSet::new(),
             sessions: Sessions::default(),
             meter: Meter::new(&hall.meters, label),
             items: 0,
@@ -166,6 +191,10 @@ impl Host {
         // What is being kept is of a history that is over, or of a state that is lost.
         if let (StateOp::Begin { .. }, Some(keeper)) = (&op, &self.keeper) {
             keeper.abandon();
+        }
+        if matches!(op, StateOp::Begin { .. }) {
+            self.readiness.suspend();
+            self.seat.published.take_back();
         }
         self.asked.push_back(op);
     }
@@ -295,7 +324,10 @@ impl Host {
                 self.commands = self.commands.map(|before| before + commands);
                 self.history.record(self.replica.take_changes());
             }
-            Some(StateDone::Failed { .. }) => self.history.lost_state(known),
+            Some(StateDone::Failed { .. }) => {
+                self.readiness.lost_state(known.index);
+                self.history.lost_state(known);
+            }
             Some(StateDone::Read {
                 chunk: Some(chunk), ..
             }) => self.meter.served(chunk.len()),
@@ -414,29 +446,85 @@ impl Host {
     /// Answers a query from the state as it is, and publishes it for the next ones; not if it is
     /// the state of a newer machine than this one, which would read it wrongly, or if it is lost.
     pub(super) fn answer(&mut self, query: &Query) -> Result<Answer, Reply> {
-        if self.poisoned {
-            return Err(Reply::Closed);
-        }
-        if self.replica.has_failed() || self.outvoted {
-            return Err(Reply::Unavailable);
-        }
-        let version = self.replica.version();
-        if version > *self.replica.machine().versions().end() {
-            return Err(Reply::TooOld);
+        if let Some(refusal) = self.refusal() {
+            return Err(refusal);
         }
         let snapshot = Snapshot::new(self.replica.applied(), self.replica.tree().clone());
         let answer = snapshot.answer(query);
-        self.seat.published.put(snapshot);
+        // Local reads take the published snapshot without asking the driver.
+        if self.readiness.is_ready() {
+            self.seat.published.put(snapshot);
+        }
         Ok(answer)
+    }
+
+    /// Returns true if a local read must wait, because the state is not ready for it yet.
+    pub(super) fn defers_local_reads(&self) -> bool {
+        !self.readiness.is_ready() && self.refusal().is_none()
+    }
+
+    /// Records that `request` is a local read that the core handles as a linearizable one.
+    pub(super) fn defer(&mut self, request: RequestId) {
+        self.deferred.insert(request);
+    }
+
+    /// Turns the core's reply to a read into the reader's answer. [`Reply::Unknown`] stands for
+    /// [`crate::ReadError::NotCaughtUp`].
+    pub(super) fn finish_read(
+        &mut self,
+        request: RequestId,
+        reply: Reply,
+        query: &Query,
+    ) -> Result<Answer, Reply> {
+        let is_local = self.deferred.remove(&request);
+        match reply {
+            Reply::Fresh { .. } => self.answer(query),
+            Reply::Unavailable if is_local && self.defers_local_reads() => Err(Reply::Unknown),
+            Reply::Unavailable if is_local => self.answer(query),
+            refused => Err(refused),
+        }
+    }
+
+    /// Returns the reason why the state answers no read at all, if there is one.
+    fn refusal(&self) -> Option<Reply> {
+        if self.poisoned {
+            Some(Reply::Closed)
+        } else if self.replica.has_failed() || self.outvoted {
+            Some(Reply::Unavailable)
+        } else if self.replica.version() > *self.replica.machine().versions().end() {
+            Some(Reply::TooOld)
+        } else {
+            None
+        }
     }
 
     pub(super) fn subscribe(&mut self) -> EventsTap {
         self.feed.subscribe()
     }
 
-    /// Subscribes to the changes of keys that begin with `prefix`.
-    pub(super) fn changes(&mut self, prefix: Bytes, since: Since) -> Subscribed {
-        self.history.subscribe(prefix, since)
+    /// Answers a request for changes, now or at the end of a later turn.
+    pub(super) fn changes(&mut self, pending: Pending, view: &GroupView<'_>) {
+        let recovery = self.recovery();
+        if let Some(replays) = &mut self.replays {
+            replays.serve(pending, &mut self.history, view, recovery);
+        } else if let Pending::Subscribe {
+            prefix,
+            since,
+            reply,
+        } = pending
+        {
+            let subscribed = self.history.subscribe(prefix, since);
+            // A subscriber that has gone needs no answer.
+            drop(reply.send(subscribed.map(Subscription::Live)));
+        }
+    }
+
+    fn recovery(&self) -> Recovery {
+        let begins = |op: &StateOp| matches!(op, StateOp::Begin { .. });
+        Recovery {
+            loading: matches!(self.waits, Some(Waits::Found)) || self.asked.iter().any(begins),
+            caught_up: self.readiness.is_ready(),
+        }
     }
 
     pub(super) fn tell(&mut self, event: &Event, now: Now) {
@@ -487,8 +575,13 @@ impl Host {
         now: DateTime<Utc>,
     ) {
         self.outvoted = matches!(view.doubt(), Some((Doubt::Outvoted, _)));
-        if self.outvoted {
+        self.readiness.observe(view);
+        if self.outvoted || !self.readiness.is_ready() {
             self.seat.published.take_back();
+        }
+        let recovery = self.recovery();
+        if let Some(replays) = &mut self.replays {
+            replays.retry(&mut self.history, view, recovery);
         }
         if view.session().is_none() {
             self.sessions.none_under_way();

@@ -7,8 +7,8 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::{
-    CheckpointPolicy, ClientOp, Command, Cursor, Effect, Event, Form, GroupEvent, GroupId, Input,
-    Now, OpenGroup, Reply, RequestId, Role, StateOp, Time,
+    CheckpointPolicy, ClientOp, Command, Cursor, Effect, Event, Form, Freshness, GroupEvent,
+    GroupId, Input, Now, OpenGroup, Reply, RequestId, Role, StateOp, Time,
 };
 use quorate_net::CarrierBatch;
 use quorate_state::Machine;
@@ -19,6 +19,7 @@ use super::{
     clock::Clock,
     errands::Errands,
     founder,
+    history::Pending,
     host::Host,
     keeper::{Keeper, Wishes},
     request::{FeedRequest, ReadRequest, Request, WriteRequest, concerns},
@@ -244,9 +245,9 @@ impl Driver {
                 query,
                 reply: waiting,
             } => {
-                let answer = match (&reply, self.hosts.get_mut(&group)) {
-                    (Reply::Fresh { .. }, Some(host)) => host.answer(&query),
-                    _ => Err(reply),
+                let answer = match self.hosts.get_mut(&group) {
+                    Some(host) => host.finish_read(request, reply, &query),
+                    None => Err(reply),
                 };
                 waiting.send(answer).unwrap_or_default();
             }
@@ -337,12 +338,15 @@ impl Driver {
                 prefix,
                 since,
                 reply,
-            } => {
-                if let Some(host) = self.hosts.get_mut(&group) {
-                    // Whoever dropped the receiving end does not want to know.
-                    reply.send(host.changes(prefix, since)).unwrap_or(());
-                }
-            }
+            } => self.take_changes(
+                group,
+                Pending::Subscribe {
+                    prefix,
+                    since,
+                    reply,
+                },
+            ),
+            Request::Resume(resume) => self.take_changes(resume.group, Pending::Resume(resume)),
             Request::Pause { paused, until } => {
                 self.pause = Some(until);
                 paused.send(()).unwrap_or_default();
@@ -354,6 +358,12 @@ impl Driver {
                 self.over = true;
             }
             _ => {}
+        }
+    }
+
+    fn take_changes(&mut self, group: GroupId, pending: Pending) {
+        if let Some((host, view)) = self.hosts.get_mut(&group).zip(self.peer.view(group)) {
+            host.changes(pending, &view);
         }
     }
 
@@ -449,6 +459,9 @@ impl Driver {
     }
 
     /// Answers a read that asks for no freshness; the peer says when to answer the others.
+    ///
+    /// A local read of a state that is not ready becomes a linearizable read. The core then keeps
+    /// it until the state is current or the deadline passes.
     fn take_read(&mut self, now: Now, read: ReadRequest) {
         let ReadRequest {
             group,
@@ -457,18 +470,22 @@ impl Driver {
             query,
             reply,
         } = read;
-        let Some(freshness) = freshness else {
-            let host = self.hosts.get_mut(&group);
-            let answer = host.map_or(Err(Reply::Closed), |host| host.answer(&query));
-            return reply.send(answer).unwrap_or_default();
+        let Some(host) = self.hosts.get_mut(&group) else {
+            return reply.send(Err(Reply::Closed)).unwrap_or_default();
         };
+        if freshness.is_none() && !host.defers_local_reads() {
+            return reply.send(host.answer(&query)).unwrap_or_default();
+        }
         let request = self.waiters.add(Waiter::Read {
             group,
             query,
             reply,
         });
+        if freshness.is_none() {
+            host.defer(request);
+        }
         let op = ClientOp::Read {
-            freshness,
+            freshness: freshness.unwrap_or(Freshness::Linearizable),
             deadline,
         };
         self.step(now, Input::Client { group, request, op });
