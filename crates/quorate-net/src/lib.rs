@@ -51,6 +51,6 @@ pub use inbox::{Event, Events};
 pub use iroh;
 pub use link::{LinkFigures, SendError};
 pub use memory::{AlreadyPluggedIn, Plug, Switchboard};
-pub use presets::{BindError, Tuning, bind};
+pub use presets::{BindError, Tuning, bind, bind_exclusive};
 pub use quorate_core::{CloseCode, GroupId, Lane, LinkId, NetworkId, PeerId};
 pub use transport::{ALPN, Batch, TooManyDials, Transport};

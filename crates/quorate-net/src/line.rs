@@ -417,9 +417,11 @@ impl Way {
     /// Returns how the link does.
     pub(crate) fn figures(&self) -> LinkFigures {
         LinkFigures {
+            link: self.mine().link,
             peer: self.peer(),
             proven: self.mine().proven.load(Ordering::Acquire),
             round_trip: None,
+            received: 0,
             queued: self.other().lock().bytes(),
         }
     }

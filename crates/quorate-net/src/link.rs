@@ -116,6 +116,8 @@ pub(crate) struct Link {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct LinkFigures {
+    /// The link's number, as in its events.
+    pub link: LinkId,
     /// Who is at the other end.
     pub peer: PeerId,
     /// Whether the peer has proven itself.
@@ -124,6 +126,8 @@ pub struct LinkFigures {
     pub round_trip: Option<Duration>,
     /// Bytes of frames that QUIC has not taken yet.
     pub queued: usize,
+    /// Bytes of UDP packets received so far; 0 for a link within the process.
+    pub received: u64,
 }
 
 /// What a link's own task needs besides the link.
@@ -242,10 +246,12 @@ impl Link {
             .expect("nothing panics while it holds the lanes");
         let entries: usize = lanes.values().map(|lane| lane.bytes()).sum();
         LinkFigures {
+            link: self.id,
             peer: self.peer,
             proven: self.proven.load(Ordering::Acquire),
             round_trip: path.map(|path| path.rtt()),
             queued: self.control.bytes() + self.bulk.bytes() + entries,
+            received: self.connection.stats().udp_rx.bytes,
         }
     }
 
@@ -380,6 +386,7 @@ async fn serve(link: &Arc<Link>, startup: Startup) -> Result<(), Fault> {
     inbox.begin(up).await?;
 
     link.spawn(control_writer(Arc::clone(link), send));
+    link.spawn(refuse_datagrams(link.connection.clone()));
     let control = inbox.control_inlet(link.id, CONTROL_INBOX);
     let mut handshake = Handshake::new(recv);
     let proof = async {
@@ -424,6 +431,14 @@ async fn control_writer(link: Arc<Link>, send: SendStream) -> Result<(), Fault> 
         link.close(Closing::Core(*code), code.reason().to_owned());
     }
     Ok(())
+}
+
+/// Fails at the first QUIC datagram. Only a shared endpoint lets datagrams in, for the sake of the
+/// application's other protocols.
+async fn refuse_datagrams(connection: Connection) -> Result<(), Fault> {
+    connection.read_datagram().await?;
+    let reason = "the protocol has no datagrams".to_owned();
+    Err(Fault::code(CloseCode::BadFrame, reason))
 }
 
 /// Queues a frame on a lane, and returns the lane if it has to be flushed.

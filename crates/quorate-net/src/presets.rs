@@ -12,10 +12,15 @@
 //! save some work, but with noq 1.4 a peer that dies then makes, one time in twenty or so, the
 //! probe that looks for it overflow its packet, which is a panic, and ends the surviving process.
 //!
-//! A connection begins with the window of a stranger and is widened once the peer has proven
-//! itself: see [`STRANGER_WINDOW`]. On an endpoint that the application configured this holds
-//! only for the links that we dial, since a router accepts with the endpoint's own parameters;
-//! give such an endpoint [`Tuning::quic`] too.
+//! QUIC limits are set per endpoint for incoming connections, not per protocol, so there are two
+//! sets of them:
+//!
+//! | | streams | connection window | datagrams | used by |
+//! |---|---|---|---|---|
+//! | exclusive | 1 | [`STRANGER_WINDOW`] | off | [`bind_exclusive`], and every link that we dial |
+//! | shared | iroh's defaults | [`Tuning::link_window`] | on | [`Tuning::quic`] and the presets |
+//!
+//! A link with the exclusive limits is widened once the other side has proven a group's key.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -26,7 +31,8 @@ use std::{
 use iroh::{
     Endpoint, SecretKey,
     endpoint::{
-        Builder, NetReportConfig, PortmapperConfig, QuicTransportConfig, VarInt,
+        Builder, NetReportConfig, PortmapperConfig, QuicTransportConfig,
+        QuicTransportConfigBuilder, VarInt,
         presets::{Minimal, Preset},
     },
 };
@@ -50,7 +56,8 @@ pub struct Tuning {
     pub keep_alive: Duration,
     /// The round trip assumed before one is measured.
     pub initial_rtt: Duration,
-    /// Size of the first packets; must fit the path.
+    /// The UDP payload size before path MTU discovery raises it. A value that does not fit the path
+    /// stalls the link for seconds.
     pub initial_mtu: u16,
     /// Bytes on the way before the first acknowledgement.
     pub initial_window: u64,
@@ -66,7 +73,7 @@ impl Tuning {
             idle: Duration::from_secs(5),
             keep_alive: Duration::from_secs(1),
             initial_rtt: Duration::from_millis(20),
-            initial_mtu: 1_452,
+            initial_mtu: MIN_MTU,
             initial_window: 256 << 10,
         }
     }
@@ -80,13 +87,32 @@ impl Tuning {
             idle: Duration::from_secs(15),
             keep_alive: Duration::from_secs(4),
             initial_rtt: Duration::from_millis(333),
-            initial_mtu: 1_200,
+            initial_mtu: MIN_MTU,
             initial_window: 12_000,
         }
     }
 
-    /// Makes iroh's form of these parameters, for an endpoint's builder or a dial.
+    /// Returns iroh's form of these parameters, for an endpoint that other protocols share.
+    ///
+    /// Stream counts and datagrams keep iroh's defaults. An unauthenticated peer can therefore make
+    /// the endpoint buffer up to [`Self::link_window`] bytes until its link is closed.
     pub fn quic(&self) -> QuicTransportConfig {
+        let window = VarInt::from_u32(self.link_window);
+        self.builder().receive_window(window).build()
+    }
+
+    /// Returns the parameters of a connection that is known to be Quorate's: an unauthenticated
+    /// peer gets one stream, a small window and no datagrams.
+    pub(crate) fn exclusive_quic(&self) -> QuicTransportConfig {
+        self.builder()
+            .receive_window(VarInt::from_u32(STRANGER_WINDOW))
+            .max_concurrent_bidi_streams(VarInt::from_u32(1))
+            .max_concurrent_uni_streams(VarInt::from_u32(0))
+            .datagram_receive_buffer_size(None)
+            .build()
+    }
+
+    fn builder(&self) -> QuicTransportConfigBuilder {
         let mut congestion = CubicConfig::default();
         congestion.initial_window(self.initial_window);
         let idle = self.idle.min(Duration::from_secs(3_600));
@@ -95,10 +121,7 @@ impl Tuning {
             .expect("an hour in milliseconds fits a QUIC integer");
         QuicTransportConfig::builder()
             .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
-            .receive_window(VarInt::from_u32(STRANGER_WINDOW))
             .send_window(self.send_window)
-            .max_concurrent_bidi_streams(VarInt::from_u32(1))
-            .max_concurrent_uni_streams(VarInt::from_u32(0))
             .initial_mtu(self.initial_mtu)
             .initial_rtt(self.initial_rtt)
             .congestion_controller_factory(Arc::new(congestion))
@@ -106,7 +129,6 @@ impl Tuning {
             .max_idle_timeout(Some(idle))
             .default_path_keep_alive_interval(self.keep_alive.min(PATH_KEEP_ALIVE))
             .default_path_max_idle_timeout(self.idle.min(PATH_IDLE))
-            .build()
     }
 
     /// Returns how many streams a proven peer may have open at a time.
@@ -114,6 +136,10 @@ impl Tuning {
         VarInt::from_u32((ENTRIES_LANES + BULK_STREAMS) as u32)
     }
 }
+
+/// The UDP payload that every QUIC path must carry. It fits VPNs and overlays, whose MTU is as low
+/// as 1,280 bytes.
+const MIN_MTU: u16 = 1_200;
 
 /// The longest intervals iroh accepts for a path.
 const PATH_KEEP_ALIVE: Duration = Duration::from_secs(5);
@@ -177,7 +203,22 @@ pub struct BindError(#[source] Box<dyn std::error::Error + Send + Sync>);
 /// # Errors
 /// A socket cannot be opened: the port is in use, or the address is not one of this machine.
 pub async fn bind(preset: impl Preset, secret_key: &[u8; 32]) -> Result<Endpoint, BindError> {
-    Endpoint::builder(preset)
+    bind_with(Endpoint::builder(preset), secret_key).await
+}
+
+/// Binds an endpoint that serves only Quorate, with tight limits for unauthenticated peers.
+///
+/// Other protocols do not work on it; [`bind`] makes an endpoint that they can share.
+///
+/// # Errors
+/// As for [`bind`].
+pub async fn bind_exclusive(preset: Lan, secret_key: &[u8; 32]) -> Result<Endpoint, BindError> {
+    let quic = preset.tuning.exclusive_quic();
+    bind_with(Endpoint::builder(preset).transport_config(quic), secret_key).await
+}
+
+async fn bind_with(builder: Builder, secret_key: &[u8; 32]) -> Result<Endpoint, BindError> {
+    builder
         .secret_key(SecretKey::from_bytes(secret_key))
         .bind()
         .await

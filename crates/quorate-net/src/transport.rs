@@ -84,8 +84,8 @@ impl Transport {
     /// Makes the transport for an endpoint, and the queue of what it will tell.
     ///
     /// It accepts links once it is on a router: see [`Self::serve`] and [`Self::install`].
-    /// `tuning` holds for the links that it dials and, beyond a stranger's limits, for all; an
-    /// endpoint that the application configures should be given [`Tuning::quic`] as well.
+    /// `tuning` applies to the links that it dials. Incoming links use the endpoint's parameters:
+    /// iroh's defaults work, and [`Tuning::quic`] detects a dead peer sooner.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -93,7 +93,7 @@ impl Transport {
         let (inbox, events) = Inbox::new();
         let inner = Inner {
             endpoint,
-            quic: tuning.quic(),
+            quic: tuning.exclusive_quic(),
             tuning,
             runtime: Handle::current(),
             inbox,

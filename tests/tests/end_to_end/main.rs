@@ -27,6 +27,7 @@ mod movable;
 mod opaque;
 mod ranges;
 mod restart;
+mod shared_endpoint;
 mod standstill;
 mod tickets;
 mod troubled_catch_up;

@@ -7,7 +7,7 @@ use std::{collections::VecDeque, time::Duration};
 use bytes::Bytes;
 use quorate_net::{
     Address, Carrier, CloseCode, Event, Events, Lane, LinkId, NetworkId, PeerId, Switchboard,
-    Transport, Tuning, bind, iroh::protocol::Router, presets::Loopback,
+    Transport, Tuning, bind_exclusive, iroh::protocol::Router, presets::Lan,
 };
 
 /// Longer than anything here takes, so that what hangs fails and says where.
@@ -60,11 +60,15 @@ impl Peer {
     }
 
     pub async fn start_with(seed: u8, tuning: Tuning) -> Self {
-        let preset = Loopback {
+        let preset = Lan {
+            listen: (std::net::Ipv4Addr::LOCALHOST, 0).into(),
             tuning: tuning.clone(),
-            ..Loopback::default()
         };
-        let endpoint = bind(preset, &[seed; 32]).await.unwrap();
+        let endpoint = bind_exclusive(preset, &[seed; 32]).await.unwrap();
+        Self::on(endpoint, tuning)
+    }
+
+    pub fn on(endpoint: iroh::Endpoint, tuning: Tuning) -> Self {
         let (transport, events) = Transport::new(endpoint, tuning);
         let router = transport.serve();
         Self {

@@ -488,3 +488,19 @@ async fn a_rogue_that_vanishes_is_told_as_an_endpoint_gone() {
         }
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_exclusive_endpoint_accepts_no_datagrams() {
+    let mut victim = Peer::start(1).await;
+    let rogue = Rogue::stranger(&mut victim).await;
+    assert_eq!(rogue.connection.max_datagram_size(), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_datagram_on_a_shared_endpoint_closes_the_link() {
+    let endpoint = bind(Loopback::default(), &[1; 32]).await.unwrap();
+    let mut victim = Peer::on(endpoint, Tuning::lan());
+    let rogue = Rogue::stranger(&mut victim).await;
+    rogue.connection.send_datagram("hello".into()).unwrap();
+    assert_eq!(rogue.closed().await, Some(CloseCode::BadFrame));
+}

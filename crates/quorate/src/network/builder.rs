@@ -11,7 +11,7 @@ use quorate_core::{Incarnation, NetworkId, Peer, PeerConfig, PeerId, Planted, Re
 use quorate_net::{
     Address, Carrier, Switchboard, Transport, Tuning,
     iroh::{Endpoint, SecretKey, protocol::Router},
-    presets::{Lan, Loopback},
+    presets::Lan,
     rendezvous::{Card, Rendezvous, RendezvousError},
 };
 use quorate_store::{MemoryStore, StoreOptions};
@@ -221,6 +221,9 @@ impl NetworkBuilder {
     /// `.accept(quorate::ALPN, protocol)`. The endpoint's key is the peer's; [`Self::secret_key`]
     /// and [`Self::listen`] do not apply. [`Network::close`] leaves endpoint and router open.
     ///
+    /// The endpoint needs no special settings. [`crate::presets`] and [`Tuning::quic`] detect dead
+    /// peers sooner than iroh's defaults, and leave streams and datagrams to other protocols.
+    ///
     /// # Errors
     /// See [`BuildError`]; all but [`BuildError::Bind`].
     pub async fn mount(self, endpoint: Endpoint) -> Result<(Network, Transport), BuildError> {
@@ -238,13 +241,12 @@ impl NetworkBuilder {
             let tuning = self.tuning.clone();
             let endpoint = match &self.listen {
                 Listen::Loopback => {
-                    let preset = Loopback { port: 0, tuning };
-                    quorate_net::bind(preset, &key).await?
+                    let listen = (std::net::Ipv4Addr::LOCALHOST, 0).into();
+                    quorate_net::bind_exclusive(Lan { listen, tuning }, &key).await?
                 }
                 Listen::On(listen) => {
                     let listen = *listen;
-                    let preset = Lan { listen, tuning };
-                    quorate_net::bind(preset, &key).await?
+                    quorate_net::bind_exclusive(Lan { listen, tuning }, &key).await?
                 }
                 Listen::Within(switchboard) => {
                     let network = NetworkId::from_name(&self.name);
