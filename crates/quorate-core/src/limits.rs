@@ -17,6 +17,10 @@ pub const LAST_INDEX: u64 = 1 << 62;
 /// Peers of a network that one peer keeps links to.
 pub const PEERS: usize = 1_024;
 
+/// The longest round-trip time that election timeouts are scaled for: four times that of a
+/// geostationary satellite link. The cap also limits what a peer can claim.
+pub const ROUND_TRIP: std::time::Duration = std::time::Duration::from_millis(2_500);
+
 /// Boots of one incarnation that are told apart: one that is further ahead of the boot that a peer
 /// remembers is believed.
 pub const LINEAGE: usize = 16;

@@ -15,6 +15,9 @@ pub struct GroupProfile {
     /// How often a leader says that it lives.
     pub heartbeat: Duration,
     /// The shortest time without a leader after which a voter campaigns.
+    ///
+    /// Both election timeouts are lower bounds. A peer lengthens them to between 4 and 8 measured
+    /// round trips, and by up to a factor of 8 after failed elections.
     pub election_min: Duration,
     /// The longest such time.
     pub election_max: Duration,
@@ -96,7 +99,7 @@ impl CheckpointPolicy {
 }
 
 impl GroupProfile {
-    /// Peers on one machine or one local network.
+    /// The default: failover in under a second on a LAN, and longer timeouts on slower links.
     pub fn lan() -> Self {
         Self {
             heartbeat: Duration::from_millis(50),
@@ -166,7 +169,8 @@ impl GroupProfile {
         self.keep_log && self.checkpoints.is_none()
     }
 
-    /// Peers across the Internet.
+    /// Peers across the Internet: a tenth of the heartbeats, and no election over an outage of up
+    /// to 3 s.
     pub fn wan() -> Self {
         Self {
             heartbeat: Duration::from_millis(500),

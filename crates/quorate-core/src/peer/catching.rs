@@ -287,7 +287,7 @@ impl Group {
             term: raft.ballot().term,
         };
         let wishes = &mut self.syncing.wishes;
-        let mut session = Session::new(now.time, start, &self.profile, wishes);
+        let mut session = Session::new(now.time, start, raft.profile(), wishes);
         session.plant(self.planted);
         self.syncing.session = Some(Catching {
             session,

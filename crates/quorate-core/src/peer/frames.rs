@@ -13,7 +13,9 @@ use crate::{
     id::{LinkId, Member},
     limits,
     time::Now,
-    wire::{Address, Control, Envelope, decode_bulk, decode_control_into, decode_replication},
+    wire::{
+        Address, Control, Envelope, Extension, decode_bulk, decode_control_into, decode_replication,
+    },
 };
 
 impl Peer {
@@ -30,6 +32,19 @@ impl Peer {
             return;
         }
         let read = match lane {
+            Lane::Control
+                if Extension::is_frame(&bytes) && bytes.len() <= limits::CONTROL_FRAME =>
+            {
+                Extension::decode(&bytes).map(|message| {
+                    match message {
+                        Some(Extension::RoundTrip(time)) => {
+                            self.on_round_trip(now, link, time, effects);
+                        }
+                        None => {}
+                    }
+                    Ok(())
+                })
+            }
             Lane::Control => {
                 let mut messages = std::mem::take(&mut self.scratch.messages);
                 let read = decode_control_into(&mut messages, &bytes)

@@ -80,6 +80,8 @@ pub(crate) struct Group {
     pub(super) links: BTreeMap<PeerId, Time>,
     /// Those of them that may learn here, and not vote.
     pub(super) strangers: BTreeSet<PeerId>,
+    /// The round-trip times of linked peers that are not negligible.
+    pub(super) round_trips: BTreeMap<PeerId, Duration>,
     /// Whether this peer has left before there was a history to leave.
     pub(super) left: bool,
     /// When its peer knows it to be due.
@@ -138,6 +140,7 @@ impl Group {
             early: Early::default(),
             links: BTreeMap::new(),
             strangers: BTreeSet::new(),
+            round_trips: BTreeMap::new(),
             left: false,
             due: Time::NEVER,
             touched: false,
@@ -201,6 +204,7 @@ impl Group {
         self.genesis = Some(genesis);
         let mut raft = Raft::new(with(start), now);
         raft.is_among(&self.peers, &self.strangers);
+        raft.set_round_trips(&self.round_trips);
         self.raft = Some(raft);
         self.forget_history();
         out.state.push(StateOp::Begin { genesis });

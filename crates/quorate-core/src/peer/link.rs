@@ -26,10 +26,13 @@ use crate::{
     limits,
     random::{Purpose, Random},
     time::Time,
-    wire::{Control, Hello, PROTOCOL_VERSION, Proof},
+    wire::{Capabilities, Control, Hello, PROTOCOL_VERSION, Proof},
 };
 
-use super::keys::{Identity, Keys, TlsSession, Verdict};
+use super::{
+    keys::{Identity, Keys, TlsSession, Verdict},
+    round_trip::RoundTrip,
+};
 
 /// How long the peer with the higher key waits for the other one to dial.
 const POLITENESS: Duration = Duration::from_millis(60);
@@ -66,6 +69,9 @@ pub(crate) struct Link {
     proofs: Vec<Proof>,
     /// Groups both sides have.
     pub(crate) proven: BTreeSet<GroupId>,
+    /// The capabilities that both sides have; none before the other side's `Hello`.
+    pub(crate) capabilities: Capabilities,
+    pub(crate) round_trip: RoundTrip,
     /// Messages that wait for the end of the step.
     outbox: Vec<Control>,
 }
@@ -230,11 +236,18 @@ impl Links {
             superseded: None,
             proofs: Vec::new(),
             proven: BTreeSet::new(),
+            capabilities: Capabilities::NONE,
+            round_trip: RoundTrip::default(),
             outbox: Vec::new(),
         };
         let proof = |group| keys.proof(group, &link.tls);
         let mut proofs: Vec<Proof> = keys.groups().filter_map(proof).collect();
-        let more = proofs.split_off(proofs.len().min(limits::HELLO_PROOFS));
+        // A peer of release 0.1.0 counts the announcement as a proof, and closes the link beyond
+        // `GROUPS` proofs.
+        let announces = proofs.len() < limits::GROUPS;
+        let room = limits::HELLO_PROOFS - usize::from(announces);
+        let more = proofs.split_off(proofs.len().min(room));
+        proofs.extend(announces.then(|| Capabilities::SUPPORTED.announcement()));
         let Identity {
             me,
             network,
@@ -262,9 +275,7 @@ impl Links {
     ) -> Result<Greeting, CloseCode> {
         let network = self.identity.network;
         let link = self.links.get_mut(&id).ok_or(CloseCode::Misbehaved)?;
-        if hello.version != PROTOCOL_VERSION {
-            return Err(CloseCode::UnknownVersion);
-        }
+        let capabilities = Capabilities::negotiate(&hello).ok_or(CloseCode::UnknownVersion)?;
         if hello.network != network {
             return Err(CloseCode::WrongNetwork);
         }
@@ -272,6 +283,7 @@ impl Links {
             return Err(CloseCode::Misbehaved);
         }
         link.incarnation = Some(hello.incarnation);
+        link.capabilities = capabilities;
         link.lineage = Some(hello.lineage);
         link.proofs = hello.proofs;
         if let Some(known) = self.known.get_mut(&link.peer) {
@@ -290,7 +302,8 @@ impl Links {
         keys: &Keys,
     ) -> Result<Greeting, CloseCode> {
         let link = self.links.get_mut(&id).ok_or(CloseCode::Misbehaved)?;
-        if link.incarnation.is_none() || link.proofs.len() >= limits::GROUPS {
+        // One proof more than there are groups, for the announcement of capabilities.
+        if link.incarnation.is_none() || link.proofs.len() > limits::GROUPS {
             return Err(CloseCode::Misbehaved);
         }
         link.proofs.push(proof);
@@ -543,6 +556,11 @@ impl Links {
     /// Returns the link with this number.
     pub(crate) fn get(&self, id: LinkId) -> Option<&Link> {
         self.links.get(&id)
+    }
+
+    /// Returns the link with this number if the other side has proven a key and is not barred.
+    pub(crate) fn authenticated_mut(&mut self, id: LinkId) -> Option<&mut Link> {
+        self.links.get_mut(&id).filter(|link| !link.is_idle())
     }
 
     /// Returns the link that carries messages to `member` for `group`.

@@ -23,6 +23,7 @@ mod keys;
 mod link;
 mod meeting;
 mod presence;
+mod round_trip;
 mod seat;
 mod standing;
 mod state;
@@ -44,6 +45,7 @@ use crate::{
     random::Random,
     scratch::Scratch,
     time::{Now, Time},
+    wire::Capabilities,
 };
 
 use self::{
@@ -268,6 +270,12 @@ impl Peer {
         (at != Time::NEVER).then_some(at)
     }
 
+    /// Returns the capabilities that this peer shares with `peer`, or `None` without an
+    /// authenticated link to it.
+    pub fn capabilities(&self, peer: PeerId) -> Option<Capabilities> {
+        Some(self.links.get(self.links.route_of(peer)?)?.capabilities)
+    }
+
     /// Returns the groups opened here, in order.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> + '_ {
         self.groups.keys().copied()
@@ -458,12 +466,12 @@ impl Peer {
                 }
             }
         }
-        let Some((member, invited)) = self.links.get(link).and_then(|link| {
+        let Some((member, invited, round_trip)) = self.links.get(link).and_then(|link| {
             let member = Member {
                 peer: link.peer,
                 incarnation: link.incarnation?,
             };
-            Some((member, link.invited))
+            Some((member, link.invited, link.round_trip.get()))
         }) else {
             return;
         };
@@ -473,6 +481,7 @@ impl Peer {
         for id in groups {
             let trusted = invited || !self.keys.is_public(id);
             self.with_group(now, id, effects, |group, out| {
+                group.set_round_trip(member.peer, round_trip);
                 group.on_peer(now, member, trusted, out);
             });
         }

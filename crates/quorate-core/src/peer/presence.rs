@@ -4,6 +4,8 @@
 //! over a network can make it. So those who come from beyond the machine, and whom nobody here has
 //! named, are *strangers*. They learn, and the leader never makes them voters.
 
+use std::time::Duration;
+
 use crate::{
     id::{Member, PeerId},
     limits,
@@ -35,6 +37,18 @@ impl Group {
         self.follow_up(now, out);
     }
 
+    /// Sets the round-trip time of the link to `peer`.
+    pub(crate) fn set_round_trip(&mut self, peer: PeerId, time: Duration) {
+        if time.is_zero() {
+            self.round_trips.remove(&peer);
+        } else {
+            self.round_trips.insert(peer, time);
+        }
+        if let Some(raft) = &mut self.raft {
+            raft.set_round_trips(&self.round_trips);
+        }
+    }
+
     /// Notes, for people, when a link came or went.
     fn note_link(&mut self, now: Time, peer: PeerId) {
         self.links.insert(peer, now);
@@ -56,6 +70,7 @@ impl Group {
         let member = self.peers.remove(place);
         self.note_link(now.time, peer);
         self.strangers.remove(&peer);
+        self.set_round_trip(peer, Duration::ZERO);
         self.formation.on_gone(peer);
         if let Some(raft) = &mut self.raft {
             raft.is_among(&self.peers, &self.strangers);

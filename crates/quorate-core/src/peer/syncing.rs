@@ -340,6 +340,9 @@ impl Group {
             ..
         } = &mut self.syncing;
         provider.tick(now.time, wishes);
+        if let Some(raft) = &self.raft {
+            requests.set_commit_timeout(raft.profile().election_max);
+        }
         if let Some((term, voters)) = &voters {
             let leading = Leading {
                 term: *term,

@@ -14,6 +14,10 @@
 //! Whoever needs what the log no longer has, or more than a restore costs, is behind. Whoever turns
 //! out to need no snapshot is probed again.
 //!
+//! A timeout does not resend entries. A link is reliable and ordered, so unanswered entries are
+//! almost always still queued in front of a slow link. The leader sends an empty append after them
+//! instead, and resends only if the answer to that append shows a gap.
+//!
 //! Each conversation has a run id that comes back in whatever the follower answers; a follower that
 //! lost its memory or a conversation that started anew never has a late answer of an older one
 //! counted (<https://github.com/tikv/raft-rs/issues/571>).
@@ -63,6 +67,10 @@ pub(crate) struct Conversation {
     pub(crate) probed: Cursor,
     /// Up to where it has staged entries behind its anchor.
     staged: Index,
+    /// Whether the next append is an empty one that checks for lost entries.
+    check_due: bool,
+    /// The last index that such a check has asked about while the follower stages.
+    checked: Index,
     /// When it was last told that it is behind.
     told_behind: Time,
     /// Up to where it matched when it fell behind.
@@ -113,6 +121,8 @@ impl Conversation {
             told_commit: Index(0),
             probed: Cursor::ZERO,
             staged: Index(0),
+            check_due: false,
+            checked: Index(0),
             told_behind: Time(0),
             behind_at: Index(0),
             requested: Index(0),
@@ -124,7 +134,7 @@ impl Conversation {
 
     /// Tells whether an append is to be sent now, by a leader whose log ends at `last`.
     pub(crate) fn is_due(&self, last: Index) -> bool {
-        (self.next <= last || self.mode == Mode::Probe) && self.has_room()
+        self.check_due || ((self.next <= last || self.mode == Mode::Probe) && self.has_room())
     }
 
     /// Tells whether another append may be sent now.
@@ -154,8 +164,18 @@ impl Conversation {
         }
     }
 
+    /// Returns true if the next append may carry `bytes` of entries. A check carries none, and a
+    /// probe leaves out a large entry because a probe may be rejected.
+    pub(crate) fn may_carry(&self, bytes: usize) -> bool {
+        !self.check_due && (self.mode != Mode::Probe || bytes <= 2 * PROBE_BYTES)
+    }
+
     /// Notes that entries up to `last` were sent.
     pub(crate) fn sent(&mut self, last: Index, bytes: usize, now: Time, patience: Duration) {
+        if std::mem::take(&mut self.check_due) && self.mode != Mode::Probe {
+            self.checked = last;
+            return self.window.restart_timer(now);
+        }
         self.next = last.next();
         self.window.sent(last, bytes, now, patience);
     }
@@ -172,6 +192,8 @@ impl Conversation {
     pub(crate) fn restart(&mut self, mode: Mode, next: Index) {
         self.mode = mode;
         self.next = next;
+        self.check_due = false;
+        self.checked = Index(0);
         self.window.clear();
     }
 
@@ -272,8 +294,13 @@ impl Conversation {
     /// Takes note of what is staged.
     pub(crate) fn staged(&mut self, upto: Index, now: Time, patience: Duration) {
         if matches!(self.mode, Mode::Stage(_)) {
+            // An answer without progress means that the follower has dropped an append after a gap.
+            let has_gap = upto == self.staged && upto < self.checked;
             self.staged = self.staged.max(upto);
             self.window.answered(upto, now, patience);
+            if has_gap {
+                self.restart(self.mode, self.staged.next());
+            }
         }
     }
 
@@ -285,13 +312,17 @@ impl Conversation {
         self.restart(Mode::Behind, self.next);
     }
 
-    /// Goes back to the first entry without an answer.
-    pub(crate) fn resend(&mut self) {
+    /// Handles a timeout: makes the next append a check for lost entries.
+    pub(crate) fn check_for_loss(&mut self) {
         match self.mode {
-            Mode::Probe | Mode::Behind => self.restart(self.mode, self.probed.index.next()),
-            Mode::Replicate | Mode::Refer(_) => self.restart(Mode::Probe, self.matched.next()),
-            Mode::Stage(_) => self.restart(self.mode, self.staged.next()),
+            Mode::Probe => self.restart(Mode::Probe, self.probed.index.next()),
+            Mode::Replicate => self.restart(Mode::Probe, self.next),
+            // The missing entries come from another member, on a link that the check cannot test.
+            Mode::Refer(_) => self.restart(Mode::Probe, self.matched.next()),
+            Mode::Stage(_) => {}
+            Mode::Behind => return,
         }
+        self.check_due = true;
     }
 
     /// Tells whether it should be told again that it is behind.

@@ -183,7 +183,7 @@ impl Raft {
     ) {
         let hears_leader = self.is_leader()
             || (self.leader.is_some_and(|leader| leader != from)
-                && now.since(self.leader_heard) < self.profile.election_min);
+                && now.since(self.last_leader_contact()) < self.profile.election_min);
         let whole = self.is_level(last, out) || self.planted.has(Canary::VoteByTermAlone);
         // A vote would wait behind what the disk has no space for, and the candidate for the vote:
         // it would raise its term again and again.
@@ -405,6 +405,12 @@ impl Raft {
 
     /// Draws the time of the next campaign.
     pub(super) fn reset_election(&mut self, now: Time) {
+        self.draw_election_wait();
+        self.put_off_election(now);
+    }
+
+    /// Draws the randomized election timeout.
+    pub(super) fn draw_election_wait(&mut self) {
         let nanos =
             |duration: std::time::Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         let wait = self.random.between(
@@ -413,7 +419,6 @@ impl Raft {
             nanos(self.profile.election_max),
         );
         self.election_wait = wait;
-        self.put_off_election(now);
     }
 
     /// Puts the next campaign off, by the wait drawn last.

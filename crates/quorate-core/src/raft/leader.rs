@@ -195,7 +195,7 @@ impl Raft {
         if !self.is_leader() {
             return;
         }
-        self.resend(now, out);
+        self.check_for_loss(now, out);
         self.beat(now, out);
         self.tick_membership(now, out);
         self.tick_upgrade(now, out);

@@ -23,6 +23,7 @@
 //! |---|---|---|
 //! | [`role`] | roles, and all ways between them | 5.1, figure 4 |
 //! | [`election`] | pre-votes and votes | 5.2, 5.4.1; D 9.6 |
+//! | [`timeouts`] | election timeouts scaled by round-trip time, and backoff | 5.6; the rules ours |
 //! | [`leader`], [`replication`], [`follower`] | the log, from the leader to the others | 5.3 |
 //! | [`conversation`] | one stream: modes, losses, late answers | D 10.2.2; run ids ours |
 //! | [`window`] | how much of a stream is on its way | D 10.2.2; its size as TCP Vegas |
@@ -71,6 +72,7 @@ mod reserve;
 mod role;
 mod staging;
 mod stateless;
+mod timeouts;
 mod transfer;
 mod upgrade;
 mod window;
@@ -105,6 +107,7 @@ use self::{
     referral::Referrals,
     role::RoleState,
     staging::Staging,
+    timeouts::Timeouts,
     transfer::Wish,
     upgrade::InEffect,
 };
@@ -131,7 +134,9 @@ pub(crate) struct Raft {
     me: Member,
     planted: Planted,
     genesis: GenesisId,
+    /// The profile, with the election timeouts that [`timeouts`] has adapted.
     profile: GroupProfile,
+    timeouts: Timeouts,
     random: Random,
     ballot: Ballot,
     /// The newest ballot known to be durable, and the write that made it so.
@@ -227,6 +232,7 @@ impl Raft {
             me: start.me,
             planted: start.planted,
             genesis: start.genesis,
+            timeouts: Timeouts::new(&start.profile, start.ballot.term),
             profile: start.profile,
             random: start.random,
             ballot: start.ballot,
@@ -330,6 +336,7 @@ impl Raft {
         }
         self.wall = now.wall;
         let now = now.time;
+        self.adapt_timeouts(out);
         self.flush_votes(out);
         self.pursue_wishes(now, out);
         if self.is_leader() {

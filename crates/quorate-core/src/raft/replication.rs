@@ -1,9 +1,9 @@
 //! The leader's side of replication: what is sent, and what the answers mean (Raft, section 5.3).
 //!
 //! Flow control is per follower, in frames and in bytes: a window of appends is under way at once,
-//! and a follower that does not answer costs its window and nothing else. What was not answered in
-//! time is sent again from the last match on. An answer counts only in its own conversation, by the
-//! run id, and never beyond what this leader has.
+//! and a follower that does not answer costs its window and nothing else. Entries are sent again only
+//! after the follower has reported a gap, or on a new link. An answer counts only in its own
+//! conversation, by the run id, and never beyond what this leader has.
 //!
 //! A follower whose entries are gone here is told so and restores from a snapshot; so is one for
 //! which the committed entries would cost more than the whole state. What is not committed yet is
@@ -14,6 +14,7 @@ use std::time::Duration;
 use crate::{
     canary::Canary,
     cursor::{Cursor, Index, Term},
+    entries::Entries,
     id::Member,
     limits,
     out::Out,
@@ -30,13 +31,13 @@ use super::{
 };
 
 impl Raft {
-    /// Returns how long an answer to entries may take before they count as lost.
+    /// Returns how long an answer to entries may take before the leader checks for loss.
     pub(super) fn patience(&self) -> Duration {
         self.profile.heartbeat * 4
     }
 
-    /// Goes back to what was not answered in time.
-    pub(super) fn resend(&mut self, now: Time, out: &mut Out) {
+    /// Checks each follower that has not answered in time for lost entries.
+    pub(super) fn check_for_loss(&mut self, now: Time, out: &mut Out) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
@@ -44,7 +45,7 @@ impl Raft {
         for conversation in leader.conversations.values_mut() {
             if conversation.timed_out(now) {
                 out.mark("raft.entries_without_an_answer");
-                conversation.resend();
+                conversation.check_for_loss();
                 let away = now.since(conversation.heard) >= while_away;
                 if away && matches!(conversation.mode, Mode::Stage(_)) {
                     // Its anchor is forgotten, too.
@@ -312,7 +313,10 @@ impl Pump<'_> {
             };
             let previous = Cursor::new(before_term, before);
             let (most, bytes) = (limits::APPEND_ENTRIES, conversation.append());
-            let entries = self.log.slice(before.next(), most, bytes);
+            let mut entries = self.log.slice(before.next(), most, bytes);
+            if !conversation.may_carry(entries.bytes()) {
+                entries = Entries::default();
+            }
             let bytes = entries.bytes();
             let upto = Index(before.0 + entries.len() as u64);
             conversation.probed = previous;

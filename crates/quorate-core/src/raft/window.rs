@@ -170,6 +170,13 @@ impl Window {
         self.resend_at = Time::NEVER;
     }
 
+    /// Waits for the entries in flight once more, for the current timeout.
+    pub(crate) fn restart_timer(&mut self, now: Time) {
+        if !self.flights.is_empty() {
+            self.resend_at = now.after(self.patience);
+        }
+    }
+
     /// Forgets how long answers took: the last one may have waited for a peer that was away.
     pub(crate) fn unlearn(&mut self) {
         self.patience = Duration::ZERO;

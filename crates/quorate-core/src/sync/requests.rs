@@ -66,6 +66,11 @@ impl Requests {
         }
     }
 
+    /// Sets how long a marker may take to commit, which depends on the round-trip time.
+    pub(crate) fn set_commit_timeout(&mut self, timeout: Duration) {
+        self.patience = timeout;
+    }
+
     /// Takes a request; the caller has checked that its origin is its member, or a member of the
     /// group that vouches for it.
     ///

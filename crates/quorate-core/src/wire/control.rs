@@ -12,7 +12,7 @@ use crate::{
     versions::Versions,
 };
 
-/// The version of everything on the wire; a peer refuses another one.
+/// The wire version. New messages do not raise it: see [`super::Capabilities`].
 pub const PROTOCOL_VERSION: u16 = 1;
 
 /// One message of the control lane.
@@ -52,7 +52,7 @@ pub struct Hello {
     pub incarnation: Incarnation,
     /// The latest starts of that life.
     pub lineage: Lineage,
-    /// Proofs of the first few groups.
+    /// Proofs of the first few groups, and the announcement of the sender's capabilities.
     pub proofs: Vec<Proof>,
 }
 

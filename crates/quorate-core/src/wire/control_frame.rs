@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::{
-    Address, Control, Envelope, Message,
+    Address, Control, Envelope, Extension, Message,
     codec::{Malformed, long_varint, put_varint},
 };
 use crate::{
@@ -198,7 +198,7 @@ fn take_varint(rest: &mut &[u8]) -> Option<u64> {
     }
 }
 
-/// Decodes the messages of one frame in order.
+/// Decodes the messages of one frame in order. A well-formed extension frame yields none.
 pub fn decode_control(frame: &[u8]) -> Result<Vec<Control>, Malformed> {
     let mut messages = Vec::new();
     decode_control_into(&mut messages, frame)?;
@@ -209,6 +209,9 @@ pub fn decode_control(frame: &[u8]) -> Result<Vec<Control>, Malformed> {
 pub fn decode_control_into(messages: &mut Vec<Control>, frame: &[u8]) -> Result<(), Malformed> {
     if frame.len() > limits::CONTROL_FRAME {
         return Err(Malformed("control frame too large"));
+    }
+    if Extension::is_frame(frame) {
+        return Extension::decode(frame).map(drop);
     }
     let mut rest = frame;
     while !rest.is_empty() {

@@ -11,4 +11,5 @@ mod leading;
 mod long_ways;
 mod rare;
 mod three_peers;
+mod timeouts;
 mod wire;

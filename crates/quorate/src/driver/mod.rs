@@ -23,6 +23,7 @@ mod founder;
 mod history;
 mod host;
 mod keeper;
+mod link_reports;
 pub(crate) mod log;
 mod remembered;
 mod reminders;
@@ -62,6 +63,7 @@ pub(crate) use finding::Finding;
 use finding::next_sighting;
 use host::Host;
 use keeper::Kept;
+use link_reports::LinkReports;
 use log::Log;
 use request::{Answer, Query, Request};
 use waiters::Waiters;
@@ -107,6 +109,7 @@ pub(crate) struct Driver {
     over: bool,
     /// When the present round of the turn began.
     now: Now,
+    link_reports: LinkReports,
     // Kept to keep their memory.
     effects: Effects,
     disk: Vec<DiskOp>,
@@ -194,6 +197,7 @@ impl Driver {
             sighted: None,
             pause: None,
             over: false,
+            link_reports: LinkReports::default(),
             effects: Effects::new(),
             disk: Vec::new(),
             written: Vec::new(),
@@ -241,7 +245,7 @@ impl Driver {
     /// Waits until there is something to do.
     async fn wait(&mut self, alarm: &mut Alarm) {
         let due = self.peer.deadline().into_iter().chain(self.log.deadline());
-        alarm.set(due.min(), &self.hall);
+        alarm.set(due.chain(self.link_reports.deadline()).min(), &self.hall);
         let finding = self.finding.as_mut();
         tokio::select! {
             () = poll_fn(|cx| self.hall.door.poll_ready(cx)) => {}

@@ -46,6 +46,8 @@ impl Driver {
         while let Ok(kept) = self.kept.1.try_recv() {
             take_kept(&mut self.hosts, &mut self.done, kept);
         }
+        self.link_reports
+            .report(now, &self.carrier, &mut self.peer, &mut self.effects);
         if self.peer.deadline().is_some_and(|due| due <= now.time) {
             self.step(now, Input::Wake);
         }

@@ -212,3 +212,19 @@ fn a_link_to_a_life_that_is_gone_is_closed_at_once() {
     assert_eq!(rerouted.close, Some(LinkId(1)));
     assert_eq!(one.links.route_of(PeerId([2; 32])), Some(LinkId(2)));
 }
+
+#[test]
+fn capabilities_are_those_that_the_other_side_has_announced() {
+    for (announces, expected) in [(true, Capabilities::SUPPORTED), (false, Capabilities::NONE)] {
+        let (mut one, mut other) = pair();
+        one.up(2, true);
+        other.up(1, false);
+        let mut said = other.said();
+        if let (Control::Hello(hello), false) = (&mut said[0], announces) {
+            // The greeting of release 0.1.0.
+            hello.proofs.truncate(1);
+        }
+        assert_eq!(one.hear(said), Ok(1));
+        assert_eq!(one.links.get(LINK).unwrap().capabilities, expected);
+    }
+}

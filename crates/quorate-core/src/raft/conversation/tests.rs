@@ -27,18 +27,42 @@ fn a_probe_is_one_append_at_a_time() {
 }
 
 #[test]
-fn what_is_not_answered_in_time_is_sent_again_from_the_match_on_and_later_each_time() {
+fn a_timeout_sends_an_empty_probe_after_the_entries_in_flight_and_backs_off() {
     let mut one = streaming();
     one.sent(Index(9), 10, Time(1), PATIENCE);
     let first = Time(1).after(PATIENCE);
     assert!(!one.timed_out(Time(first.0 - 1)));
-    one.matched = Index(6);
     assert!(one.timed_out(first));
-    one.resend();
-    assert_eq!((one.mode, one.next), (Mode::Probe, Index(7)));
-    one.sent(Index(7), 10, first, PATIENCE);
+    one.check_for_loss();
+    assert_eq!((one.mode, one.next), (Mode::Probe, Index(10)));
+    assert!(one.is_due(Index(9)) && !one.may_carry(1));
+    one.probed = Cursor::new(Term(1), Index(9));
+    one.sent(Index(9), 0, first, PATIENCE);
     assert!(!one.timed_out(first.after(PATIENCE)));
     assert!(one.timed_out(first.after(PATIENCE * 2)));
+    // An ack for a part of the entries must not restart the stream before the rest.
+    one.acked(Index(6), Index(0), first, PATIENCE);
+    assert_eq!((one.mode, one.matched), (Mode::Probe, Index(6)));
+    one.acked(Index(9), Index(0), first, PATIENCE);
+    assert_eq!((one.mode, one.next), (Mode::Replicate, Index(10)));
+}
+
+#[test]
+fn staged_entries_are_resent_only_after_a_check_has_found_a_gap() {
+    let mut one = streaming();
+    one.stage(Cursor::new(Term(1), Index(4)));
+    one.sent(Index(6), 10, Time(1), PATIENCE);
+    one.sent(Index(9), 10, Time(1), PATIENCE);
+    let late = Time(1).after(PATIENCE);
+    assert!(one.timed_out(late));
+    one.check_for_loss();
+    assert!(one.is_due(Index(9)) && !one.may_carry(1));
+    one.sent(Index(9), 0, late, PATIENCE);
+    assert!(!one.timed_out(late) && !one.is_due(Index(9)));
+    one.staged(Index(6), late, PATIENCE);
+    assert_eq!(one.next, Index(10));
+    one.staged(Index(6), late, PATIENCE);
+    assert_eq!(one.next, Index(7));
 }
 
 #[test]

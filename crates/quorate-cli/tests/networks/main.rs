@@ -1,0 +1,39 @@
+//! Real peers on links with a small MTU or little bandwidth, in network namespaces of their own.
+#![allow(clippy::unwrap_used)] // All of it is tests.
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod lan;
+
+use lan::Lan;
+
+#[test]
+fn packets_fit_a_tunnel_from_the_first_write_on() {
+    // QUIC needs 5 to 12 s to notice that its packets are too large, and a write's default deadline
+    // passes before that. 1,280 is the smallest MTU of IPv6, and 1,420 is WireGuard's.
+    assert_eq!(quorate::Tuning::default().initial_mtu, 1_200);
+    for mtu in [1_280, 1_420] {
+        let Some(lan) = Lan::new(mtu) else { return };
+        let _peers = lan.group();
+        let value = vec![b'p'; 20_000];
+        lan.hosts[1].run(&["put", "page", "-"], &value).code(0);
+        assert_eq!(lan.hosts[2].run(&["get", "page"], b"").code(0).bytes, value);
+    }
+}
+
+#[test]
+fn large_values_cross_a_thin_link_once() {
+    const WRITES: u64 = 3;
+    const VALUE: u64 = 1_000_000;
+    let Some(lan) = Lan::new(1_500) else { return };
+    lan.hosts.iter().for_each(|host| host.throttle("10mbit"));
+    let _peers = lan.group();
+    for _ in 0..WRITES {
+        let put = ["put", "blob", "-", "--timeout-ms", "50000"];
+        lan.hosts[0].run(&put, &[7; VALUE as usize]).code(0);
+    }
+    // Two followers need each value, and a forward to the leader may add a third copy.
+    let sent: u64 = lan.hosts.iter().map(lan::Host::sent).sum();
+    assert!(sent < WRITES * VALUE * 4, "{sent} bytes");
+}

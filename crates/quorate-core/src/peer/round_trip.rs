@@ -1,0 +1,168 @@
+//! Round-trip times and bulk traffic of links, to which groups adapt their election timeouts.
+//!
+//! The driver reports the transport's estimate, which includes queueing at a bottleneck. The side
+//! that sends bulk data gets many samples and sees a queue build up at once, while the side that
+//! only acknowledges lags by seconds. Each side therefore sends its estimate to the other, and both
+//! use the larger one.
+//!
+//! An estimate rises at once and falls only after [`HOLD`], so that the timeouts still fit when the
+//! next burst of writes fills the queue again.
+
+use std::time::Duration;
+
+use super::Peer;
+use crate::{
+    effect::{Effect, Effects, Lane},
+    id::LinkId,
+    limits,
+    time::{Now, Time},
+    wire::Extension,
+};
+
+/// Shorter round trips count as zero, so that links within a LAN cause no messages and no work.
+const NEGLIGIBLE: Duration = Duration::from_millis(10);
+
+/// How long an estimate is kept after the last sample that was at least half as large.
+const HOLD: Duration = Duration::from_secs(10);
+
+/// The round-trip time of one link.
+#[derive(Clone, Copy, Hash, Debug, Default)]
+pub(crate) struct RoundTrip {
+    local: Duration,
+    /// When `local` may fall.
+    held_until: Time,
+    /// The last value of `local` that was sent to the other side.
+    sent: Duration,
+    remote: Duration,
+}
+
+impl RoundTrip {
+    /// Returns the larger of the two sides' estimates.
+    pub(crate) fn get(&self) -> Duration {
+        self.local.max(self.remote)
+    }
+
+    /// Takes a sample. Small changes are ignored, because each change costs a message.
+    fn sample(&mut self, now: Time, sample: Duration) {
+        let sample = match sample {
+            sample if sample < NEGLIGIBLE => Duration::ZERO,
+            sample => sample.min(limits::ROUND_TRIP),
+        };
+        let much_lower = sample < self.local / 2;
+        if sample > self.local + self.local / 4 || (much_lower && now >= self.held_until) {
+            self.local = sample;
+        }
+        if !sample.is_zero() && sample >= self.local / 2 {
+            self.held_until = now.after(HOLD);
+        }
+    }
+}
+
+impl Peer {
+    /// Reports the transport's estimate of a link's round-trip time.
+    ///
+    /// A driver calls this for every link about ten times a second, like [`Peer::step`] before a
+    /// [`Peer::settle`]. Groups lengthen their election timeouts to fit. Without these reports a
+    /// group still backs off after failed elections, but needs several terms to do so.
+    pub fn report_round_trip(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        sample: Duration,
+        effects: &mut Effects,
+    ) {
+        let state = self.links.authenticated_mut(link);
+        let Some(state) = state.filter(|_| !self.boots.ended) else {
+            return;
+        };
+        let estimate = &mut state.round_trip;
+        let before = estimate.get();
+        estimate.sample(now.time, sample);
+        let (local, changed) = (estimate.local, estimate.get() != before);
+        if std::mem::replace(&mut estimate.sent, local) != local {
+            self.send_extension(link, Extension::RoundTrip(local), effects);
+        }
+        if changed {
+            self.publish_round_trip(now, link, effects);
+        }
+    }
+
+    /// Reports that bulk data was arriving on a link at `at`.
+    ///
+    /// A follower of the peer at the other end postpones its election, for a limited time, because
+    /// the leader's heartbeats may be queued behind that data.
+    pub fn report_bulk_traffic(&mut self, now: Now, link: LinkId, at: Time, effects: &mut Effects) {
+        let state = self.links.authenticated_mut(link);
+        let Some(state) = state.filter(|_| !self.boots.ended) else {
+            return;
+        };
+        let peer = state.peer;
+        for id in state.proven.clone() {
+            self.with_group(now, id, effects, |group, _| {
+                if let Some(raft) = &mut group.raft {
+                    raft.on_bulk_traffic(peer, at);
+                }
+            });
+        }
+    }
+
+    /// Takes the other side's estimate.
+    pub(super) fn on_round_trip(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        remote: Duration,
+        effects: &mut Effects,
+    ) {
+        if let Some(state) = self.links.authenticated_mut(link) {
+            state.round_trip.remote = remote.min(limits::ROUND_TRIP);
+            self.publish_round_trip(now, link, effects);
+        }
+    }
+
+    /// Passes a link's round-trip time to the groups that use the link.
+    fn publish_round_trip(&mut self, now: Now, link: LinkId, effects: &mut Effects) {
+        let routed = |peer| self.links.route_of(peer) == Some(link);
+        let Some(state) = self.links.get(link).filter(|state| routed(state.peer)) else {
+            return;
+        };
+        let (peer, time) = (state.peer, state.round_trip.get());
+        for id in state.proven.clone() {
+            self.with_group(now, id, effects, |group, _| {
+                group.set_round_trip(peer, time)
+            });
+        }
+    }
+
+    /// Sends an extension message if the other side has announced that it understands it.
+    fn send_extension(&self, link: LinkId, message: Extension, effects: &mut Effects) {
+        let state = self.links.get(link);
+        if state.is_some_and(|state| state.capabilities.contains(message.requires())) {
+            effects.push(Effect::Send {
+                link,
+                lane: Lane::Control,
+                frame: message.encode(),
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_estimate_rises_at_once_and_falls_after_the_hold_time() {
+        let (mut link, ms) = (RoundTrip::default(), Duration::from_millis);
+        let mut sample = |at: u64, time: u64| {
+            link.sample(Time(0).after(ms(at)), ms(time));
+            link.get()
+        };
+        assert_eq!(sample(0, 9), ms(0));
+        assert_eq!(sample(100, 200), ms(200));
+        assert_eq!(sample(200, 240), ms(200));
+        assert_eq!(sample(10_100, 20), ms(200));
+        assert_eq!(sample(10_200, 20), ms(20));
+        assert_eq!(sample(10_300, 60_000), limits::ROUND_TRIP);
+    }
+}

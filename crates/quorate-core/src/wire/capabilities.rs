@@ -1,0 +1,109 @@
+//! Capability negotiation: which messages beyond wire version 1 a peer understands.
+//!
+//! A peer of release 0.1.0 demands version 1 in a [`Hello`], and closes the link on any message or
+//! field that it does not know. It does ignore a [`Proof`] whose label belongs to none of its
+//! groups. A newer peer therefore announces its capabilities as one more proof in its `Hello`:
+//!
+//! ```text
+//! label   "quorate" and a zero byte
+//! proof   oldest wire version that the sender speaks (u16, little-endian)
+//!         capability bits (u64, little-endian)
+//!         22 reserved bytes, written as zero and ignored
+//! ```
+//!
+//! A `Hello` without this proof announces no capability. Unknown bits are ignored.
+//!
+//! Rejected alternative: a second ALPN. An application that mounts Quorate on its own router
+//! registers one ALPN, and would never be offered the new one.
+
+use super::{Hello, PROTOCOL_VERSION, Proof};
+
+/// The label of the announcement. A group's label is a hash, so no group has this one.
+const LABEL: [u8; 8] = *b"quorate\0";
+
+/// The optional parts of the protocol that a peer understands.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Capabilities(u64);
+
+impl Capabilities {
+    /// The capabilities of release 0.1.0.
+    pub const NONE: Self = Self(0);
+    /// The peer accepts its counterpart's estimate of the link's round-trip time.
+    pub const ROUND_TRIP: Self = Self(1);
+    /// All capabilities of this build.
+    pub const SUPPORTED: Self = Self::ROUND_TRIP;
+
+    /// Returns true if `self` includes every capability of `other`.
+    pub fn contains(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
+
+    /// Returns the proof that announces these capabilities in a [`Hello`].
+    pub(crate) fn announcement(self) -> Proof {
+        let mut proof = [0; 32];
+        proof[..2].copy_from_slice(&PROTOCOL_VERSION.to_le_bytes());
+        proof[2..10].copy_from_slice(&self.0.to_le_bytes());
+        Proof {
+            label: LABEL,
+            proof,
+        }
+    }
+
+    /// Returns the capabilities that the sender of `hello` shares with this build, or `None` if the
+    /// two have no wire version in common.
+    pub(crate) fn negotiate(hello: &Hello) -> Option<Self> {
+        let announced = hello.proofs.iter().find(|proof| proof.label == LABEL);
+        let (oldest, bits) = announced.map_or((hello.version, 0), |announced| {
+            let [low, high, a, b, c, d, e, f, g, h, ..] = announced.proof;
+            let bits = u64::from_le_bytes([a, b, c, d, e, f, g, h]);
+            (u16::from_le_bytes([low, high]), bits)
+        });
+        let common = Self(bits & Self::SUPPORTED.0);
+        (oldest..=hello.version)
+            .contains(&PROTOCOL_VERSION)
+            .then_some(common)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        boot::Lineage,
+        id::{Incarnation, NetworkId},
+    };
+
+    fn negotiate(version: u16, proofs: &[Proof]) -> Option<Capabilities> {
+        Capabilities::negotiate(&Hello {
+            version,
+            network: NetworkId::from_name("test"),
+            incarnation: Incarnation(1),
+            lineage: Lineage::unborn(),
+            proofs: proofs.to_vec(),
+        })
+    }
+
+    #[test]
+    fn the_announcement_has_the_documented_bytes() {
+        let Proof { label, proof } = Capabilities::ROUND_TRIP.announcement();
+        assert_eq!(&label, b"quorate\0");
+        assert_eq!(proof[..10], [1, 0, 1, 0, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(proof[10..], [0; 22]);
+    }
+
+    #[test]
+    fn a_released_peer_has_no_capabilities() {
+        assert_eq!(negotiate(1, &[]), Some(Capabilities::NONE));
+    }
+
+    #[test]
+    fn a_newer_peer_is_accepted_while_it_speaks_this_version() {
+        let mut newer = Capabilities(u64::MAX).announcement();
+        newer.proof[31] = 7;
+        assert_eq!(negotiate(3, &[newer]), Some(Capabilities::SUPPORTED));
+        newer.proof[0] = 2;
+        assert_eq!(negotiate(3, &[newer]), None);
+        assert_eq!(negotiate(2, &[]), None);
+        assert_eq!(negotiate(0, &[]), None);
+    }
+}

@@ -1,0 +1,84 @@
+//! Extension messages: control-lane messages that were added after wire version 1.
+//!
+//! An extension fills one frame: the byte 0x40, which starts no [`super::Control`] message, one
+//! byte for its kind, and a payload. A peer of release 0.1.0 closes the link on such a frame, so an
+//! extension is sent only to a peer that announced its [`Capabilities`]. The receiver skips an
+//! unknown kind and ignores bytes after the fields that it knows.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{Capabilities, Malformed};
+
+/// The first byte of an extension frame.
+const TAG: u8 = 0x40;
+
+/// The kind of [`Extension::RoundTrip`]. Its payload is microseconds (u32, little-endian).
+const ROUND_TRIP: u8 = 0;
+
+/// A message that only some peers understand.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Extension {
+    /// The sender's estimate of the link's round-trip time.
+    RoundTrip(Duration),
+}
+
+impl Extension {
+    /// Returns the capability that the receiver must have announced.
+    pub(crate) fn requires(self) -> Capabilities {
+        match self {
+            Self::RoundTrip(_) => Capabilities::ROUND_TRIP,
+        }
+    }
+
+    /// Encodes the message as one frame.
+    pub(crate) fn encode(self) -> Bytes {
+        match self {
+            Self::RoundTrip(time) => {
+                let micros = u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
+                let [a, b, c, d] = micros.to_le_bytes();
+                Bytes::copy_from_slice(&[TAG, ROUND_TRIP, a, b, c, d])
+            }
+        }
+    }
+
+    /// Returns true if a control-lane frame is an extension frame.
+    pub(crate) fn is_frame(frame: &[u8]) -> bool {
+        frame.first() == Some(&TAG)
+    }
+
+    /// Decodes an extension frame; returns `None` for a kind that this build does not know.
+    pub(crate) fn decode(frame: &[u8]) -> Result<Option<Self>, Malformed> {
+        match *frame {
+            [TAG, ROUND_TRIP, a, b, c, d, ..] => {
+                let micros = u32::from_le_bytes([a, b, c, d]);
+                Ok(Some(Self::RoundTrip(Duration::from_micros(micros.into()))))
+            }
+            [TAG, kind, ..] if kind != ROUND_TRIP => Ok(None),
+            _ => Err(Malformed("truncated extension message")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_round_trip_has_the_documented_bytes() {
+        let message = Extension::RoundTrip(Duration::from_micros(0x0102_0304));
+        assert_eq!(message.encode()[..], [0x40, 0, 4, 3, 2, 1]);
+        assert_eq!(Extension::decode(&message.encode()), Ok(Some(message)));
+    }
+
+    #[test]
+    fn later_kinds_and_fields_are_skipped_and_a_truncated_frame_is_refused() {
+        assert_eq!(Extension::decode(&[TAG, 200, 1, 2]), Ok(None));
+        let longer = Extension::decode(&[TAG, ROUND_TRIP, 1, 0, 0, 0, 9]);
+        let known = Extension::RoundTrip(Duration::from_micros(1));
+        assert_eq!(longer, Ok(Some(known)));
+        assert!(Extension::decode(&[TAG]).is_err());
+        assert!(Extension::decode(&[TAG, ROUND_TRIP, 1]).is_err());
+    }
+}
