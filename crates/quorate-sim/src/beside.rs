@@ -241,7 +241,7 @@ impl World {
     /// one leader, one state, and fresh writes and reads through every peer.
     pub(crate) fn settle_beside(&mut self) {
         let profile = &self.scenario.profile;
-        let limit = profile.election_max * 80 + profile.replace_after * 3 + PATIENCE;
+        let limit = self.scenario.election_timeout() * 80 + profile.replace_after * 3 + PATIENCE;
         for which in 0..self.beside.len() {
             if !self.run_until(limit, |world| world.divided_beside(which).is_none()) {
                 let why = self.divided_beside(which).unwrap_or_default();

@@ -53,13 +53,23 @@ impl World {
         self.heal();
         self.settle_down();
         self.settle_beside();
+        self.judge_amplification();
+    }
+
+    /// Compares the bytes of entries sent with the bytes committed.
+    fn judge_amplification(&mut self) {
+        let commits = (0..self.peers()).filter_map(|peer| Some(self.view(peer)?.commit));
+        if let Some((amplification, commit)) = self.amplification.as_ref().zip(commits.max()) {
+            let (spot, result) = (self.spot(usize::MAX), amplification.judge(commit));
+            self.checkers.note(spot, result);
+        }
     }
 
     /// Demands that those who are healed are led, converge, and serve.
     fn settle_down(&mut self) {
         let astray = self.network.astray_until().saturating_sub(self.at);
         self.run_for(Duration::from_nanos(astray).max(self.overhang()));
-        let timeout = self.scenario.profile.election_max;
+        let timeout = self.scenario.election_timeout();
         let healed = self.at;
         let slowest = Duration::from_nanos(
             self.scenario.network.idle.high
@@ -210,7 +220,8 @@ impl World {
         action: &Action,
         limit: Duration,
     ) -> Vec<(usize, Option<Told>)> {
-        let ask = |peer: &usize| Some((*peer, self.ask(*peer, action.clone(), PATIENCE)?));
+        let timeout = self.scenario.client_timeout(PATIENCE);
+        let ask = |peer: &usize| Some((*peer, self.ask(*peer, action.clone(), timeout)?));
         let asked: Vec<(usize, usize)> = peers.iter().filter_map(ask).collect();
         self.run_until(limit, |world| {
             let told = |(_, number): &(usize, usize)| world.told(*number).is_some();

@@ -201,7 +201,8 @@ impl World {
             .zip(fresh..)
             .filter_map(|(peer, client)| {
                 let action = Action::Insert { key, size: 16 };
-                Some((peer, self.ask_named(peer, client, action, PATIENCE)?))
+                let timeout = self.scenario.client_timeout(PATIENCE);
+                Some((peer, self.ask_named(peer, client, action, timeout)?))
             })
             .collect();
         let done = |world: &Self| {
@@ -306,7 +307,8 @@ impl World {
     }
 
     fn register(&mut self, client: usize, peer: usize) {
-        if !self.request(Plan::Register(client), peer, PATIENCE, Asking::Register) {
+        let timeout = self.scenario.client_timeout(PATIENCE);
+        if !self.request(Plan::Register(client), peer, timeout, Asking::Register) {
             self.not_registered(client);
         }
     }

@@ -1,7 +1,11 @@
 //! The network between the simulated peers, as QUIC gives it to them, or worse.
 //!
 //! A link is a pair of endpoints. While it lives, the frames of one lane arrive once and in order;
-//! frames of the bulk lane in any. A way that is cut holds what is sent, as retransmission would,
+//! frames of the bulk lane in any. Each direction has a bandwidth and a send queue. Control frames
+//! overtake that queue, as QUIC's stream priorities let them, but wait for the bytes that are
+//! already in the bottleneck's buffer.
+//!
+//! A way that is cut holds what is sent, as retransmission would,
 //! and delivers it if it is mended in time; else both ends notice after the idle timeout, each for
 //! itself. Scenarios may also make the links *misbehave*: in bad [`Weather`] single frames are
 //! lost, doubled, reordered and late on a living link. No QUIC does that, but the protocol above
@@ -47,6 +51,12 @@ pub struct NetworkPlan {
 /// Bytes that wait on one way of a link before the link goes down, as a driver's queue would.
 const QUEUE_BYTES: u64 = 64 << 20;
 
+/// Bytes in the buffer of the path's bottleneck, which no priority overtakes.
+const BOTTLENECK_BYTES: u64 = 64 << 10;
+
+/// Nanoseconds between two reports of round-trip times to a peer.
+const REPORT_INTERVAL: u64 = 100_000_000;
+
 /// One side of a link.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct End {
@@ -76,6 +86,8 @@ struct Way {
     lanes: BTreeMap<Lane, u64>,
     /// When everything sent so far is on its way.
     free: u64,
+    /// When the control frames sent so far are on their way.
+    control_free: u64,
     /// No frame arrives before the receiving end was told of the link.
     opens: u64,
     held: Vec<(Lane, Sent)>,
@@ -129,6 +141,8 @@ pub(crate) struct Network {
     cuts: Vec<Vec<u32>>,
     rates: Vec<Vec<u64>>,
     dice: Vec<Vec<Dice>>,
+    /// When each peer is told the round-trip times of its links next.
+    reports_due: Vec<u64>,
     /// When the last frame arrives that has lost its place, is garbled, or stood before a slow way,
     /// as far as is known.
     astray_until: u64,
@@ -151,6 +165,7 @@ impl Network {
             cuts: vec![vec![0; peers]; peers],
             rates: vec![vec![plan.rate; peers]; peers],
             dice,
+            reports_due: vec![0; peers],
             astray_until: 0,
             was_foul: plan.weather != Weather::FAIR,
             plan,
@@ -354,6 +369,33 @@ impl Network {
         Some(self.links.get(&link)?.ends[1 - side].node)
     }
 
+    /// Returns true if `node` is to be told its round-trip times now, and starts the next interval.
+    pub(crate) fn take_report_due(&mut self, now: u64, node: usize) -> bool {
+        let due = now >= self.reports_due[node];
+        if due {
+            self.reports_due[node] = now + REPORT_INTERVAL;
+        }
+        due
+    }
+
+    /// Returns the round-trip time that QUIC would estimate at `side` of a link: the mean delay in
+    /// both directions, and the wait in this side's bottleneck.
+    pub(crate) fn round_trip(&self, now: u64, link: u64, side: usize) -> Option<Duration> {
+        let link = self.links.get(&link)?;
+        let rate = self.rates[link.ends[side].node][link.ends[1 - side].node];
+        let queued = link.ways[side].bottleneck_delay(now, rate);
+        let Span { low, high } = self.plan.delay;
+        Some(Duration::from_nanos(low + high + queued))
+    }
+
+    /// Returns true if `side` of a link is receiving from a sender whose queue is not empty.
+    pub(crate) fn is_receiving_bulk(&self, now: u64, link: u64, side: usize) -> bool {
+        self.links.get(&link).is_some_and(|link| {
+            let (from, to) = (link.ends[1 - side], link.ends[side]);
+            from.open && self.cuts[from.node][to.node] == 0 && link.ways[1 - side].free > now
+        })
+    }
+
     /// Sends a frame from `side` of a link.
     pub(crate) fn send(
         &mut self,
@@ -380,14 +422,12 @@ impl Network {
             }
             return;
         }
-        let start = way.free.max(now);
-        let busy = sent.frame.len() as u128 * 1_000_000_000 / u128::from(rate);
-        way.free = start + busy as u64;
+        let leaves = way.enqueue(now, lane, sent.frame.len(), rate);
         if u128::from(way.free - now) * u128::from(rate) / 1_000_000_000 > u128::from(QUEUE_BYTES) {
             self.overflow(now, number, later);
             return;
         }
-        let arrival = (way.free + dice.nanos(self.plan.delay)).max(way.opens);
+        let arrival = (leaves + dice.nanos(self.plan.delay)).max(way.opens);
         let Sent { frame, garbled } = sent;
         if garbled {
             // On the lanes that keep an order it may arrive a little later still.
@@ -548,6 +588,24 @@ impl Network {
 }
 
 impl Way {
+    /// Queues a frame on a way of `rate` bytes a second; returns when its last byte leaves.
+    fn enqueue(&mut self, now: u64, lane: Lane, bytes: usize, rate: u64) -> u64 {
+        let busy = transmission(bytes as u64, rate);
+        let after_bottleneck = now + self.bottleneck_delay(now, rate);
+        self.free = self.free.max(now) + busy;
+        if lane != Lane::Control {
+            return self.free;
+        }
+        self.control_free = self.control_free.max(after_bottleneck) + busy;
+        self.control_free
+    }
+
+    /// Returns how long a packet that is sent now waits in the bottleneck's buffer.
+    fn bottleneck_delay(&self, now: u64, rate: u64) -> u64 {
+        let backlog = self.free.saturating_sub(now);
+        backlog.min(transmission(BOTTLENECK_BYTES, rate))
+    }
+
     /// Holds a frame until the way is mended; tells whether there was room.
     fn hold(&mut self, lane: Lane, sent: Sent) -> bool {
         self.held_bytes += sent.frame.len() as u64;
@@ -561,6 +619,11 @@ impl Link {
         let nodes = (self.ends[0].node, self.ends[1].node);
         nodes == (one, other) || nodes == (other, one)
     }
+}
+
+/// Returns the nanoseconds that `bytes` take at `rate` bytes a second.
+fn transmission(bytes: u64, rate: u64) -> u64 {
+    (u128::from(bytes) * 1_000_000_000 / u128::from(rate.max(1))) as u64
 }
 
 /// A duration in nanoseconds; no simulated one exceeds 64 bits.

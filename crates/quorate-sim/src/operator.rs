@@ -133,7 +133,7 @@ impl World {
         let survives = match self.scenario.storage {
             Storage::Disk => self.spares_seat(peer),
             Storage::Memory => {
-                let grace = nanos(self.scenario.profile.election_max * 2);
+                let grace = nanos(self.scenario.election_timeout() * 2);
                 let calm = self.at >= self.killed_at.saturating_add(grace)
                     && self.nodes.iter().all(|node| node.doomed.is_none());
                 calm && self.survives_without(peer)

@@ -106,6 +106,20 @@ pub struct Scenario {
 const BESIDE: u64 = 1 << 32;
 
 impl Scenario {
+    /// Returns the longest election timeout once peers have scaled it to the network's delay.
+    pub(crate) fn election_timeout(&self) -> Duration {
+        let Span { low, high } = self.network.delay;
+        let round_trip = Duration::from_nanos(low.saturating_add(high));
+        let scaled = round_trip.min(quorate_core::limits::ROUND_TRIP) * 8;
+        self.profile.election_max.max(scaled)
+    }
+
+    /// Returns a client's timeout, lengthened by the round trips that a request through a follower
+    /// needs.
+    pub(crate) fn client_timeout(&self, base: Duration) -> Duration {
+        base + Duration::from_nanos(self.network.delay.high) * 6
+    }
+
     /// Returns the machine that a peer runs on; after the last, the one beside all others.
     pub(crate) fn machine(&self, peer: usize) -> u64 {
         let plan = self.peers.get(peer);

@@ -261,12 +261,17 @@ fn draw_profile(storage: Storage, nodes: usize, on: &Features, seed: u64) -> Gro
         ..GroupProfile::lan()
     };
     if are_far_apart(on, seed) {
+        // Over a satellite link the peers keep the default timeouts and must adapt them.
+        let timing = match has_satellite_links(on, seed) {
+            true => GroupProfile::lan(),
+            false => GroupProfile::wan(),
+        };
         let GroupProfile {
             heartbeat,
             election_min,
             election_max,
             ..
-        } = GroupProfile::wan();
+        } = timing;
         profile = GroupProfile {
             heartbeat,
             election_min,
@@ -312,6 +317,11 @@ const FAR: u32 = 12;
 /// there.
 fn are_far_apart(on: &Features, seed: u64) -> bool {
     on.has("far-apart") && Dice::new(seed, "far apart", 0).below(4) == 0
+}
+
+/// Returns true if a round trip between the peers of a seed takes 150 to 900 ms.
+fn has_satellite_links(on: &Features, seed: u64) -> bool {
+    are_far_apart(on, seed) && Dice::new(seed, "satellite", 0).coin()
 }
 
 /// Draws when peers with disks keep their states.
@@ -374,9 +384,20 @@ fn draw_network(on: &Features, seed: u64) -> NetworkPlan {
             },
         }
     };
+    let mut delay = Span::micros(quickest, quickest * dice.between(1, 5));
+    let mut rate = dice.scaled(1 << 20, 1 << 30);
+    let links = &mut Dice::new(seed, "slow links", 0);
+    if has_satellite_links(on, seed) {
+        let one_way = links.between(75_000, 400_000);
+        delay = Span::micros(one_way, one_way + one_way / 8);
+    }
+    if links.below(8) == 0 {
+        // 4 to 10 Mbit/s.
+        rate = links.between(500_000, 1_250_000);
+    }
     NetworkPlan {
-        delay: Span::micros(quickest, quickest * dice.between(1, 5)),
-        rate: dice.scaled(1 << 20, 1 << 30),
+        delay,
+        rate,
         idle: Span::micros(idle, idle + idle / 2),
         dial_timeout: Span::micros(dial / 2, dial),
         discovery: Span::micros(found / 10, found),

@@ -55,6 +55,7 @@ impl World {
         }
         let mut idle = true;
         let mut effects = std::mem::take(&mut self.effects);
+        self.report_links(number, life, &mut effects);
         for _ in 0..most {
             let Some(input) = self.nodes[number]
                 .living(life)
@@ -162,6 +163,26 @@ impl World {
         self.trace.input(at, number, &input);
         living.peer.step(now, input, effects);
         self.stepped(number, life, effects)
+    }
+
+    /// Tells a peer the round-trip times and bulk traffic of its links, as the driver does.
+    fn report_links(&mut self, number: usize, life: u64, effects: &mut Effects) {
+        if self.violation().is_some() || !self.network.take_report_due(self.at, number) {
+            return;
+        }
+        let Some(living) = self.nodes[number].living(life) else {
+            return;
+        };
+        let now = living.clock.now(self.at);
+        for (id, (link, side)) in &living.links {
+            if let Some(time) = self.network.round_trip(self.at, *link, *side) {
+                living.peer.report_round_trip(now, *id, time, effects);
+            }
+            if self.network.is_receiving_bulk(self.at, *link, *side) {
+                living.peer.report_bulk_traffic(now, *id, now.time, effects);
+            }
+        }
+        self.stepped(number, life, effects);
     }
 
     /// Lets a peer settle, as [`World::step`] gives it an input.
@@ -297,6 +318,9 @@ impl World {
         };
         let spot = self.spot(number);
         self.checkers.count_frame(spot);
+        if let Some(amplification) = &mut self.amplification {
+            amplification.count(lane, &frame);
+        }
         if let Some(end) = self.network.far_end(link, side) {
             let to = self.nodes[end].peer;
             self.checkers.sent(spot, to, lane, &frame);

@@ -15,7 +15,7 @@ use quorate_core::{
 
 use crate::{
     beside::Beside,
-    checkers::{Checkers, Told, Violation},
+    checkers::{Amplification, Checkers, Told, Violation},
     copied::{AtLarge, Image},
     dice::Dice,
     disk::Disk,
@@ -49,6 +49,8 @@ pub struct World {
     pub(crate) network: Network,
     pub(crate) later: Later,
     pub(crate) checkers: Checkers,
+    /// Counts the bytes of entries sent, in runs that give no reason to resend any.
+    pub(crate) amplification: Option<Amplification>,
     pub(crate) trace: Trace,
     pub(crate) key: GroupKey,
     pub(crate) group: GroupId,
@@ -195,6 +197,7 @@ impl World {
                 scenario.apart,
                 tested.clone(),
             ),
+            amplification: Amplification::of(&scenario, group),
             trace: Trace::new(keep, peers + 1),
             key,
             group,

@@ -4,6 +4,7 @@
 //! and at what its clients are told. They keep their own books and trust nothing that a peer says
 //! of itself. What one finds is a [`Violation`]; a run ends with the first.
 
+mod amplification;
 pub(crate) mod bounds;
 mod chatter;
 mod clients;
@@ -37,6 +38,7 @@ use quorate_core::{
 use quorate_state::{ClientLimits, Replica};
 
 use crate::{machine, subject::NO_PANIC};
+pub(crate) use amplification::Amplification;
 use bounds::Bounds;
 use chatter::Chatter;
 pub use clients::Told;

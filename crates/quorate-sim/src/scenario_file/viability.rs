@@ -33,8 +33,8 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
         return Ok(());
     } else if network.weather.loss == MILLION {
         "the network loses every frame; \"loss\" must be below 1000000"
-    } else if Duration::from_nanos(network.delay.low) * 2 > timeout {
-        "no answer comes within an election timeout; lower the network's \"delay\""
+    } else if Duration::from_nanos(network.delay.low) * 2 > timeout.max(PATIENCE) {
+        "a round trip takes longer than clients wait; lower the network's \"delay\""
     } else if u128::from(network.rate) * timeout.as_millis() < LEAST_BYTES * 1_000 {
         "no frame gets through within an election timeout; raise the network's \"rate\""
     } else {

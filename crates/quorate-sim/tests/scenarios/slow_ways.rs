@@ -1,11 +1,11 @@
-//! Ways that carry a megabyte a second: what is on them must not bury what comes last.
+//! Links with little bandwidth or a long delay, under the default profile.
 
 use std::time::Duration;
 
 use quorate_core::{Form, Role};
-use quorate_sim::{Action, Told, World};
+use quorate_sim::{Action, FaultKind, Span, Told, World};
 
-use crate::cluster::{settle, sound, wait, world};
+use crate::cluster::{settle, sound, wait, world, write};
 
 const FOUNDERS: [Form; 3] = [Form::Expect(3), Form::Expect(3), Form::Expect(3)];
 
@@ -47,5 +47,81 @@ fn a_read_does_not_wait_behind_a_burst_of_writes_over_slow_ways() {
         });
         assert_eq!(leader(&world), Some((peer, term)), "seed {seed}");
         sound(&world);
+    }
+}
+
+/// Writes through `peer` and waits for the acknowledgement; returns how long that took.
+#[track_caller]
+fn timed_write(world: &mut World, peer: usize, key: u32, size: u32) -> Duration {
+    let began = world.now();
+    let asked = world.ask(peer, Action::Insert { key, size }, PATIENCE);
+    let asked = asked.expect("the peer runs");
+    wait(world, 60, "answer", |world| world.told(asked).is_some());
+    let told = world.told(asked);
+    assert!(matches!(told, Some(Told::Written(_))), "{told:?}");
+    world.now() - began
+}
+
+#[test]
+fn large_writes_on_a_thin_link_are_sent_once_and_keep_the_leader() {
+    // 1, 4 and 10 Mbit/s.
+    for (seed, rate) in (0..).zip([125_000, 500_000, 1_250_000]) {
+        let mut world = world(seed, &FOUNDERS, |scenario| scenario.network.rate = rate);
+        settle(&mut world);
+        let (peer, term) = leader(&world).expect("it has settled");
+        let on_the_wire = Duration::from_millis(1_000_000 * 1_000 / rate);
+        for key in 0..6 {
+            let took = timed_write(&mut world, peer, key, 1_000_000);
+            assert!(took < on_the_wire * 5 / 4, "{rate} B/s: {took:?}");
+        }
+        let small = timed_write(&mut world, peer, 9, 16);
+        assert!(small < Duration::from_millis(200), "{rate} B/s: {small:?}");
+        assert_eq!(leader(&world), Some((peer, term)), "{rate} B/s");
+        // The liveness phase ends with the check of bytes sent per byte committed.
+        world.come_back();
+        sound(&world);
+    }
+}
+
+#[test]
+fn a_peer_restores_over_a_thin_link_while_large_writes_go_on() {
+    let forms = [FOUNDERS[0], FOUNDERS[1], FOUNDERS[2], Form::Join];
+    let mut world = world(1, &forms, |scenario| {
+        scenario.network.rate = 500_000;
+        scenario.profile = quorate_core::GroupProfile::lan();
+        scenario.profile.reserve_bytes = 1 << 20;
+        scenario.peers[3].start = Duration::from_secs(20);
+    });
+    wait(&mut world, 10, "leader", |world| world.leader().is_some());
+    let peer = world.leader().expect("it was waited for");
+    for key in 0..30 {
+        timed_write(&mut world, peer, key % 8, 700_000);
+    }
+    world.come_back();
+    sound(&world);
+    assert!(world.marks().contains_key("raft.follower_behind"));
+}
+
+#[test]
+fn distant_peers_replace_their_leader_within_a_few_round_trips() {
+    for round_trip in [100, 300, 600, 1_200] {
+        for seed in 0..10 {
+            let mut world = world(seed, &FOUNDERS, |scenario| {
+                scenario.network.delay = Span::micros(round_trip * 500, round_trip * 520);
+                scenario.profile.replace_after = Duration::from_secs(600);
+            });
+            settle(&mut world);
+            let (old, term) = leader(&world).expect("it has settled");
+            write(&mut world, old, 0..3, 16);
+            world.run_for(Duration::from_secs(10));
+            assert_eq!(leader(&world), Some((old, term)), "{round_trip} ms");
+            let away = Duration::from_secs(600);
+            world.inject(FaultKind::Crash { peer: old, away });
+            let limit = Duration::from_millis(round_trip * 40);
+            let elected = world.run_until(limit, |world| leader(world).is_some());
+            assert!(elected, "{round_trip} ms, seed {seed}\n{}", world.report(0));
+            timed_write(&mut world, (old + 1) % 3, 9, 16);
+            sound(&world);
+        }
     }
 }
