@@ -261,16 +261,12 @@ impl World {
 
     /// Demands that one thing is done through every peer.
     fn serve_beside(&mut self, which: usize, action: &Action) {
+        let timeout = self.scenario.client_timeout(PATIENCE);
         let peers = 0..self.peers();
-        let ask = |peer| {
-            Some((
-                peer,
-                self.ask_beside(which, peer, action.clone(), PATIENCE)?,
-            ))
-        };
+        let ask = |peer| Some((peer, self.ask_beside(which, peer, action.clone(), timeout)?));
         let asked: Vec<(usize, usize)> = peers.filter_map(ask).collect();
         let told = |world: &Self, number| world.beside[which].checkers.clients.told(number);
-        self.run_until(PATIENCE * 2, |world| {
+        self.run_until(timeout * 2, |world| {
             asked
                 .iter()
                 .all(|(_, number)| told(world, *number).is_some())
