@@ -13,9 +13,12 @@ pub(crate) const KV: &str = "kv";
 
 /// Returns the bytes of the largest value that can be written under `key`: a command holds both.
 pub(crate) fn largest(key: &[u8]) -> usize {
-    // A zero in a key takes two bytes.
-    let zeros = key.iter().filter(|byte| **byte == 0).count();
-    COMMAND.saturating_sub(AROUND_VALUE + key.len() + zeros)
+    COMMAND.saturating_sub(AROUND_VALUE + key_bytes(key))
+}
+
+/// Returns the size of `key` as it is stored, where a zero takes two bytes.
+pub(crate) fn key_bytes(key: &[u8]) -> usize {
+    key.len() + key.iter().filter(|byte| **byte == 0).count()
 }
 
 /// A value: any bytes. Encoded as a `Vec<u8>` is, so that applications can open the same map.

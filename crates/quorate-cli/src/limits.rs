@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use quorate::limits::COMMAND;
+use quorate::limits::{COMMAND, KEY_BYTES};
 
 /// Bytes of the command that writes a value, without its key and the value: which map it is for,
 /// and how long they are.
 pub(crate) const AROUND_VALUE: usize = 15;
+
+/// Bytes of a key: the state's limit, less the 5 bytes that name the map.
+pub(crate) const KEY: usize = KEY_BYTES - 5;
 
 /// Bytes of a compare-and-set's body: a largest command's values in base64, and the JSON around.
 pub(crate) const CAS_BODY: usize = COMMAND / 3 * 4 + (4 << 10);
@@ -34,8 +37,14 @@ pub(crate) const TAKE_TIME: Duration = Duration::from_secs(60);
 /// Bytes of a request's head: a key of the largest size, percent-encoded, and the headers.
 pub(crate) const HEAD_BYTES: usize = 64 << 10;
 
-/// HTTP connections open at a time; others wait to be accepted.
+/// HTTP connections open at a time. Further ones are refused with 429.
 pub(crate) const CONNECTIONS: usize = 1_024;
+
+/// Connections over the limit that wait for their refusal. A newer one closes the oldest.
+pub(crate) const REFUSALS: usize = 64;
+
+/// File descriptors that HTTP clients leave for the log, checkpoints and the peer's own sockets.
+pub(crate) const RESERVED_FILES: usize = 128;
 
 /// Watchers at a time: each may have a queue of changes behind it.
 pub(crate) const WATCHERS: usize = 256;
@@ -43,8 +52,39 @@ pub(crate) const WATCHERS: usize = 256;
 /// Silence on a watch after which a comment is sent: well below what proxies take for death.
 pub(crate) const WATCH_ALIVE: Duration = Duration::from_secs(10);
 
-/// Bytes of changes put into one piece of a watch's answer.
-pub(crate) const WATCH_BYTES: usize = 64 << 10;
+/// How long a peer may be without a quorum before its watches end: longer than an election.
+pub(crate) const WATCH_STALL: Duration = Duration::from_secs(5);
+
+/// Bytes of encoded events that watchers share: several of the largest, with their values.
+pub(crate) const SHARED_EVENT_BYTES: usize = 16 << 20;
+
+/// Bytes that a watch or an export collects for one write to its socket.
+pub(crate) const CHUNK_BYTES: usize = 64 << 10;
+
+/// Keys in a page of a list, unless the request says otherwise.
+pub(crate) const PAGE_ITEMS_DEFAULT: usize = 1_000;
+
+/// Keys in a page at most: building it takes a few milliseconds.
+pub(crate) const PAGE_ITEMS: usize = 10_000;
+
+/// Bytes of JSON in a page. A single larger item makes a page of its own.
+pub(crate) const PAGE_BYTES: usize = 1 << 20;
+
+/// Exports at a time. Each keeps the values that are overwritten meanwhile in memory.
+pub(crate) const EXPORTS: usize = 8;
+
+/// How long `quorate export` waits for more data, or for the peer to measure the export.
+pub(crate) const EXPORT_SILENCE: Duration = Duration::from_secs(60);
+
+/// Bytes of one import request, and of one line of its input: the largest entry, with room.
+pub(crate) const IMPORT_BODY: usize = 2 << 20;
+
+/// Keys that `quorate import` sends in one request.
+pub(crate) const IMPORT_ITEMS: usize = 2_000;
+
+/// Bytes of JSON that `quorate import` sends in one request, unless one entry is larger: small
+/// enough to commit within the default timeout on a slow link.
+pub(crate) const IMPORT_BYTES: usize = 256 << 10;
 
 /// How long an operation waits unless it is told otherwise.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);

@@ -14,6 +14,8 @@ mod client;
 mod completions;
 mod data_dir;
 mod demo;
+mod entry;
+mod escape;
 mod http;
 mod limits;
 mod log;
@@ -61,6 +63,14 @@ enum Command {
     Get(client::GetArgs),
     /// Remove a value.
     Delete(client::DeleteArgs),
+    /// Replace a value only if it is the expected one.
+    Cas(client::CasArgs),
+    /// List keys in order.
+    List(client::ListArgs),
+    /// Print keys and values as JSON lines, all from one cursor.
+    Export(client::ExportArgs),
+    /// Write the keys and values of an export.
+    Import(client::ImportArgs),
     /// Print changes as they come.
     Watch(client::WatchArgs),
     /// Say how the group stands, and why it cannot decide if it cannot.
@@ -85,11 +95,15 @@ enum Command {
 
 fn main() -> ExitCode {
     let started = Instant::now();
-    let outcome = match Cli::parse().command {
+    let outcome = match outcome::parse_arguments::<Cli>().command {
         Command::Up(args) => up::run(args),
         Command::Put(args) => client::put(args),
         Command::Get(args) => client::get(args),
         Command::Delete(args) => client::delete(args),
+        Command::Cas(args) => client::cas(args),
+        Command::List(args) => client::list(args),
+        Command::Export(args) => client::export(args),
+        Command::Import(args) => client::import(args),
         Command::Watch(args) => client::watch(args),
         Command::Status(args) => client::status(args),
         Command::Members(args) => client::members(args),

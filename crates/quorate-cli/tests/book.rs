@@ -141,8 +141,12 @@ fn the_page_on_http_lists_the_addresses_and_codes_that_there_are() {
         let path = route.split('"').nth(1).unwrap();
         let methods = route.split("method(\"").nth(1).unwrap_or_default();
         let methods = methods.split('"').next().unwrap().replace(" or ", ", ");
-        // The address without a key is there to say that the key is missing.
-        if path != "/v1/kv/" {
+        if path == "/v1/kv/{*key}" {
+            // One route serves both, because a key may contain slashes.
+            routes.insert(format!("| `/v1/kv/{{key}}` | {methods} |"));
+            routes.insert("| `/v1/kv/{key}/cas` | POST |".to_owned());
+        } else if path != "/v1/kv/" {
+            // The address without a key is there to say that the key is missing.
             routes.insert(format!("| `{path}` | {methods} |"));
         }
     }

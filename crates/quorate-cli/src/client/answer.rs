@@ -5,12 +5,15 @@ use http_body_util::BodyExt as _;
 use hyper::{Response, StatusCode, body::Incoming, header::HeaderMap};
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::outcome::{Code, Failure};
+use crate::{
+    escape,
+    outcome::{Code, Failure},
+};
 
 /// A whole answer.
 #[derive(Clone, Debug)]
 pub(super) struct Answer {
-    status: StatusCode,
+    pub(super) status: StatusCode,
     headers: HeaderMap,
     /// Its body.
     pub(super) body: Bytes,
@@ -18,10 +21,21 @@ pub(super) struct Answer {
 
 /// The body of an error.
 #[derive(Debug, Deserialize)]
-struct ErrorBody {
-    error: String,
+pub(super) struct ErrorBody {
+    pub(super) error: String,
     message: String,
     hint: String,
+}
+
+impl ErrorBody {
+    /// Returns the failure to report. The text may quote stored data, so it is escaped.
+    pub(super) fn failure(&self, code: Code) -> Failure {
+        Failure::new(
+            code,
+            escape::inert(&self.message),
+            escape::inert(&self.hint),
+        )
+    }
 }
 
 /// Takes the rest of an answer, of at most `most` bytes.
@@ -53,6 +67,13 @@ impl Answer {
         let Ok(body) = serde_json::from_slice::<ErrorBody>(&self.body) else {
             return Err(foreign(&format!("its status is {}", self.status)));
         };
+        if body.error == "no_such_address" {
+            return Err(Failure::new(
+                Code::Failed,
+                "the peer does not know this command: it runs an older release",
+                "upgrade the peer, or ask another one with --http ADDRESS",
+            ));
+        }
         let code = match self.status {
             StatusCode::BAD_REQUEST => Code::Usage,
             StatusCode::NOT_FOUND if body.error == "not_found" => Code::NotFound,
@@ -63,7 +84,7 @@ impl Answer {
             StatusCode::INTERNAL_SERVER_ERROR if body.error == "foreign_data" => Code::Damaged,
             _ => Code::Failed,
         };
-        Err(Failure::new(code, body.message, body.hint))
+        Err(body.failure(code))
     }
 
     /// Returns where the answer stands in the log.
@@ -78,10 +99,10 @@ impl Answer {
 }
 
 /// What answered is no peer of this version.
-fn foreign(why: &str) -> Failure {
+pub(super) fn foreign(why: &str) -> Failure {
     Failure::new(
         Code::Failed,
-        format!("the answer is not that of a peer: {why}"),
+        format!("the answer is not that of a peer: {}", escape::inert(why)),
         "check the address, and that the peer runs the same release",
     )
 }

@@ -1,21 +1,25 @@
 //! One HTTP request to one peer.
 
-use std::{fmt, net::ToSocketAddrs as _, time::Duration};
+use std::{
+    fmt,
+    net::{SocketAddr, ToSocketAddrs as _},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{
-    Method, Request,
+    Method, Request, Response, StatusCode,
     body::Incoming,
     client::conn::http1,
-    header::{AUTHORIZATION, HOST, HeaderMap},
+    header::{AUTHORIZATION, HOST, HeaderMap, HeaderName},
 };
 use hyper_util::rt::TokioIo;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
 use tokio::{net::TcpStream, time::timeout};
 
 use crate::{
-    limits::{ANSWER, ANSWER_TIME, CONNECT_TIME},
+    limits::{ANSWER, ANSWER_TIME, CONNECT_TIME, KEY},
     outcome::{Code, Failure},
 };
 
@@ -61,57 +65,113 @@ impl fmt::Display for Peer {
 }
 
 impl Peer {
-    /// Takes the address that a user gave: `127.0.0.1:8080`, or with `http://` in front.
+    /// Takes the address that a user gave: `HOST:PORT`, `http://HOST[:PORT]`, or a port of this
+    /// machine as `8080` or `:8080`.
     pub(super) fn named(address: &str, token: Option<String>) -> Result<Self, Failure> {
-        let bare = address.strip_prefix("http://").unwrap_or(address);
-        let bare = bare.strip_suffix('/').unwrap_or(bare);
-        let port = bare.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
-        if bare.contains('/') || !matches!(port, Some(Ok(1..))) {
+        let lower = address.trim().to_ascii_lowercase();
+        if lower.starts_with("https://") {
+            return Err(Failure::usage(
+                format!("{address:?} needs TLS, which this command does not speak"),
+                "use the peer's own address, or a tunnel to it, such as --http 127.0.0.1:8080",
+            ));
+        }
+        let url = lower.strip_prefix("http://");
+        let bare = url.unwrap_or(&lower).trim_end_matches('/');
+        let (host, port) = match bare.rsplit_once(':').filter(|_| !bare.ends_with(']')) {
+            Some(("", port)) => ("127.0.0.1", port),
+            Some(parts) => parts,
+            None if url.is_some() => (bare, "80"),
+            None => ("127.0.0.1", bare),
+        };
+        if host.is_empty() || host.contains('/') || !matches!(port.parse::<u16>(), Ok(1..)) {
             return Err(Failure::usage(
                 format!("{address:?} is no HTTP address of a peer"),
                 "use the address that `quorate up` printed, such as --http 127.0.0.1:8080",
             ));
         }
         Ok(Self {
-            authority: bare.to_owned(),
+            authority: format!("{host}:{port}"),
             token,
         })
     }
 
     /// Asks, and takes the whole answer; gives the peer a little longer than it has been given.
-    pub(super) async fn ask(&self, mut question: Question) -> Result<Answer, Failure> {
+    pub(super) async fn ask(&self, question: Question) -> Result<Answer, Failure> {
+        self.ask_unjudged(question).await?.judged()
+    }
+
+    /// As [`Self::ask`], but an error status is an answer too.
+    pub(super) async fn ask_unjudged(&self, mut question: Question) -> Result<Answer, Failure> {
         question.timeout = question.timeout.saturating_add(ANSWER_TIME);
-        self.ask_once(question).await
+        self.exchange(question).await
+    }
+
+    /// Asks for a stream, and returns the head of a successful answer.
+    pub(super) async fn open(&self, question: Question) -> Result<Response<Incoming>, Failure> {
+        let patience = question.timeout;
+        let opened = timeout(patience, async {
+            let response = self.send(question).await?;
+            if response.status().is_success() {
+                return Ok(response);
+            }
+            let refused = answer::take(response, ANSWER).await?.judged();
+            refused.map(|_| unreachable!("an answer of success was taken above"))
+        });
+        let opened = opened.await;
+        opened.unwrap_or_else(|_| Err(self.silent(patience, false)))
     }
 
     /// Asks, and takes the whole answer in time.
     pub(super) async fn ask_once(&self, question: Question) -> Result<Answer, Failure> {
+        self.exchange(question).await?.judged()
+    }
+
+    async fn exchange(&self, question: Question) -> Result<Answer, Failure> {
         let patience = question.timeout;
         let changes = question.method != Method::GET;
         let asked = timeout(patience, async {
             let response = self.send(question).await?;
             answer::take(response, ANSWER).await
         });
-        match asked.await {
-            Ok(answer) => answer?.judged(),
-            Err(_) => Err(Failure::new(
-                Code::Timeout,
-                format!("{self} has not answered for {} ms", patience.as_millis()),
-                if changes {
-                    "what was asked for may still come about: read before writing again, from \
-                     another peer with --http"
-                } else {
-                    "run `quorate status`, or ask another peer with --http"
-                },
-            )),
-        }
+        let asked = asked.await;
+        asked.unwrap_or_else(|_| Err(self.silent(patience, changes)))
+    }
+
+    fn silent(&self, patience: Duration, changes: bool) -> Failure {
+        Failure::new(
+            Code::Timeout,
+            format!("{self} has not answered for {} ms", patience.as_millis()),
+            if changes {
+                "what was asked for may still come about: read before writing again, from another \
+                 peer with --http"
+            } else {
+                "run `quorate status`, or ask another peer with --http"
+            },
+        )
     }
 
     /// Asks, and returns the beginning of the answer.
-    pub(super) async fn send(
+    ///
+    /// A proxy may route by the name in `Host`, but only a peer with a token accepts a name, and
+    /// peers of release 0.1 never do. A 403 changes nothing, so the address is tried next.
+    async fn send(&self, question: Question) -> Result<Response<Incoming>, Failure> {
+        if self.token.is_some() && self.authority.parse::<SocketAddr>().is_err() {
+            let response = self
+                .send_to(question.clone(), Some(&self.authority))
+                .await?;
+            if response.status() != StatusCode::FORBIDDEN {
+                return Ok(response);
+            }
+        }
+        self.send_to(question, None).await
+    }
+
+    /// Sends one request. `Host` is `name`, or else the address that was connected to.
+    async fn send_to(
         &self,
         question: Question,
-    ) -> Result<hyper::Response<Incoming>, Failure> {
+        name: Option<&str>,
+    ) -> Result<Response<Incoming>, Failure> {
         let stream = self.connect().await?;
         let address = stream.peer_addr().map(|address| address.to_string());
         let address = address.map_err(|error| self.unreachable(&error.to_string()))?;
@@ -126,20 +186,23 @@ impl Peer {
         *request.method_mut() = question.method;
         *request.uri_mut() = question.path.parse().map_err(|_| {
             Failure::usage(
-                "the key is longer than an address may be",
+                format!("the key is longer than an address may be; the limit is {KEY} bytes"),
                 "use a shorter key",
             )
         })?;
         *request.headers_mut() = question.headers;
-        let mut header = |name, value: &str| {
+        let mut header = |name: HeaderName, value: &str| {
+            // The value may be the token, so the error does not repeat it.
             let value = value.parse().map_err(|_| {
-                Failure::usage(format!("{value:?} cannot stand in a header"), "check it")
+                Failure::usage(
+                    format!("the {name} header would contain a control character"),
+                    "check --http and --http-token-file",
+                )
             })?;
             request.headers_mut().insert(name, value);
             Ok(())
         };
-        // Names are refused, so that pages cannot borrow them: the address is as good.
-        header(HOST, &address)?;
+        header(HOST, name.unwrap_or(&address))?;
         if let Some(token) = &self.token {
             header(AUTHORIZATION, &format!("Bearer {token}"))?;
         }
@@ -187,6 +250,11 @@ pub(super) const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'.')
     .remove(b'~');
 
+/// Encodes a query parameter, with its leading `&`.
+pub(super) fn parameter(name: &str, value: impl AsRef<[u8]>) -> String {
+    format!("&{name}={}", percent_encode(value.as_ref(), PLAIN))
+}
+
 /// Encodes a key as one segment of a path.
 pub(super) fn segment(key: &str) -> String {
     let segment = utf8_percent_encode(key, PLAIN).to_string();
@@ -195,5 +263,29 @@ pub(super) fn segment(key: &str) -> String {
         "." => "%2E".to_owned(),
         ".." => "%2E%2E".to_owned(),
         _ => segment,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_taken_as_people_write_them() {
+        let named = |address| Peer::named(address, None).map(|peer| peer.authority);
+        for (address, authority) in [
+            ("127.0.0.1:8080\r\n", "127.0.0.1:8080"),
+            ("HTTP://Store-1:8080/", "store-1:8080"),
+            ("http://store", "store:80"),
+            ("http://[::1]", "[::1]:80"),
+            ("[::1]:8080", "[::1]:8080"),
+            (":8080", "127.0.0.1:8080"),
+            ("8080", "127.0.0.1:8080"),
+        ] {
+            assert_eq!(named(address).as_deref(), Ok(authority));
+        }
+        for address in ["", "store", "http://", "a:0", "a:1/v1", "https://a:1"] {
+            assert!(named(address).is_err(), "{address}");
+        }
     }
 }

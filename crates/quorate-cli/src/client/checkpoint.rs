@@ -14,7 +14,7 @@ use crate::{
 use super::{
     Target,
     call::{PLAIN, Question},
-    run, unprinted,
+    print, run,
 };
 
 /// Options of `quorate checkpoint create`.
@@ -73,6 +73,6 @@ pub(crate) fn create_checkpoint(args: CreateCheckpointArgs) -> Outcome {
             },
             Format::Json | Format::Jsonl => output::line(&kept),
         };
-        output::print(text.as_bytes()).map_err(|error| unprinted(&error))
+        print(&text).map(drop)
     })
 }

@@ -19,11 +19,13 @@ const LOOK: Duration = Duration::from_millis(500);
 
 /// Returns a live peer of the group: the first that knows a leader, else the first that answers.
 ///
-/// Costs a question for each that is asked in vain: one that hangs, or has not joined yet.
+/// Costs a question for each that is asked in vain: one that hangs, or has not joined yet. If
+/// no peer answers quickly, one of them gets `patience`, because it may only be busy.
 pub(super) async fn live(
     network: &str,
     group: &str,
     token: Option<String>,
+    patience: Duration,
 ) -> Result<Peer, Failure> {
     let found = rendezvous::live(network, None).map_err(|error| {
         Failure::new(
@@ -60,6 +62,10 @@ pub(super) async fn live(
         // It answers, but with a refusal, which the command's own question will show.
         Some((peer, failure)) if failure.code != Code::Timeout && peer.connect().await.is_ok() => {
             return Ok(peer);
+        }
+        Some((peer, failure)) if failure.code == Code::Timeout => {
+            let answer = peer.ask_unjudged(Question::get("/v1/status", patience));
+            return answer.await.map(|_| peer.clone());
         }
         deaf => deaf.map(|(_, failure)| failure),
     };

@@ -15,14 +15,15 @@ use serde_json::json;
 
 use crate::{
     blob::largest,
+    escape,
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
 };
 
 use super::{
-    Target,
+    Consistency, Target,
     call::{Question, segment},
-    run, unprinted,
+    print, run, screen, unprinted,
 };
 
 /// Options of `quorate put`.
@@ -51,6 +52,9 @@ pub(crate) struct PutArgs {
 /// Options of `quorate get`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+A pipe or a file gets the exact bytes. On a terminal, a value with control characters, invisible
+characters or binary data is shown in quotes, with escapes.
+
 Examples:
   quorate get hello
   quorate get hello --consistency local
@@ -59,9 +63,8 @@ Examples:
 pub(crate) struct GetArgs {
     /// The key.
     key: String,
-    /// How fresh the value must be: linearizable, local, or `at_least:CURSOR`.
-    #[arg(long, value_name = "HOW", default_value = "linearizable")]
-    consistency: String,
+    #[command(flatten)]
+    consistency: Consistency,
     #[command(flatten)]
     target: Target,
     #[command(flatten)]
@@ -158,7 +161,7 @@ async fn write(
             };
             format!(
                 "{} {what}, at cursor {}\n",
-                key.escape_debug(),
+                screen::key(key),
                 short(cursor, output.full_ids)
             )
         }
@@ -166,32 +169,30 @@ async fn write(
             output::line(&json!({"key": key, "existed": existed, "cursor": cursor}))
         }
     };
-    output::print(text.as_bytes()).map_err(|error| unprinted(&error))
+    print(&text).map(drop)
 }
 
 /// Reads a value.
 pub(crate) fn get(args: GetArgs) -> Outcome {
     run(async {
-        let consistency = format!("&consistency={}", segment(&args.consistency));
-        let path = at(&args.key, &args.target, &consistency);
+        let path = at(&args.key, &args.target, &args.consistency.parameter());
         let peer = args.target.peer().await?;
         let answer = peer
             .ask(Question::get(path, args.target.timeout_ms))
             .await?;
         let printed = match args.output.format() {
-            Format::Table => {
-                let on_a_screen = output::is_terminal() && !answer.body.ends_with(b"\n");
-                let end: &[u8] = if on_a_screen { b"\n" } else { b"" };
-                output::print(&answer.body).and_then(|()| output::print(end))
+            Format::Table if output::is_terminal() => {
+                output::print(escape::block(&answer.body).as_bytes())
             }
-            Format::Json | Format::Jsonl => output::print(
-                output::line(&json!({
+            Format::Table => output::print(&answer.body),
+            Format::Json | Format::Jsonl => {
+                let line = output::line(&json!({
                     "key": args.key,
                     "value": BASE64.encode(&answer.body),
                     "cursor": answer.cursor(),
-                }))
-                .as_bytes(),
-            ),
+                }));
+                return print(&line).map(drop);
+            }
         };
         printed.map_err(|error| unprinted(&error))
     })
@@ -204,7 +205,7 @@ fn at(key: &str, target: &Target, more: &str) -> String {
 }
 
 /// Shows a cursor: without its history, which rarely changes, unless all of it is wanted.
-fn short(cursor: Option<&str>, full: bool) -> String {
+pub(super) fn short(cursor: Option<&str>, full: bool) -> String {
     match cursor {
         Some(cursor) if full => cursor.to_owned(),
         Some(cursor) => {
@@ -215,7 +216,7 @@ fn short(cursor: Option<&str>, full: bool) -> String {
     }
 }
 
-fn from_file(path: &Path, most: usize) -> Result<Bytes, Failure> {
+pub(super) fn from_file(path: &Path, most: usize) -> Result<Bytes, Failure> {
     let name = path.display().to_string();
     let file = File::open(path).map_err(|error| {
         Failure::new(
@@ -228,7 +229,11 @@ fn from_file(path: &Path, most: usize) -> Result<Bytes, Failure> {
 }
 
 /// Reads a value of at most so many bytes: the peer would refuse a larger one.
-fn limited(source: impl std::io::Read, name: &str, most: usize) -> Result<Bytes, Failure> {
+pub(super) fn limited(
+    source: impl std::io::Read,
+    name: &str,
+    most: usize,
+) -> Result<Bytes, Failure> {
     let mut value = Vec::new();
     let mut source = source.take(most as u64 + 1);
     source.read_to_end(&mut value).map_err(|error| {

@@ -12,7 +12,7 @@ use crate::{
     output::{self, Format, OutputArgs},
 };
 
-use super::{Target, call::Question, run, unprinted};
+use super::{Target, call::Question, print, run};
 
 /// Options of `quorate leave`.
 #[derive(Debug, Args)]
@@ -51,6 +51,6 @@ pub(crate) fn leave(args: LeaveArgs) -> Outcome {
                 output::line(&json!({"left": true, "http": peer.to_string()}))
             }
         };
-        output::print(text.as_bytes()).map_err(|error| unprinted(&error))
+        print(&text).map(drop)
     })
 }

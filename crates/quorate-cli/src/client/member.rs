@@ -13,7 +13,7 @@ use crate::{
     words,
 };
 
-use super::{Target, call::Question, run, unprinted};
+use super::{Target, call::Question, print, run};
 
 /// Options of `quorate member`.
 #[derive(Debug, Args)]
@@ -76,6 +76,6 @@ fn transfer_leader(args: TransferLeaderArgs) -> Outcome {
             },
             Format::Json | Format::Jsonl => output::line(&answer),
         };
-        output::print(text.as_bytes()).map_err(|error| unprinted(&error))
+        print(&text).map(drop)
     })
 }

@@ -1,16 +1,21 @@
-//! The commands that ask a running peer: `put`, `get`, `delete`, `watch`, `status`, `members`,
-//! `member`, `leave` and `checkpoint create`.
+//! The commands that talk to a running peer over HTTP.
 //!
-//! Each is one HTTP request to one peer. Which one: the one named by `--http` or `QUORATE_HTTP`,
+//! Each command talks to one peer: the one named by `--http` or `QUORATE_HTTP`,
 //! else a live peer of the network that the directory of this machine's peers knows.
 
 mod answer;
 mod call;
+mod cas;
 mod checkpoint;
+mod export;
 mod find;
+mod import;
 mod kv;
 mod leave;
+mod lines;
+mod list;
 mod member;
+mod screen;
 mod sse;
 mod status;
 mod watch;
@@ -18,18 +23,25 @@ mod watch;
 use std::{future::Future, path::PathBuf, pin::Pin, time::Duration};
 
 use clap::Args;
+use quorate::Position;
 
 use crate::{
+    escape,
     limits::{LONGEST_TIMEOUT, TIMEOUT},
     names::{GROUP, NETWORK, name},
     outcome::{Code, Failure, Outcome},
-    secret_file,
+    output, secret_file,
+    words::parse,
 };
 
 use call::Peer;
+pub(crate) use cas::{CasArgs, cas};
 pub(crate) use checkpoint::{CreateCheckpointArgs, create_checkpoint};
+pub(crate) use export::{ExportArgs, export};
+pub(crate) use import::{ImportArgs, import};
 pub(crate) use kv::{DeleteArgs, GetArgs, PutArgs, delete, get, put};
 pub(crate) use leave::{LeaveArgs, leave};
+pub(crate) use list::{ListArgs, list};
 pub(crate) use member::{MemberArgs, member};
 pub(crate) use status::{MembersArgs, StatusArgs, members, status};
 pub(crate) use watch::{WatchArgs, watch};
@@ -56,8 +68,8 @@ pub(crate) struct Target {
     /// The file that holds the token which the peer wants.
     #[arg(long, value_name = "FILE")]
     http_token_file: Option<PathBuf>,
-    /// How long the operation may take, in milliseconds; a peer that does not answer at all is
-    /// waited for 3 s longer.
+    /// How long the operation may take, in milliseconds or with a unit (30s); a peer that does not
+    /// answer at all is waited for 3 s longer.
     #[arg(long, value_name = "MS", default_value = "5000", value_parser = milliseconds)]
     timeout_ms: Duration,
 }
@@ -69,9 +81,47 @@ impl Target {
         let token = token.map(secret_file::token).transpose()?;
         match &self.http {
             Some(address) => Peer::named(address, token),
-            None => find::live(&self.network, &self.group, token).await,
+            None => find::live(&self.network, &self.group, token, self.timeout_ms).await,
         }
     }
+}
+
+/// How fresh a read must be.
+#[derive(Debug, Args)]
+pub(crate) struct Consistency {
+    /// How fresh the data must be: linearizable, local, or `at_least:CURSOR`.
+    #[arg(long, value_name = "HOW", default_value = "linearizable")]
+    consistency: String,
+}
+
+impl Consistency {
+    /// Returns the query parameter, with its leading `&`.
+    fn parameter(&self) -> String {
+        let how = match self.consistency.trim().strip_prefix("at_least:") {
+            Some(text) => format!("at_least:{}", cursor(text)),
+            None => self.consistency.trim().to_owned(),
+        };
+        call::parameter("consistency", how)
+    }
+}
+
+/// Rewrites a typed cursor in a form that a peer takes. The peer explains an invalid one.
+fn cursor(text: &str) -> String {
+    match parse::cursor(text) {
+        Ok((Some(genesis), cursor)) => Position::new(genesis, cursor).to_string(),
+        Ok((None, cursor)) => format!("({}, {})", cursor.term.0, cursor.index.0),
+        Err(_) => text.to_owned(),
+    }
+}
+
+/// Prints formatted text or JSON. On a terminal, control characters are escaped. Returns false if
+/// nobody reads stdout any more.
+fn print(text: &str) -> Result<bool, Failure> {
+    let printed = match output::is_terminal() {
+        true => output::print_on(escape::inert(text).as_bytes()),
+        false => output::print_on(text.as_bytes()),
+    };
+    printed.map_err(|error| unprinted(&error))
 }
 
 /// Runs a command that waits for a peer or a disk.
@@ -91,10 +141,10 @@ pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> Outcome
 
 fn milliseconds(text: &str) -> Result<Duration, String> {
     let most = LONGEST_TIMEOUT.as_millis();
-    match text.parse::<u64>() {
-        Ok(ms) if (1..=most).contains(&u128::from(ms)) => Ok(Duration::from_millis(ms)),
+    match parse::duration_in(text, "ms") {
+        Ok(time) if (1..=most).contains(&time.as_millis()) => Ok(time),
         _ => Err(format!(
-            "expected a number of milliseconds from 1 to {most}, such as {}",
+            "expected a number of milliseconds from 1 to {most}, such as {} or 5s",
             TIMEOUT.as_millis()
         )),
     }

@@ -22,6 +22,8 @@ pub(super) struct Events {
     bytes: Vec<u8>,
     /// How many of them have been taken.
     taken: usize,
+    /// How many of them are known to contain no further line end.
+    searched: usize,
     event: Event,
 }
 
@@ -29,6 +31,7 @@ impl Events {
     /// Adds what has come.
     pub(super) fn feed(&mut self, bytes: &[u8]) {
         self.bytes.drain(..self.taken);
+        self.searched -= self.taken;
         self.taken = 0;
         self.bytes.extend_from_slice(bytes);
     }
@@ -38,13 +41,14 @@ impl Events {
     /// # Errors
     /// It is larger than any event of a peer.
     pub(super) fn next(&mut self) -> Result<Option<Event>, Failure> {
-        while let Some(end) = self.bytes[self.taken..]
+        while let Some(end) = self.bytes[self.searched..]
             .iter()
             .position(|byte| *byte == b'\n')
         {
-            let line = &self.bytes[self.taken..self.taken + end];
+            let line = &self.bytes[self.taken..self.searched + end];
             let line = String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(line));
-            self.taken += end + 1;
+            self.searched += end + 1;
+            self.taken = self.searched;
             if line.is_empty() {
                 let event = std::mem::take(&mut self.event);
                 if event != Event::default() {
@@ -67,6 +71,7 @@ impl Events {
                 _ => {}
             }
         }
+        self.searched = self.bytes.len();
         if self.bytes.len() - self.taken + self.event.data.len() > EVENT {
             return Err(Failure::new(
                 Code::Failed,

@@ -7,6 +7,7 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use crate::{
+    escape,
     http::{PeerBody, SessionBody, StatusBody},
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs, columns},
@@ -16,7 +17,7 @@ use crate::{
 use super::{
     Target,
     call::{Peer, Question},
-    run, unprinted,
+    print, run, unprinted,
 };
 
 /// Options of `quorate status`.
@@ -77,7 +78,7 @@ pub(crate) fn status(args: StatusArgs) -> Outcome {
             return watch(peer, &args).await;
         }
         let status = ask(&peer, &args.target).await?;
-        output::print(shown(&status, args.output).as_bytes()).map_err(|error| unprinted(&error))
+        print(&shown(&status, args.output)).map(drop)
     })
 }
 
@@ -92,7 +93,7 @@ pub(crate) fn members(args: MembersArgs) -> Outcome {
             Format::Json => output::line(&serde_json::json!({"members": lines})),
             Format::Jsonl => lines.iter().map(output::line).collect(),
         };
-        output::print(text.as_bytes()).map_err(|error| unprinted(&error))
+        print(&text).map(drop)
     })
 }
 
@@ -122,7 +123,7 @@ async fn watch(mut peer: Peer, args: &StatusArgs) -> Result<(), Failure> {
         if text != last {
             let text = match (in_place, last.is_empty()) {
                 // Clears the screen and goes to its first line.
-                (true, _) => format!("\u{1b}[2J\u{1b}[H{text}"),
+                (true, _) => format!("\u{1b}[2J\u{1b}[H{}", escape::inert(&text)),
                 (false, false) if args.output.format() == Format::Table => format!("\n{text}"),
                 _ => text.clone(),
             };

@@ -1,8 +1,8 @@
 //! `watch`: changes as they come, for as long as anybody looks.
 //!
-//! A peer that goes away does not end it: the command goes to another live peer and asks for what
-//! comes after the last change it has printed, so that none is lost and none comes twice. Only
-//! where no peer remembers that far does it stop, and says so.
+//! When a peer goes away or loses its quorum, the command says so on stderr and resumes on a live
+//! peer from the last id, so that no change is lost. It fails if it finds no such peer within
+//! [`WATCH_RETRY`], or if the peer no longer has the changes after that id.
 
 use std::time::Duration;
 
@@ -11,37 +11,44 @@ use clap::Args;
 use data_encoding::BASE64;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use percent_encoding::percent_encode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    limits::{ANSWER, ANSWER_TIME, WATCH_ALIVE, WATCH_RETRY},
+    entry, escape,
+    http::StatusBody,
+    limits::{ANSWER_TIME, WATCH_ALIVE, WATCH_RETRY},
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
 };
 
 use super::{
-    Target, answer,
-    call::{PLAIN, Peer, Question},
-    run,
+    Target,
+    answer::{ErrorBody, foreign},
+    call::{Peer, Question, parameter},
+    cursor, print, run, screen,
     sse::{Event, Events},
-    unprinted,
 };
 
 /// Options of `quorate watch`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+If the peer goes away or loses its quorum, the watch resumes on another peer. It fails after 30 s
+without one.
+
 Examples:
   quorate watch
   quorate watch users/ -o jsonl
-  quorate watch --from CURSOR        what came after an answer's Quorate-Cursor
+  quorate watch --from '(2, 17)'     the changes after a cursor that `quorate put` printed
 ")]
 pub(crate) struct WatchArgs {
     /// Only keys that begin with this.
     prefix: Option<String>,
     /// Begin after this cursor instead of with what happens from now on.
+    ///
+    /// The form (TERM, INDEX) refers to the group's current history. The form GENESIS/TERM/INDEX,
+    /// which --full-ids and JSON output print, is refused if the history has changed.
     #[arg(long, value_name = "CURSOR")]
     from: Option<String>,
     /// Stop after so many changes.
@@ -65,7 +72,7 @@ struct ChangeBody {
 pub(crate) fn watch(args: WatchArgs) -> Outcome {
     run(async {
         let mut watcher = Watcher {
-            from: args.from.clone(),
+            from: args.from.as_deref().map(cursor),
             left: args.count,
             args,
         };
@@ -85,7 +92,9 @@ struct Watcher {
 enum Ended {
     /// As many changes have come as were wanted.
     Enough,
-    /// The peer is gone.
+    /// The peer said why it ends the watch.
+    Told(ErrorBody),
+    /// The connection was closed or went silent.
     Lost,
 }
 
@@ -94,26 +103,41 @@ impl Watcher {
         let mut peer = self.args.target.peer().await?;
         let mut body = self.ask(&peer).await?;
         loop {
+            let mut needs_quorum = false;
             match self.follow(body).await? {
                 Ended::Enough => return Ok(()),
-                Ended::Lost => {}
+                Ended::Told(why) => {
+                    let failure = why.failure(Code::Damaged);
+                    if why.error == "foreign_data" {
+                        return Err(failure);
+                    }
+                    needs_quorum = why.error == "no_quorum";
+                    output::say(format_args!("{peer} ended the watch: {}", failure.message));
+                }
+                // A peer drops a connection that is not read, as when stdout is a paused pager.
+                Ended::Lost if status(&peer).await.is_ok() => {
+                    output::say(format_args!("the connection to {peer} was lost; resuming"));
+                }
+                Ended::Lost => output::say(format_args!(
+                    "{peer} is gone; looking for another peer to go on with"
+                )),
             }
-            output::say(format_args!(
-                "{peer} is gone; looking for another peer to go on with"
-            ));
-            (peer, body) = self.again().await?;
+            (peer, body) = self.again(needs_quorum).await?;
             output::say(format_args!("going on with {peer}"));
         }
     }
 
     /// Asks whichever peer can be found, for a while.
-    async fn again(&self) -> Result<(Peer, Incoming), Failure> {
+    async fn again(&self, needs_quorum: bool) -> Result<(Peer, Incoming), Failure> {
         let until = Instant::now() + WATCH_RETRY;
         loop {
             let asked = async {
                 let peer = self.args.target.peer().await?;
+                if needs_quorum && let Some(why) = status(&peer).await?.standstill {
+                    return Err(self.no_quorum(&peer, &why));
+                }
                 let body = self.ask(&peer).await?;
-                Ok::<_, Failure>((peer, body))
+                Ok((peer, body))
             };
             match asked.await {
                 // What is no longer remembered will not come back.
@@ -125,34 +149,26 @@ impl Watcher {
         }
     }
 
+    fn no_quorum(&self, peer: &Peer, why: &str) -> Failure {
+        let from = escape::inert(self.from.as_deref().unwrap_or("CURSOR"));
+        Failure::new(
+            Code::NoQuorum,
+            format!("{peer} is not receiving changes: {}", escape::inert(why)),
+            format!("run the watch again with --from {from} on a peer that has a quorum"),
+        )
+    }
+
     async fn ask(&self, peer: &Peer) -> Result<Incoming, Failure> {
         let patience = self.args.target.timeout_ms;
-        let mut path = format!("/v1/watch?timeout_ms={}&", patience.as_millis());
+        let mut path = format!("/v1/watch?timeout_ms={}", patience.as_millis());
         if let Some(prefix) = &self.args.prefix {
-            path += &format!("prefix={}&", percent_encode(prefix.as_bytes(), PLAIN));
+            path += &parameter("prefix", prefix);
         }
         if let Some(from) = &self.from {
-            path += &format!("from={}", percent_encode(from.as_bytes(), PLAIN));
+            path += &parameter("from", from);
         }
-        let path = path.trim_end_matches('&');
-        let response = peer.send(Question::get(path, patience));
-        let response = timeout(patience.saturating_add(ANSWER_TIME), response);
-        let response = response.await.unwrap_or_else(|_| {
-            let what = match &self.from {
-                Some(from) => format!("{peer} does not answer, or has not come as far as {from}"),
-                None => format!("{peer} does not answer"),
-            };
-            Err(Failure::new(
-                Code::Timeout,
-                what,
-                "run `quorate status`, or ask another peer with --http",
-            ))
-        })?;
-        if response.status().is_success() {
-            return Ok(response.into_body());
-        }
-        let refused = answer::take(response, ANSWER).await?.judged();
-        refused.map(|_| unreachable!("an answer of success was taken above"))
+        let question = Question::get(path, patience.saturating_add(ANSWER_TIME));
+        Ok(peer.open(question).await?.into_body())
     }
 
     /// Prints what comes over one connection.
@@ -163,6 +179,9 @@ impl Watcher {
                 return Ok(Ended::Enough);
             }
             if let Some(event) = events.next()? {
+                if event.kind == "end" {
+                    return Ok(Ended::Told(parse(&event.data)?));
+                }
                 self.event(event)?;
                 continue;
             }
@@ -179,8 +198,7 @@ impl Watcher {
         }
         match event.kind.as_str() {
             "put" | "delete" => {
-                let change: ChangeBody = parse(&event.data)?;
-                let goes_on = self.print(&event, &change)?;
+                let goes_on = self.print(&event, parse(&event.data)?)?;
                 self.left = match goes_on {
                     true => self.left.map(|left| left.saturating_sub(1)),
                     false => Some(0),
@@ -191,21 +209,24 @@ impl Watcher {
                 output::say("the peer was handed a snapshot: the difference follows");
                 Ok(())
             }
-            // Of a newer release.
+            // A position, whose id is all that matters, or an event of a newer release.
             _ => Ok(()),
         }
     }
 
     /// Prints a change; tells whether anybody wants more.
-    fn print(&self, event: &Event, change: &ChangeBody) -> Result<bool, Failure> {
+    fn print(&self, event: &Event, change: ChangeBody) -> Result<bool, Failure> {
         let text = match self.args.output.format() {
+            Format::Table if output::is_terminal() => {
+                on_terminal(change).map_err(|why| foreign(&why))?
+            }
             Format::Table => {
                 let key = change.key.as_ref().or(change.key_base64.as_ref());
                 let key = key
                     .map(|key| key.escape_debug().to_string())
                     .unwrap_or_default();
                 match &change.value {
-                    Some(value) => format!("{key} = {}\n", readable(value, output::is_terminal())),
+                    Some(value) => format!("{key} = {}\n", readable(value)),
                     None => format!("{key} removed\n"),
                 }
             }
@@ -215,11 +236,11 @@ impl Watcher {
                     (Some(key), _) => line["key"] = json!(key),
                     (None, key) => line["key_base64"] = json!(key),
                 }
-                line["value"] = change.value.clone().map_or(Value::Null, Value::String);
+                line["value"] = change.value.map_or(Value::Null, Value::String);
                 output::line(&line)
             }
         };
-        output::print_on(text.as_bytes()).map_err(|error| unprinted(&error))
+        print(&text)
     }
 }
 
@@ -229,19 +250,25 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Silence after which a peer is taken for gone: it would have said that it is there.
 const SILENCE: Duration = WATCH_ALIVE.saturating_mul(3);
 
-/// Letters of a value that are shown on a terminal.
-const SHOWN: usize = 200;
+async fn status(peer: &Peer) -> Result<StatusBody, Failure> {
+    let answer = peer.ask_once(Question::get("/v1/status", ANSWER_TIME));
+    answer.await?.json()
+}
 
-/// Shows a value on one line; only its beginning, if a person looks and it is long.
-fn readable(base64: &str, on_a_screen: bool) -> String {
+fn on_terminal(change: ChangeBody) -> Result<String, String> {
+    let key = entry::key_from(change.key, change.key_base64)?;
+    Ok(match change.value {
+        Some(value) => screen::assignment(&key, &entry::decode("value", &value)?),
+        None => format!("{} removed\n", escape::word(&key)),
+    })
+}
+
+/// Shows a value on one line of a pipe or a file.
+fn readable(base64: &str) -> String {
     let Ok(bytes) = BASE64.decode(base64.as_bytes()) else {
         return base64.to_owned();
     };
     match std::str::from_utf8(&bytes) {
-        Ok(text) if on_a_screen && text.chars().count() > SHOWN => {
-            let begins: String = text.chars().take(SHOWN).collect();
-            format!("{begins:?}... ({} bytes; -o jsonl prints all)", bytes.len())
-        }
         Ok(text) if !text.contains(|c: char| c.is_control()) => text.to_owned(),
         Ok(text) => format!("{text:?}"),
         Err(_) => format!("({} bytes, no text; -o jsonl prints them)", bytes.len()),
@@ -264,13 +291,12 @@ mod tests {
 
     #[test]
     fn a_value_is_shown_on_one_line() {
-        let shown = |value: &[u8], screen| readable(&BASE64.encode(value), screen);
-        assert_eq!(shown(b"two words", true), "two words");
-        assert_eq!(shown(b"two\nlines", true), "\"two\\nlines\"");
-        assert_eq!(shown(b"", false), "");
-        assert!(shown(&[0xff; 9], false).starts_with("(9 bytes, no text"));
-        let long = "x".repeat(SHOWN + 1);
-        assert_eq!(shown(long.as_bytes(), false), long);
-        assert!(shown(long.as_bytes(), true).ends_with("(201 bytes; -o jsonl prints all)"));
+        let shown = |value: &[u8]| readable(&BASE64.encode(value));
+        assert_eq!(shown(b"two words"), "two words");
+        assert_eq!(shown(b"two\nlines"), "\"two\\nlines\"");
+        assert_eq!(shown(b""), "");
+        assert!(shown(&[0xff; 9]).starts_with("(9 bytes, no text"));
+        let long = "x".repeat(1_000);
+        assert_eq!(shown(long.as_bytes()), long);
     }
 }

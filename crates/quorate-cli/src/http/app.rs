@@ -9,9 +9,12 @@ use axum::{
 use quorate::{Cursor, Group, Map, Network, Position, Read, ReadError, Snapshot, WriteError};
 use tokio::sync::{Notify, Semaphore, watch};
 
-use crate::{blob::Blob, limits::WATCHERS};
+use crate::{
+    blob::Blob,
+    limits::{EXPORTS, WATCHERS},
+};
 
-use super::{error::ApiError, writer::Writer};
+use super::{error::ApiError, event_cache::SharedEvents, writer::Writer};
 
 /// The header that says where an answer stands in the group's log.
 pub(crate) const CURSOR: HeaderName = HeaderName::from_static("quorate-cursor");
@@ -31,6 +34,10 @@ pub(crate) struct App {
     pub(crate) writer: Writer,
     /// Room for watchers.
     pub(crate) watchers: Arc<Semaphore>,
+    /// The encoded events that watchers share.
+    pub(super) events: SharedEvents,
+    /// Room for exports.
+    pub(super) exports: Arc<Semaphore>,
     /// Says that the peer stops: answers without an end must end.
     pub(crate) stopping: watch::Receiver<bool>,
     /// Told once the peer has given up its seat.
@@ -47,6 +54,8 @@ impl App {
             group,
             writer: Writer::default(),
             watchers: Arc::new(Semaphore::new(WATCHERS)),
+            events: SharedEvents::default(),
+            exports: Arc::new(Semaphore::new(EXPORTS)),
             stopping,
             left: Notify::new(),
         }

@@ -26,7 +26,7 @@ pub(crate) async fn json<T: DeserializeOwned>(
     most: usize,
     shape: &str,
 ) -> Result<T, ApiError> {
-    check_type(request.headers())?;
+    check_type(request.headers(), "application/json")?;
     let body = take(request.into_body(), most).await?;
     serde_json::from_slice(&body).map_err(|error| {
         ApiError::malformed(format!("the body is not what it should be: {error}"), shape)
@@ -60,17 +60,17 @@ pub(crate) async fn take(mut body: Body, most: usize) -> Result<Bytes, ApiError>
     }
 }
 
-/// Checks that a body is said to be JSON.
-fn check_type(headers: &HeaderMap) -> Result<(), ApiError> {
+/// Checks that a body has the media type `wanted`.
+pub(super) fn check_type(headers: &HeaderMap, wanted: &str) -> Result<(), ApiError> {
     let kind = headers.get(header::CONTENT_TYPE);
     let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let kind = kind.split(';').next().unwrap_or_default().trim();
-    if kind.eq_ignore_ascii_case("application/json") {
+    if kind.eq_ignore_ascii_case(wanted) {
         return Ok(());
     }
     Err(ApiError::malformed(
-        format!("the body is said to be {kind:?}, not JSON"),
-        "send the header `Content-Type: application/json`",
+        format!("the body is said to be {kind:?}, not {wanted}"),
+        format!("send the header `Content-Type: {wanted}`"),
     ))
 }
 
@@ -89,7 +89,7 @@ async fn gather(body: &mut Body, most: usize) -> Result<Option<Bytes>, axum::Err
 }
 
 /// Reads and drops what is still coming, within limits.
-async fn drain(mut body: Body) {
+pub(super) async fn drain(mut body: Body) {
     let draining = async {
         let mut left = DRAIN;
         while let Some(Ok(frame)) = body.frame().await {

@@ -24,6 +24,7 @@ use super::{
     body, clients,
     error::{ApiError, json},
     params::{self, Params},
+    precondition,
 };
 
 /// What is to be compared and set. Both must be there: a `value` forgotten is not a removal.
@@ -47,7 +48,12 @@ pub(crate) async fn cas(
     State(app): State<Arc<App>>,
     request: Request,
 ) -> Result<Response, ApiError> {
+    let path = request.uri().path().strip_prefix("/v1/kv/");
+    if !path.is_some_and(|path| path.ends_with("/cas")) {
+        return Err(ApiError::wrong_method("GET, PUT or DELETE"));
+    }
     let key = params::key(request.uri(), "/cas")?;
+    precondition::refuse_any(request.headers())?;
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let timeout = params.timeout()?;
     let name = clients::name(request.headers())?;

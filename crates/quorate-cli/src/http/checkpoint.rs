@@ -201,7 +201,7 @@ pub(crate) async fn create(
     let began = Instant::now();
     let kept = app.group.checkpoint().timeout(timeout).await;
     let cursor = kept.map_err(|error| match error {
-        CheckpointError::Busy => ApiError::busy(),
+        CheckpointError::Busy => ApiError::busy(&error),
         CheckpointError::Closed => ApiError::stopping(),
         _ => not_kept(&before, app.group.checkpoints()),
     })?;

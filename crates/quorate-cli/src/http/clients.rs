@@ -38,7 +38,7 @@ pub(crate) async fn clients(
     let registered = timeout(params.timeout()?, app.group.client()).await;
     let client = match registered.unwrap_or(Err(ClientError::Unknown)) {
         Ok(client) => client,
-        Err(ClientError::Busy) => return Err(ApiError::busy()),
+        Err(error @ ClientError::Busy) => return Err(ApiError::busy(error)),
         Err(ClientError::Unavailable) => return Err(ApiError::no_quorum(app.why())),
         Err(ClientError::Closed) => return Err(ApiError::stopping()),
         Err(error) => {

@@ -31,7 +31,7 @@ pub(crate) async fn digest(
     Params::of(request.uri(), &[])?;
     app.joined()?;
     let found = app.group.digest().await;
-    let found = found.map_err(|error| ApiError::of_read(&error, None))?;
+    let found = found.map_err(|error| ApiError::of_read(&error, app.why()))?;
     let mut response = json(
         StatusCode::OK,
         &DigestBody {

@@ -13,8 +13,10 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use quorate::{Cursor, ReadError, WriteError};
+use quorate::{Cursor, ReadError, WriteError, WriteRefusal, limits::COMMAND};
 use serde::Serialize;
+
+use crate::limits::KEY;
 
 /// A request that was not served.
 #[derive(Clone, Debug)]
@@ -67,14 +69,34 @@ impl ApiError {
         )
     }
 
-    /// Too much is under way.
-    pub(crate) fn busy() -> Self {
+    /// The peer has as many of `what` as it allows.
+    pub(crate) fn at_limit(limit: usize, what: &str) -> Self {
+        Self::busy(format_args!("this peer is at its limit of {limit} {what}"))
+    }
+
+    /// The request changed nothing and may succeed later. `why` names the limit and its value.
+    pub(crate) fn busy(why: impl std::fmt::Display) -> Self {
         Self::new(
             StatusCode::TOO_MANY_REQUESTS,
             "busy",
-            "too much is under way: the request was surely not applied",
-            "try again in a moment",
+            why.to_string(),
+            "try again in a moment, or ask another peer",
         )
+    }
+
+    /// The address takes only `methods`.
+    pub(crate) fn wrong_method(methods: &str) -> Self {
+        Self::new(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "method",
+            format!("this address takes {methods}"),
+            "use one of these methods",
+        )
+    }
+
+    /// Returns the body, on one line.
+    pub(crate) fn to_json(&self) -> String {
+        serde_json::to_string(&self.body).expect("the body has only strings")
     }
 
     /// There is no leader or no quorum, as far as this peer can see; `why` says more, if known.
@@ -141,7 +163,7 @@ impl ApiError {
     }
 
     /// What is stored is of another type than this interface reads and writes.
-    fn foreign(reason: &str) -> Self {
+    pub(crate) fn foreign(reason: &str) -> Self {
         Self::new(
             StatusCode::INTERNAL_SERVER_ERROR,
             "foreign_data",
@@ -154,10 +176,16 @@ impl ApiError {
     /// A read was not answered.
     pub(crate) fn of_read(error: &ReadError, why: Option<String>) -> Self {
         match error {
-            ReadError::Busy => Self::busy(),
+            ReadError::Busy => Self::busy(error),
             ReadError::Unavailable | ReadError::TooOld => {
                 Self::no_quorum(why.or_else(|| Some(error.to_string())))
             }
+            ReadError::NotCaughtUp => Self::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "not_caught_up",
+                why.map_or_else(|| error.to_string(), |why| format!("{error}; {why}")),
+                "run `quorate status` to see who is missing, then try again",
+            ),
             ReadError::Closed => Self::stopping(),
             ReadError::Decoding { reason } => Self::foreign(reason),
             _ => Self::unexpected(error),
@@ -170,7 +198,7 @@ impl ApiError {
         WriteError<I>: std::fmt::Display,
     {
         match error {
-            WriteError::Busy { .. } => Self::busy(),
+            WriteError::Busy { .. } => Self::busy(error),
             WriteError::Unavailable { .. } => Self::no_quorum(why),
             WriteError::Closed { .. } => Self::stopping(),
             WriteError::Superseded { .. } => Self::new(
@@ -201,8 +229,12 @@ impl ApiError {
             WriteError::TooLarge => Self::new(
                 StatusCode::PAYLOAD_TOO_LARGE,
                 "too_large",
-                error.to_string(),
+                format!("the key and its values exceed {COMMAND} bytes, the limit for one write"),
                 "split the value over several keys",
+            ),
+            WriteError::Refused(WriteRefusal::Key) => Self::malformed(
+                format!("the key is too long: the limit is {KEY} bytes"),
+                "use a shorter key",
             ),
             WriteError::Refused(refusal) => Self::malformed(
                 format!("the write was refused: {refusal}"),
@@ -225,7 +257,11 @@ impl ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        json(self.status, &self.body)
+        let mut response = json(self.status, &self.body);
+        if self.status == StatusCode::TOO_MANY_REQUESTS {
+            response.headers_mut().insert(header::RETRY_AFTER, 1.into());
+        }
+        response
     }
 }
 
@@ -256,11 +292,7 @@ mod tests {
             (WriteError::Dropped { value }, 410, "answer_dropped"),
             (WriteError::Unknown, 504, "unknown"),
             (WriteError::TooLarge, 413, "too_large"),
-            (
-                WriteError::Refused(quorate::WriteRefusal::Key),
-                400,
-                "malformed",
-            ),
+            (WriteError::Refused(WriteRefusal::Key), 400, "malformed"),
             (
                 WriteError::Encoding {
                     reason: "it is strange".to_owned(),
@@ -287,6 +319,7 @@ mod tests {
             (ReadError::Busy, 429),
             (ReadError::Unavailable, 503),
             (ReadError::Closed, 503),
+            (ReadError::NotCaughtUp, 503),
             (ReadError::Decoding { reason }, 500),
         ];
         for (error, status) in cases {

@@ -6,7 +6,8 @@
 //! which no program but a browser sends, the second in `Host`, which then is a name that is not
 //! ours. Both are refused. Names that mean this machine are `localhost` and literal addresses.
 //!
-//! Beyond this machine a token is needed as well, and compared in constant time.
+//! Beyond this machine a token is needed, and compared in constant time. A page cannot know the
+//! token, so a peer that has one accepts any `Host`, such as a service name or a proxy's.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -57,12 +58,16 @@ impl Guard {
                 "send the request from a program: without the header Origin",
             ));
         }
+        let check_host = |host: &str| match self.token {
+            Some(_) => Ok(()),
+            None => local(host),
+        };
         if let Some(authority) = uri.authority() {
-            local(authority.as_str())?;
+            check_host(authority.as_str())?;
         }
         let mut hosts = headers.get_all(header::HOST).iter();
         match (hosts.next(), hosts.next()) {
-            (Some(host), None) => local(&String::from_utf8_lossy(host.as_bytes()))?,
+            (Some(host), None) => check_host(&String::from_utf8_lossy(host.as_bytes()))?,
             (None, _) if uri.authority().is_some() => {}
             _ => {
                 return Err(ApiError::malformed(
@@ -110,7 +115,8 @@ fn local(host: &str) -> Result<(), ApiError> {
     }
     Err(forbidden(
         format!("the Host {host:?} is not a name of this machine"),
-        "use the address that `quorate up` printed",
+        "use the address that `quorate up` printed; a peer that is started with \
+         --http-token-file accepts any name",
     ))
 }
 

@@ -60,7 +60,7 @@ async fn give_up_seat(app: &App, dissolve: bool, timeout: Duration) -> Result<()
             "start another peer first, or end the group: `quorate leave --dissolve`, which sends \
              {\"dissolve\":true}",
         ),
-        LeaveError::Busy => ApiError::busy(),
+        LeaveError::Busy => ApiError::busy(error),
         LeaveError::Closed => ApiError::stopping(),
         _ => ApiError::not_done(
             app.why(),

@@ -1,8 +1,11 @@
 //! The HTTP interface of a peer, for programs in any language.
 //!
 //! ```text
+//! GET            /v1/kv              a page of keys and values
 //! GET|PUT|DELETE /v1/kv/{key}        one value, as raw bytes
 //! POST           /v1/kv/{key}/cas    replaces it only if it is the expected one
+//! GET            /v1/export          all keys and values at one cursor, as JSON lines
+//! POST           /v1/import          writes a batch of such lines
 //! POST           /v1/clients         registers a client, whose requests are applied once
 //! GET            /v1/watch           changes as they are applied, as server-sent events
 //! GET            /v1/status          how the group stands on this peer
@@ -26,13 +29,19 @@ mod checkpoint;
 mod clients;
 mod digest;
 mod error;
+mod event_cache;
+mod export;
 mod guard;
 mod health;
+mod import;
 mod kv;
 mod leave;
+mod list;
 mod metrics;
 mod params;
+mod precondition;
 mod server;
+mod socket;
 mod status;
 mod transfer_leader;
 mod watch;
@@ -43,7 +52,7 @@ use std::sync::Arc;
 use axum::{
     Router,
     extract::{Request, State},
-    http::StatusCode,
+    http::{HeaderValue, StatusCode, header},
     middleware::{self, Next},
     response::Response,
     routing::{any, get, post},
@@ -61,15 +70,19 @@ use error::ApiError;
 /// Makes the interface of `app`, behind `guard`.
 pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
     Router::new()
+        .route("/v1/kv", get(list::list).fallback(method("GET")))
         .route("/v1/kv/", any(no_key))
+        // A key may contain slashes, so only the method tells `{key}/cas` from a key.
         .route(
-            "/v1/kv/{key}",
+            "/v1/kv/{*key}",
             get(kv::get)
                 .put(kv::put)
                 .delete(kv::delete)
+                .post(cas::cas)
                 .fallback(method("GET, PUT or DELETE")),
         )
-        .route("/v1/kv/{key}/cas", post(cas::cas).fallback(method("POST")))
+        .route("/v1/export", get(export::export).fallback(method("GET")))
+        .route("/v1/import", post(import::import).fallback(method("POST")))
         .route(
             "/v1/clients",
             post(clients::clients).fallback(method("POST")),
@@ -99,7 +112,17 @@ pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
         .fallback(no_route)
         .layer(middleware::from_fn_with_state(Arc::clone(&app), place))
         .layer(middleware::from_fn_with_state(guard, guard::check))
+        .layer(middleware::map_response(add_common_headers))
         .with_state(app)
+}
+
+/// Keeps caches from serving stale values, and browsers from running a value as a page.
+async fn add_common_headers(mut response: Response) -> Response {
+    let headers = response.headers_mut();
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    let nosniff = HeaderValue::from_static("nosniff");
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, nosniff);
+    response
 }
 
 /// Says where the group stands in answers that do not say it themselves.
@@ -123,18 +146,11 @@ async fn no_route() -> ApiError {
         StatusCode::NOT_FOUND,
         "no_such_address",
         "there is nothing at this address",
-        "try /v1/status; a key with a / in it is written with %2F",
+        "try /v1/status, or /v1/kv to list the keys",
     )
 }
 
 /// Answers requests of another method than those that an address takes.
 fn method(methods: &'static str) -> impl Fn() -> std::future::Ready<ApiError> + Clone {
-    move || {
-        std::future::ready(ApiError::new(
-            StatusCode::METHOD_NOT_ALLOWED,
-            "method",
-            format!("this address takes {methods}"),
-            "use one of these methods",
-        ))
-    }
+    move || std::future::ready(ApiError::wrong_method(methods))
 }

@@ -8,7 +8,10 @@ use axum::http::{StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use quorate::{Position, Read};
 
-use crate::limits::{LONGEST_TIMEOUT, TIMEOUT};
+use crate::{
+    limits::{LONGEST_TIMEOUT, TIMEOUT},
+    words::parse,
+};
 
 use super::{app::App, error::ApiError};
 
@@ -49,6 +52,24 @@ impl Params {
         found.map(|(_, value)| value.as_slice())
     }
 
+    /// Returns the bytes of a parameter, treating an empty one as absent.
+    pub(crate) fn non_empty(&self, name: &str) -> Option<&[u8]> {
+        self.bytes(name).filter(|value| !value.is_empty())
+    }
+
+    /// Returns a boolean parameter. Its bare name means true.
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, ApiError> {
+        let text = self.text(name).map(|text| text.to_ascii_lowercase());
+        match text.as_deref() {
+            None | Some("false" | "0") => Ok(false),
+            Some("" | "true" | "1") => Ok(true),
+            Some(text) => Err(ApiError::malformed(
+                format!("{name}={text:?} is neither true nor false"),
+                format!("use {name}=true, or leave it out"),
+            )),
+        }
+    }
+
     fn text(&self, name: &str) -> Option<String> {
         let bytes = self.bytes(name)?;
         Some(String::from_utf8_lossy(bytes).into_owned())
@@ -60,8 +81,8 @@ impl Params {
             return Ok(TIMEOUT);
         };
         let most = LONGEST_TIMEOUT.as_millis();
-        match text.parse() {
-            Ok(ms) if (1..=most).contains(&u128::from(ms)) => Ok(Duration::from_millis(ms)),
+        match parse::duration_in(&text, "ms") {
+            Ok(time) if (1..=most).contains(&time.as_millis()) => Ok(time),
             _ => Err(ApiError::malformed(
                 format!("timeout_ms={text:?} is no number of milliseconds"),
                 format!("use a number from 1 to {most}, such as timeout_ms=5000"),
@@ -94,15 +115,21 @@ impl Params {
     }
 }
 
-/// Reads a position and checks that it is one of the group's present history.
+/// Reads a position and checks that it is one of the group's present history. The form that the
+/// commands print, `(TERM, INDEX)`, names no history and is taken to mean the present one.
 pub(crate) fn of_this_history(app: &App, text: &str) -> Result<Position, ApiError> {
-    let position: Position = text.parse().map_err(|error| {
+    // Responses use slashes only in full positions, so `TERM/INDEX` has lost its beginning.
+    let parsed = parse::cursor(text).ok();
+    let parsed = parsed.filter(|(genesis, _)| genesis.is_some() || text.contains(','));
+    let (genesis, cursor) = parsed.ok_or_else(|| {
         ApiError::malformed(
-            format!("{text:?} is no cursor: {error}"),
-            "a cursor is GENESIS/TERM/INDEX, as in the header Quorate-Cursor of an answer",
+            format!("{text:?} is no cursor"),
+            "a cursor is GENESIS/TERM/INDEX, as in the header Quorate-Cursor of an answer, or \
+             (TERM, INDEX)",
         )
     })?;
     let here = app.joined()?;
+    let position = Position::new(genesis.unwrap_or(here.genesis), cursor);
     if position.genesis != here.genesis {
         return Err(gone(
             format!(
@@ -135,7 +162,7 @@ pub(crate) fn key(uri: &Uri, tail: &str) -> Result<Vec<u8>, ApiError> {
             } else {
                 "the key in the address is not percent-encoded as it should be"
             },
-            "a key is one path segment: write %2F for /, %25 for %, %20 for a blank",
+            "write %25 for %, %3F for ? and %20 for a space",
         ));
     }
     Ok(percent_decode_str(path).collect())
@@ -151,10 +178,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_any_bytes_of_one_segment() {
+    fn keys_are_any_bytes() {
         let key = |path: &str, tail| key(&path.parse().unwrap(), tail).ok();
         assert_eq!(key("/v1/kv/a%2Fb%20c%ff", ""), Some(b"a/b c\xff".to_vec()));
         assert_eq!(key("/v1/kv/cas/cas", "/cas"), Some(b"cas".to_vec()));
+        assert_eq!(key("/v1/kv/a//b/cas", "/cas"), Some(b"a//b".to_vec()));
         assert_eq!(key("/v1/kv/%00", ""), Some(vec![0]));
         for broken in [
             "/v1/kv/",

@@ -1,23 +1,40 @@
-//! Connections: taking them in, within limits, and ending them in good order.
+//! Accepts HTTP connections, refuses those over the limit, and shuts down gracefully.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{collections::VecDeque, convert::Infallible, pin::Pin, sync::Arc, time::Duration};
 
-use axum::Router;
-use hyper::server::conn::http1;
+use axum::{
+    Router,
+    body::Body,
+    http::{HeaderValue, header},
+    response::IntoResponse as _,
+};
+use hyper::{
+    Request,
+    body::Incoming,
+    server::conn::http1,
+    service::{Service as _, service_fn},
+};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
     server::graceful::GracefulShutdown,
     service::TowerToHyperService,
 };
+use rustix::process::{Resource, getrlimit};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     sync::{Semaphore, watch},
-    time::{sleep, timeout},
+    task::{JoinHandle, spawn_blocking},
+    time::{Instant, sleep, timeout},
 };
 use tokio_io_timeout::TimeoutStream;
 
-use crate::limits::{CONNECTIONS, HEAD_BYTES, HEAD_TIME, TAKE_TIME};
+use crate::{
+    limits::{CONNECTIONS, DRAIN_TIME, HEAD_BYTES, HEAD_TIME, REFUSALS, RESERVED_FILES, TAKE_TIME},
+    output,
+};
+
+use super::{add_common_headers, body, error::ApiError, socket::Socket};
 
 /// Serves `router` until `stopping` says so; then ends what is under way, within `patience`.
 pub(crate) async fn serve(
@@ -27,7 +44,9 @@ pub(crate) async fn serve(
     patience: Duration,
 ) {
     let graceful = GracefulShutdown::new();
-    let room = Arc::new(Semaphore::new(CONNECTIONS));
+    let limit = connection_limit(getrlimit(Resource::Nofile).current);
+    let room = Arc::new(Semaphore::new(limit));
+    let mut refusals = Refusals::new(limit);
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .half_close(true)
@@ -36,18 +55,25 @@ pub(crate) async fn serve(
     loop {
         let accepted = tokio::select! {
             _ = stopping.wait_for(|stopping| *stopping) => break,
-            accepted = accept(&listener, &room) => accepted,
+            accepted = listener.accept() => accepted,
         };
-        let Some((stream, permit)) = accepted else {
+        let Ok((stream, _)) = accepted else {
             // Out of file descriptors, most often: others must end first.
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        // Answers are small; waiting to fill packets would cost them tens of milliseconds.
-        stream.set_nodelay(true).unwrap_or_default();
-        let service = TowerToHyperService::new(router.clone());
-        let connection = http.serve_connection(patient(stream), service);
-        let connection = graceful.watch(connection);
+        let Ok(permit) = Arc::clone(&room).try_acquire_owned() else {
+            refusals.refuse(stream).await;
+            continue;
+        };
+        let socket = Socket::new(stream);
+        let (io, router) = (patient(socket.clone()), router.clone());
+        let router = TowerToHyperService::new(router);
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(socket.clone());
+            router.call(request)
+        });
+        let connection = graceful.watch(http.serve_connection(io, service));
         tokio::spawn(async move {
             // A client that breaks its connection off is its own affair.
             connection.await.unwrap_or_default();
@@ -60,6 +86,74 @@ pub(crate) async fn serve(
         .unwrap_or_default();
 }
 
+/// Returns how many connections to serve, so that clients cannot take the files that the log needs.
+fn connection_limit(open_files: Option<u64>) -> usize {
+    let files = open_files.and_then(|files| usize::try_from(files).ok());
+    files.map_or(CONNECTIONS, |files| {
+        let spare = files.saturating_sub(RESERVED_FILES + REFUSALS);
+        spare.max(files / 8).min(CONNECTIONS)
+    })
+}
+
+/// Connections over the limit. Each gets a 429 for its first request and is closed.
+struct Refusals {
+    limit: usize,
+    /// The oldest first.
+    tasks: VecDeque<JoinHandle<()>>,
+    /// The last warning and when it was started.
+    warning: Option<(JoinHandle<()>, Instant)>,
+}
+
+impl Refusals {
+    fn new(limit: usize) -> Self {
+        Self {
+            limit,
+            tasks: VecDeque::new(),
+            warning: None,
+        }
+    }
+
+    async fn refuse(&mut self, stream: TcpStream) {
+        self.warn();
+        self.tasks.retain(|task| !task.is_finished());
+        // Connections that send nothing must not delay the answer to one that does.
+        if self.tasks.len() >= REFUSALS
+            && let Some(oldest) = self.tasks.pop_front()
+        {
+            oldest.abort();
+            oldest.await.unwrap_or_default();
+        }
+        let limit = self.limit;
+        let service = service_fn(move |request: Request<Incoming>| async move {
+            tokio::spawn(body::drain(Body::new(request.into_body())));
+            let mut response = ApiError::at_limit(limit, "open HTTP connections").into_response();
+            let close = HeaderValue::from_static("close");
+            response.headers_mut().insert(header::CONNECTION, close);
+            Ok::<_, Infallible>(add_common_headers(response).await)
+        });
+        let connection = http1::Builder::new()
+            .half_close(true)
+            .max_buf_size(HEAD_BYTES)
+            .serve_connection(TokioIo::new(stream), service);
+        let answered = async { drop(timeout(DRAIN_TIME, connection).await) };
+        self.tasks.push_back(tokio::spawn(answered));
+    }
+
+    /// Tells the operator, on another thread because stderr may be blocked.
+    fn warn(&mut self) {
+        let recent = |(task, at): &(JoinHandle<()>, Instant)| {
+            !task.is_finished() || at.elapsed() < WARNING_PAUSE
+        };
+        if !self.warning.as_ref().is_some_and(recent) {
+            let text = format!(
+                "warning: refusing HTTP connections: {} are open, which is the limit",
+                self.limit
+            );
+            self.warning = Some((spawn_blocking(|| output::say(text)), Instant::now()));
+        }
+    }
+}
+
 /// Has writing to a client fail that takes nothing for too long: it would hold its place for ever.
 fn patient<S: AsyncRead + AsyncWrite>(stream: S) -> TokioIo<Pin<Box<TimeoutStream<S>>>> {
     let mut stream = TimeoutStream::new(stream);
@@ -70,14 +164,8 @@ fn patient<S: AsyncRead + AsyncWrite>(stream: S) -> TokioIo<Pin<Box<TimeoutStrea
 /// Between two attempts to accept when the system refuses.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-async fn accept(
-    listener: &TcpListener,
-    room: &Arc<Semaphore>,
-) -> Option<(tokio::net::TcpStream, tokio::sync::OwnedSemaphorePermit)> {
-    let permit = Arc::clone(room).acquire_owned().await.ok()?;
-    let (stream, _) = listener.accept().await.ok()?;
-    Some((stream, permit))
-}
+/// Between two warnings that connections are refused.
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
@@ -88,6 +176,14 @@ mod tests {
     };
 
     use super::*;
+
+    #[test]
+    fn connections_leave_files_for_the_log() {
+        assert_eq!(connection_limit(None), CONNECTIONS);
+        assert_eq!(connection_limit(Some(65_536)), CONNECTIONS);
+        assert_eq!(connection_limit(Some(1_024)), 832);
+        assert_eq!(connection_limit(Some(128)), 16);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_takes_nothing_of_its_answer_is_let_go() {

@@ -59,7 +59,7 @@ pub(crate) async fn transfer_leader(
             error.to_string(),
             "start another peer first",
         ),
-        TransferError::Busy => ApiError::busy(),
+        TransferError::Busy => ApiError::busy(error),
         TransferError::Closed => ApiError::stopping(),
         _ => ApiError::not_done(
             app.why(),

@@ -1,79 +1,72 @@
 //! `GET /v1/watch`: changes as they are applied, as server-sent events.
 //!
 //! ```text
+//! id: GENESIS/2/16
+//! event: position
+//! data: {"cursor":"GENESIS/2/16"}
+//!
 //! id: GENESIS/2/17
 //! event: put
 //! data: {"key":"hello","value":"d29ybGQ="}
 //!
-//! id: GENESIS/2/18
-//! event: delete
-//! data: {"key":"hello","value":null}
+//! event: end
+//! data: {"error":"no_quorum","message":"...","hint":"..."}
 //! ```
 //!
-//! The id of an event is the cursor of the entry that made the change, and whoever has seen it has
-//! seen everything before: a client that comes back with `from`, or with the header
-//! `Last-Event-ID` as browsers and most libraries do by themselves, misses nothing and sees
-//! nothing twice, whichever peer it asks. A block of an id alone says from where to come back
-//! although nothing has happened; clients take it without being told.
+//! An id is a cursor up to which every change has been sent. A client that reconnects to any peer
+//! with that id, in `from` or `Last-Event-ID`, misses nothing. The changes of one log entry share a
+//! cursor, so only the last of them has an id. A `position` event carries an id when there is no
+//! change to carry it. It has data because some clients drop events without any.
 //!
-//! Where this peer was handed a snapshot in the place of entries, a `reset` event says up to which
-//! cursor, and the difference to what was sent before follows as ordinary events. They have no
-//! ids, up to the first change after them: whoever is cut off in the middle must come back from
-//! before the reset. A key that is not UTF-8 stands in base64 in `key_base64`.
+//! If this peer installs a snapshot, a `reset` event gives its cursor, and the difference follows
+//! as ordinary events without ids. A client that is cut off there resumes from before the reset.
 //!
-//! A watcher that does not read is not gathered for without end: its queue is bounded where the
-//! changes come from, and when that runs over, the answer ends. Silence is broken by comments, so
-//! that both sides notice when the other is gone.
+//! An `end` event says why the peer closes the stream. A peer without a quorum still accepts a
+//! watch, sends what it has and then ends it, because an `EventSource` reconnects after a closed
+//! stream but gives up for good after an error status.
 
-use std::{fmt::Write as _, sync::Arc};
+use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
     extract::{Request, State},
-    http::{HeaderMap, HeaderValue, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header},
     response::Response,
 };
-use bytes::Bytes;
-use data_encoding::BASE64;
+use bytes::{Bytes, BytesMut};
 use futures::{FutureExt as _, StreamExt as _, stream};
-use quorate::{Change, Changes, ChangesError, Cursor, Position, Since};
-use serde::Serialize;
+use quorate::{
+    Change, Changes, ChangesError, Cursor, Position, Since,
+    limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, watch},
-    time::timeout,
+    task::yield_now,
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
     blob::Blob,
-    limits::{TIMEOUT, WATCH_ALIVE, WATCH_BYTES},
+    limits::{CHUNK_BYTES, TIMEOUT, WATCH_ALIVE, WATCH_STALL, WATCHERS},
 };
 
 use super::{
     app::{App, mark},
     error::ApiError,
+    event_cache::EventCache,
     params::{self, Params},
+    socket::Socket,
 };
 
-/// A change, as an event's data.
-#[derive(Debug, Serialize)]
-struct ChangeBody<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key_base64: Option<String>,
-    value: Option<String>,
-}
+/// How often an idle watch checks that the peer has a quorum.
+const CHECK: Duration = Duration::from_secs(1);
 
-/// What a reset's data says.
-#[derive(Debug, Serialize)]
-struct ResetBody {
-    /// Changes up to here are not sent one by one.
-    cursor: String,
-}
+const KEEP_ALIVE: Bytes = Bytes::from_static(b": alive\n\n");
 
-type Item = Result<Change<Vec<u8>, Blob>, ChangesError>;
+/// An encoded change and its cursor, or what the subscription reports in its place.
+type Item = Result<(Cursor, Bytes), ChangesError>;
 
-/// Begins to send changes.
+/// Starts a stream of changes.
 pub(crate) async fn watch(
     State(app): State<Arc<App>>,
     request: Request,
@@ -85,10 +78,8 @@ pub(crate) async fn watch(
         Some(id) => Some(params::of_this_history(&app, id)?),
         None => params.from(&app)?,
     };
-    let permit = Arc::clone(&app.watchers).try_acquire_owned();
-    let permit = permit.map_err(|_| ApiError::busy())?;
     let start = from.unwrap_or(here);
-    // Only from a state that has all up to there can a difference be told.
+    // A difference can only be computed from a state that has reached the start.
     let applied = app.group.when();
     let applied = timeout(params.timeout()?, applied.applied(start.cursor));
     match applied.await {
@@ -96,141 +87,178 @@ pub(crate) async fn watch(
         Ok(Err(_)) => return Err(ApiError::stopping()),
         Err(_) => return Err(ApiError::not_here_yet(start.cursor, here.cursor)),
     }
+    let permit = Arc::clone(&app.watchers).try_acquire_owned();
+    let permit = permit.map_err(|_| ApiError::at_limit(WATCHERS, "open watches"))?;
     let prefix = params.bytes("prefix").unwrap_or_default();
     let mut changes = app.kv.changes_under(prefix, Since::Position(start));
-    // The driver answers in the order in which it is asked: once it has answered this, it has
-    // looked for the beginning of the changes too.
+    // The driver answers in order, so after this call it has also answered the subscription.
     app.group.events().await.map_err(|_| ApiError::stopping())?;
-    let first = match changes.next().now_or_never() {
-        Some(Some(Err(error))) if refuses(&error) => {
-            return Err(params::gone(
-                error.to_string(),
-                "read the state again, then watch from the Quorate-Cursor of that answer",
-            ));
-        }
+    let cache = app.events.join();
+    let held = match changes.next().now_or_never() {
+        Some(Some(Err(error))) if refuses(&error) => return Err(interrupted(&error)),
         Some(None) => return Err(ApiError::stopping()),
-        Some(Some(item)) => Some(item),
-        None => None,
+        first => first.flatten().map(|first| encode(&cache, first)),
     };
-    let watcher = Watcher {
+    let socket = request.extensions().get::<Socket>();
+    let mut watcher = Watcher {
         changes,
-        held: first,
+        cache,
+        held,
+        output: Output::default(),
         seen: start,
+        told: start,
         reset: None,
-        told: None,
+        last_sent: Instant::now(),
+        stalled_since: None,
+        ended: false,
+        socket: socket.expect("the server adds the socket").clone(),
+        probed: false,
         stopping: app.stopping.clone(),
         app: Arc::clone(&app),
         _permit: permit,
     };
-    let pieces = stream::unfold(watcher, |mut watcher| async {
-        let piece = watcher.next_piece().await?;
-        Some((Ok::<_, std::convert::Infallible>(piece), watcher))
+    watcher.send_position();
+    let chunks = stream::unfold(watcher, |mut watcher| async {
+        let chunk = watcher.next_chunk().await?;
+        Some((Ok::<_, Infallible>(chunk), watcher))
     });
-    let mut response = Response::new(Body::from_stream(pieces));
+    let mut response = Response::new(Body::from_stream(chunks));
     let headers = response.headers_mut();
     let kind = HeaderValue::from_static("text/event-stream");
     headers.insert(header::CONTENT_TYPE, kind);
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    // nginx would otherwise hold events back until its buffer is full.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     mark(&mut response, Some(start));
     Ok(response)
 }
 
-/// Returns where a client that comes back was.
+/// Returns the position of a client that reconnects.
 fn last_event_id(headers: &HeaderMap) -> Option<&str> {
     let id = headers.get("last-event-id")?.to_str().ok()?;
     (!id.is_empty()).then_some(id)
 }
 
-/// Tells whether a stream cannot begin where it was asked to.
+/// Returns true if a stream cannot start at the requested position.
 fn refuses(error: &ChangesError) -> bool {
     matches!(
         error,
-        ChangesError::Forgotten { .. } | ChangesError::OtherHistory { .. }
+        ChangesError::Forgotten { .. }
+            | ChangesError::OtherHistory { .. }
+            | ChangesError::TooManyReplays { .. }
     )
 }
 
-/// One watcher, on the side that sends.
+fn encode(cache: &EventCache, change: Result<Change<Vec<u8>, Blob>, ChangesError>) -> Item {
+    change.map(|change| (change.cursor, cache.encode(change)))
+}
+
+/// The sending side of one watch.
 struct Watcher {
     changes: Changes<Vec<u8>, Blob>,
-    /// What was taken and not sent yet.
+    cache: Arc<EventCache>,
+    /// An item that was taken from `changes` and is not in `output` yet.
     held: Option<Item>,
-    /// Up to where all was sent that is wanted.
+    output: Output,
+    /// Every wanted change up to this position has been sent.
     seen: Position,
-    /// Where a snapshot was cut of which the difference is being sent; it has no end of its own.
+    /// The last id that was sent.
+    told: Position,
+    /// The cursor of the snapshot whose difference is being sent.
     reset: Option<Cursor>,
-    /// What the watcher was told last to come back to.
-    told: Option<Position>,
+    last_sent: Instant,
+    /// When this watch first saw the peer without a quorum.
+    stalled_since: Option<Instant>,
+    /// Whether the stream closes after `output`.
+    ended: bool,
+    socket: Socket,
+    /// Whether a comment was sent to find out if the client is still reading.
+    probed: bool,
     stopping: watch::Receiver<bool>,
     app: Arc<App>,
     _permit: OwnedSemaphorePermit,
 }
 
+/// What woke a watcher.
+enum Wake {
+    Item(Item),
+    Idle,
+    EndOfInput,
+    ClientGone,
+    Stopping,
+}
+
 impl Watcher {
-    /// Waits for what is to be sent next; nothing at the end.
-    async fn next_piece(&mut self) -> Option<Bytes> {
-        if self.told.is_none() {
-            // Tells at once where to come back to, and that there is somebody.
-            return Some(self.place());
-        }
-        let item = match self.held.take() {
-            Some(item) => item,
-            None => match self.wait().await {
-                Waited::Item(item) => item,
-                // Whoever watches goes on with another peer.
-                Waited::Silence if self.app.takes_part().is_err() => return None,
-                Waited::Silence => return Some(self.silence()),
-                Waited::End => return None,
-            },
-        };
-        match item {
-            Ok(change) => Some(self.gather(change)),
-            Err(ChangesError::Lagged(anchor)) => self.reset(anchor).await,
-            // Too slow, or values of another type: what follows would not be complete.
-            Err(_) => None,
-        }
-    }
-
-    async fn wait(&mut self) -> Waited {
-        let (changes, stopping) = (&mut self.changes, &mut self.stopping);
-        let next = timeout(WATCH_ALIVE, changes.next());
-        tokio::select! {
-            // Whoever would tell of the stop is gone: it has stopped.
-            _ = stopping.wait_for(|stopping| *stopping) => Waited::End,
-            item = next => match item {
-                Ok(Some(item)) => Waited::Item(item),
-                Ok(None) => Waited::End,
-                Err(_) => Waited::Silence,
-            },
-        }
-    }
-
-    /// Puts together what is there: `change` and what comes without waiting.
-    fn gather(&mut self, mut change: Change<Vec<u8>, Blob>) -> Bytes {
-        let mut piece = String::new();
+    /// Waits for the next bytes of the response. Returns `None` at its end.
+    async fn next_chunk(&mut self) -> Option<Bytes> {
         loop {
-            let next = self.changes.next().now_or_never().flatten();
-            // All changes of an entry share its cursor: only the last one may say it.
-            let last = !matches!(&next, Some(Ok(next)) if next.cursor == change.cursor);
-            if self.reset != Some(change.cursor) && last {
-                self.reset = None;
-                self.seen.cursor = change.cursor;
-                self.told = Some(self.seen);
-                line(&mut piece, "id", &self.seen.to_string());
+            if let Some(chunk) = self.output.pop() {
+                self.last_sent = Instant::now();
+                return Some(chunk);
             }
-            put(&mut piece, &change);
-            match next {
-                Some(Ok(next)) if piece.len() < WATCH_BYTES => change = next,
-                next => {
-                    self.held = next;
-                    return piece.into();
+            if self.ended {
+                return None;
+            }
+            match self.wait().await {
+                Wake::Item(Ok((cursor, event))) => self.send_changes(cursor, event),
+                Wake::Item(Err(ChangesError::Lagged(anchor))) => self.send_reset(anchor).await?,
+                Wake::Item(Err(error)) => self.end(&interrupted(&error)),
+                Wake::Idle => self.idle(),
+                Wake::EndOfInput => {
+                    self.probed = true;
+                    self.output.push(KEEP_ALIVE);
                 }
+                Wake::ClientGone => return None,
+                Wake::Stopping => self.end(&ApiError::stopping()),
             }
         }
     }
 
-    /// Says that a snapshot took the place of entries; nothing if it is not known of which
-    /// history.
-    async fn reset(&mut self, anchor: Cursor) -> Option<Bytes> {
+    async fn wait(&mut self) -> Wake {
+        if let Some(item) = self.held.take() {
+            // Working off a backlog must not keep Raft from this thread.
+            yield_now().await;
+            return Wake::Item(item);
+        }
+        tokio::select! {
+            change = self.changes.next() => match change {
+                Some(change) => Wake::Item(encode(&self.cache, change)),
+                None => Wake::Stopping,
+            },
+            _ = self.stopping.wait_for(|stopping| *stopping) => Wake::Stopping,
+            () = self.socket.end_of_input(), if !self.probed => Wake::EndOfInput,
+            () = self.socket.reset() => Wake::ClientGone,
+            () = sleep(CHECK) => Wake::Idle,
+        }
+    }
+
+    fn next_without_waiting(&mut self) -> Option<Item> {
+        let change = self.changes.next().now_or_never().flatten()?;
+        Some(encode(&self.cache, change))
+    }
+
+    /// Sends one change and those that are ready after it, up to about one chunk.
+    fn send_changes(&mut self, mut cursor: Cursor, mut event: Bytes) {
+        self.stalled_since = None;
+        let mut bytes = 0;
+        loop {
+            let next = self.next_without_waiting();
+            let last_of_entry = !matches!(&next, Some(Ok((next, _))) if *next == cursor);
+            if self.reset != Some(cursor) && last_of_entry {
+                self.reset = None;
+                self.seen.cursor = cursor;
+                self.send_id();
+            }
+            bytes += event.len();
+            self.output.push(event);
+            match next {
+                Some(Ok(next)) if bytes < CHUNK_BYTES => (cursor, event) = next,
+                next => return self.held = next,
+            }
+        }
+    }
+
+    /// Announces that a snapshot replaced log entries. Returns `None` if its history is unknown.
+    async fn send_reset(&mut self, anchor: Cursor) -> Option<()> {
         if anchor == Cursor::ZERO {
             // The group has another history now.
             let (when, old) = (self.app.group.when(), self.seen.genesis);
@@ -238,71 +266,120 @@ impl Watcher {
             self.seen.genesis = timeout(TIMEOUT, other).await.ok()?.ok()?.genesis?;
         }
         self.reset = Some(anchor);
-        let position = Position::new(self.seen.genesis, anchor);
-        let data = ResetBody {
-            cursor: position.to_string(),
-        };
-        let mut piece = String::new();
-        event(&mut piece, "reset", &data);
-        Some(piece.into())
+        self.send_cursor("reset", Position::new(self.seen.genesis, anchor));
+        Some(())
     }
 
-    /// Says after a silence from where to come back: nothing wanted has happened up to here.
-    fn silence(&mut self) -> Bytes {
+    /// Ends the watch if the peer no longer follows the group, and keeps it alive otherwise.
+    fn idle(&mut self) {
+        if let Err(poisoned) = self.app.takes_part() {
+            return self.end(&poisoned);
+        }
+        match self.app.why() {
+            None => self.stalled_since = None,
+            Some(why) => {
+                let since = self.stalled_since.get_or_insert_with(Instant::now);
+                if since.elapsed() >= WATCH_STALL {
+                    self.send_progress();
+                    return self.end(&stalled(&why));
+                }
+            }
+        }
+        if self.last_sent.elapsed() >= WATCH_ALIVE {
+            self.send_progress();
+        }
+    }
+
+    /// Moves the client's position past entries that it does not want, or sends a comment.
+    fn send_progress(&mut self) {
         let status = self.app.group.status();
-        // What was applied before the queue was seen empty is known to have been sent.
-        self.held = self.changes.next().now_or_never().flatten();
+        // If a live stream is empty after the status was read, all applied changes have been sent.
+        self.held = self.next_without_waiting();
         let same = status.genesis == Some(self.seen.genesis);
-        if same && self.held.is_none() && self.reset.is_none() {
+        if same && self.held.is_none() && self.changes.is_live() && self.reset.is_none() {
             self.seen.cursor = self.seen.cursor.max(status.applied);
         }
-        self.place()
-    }
-
-    /// Says where to come back to, or at least that there is somebody.
-    fn place(&mut self) -> Bytes {
-        // While a difference is being sent, what was told before is the place to come back to.
-        if self.told == Some(self.seen) || self.reset.is_some() {
-            return Bytes::from_static(b": alive\n\n");
+        // During a difference, the client must keep the position from before the reset.
+        if self.told == self.seen || self.reset.is_some() {
+            self.output.push(KEEP_ALIVE);
+        } else {
+            self.send_position();
         }
-        self.told = Some(self.seen);
-        format!("id: {}\n\n", self.seen).into()
+    }
+
+    fn send_position(&mut self) {
+        self.send_id();
+        self.send_cursor("position", self.seen);
+    }
+
+    fn send_id(&mut self) {
+        self.told = self.seen;
+        self.output.push(format!("id: {}\n", self.seen).into());
+    }
+
+    fn send_cursor(&mut self, kind: &str, cursor: Position) {
+        let event = format!("event: {kind}\ndata: {{\"cursor\":\"{cursor}\"}}\n\n");
+        self.output.push(event.into());
+    }
+
+    fn end(&mut self, why: &ApiError) {
+        let event = format!("event: end\ndata: {}\n\n", why.to_json());
+        self.output.push(event.into());
+        self.ended = true;
     }
 }
 
-/// What a watcher waited for.
-enum Waited {
-    Item(Item),
-    /// Nothing, for a while.
-    Silence,
-    End,
+fn stalled(why: &str) -> ApiError {
+    ApiError::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "no_quorum",
+        format!("this peer is not receiving changes: {why}"),
+        "watch another peer from the last id; `quorate status` shows who is missing",
+    )
 }
 
-fn put(piece: &mut String, change: &Change<Vec<u8>, Blob>) {
-    let key = std::str::from_utf8(&change.key).ok();
-    let data = ChangeBody {
-        key,
-        key_base64: key.is_none().then(|| BASE64.encode(&change.key)),
-        value: change
-            .value
-            .as_ref()
-            .map(|Blob(value)| BASE64.encode(value)),
-    };
-    let kind = if change.value.is_some() {
-        "put"
-    } else {
-        "delete"
-    };
-    event(piece, kind, &data);
+/// Explains why the subscription cannot deliver the next change.
+fn interrupted(error: &ChangesError) -> ApiError {
+    match error {
+        ChangesError::Missed(_) => ApiError::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            "too_slow",
+            format!(
+                "the watcher fell too far behind: the limit is {SUBSCRIBER_CHANGES} changes or \
+                 {} MiB",
+                SUBSCRIBER_BYTES >> 20
+            ),
+            "watch again from the last id, and read faster or use a longer prefix",
+        ),
+        ChangesError::TooManyReplays { .. } => ApiError::busy(error),
+        ChangesError::Decoding { reason, .. } => ApiError::foreign(reason),
+        other => params::gone(
+            other.to_string(),
+            "read the state again, then watch from the Quorate-Cursor of that answer",
+        ),
+    }
 }
 
-fn event(piece: &mut String, kind: &str, data: &impl Serialize) {
-    let data = serde_json::to_string(data).expect("these types have only string keys");
-    line(piece, "event", kind);
-    line(piece, "data", &data);
-    piece.push('\n');
+/// Bytes that wait to be sent. Small parts are joined into one chunk, and large ones stay shared.
+#[derive(Default)]
+struct Output {
+    chunks: VecDeque<Bytes>,
+    joined: BytesMut,
 }
 
-fn line(piece: &mut String, name: &str, value: &str) {
-    writeln!(piece, "{name}: {value}").expect("writing to a String cannot fail");
+impl Output {
+    fn push(&mut self, part: Bytes) {
+        if part.len() < CHUNK_BYTES {
+            return self.joined.extend_from_slice(&part);
+        }
+        if !self.joined.is_empty() {
+            self.chunks.push_back(self.joined.split().freeze());
+        }
+        self.chunks.push_back(part);
+    }
+
+    fn pop(&mut self) -> Option<Bytes> {
+        let joined = || (!self.joined.is_empty()).then(|| self.joined.split().freeze());
+        self.chunks.pop_front().or_else(joined)
+    }
 }

@@ -50,6 +50,20 @@ impl App {
                 error => self.write_error(&error),
             });
         }
+        let done = self.commit(write, within).await?;
+        done.ok_or_else(|| self.write_error(&WriteError::<I>::Unknown))
+    }
+
+    /// Sends a write under a name of this peer's. Returns `None` if the write was applied but its
+    /// outcome was too large to keep.
+    pub(crate) async fn commit<I, O>(
+        &self,
+        write: Write<I, O>,
+        within: Duration,
+    ) -> Result<Option<Committed<O>>, ApiError>
+    where
+        WriteError<I>: std::fmt::Display,
+    {
         let began = Instant::now();
         let client = timeout(within, self.own_client()).await;
         let write = write.timeout(within.saturating_sub(began.elapsed()));
@@ -61,13 +75,13 @@ impl App {
             Ok(Err(_)) | Err(_) => return Err(ApiError::no_quorum(self.why())),
         };
         match done {
-            Ok(done) => Ok(done),
+            Ok(done) => Ok(Some(done)),
             // Its caller knows of no client that could be.
             Err(WriteError::Expired { .. }) => {
                 *self.writer.own.lock().await = None;
-                Err(ApiError::busy())
+                Err(ApiError::busy("this peer must register as a client again"))
             }
-            Err(WriteError::Dropped { .. }) => Err(self.write_error(&WriteError::<I>::Unknown)),
+            Err(WriteError::Dropped { .. }) => Ok(None),
             Err(error) => Err(self.write_error(&error)),
         }
     }

@@ -243,6 +243,7 @@ fn cursor(rest: &str) -> Option<(usize, &'static str)> {
 pub(crate) fn code(name: &str) -> u16 {
     match name {
         "OK" => 200,
+        "NOT_MODIFIED" => 304,
         "BAD_REQUEST" => 400,
         "UNAUTHORIZED" => 401,
         "FORBIDDEN" => 403,
@@ -251,6 +252,7 @@ pub(crate) fn code(name: &str) -> u16 {
         "REQUEST_TIMEOUT" => 408,
         "CONFLICT" => 409,
         "GONE" => 410,
+        "PRECONDITION_FAILED" => 412,
         "PAYLOAD_TOO_LARGE" => 413,
         "TOO_MANY_REQUESTS" => 429,
         "INTERNAL_SERVER_ERROR" => 500,

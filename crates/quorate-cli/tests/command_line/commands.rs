@@ -262,3 +262,51 @@ fn a_peer_says_who_it_is_and_stops_in_good_order() {
         1
     );
 }
+
+#[test]
+fn a_printed_cursor_and_a_timeout_with_a_unit_are_accepted() {
+    let world = World::new();
+    let _up = world.alone();
+    let put = world.run(&["put", "a", "1", "--timeout-ms", "1m"]).code(0);
+    let printed = put.out.split_once("at cursor ").unwrap().1;
+    world.run(&["put", "b", "2"]).code(0);
+    let bare = printed.trim().trim_matches(['(', ')']);
+    for cursor in [printed, bare, &bare.replace(", ", "/")] {
+        let watched = world.run(&["watch", "--from", cursor, "--count", "1"]);
+        assert_eq!(watched.code(0).out, "b = 2\n");
+        let got = world.run(&["get", "a", "--consistency", &format!("at_least:{cursor}")]);
+        assert_eq!(got.code(0).out, "1");
+    }
+    let wrong = world.run(&["watch", "--from", "17"]);
+    wrong.fails(2, "is no cursor", "(TERM, INDEX)");
+}
+
+#[test]
+fn cas_swaps_only_the_expected_value() {
+    let world = World::new();
+    let _up = world.alone();
+    let cas = |arguments: &[&str]| world.run(&[&["cas", "a/b"], arguments].concat());
+    let value = || world.run(&["get", "a/b"]).bytes;
+    cas(&["0", "1"]).fails(6, "there is no key \"a/b\"", "--absent");
+    let created = cas(&["--absent", "-1"]).code(0);
+    assert!(created.out.starts_with("a/b written, at cursor ("));
+    cas(&["--absent", "2"]).fails(6, "has the value \"-1\"", "quorate get");
+    let lost = cas(&["0", "2", "--json"]).code(6).json();
+    assert_eq!(
+        (&lost["swapped"], &lost["current"]),
+        (&json!(false), &json!("LTE="))
+    );
+    assert_eq!(value(), b"-1");
+    let file = world.path("file");
+    fs::write(&file, b"\0\xff").unwrap();
+    let file = file.to_str().unwrap();
+    cas(&["-1", "--file", file]).code(0);
+    assert_eq!(value(), b"\0\xff");
+    let swap = ["cas", "a/b", "--expect-file", file, "-"];
+    world.run_with(&swap, b"piped").code(0);
+    cas(&["piped"]).fails(2, "1 given, 2 needed", "--delete");
+    cas(&["piped", "x", "--delete"]).fails(2, "2 given, 1 needed", "--delete");
+    cas(&["-", "-"]).fails(2, "only one value", "--file");
+    assert!(cas(&["piped", "--delete"]).code(0).out.contains("removed"));
+    world.run(&["get", "a/b"]).code(3);
+}

@@ -152,20 +152,15 @@ fn what_is_malformed_is_refused_and_changes_nothing() {
 fn other_addresses_and_methods_are_said_not_to_be_there() {
     let world = World::new();
     let up = world.alone();
-    for path in [
-        "/",
-        "/v1",
-        "/v1/kv",
-        "/v2/kv/k",
-        "/v1/kv/a/b",
-        "/v1/kv/a/cas/b",
-    ] {
+    for path in ["/", "/v1", "/v2/kv/k", "/v1/status/x"] {
         let answer = Request::get(path).send(up.http).unwrap();
         assert_eq!(answer.error(404), "no_such_address", "{path}");
     }
     let wrong = [
         Request::new("POST", "/v1/kv/k"),
-        Request::get("/v1/kv/k/cas"),
+        Request::new("POST", "/v1/kv/cas"),
+        Request::new("POST", "/v1/kv/k%2Fcas"),
+        Request::delete("/v1/kv"),
         Request::put("/v1/status", ""),
         Request::delete("/healthz"),
     ];
@@ -313,4 +308,97 @@ fn beyond_the_machine_a_token_is_needed() {
         .fails(1, "wants a token", "--http-token-file");
     let with = world.run(&[&get[..], &["--http-token-file", &token]].concat());
     assert_eq!(with.code(0).out, "x");
+}
+
+#[test]
+fn a_peer_with_a_token_accepts_any_host() {
+    let world = World::new();
+    let token = world.secret("token", "s3cret\n");
+    let up = world.up(&["--form", "alone", "--http-token-file", &token]);
+    let named = Request::put("/v1/kv/k", "x").header("Host", "store-1:8080");
+    assert_eq!(named.send(up.http).unwrap().error(401), "unauthorized");
+    let named = named.header("Authorization", "Bearer s3cret");
+    assert_eq!(named.send(up.http).unwrap().status, 200);
+    let page = named.header("Origin", "http://store-1:8080");
+    assert_eq!(page.send(up.http).unwrap().error(403), "forbidden");
+    let http = format!("localhost:{}", up.http.port());
+    let get = world.run(&["get", "k", "--http", &http, "--http-token-file", &token]);
+    assert_eq!(get.code(0).out, "x");
+}
+
+#[test]
+fn keys_may_contain_slashes() {
+    let world = World::new();
+    let up = world.alone();
+    for key in ["users/1", "/rooted", "a//b/", "certs/cas", "a/cas/b"] {
+        let path = format!("/v1/kv/{key}");
+        world.run(&["put", key, "one"]).code(0);
+        assert_eq!(Request::get(&path).send(up.http).unwrap().body, b"one");
+        let swap = json!({"expect": "b25l", "value": "dHdv"});
+        let swapped = Request::post(format!("{path}/cas"), &swap).send(up.http);
+        assert_eq!(swapped.unwrap().json()["swapped"], true, "{key}");
+        assert_eq!(world.run(&["get", key]).code(0).out, "two");
+        let put = Request::put(&path, "three").send(up.http).unwrap();
+        assert_eq!(put.json()["existed"], true);
+        let deleted = Request::delete(&path).send(up.http).unwrap();
+        assert_eq!(deleted.json()["existed"], true);
+    }
+    assert_eq!(world.run(&["list"]).code(0).out, "");
+}
+
+#[test]
+fn a_precondition_is_honoured_or_fails_with_412() {
+    let world = World::new();
+    let up = world.alone();
+    let date = "Sat, 29 Oct 1994 19:43:31 GMT";
+    // The method, the header, the status, and the value afterwards. A PUT writes its row number.
+    let steps = [
+        ("PUT", ("If-Match", "*"), 412, None),
+        ("DELETE", ("If-Match", "*"), 412, None),
+        ("DELETE", ("If-None-Match", "*"), 200, None),
+        ("PUT", ("If-None-Match", "*"), 200, Some("3")),
+        ("PUT", ("If-None-Match", "*"), 412, Some("3")),
+        ("PUT", ("If-None-Match", "\"*\""), 412, Some("3")),
+        ("PUT", ("If-Match", "\"tag\""), 412, Some("3")),
+        ("PUT", ("If-Unmodified-Since", date), 412, Some("3")),
+        ("DELETE", ("If-Match", "\"tag\""), 412, Some("3")),
+        ("DELETE", ("If-None-Match", "*"), 412, Some("3")),
+        ("GET", ("If-None-Match", "*"), 304, Some("3")),
+        ("GET", ("If-None-Match", "\"tag\""), 200, Some("3")),
+        ("GET", ("If-Match", "\"tag\""), 412, Some("3")),
+        ("PUT", ("If-Match", "*"), 200, Some("13")),
+        ("DELETE", ("If-Match", "*"), 200, None),
+    ];
+    for (row, (method, (name, condition), status, after)) in steps.into_iter().enumerate() {
+        let mut request = Request::new(method, "/v1/kv/k").header(name, condition);
+        if method == "PUT" {
+            request = request.body(row.to_string());
+        }
+        assert_eq!(request.send(up.http).unwrap().status, status, "row {row}");
+        let got = Request::get("/v1/kv/k").send(up.http).unwrap();
+        let value = (got.status == 200).then_some(&got.body[..]);
+        assert_eq!(value, after.map(str::as_bytes), "row {row}");
+    }
+    let swap = Request::post("/v1/kv/k/cas", &json!({"expect": null, "value": ""}));
+    let refused = swap.header("If-Match", "*").send(up.http).unwrap();
+    assert_eq!(refused.error(412), "precondition_failed");
+}
+
+#[test]
+fn no_answer_may_be_cached_or_sniffed() {
+    let world = World::new();
+    let up = world.alone();
+    for request in [
+        Request::put("/v1/kv/k", "<script>"),
+        Request::get("/v1/kv/k"),
+        Request::get("/v1/kv/absent"),
+        Request::get("/v1/watch"),
+        Request::get("/v1/export"),
+        Request::get("/nowhere"),
+        Request::get("/v1/status").header("Origin", "null"),
+    ] {
+        let head = request.open(up.http).unwrap();
+        assert_eq!(head.header("cache-control"), Some("no-store"));
+        assert_eq!(head.header("x-content-type-options"), Some("nosniff"));
+    }
 }

@@ -42,10 +42,11 @@ fn every_change_comes_once_with_its_cursor() {
     let world = World::new();
     let up = world.alone();
     let mut stream = watch(&up, "");
-    assert_eq!(
-        stream.event().unwrap().id.as_deref(),
-        stream.header("quorate-cursor")
-    );
+    assert_eq!(stream.header("x-accel-buffering"), Some("no"));
+    // The start has data, because some clients drop an event that has only an id.
+    let start = stream.header("quorate-cursor").unwrap().to_owned();
+    let position = event(&start, "position", json!({"cursor": start}));
+    assert_eq!(stream.event(), Some(position));
     let first = put(&up, "a", "1");
     let second = put(&up, "%ff", "2");
     let third = delete(&up, "a");
@@ -114,10 +115,10 @@ fn watchers_are_limited_in_number_and_end_with_the_peer() {
     let mut streams: Vec<Stream> = (0..256).map(|_| watch(&up, "")).collect();
     let refused = Request::get("/v1/watch").send(up.http).unwrap();
     assert_eq!(refused.error(429), "busy");
+    let message = refused.json()["message"].to_string();
+    assert!(message.contains("limit of 256 open watches"), "{message}");
     drop(streams.split_off(200));
-    // A peer notices that a watcher is gone when it has something to tell.
     eventually("there is room again", || {
-        put(&up, "k", "1");
         Request::get("/v1/watch")
             .open(up.http)
             .filter(|stream| stream.status == 200)
@@ -126,8 +127,111 @@ fn watchers_are_limited_in_number_and_end_with_the_peer() {
     assert_eq!(status.code(), Some(0));
     assert!(took.as_secs() < 3, "{took:?}");
     for mut stream in streams {
-        while stream.event().is_some() {}
+        assert_eq!(end(&mut stream)["error"], "stopping");
     }
+}
+
+/// Reads a stream to its end, and returns the reason that it gave.
+fn end(stream: &mut Stream) -> Value {
+    let last = std::iter::from_fn(|| stream.event()).last().unwrap();
+    assert_eq!((last.kind.as_str(), last.id), ("end", None));
+    last.data.unwrap()
+}
+
+#[test]
+fn a_client_that_has_stopped_sending_still_gets_changes() {
+    let world = World::new();
+    let up = world.alone();
+    let mut stream = watch(&up, "");
+    stream.stop_sending();
+    for value in ["1", "2"] {
+        let cursor = put(&up, "k", value);
+        assert_eq!(stream.change().unwrap().id, Some(cursor));
+    }
+}
+
+#[test]
+fn only_the_last_change_of_a_batch_has_an_id() {
+    let world = World::new();
+    let up = world.alone();
+    let mut stream = watch(&up, "");
+    let lines = b"{\"key\":\"a\",\"value\":\"\"}\n{\"key\":\"b\",\"value\":\"\"}";
+    let imported = world.run_with(&["import", "-", "--json"], lines).code(0);
+    assert_eq!(imported.json()["imported"], 2);
+    assert_eq!(stream.change().unwrap().id, None);
+    assert!(stream.change().unwrap().id.is_some());
+}
+
+#[test]
+fn a_watch_is_told_that_its_peer_has_lost_the_quorum() {
+    let world = World::new();
+    let directory = |n: usize| world.path(&format!("peer{n}")).display().to_string();
+    let start = |n| world.up(&["--expect", "3", "--data-dir", &directory(n)]);
+    let mut peers: Vec<Up> = (0..3).map(start).collect();
+    peers.iter().for_each(Up::wait_ready);
+    let before = put(&peers[0], "early", "0");
+    put(&peers[0], "early", "1");
+    let mut stream = watch(&peers[0], "");
+    let http = peers[0].http.to_string();
+    let command = Up::spawn(world.command(&["watch", "--http", &http, "--from", &before]));
+    command.wait_line(|line| line == "early = 1");
+    peers[1].kill();
+    peers[2].kill();
+    let why = end(&mut stream);
+    assert_eq!(why["error"], "no_quorum");
+    command.wait_line(|line| line.contains("ended the watch: this peer is not receiving changes"));
+    // The command resumes once the quorum is back.
+    peers[1] = start(1);
+    peers[0].wait_ready();
+    eventually("a write is acknowledged", || {
+        let answer = Request::put("/v1/kv/late", "2").send(peers[0].http)?;
+        (answer.status == 200).then_some(())
+    });
+    command.wait_line(|line| line == "late = 2");
+}
+
+#[test]
+fn a_slow_watcher_is_told_the_limit_and_not_that_the_peer_is_gone() {
+    let world = World::new();
+    let up = world.alone();
+    let before = put(&up, "first", "0");
+    put(&up, "first", "1");
+    let mut command = Up::spawn(world.command(&["watch", "--from", &before]));
+    command.wait_line(|line| line == "first = 1");
+    command.signal("STOP");
+    // More than the watcher's queue and the socket buffers hold.
+    let large = "x".repeat(1_000_000);
+    for _ in 0..60 {
+        put(&up, "k", &large);
+    }
+    command.signal("CONT");
+    command.wait_line(|line| line.contains("behind: the limit is 65536 changes or 32 MiB"));
+    assert_eq!(command.wait_end().code(), Some(6));
+    let lines = command.lines();
+    assert!(!lines.iter().any(|line| line.contains("is gone")));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn watchers_that_do_not_read_share_their_events() {
+    let world = World::new();
+    let up = world.alone();
+    let resident_mb = || {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", up.pid())).unwrap();
+        let (_, rest) = status.split_once("VmRSS:").unwrap();
+        let kb: u64 = rest.split_whitespace().next().unwrap().parse().unwrap();
+        kb / 1_024
+    };
+    let _stalled: Vec<Stream> = (0..100).map(|_| watch(&up, "")).collect();
+    let mut reading = watch(&up, "");
+    let before = resident_mb();
+    for n in 0..8 {
+        let cursor = put(&up, "k", &n.to_string().repeat(1_000_000));
+        assert_eq!(reading.change().unwrap().id, Some(cursor));
+    }
+    // One private copy of one event per watcher would take 133 MB.
+    let grown = resident_mb().saturating_sub(before);
+    assert!(grown < 120, "{grown} MB");
 }
 
 /// Waits until `peer` misses the one called `id`: as long as it seems to follow, the log is kept

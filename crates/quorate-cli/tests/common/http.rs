@@ -220,14 +220,20 @@ impl Stream {
         }
     }
 
-    /// Waits for the next event that says something: not of an id alone.
+    /// Waits for the next event that says more than a position.
     pub(crate) fn change(&mut self) -> Option<Event> {
         loop {
             let event = self.event()?;
-            if event.data.is_some() {
+            if event.kind != "position" {
                 return Some(event);
             }
         }
+    }
+
+    /// Shuts down the sending side, as `nc` does at the end of its input.
+    pub(crate) fn stop_sending(&self) {
+        let socket = self.reader.get_ref();
+        socket.shutdown(std::net::Shutdown::Write).unwrap();
     }
 
     /// Reads a line across the pieces in which it may come.

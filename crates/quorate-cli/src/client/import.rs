@@ -1,0 +1,287 @@
+//! `import`: writes the keys and values of an export, in batches.
+//!
+//! A regular file is read twice, first to check every line and then to send it. A pipe can be read
+//! only once, so its batches are sent as they fill, and an error says how far the import came.
+
+use std::{
+    fs::File,
+    io::{self, BufReader, Seek as _, SeekFrom},
+    os::fd::AsFd as _,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use clap::Args;
+use hyper::{
+    Method, StatusCode,
+    header::{CONTENT_TYPE, HeaderMap, HeaderValue},
+};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use serde_json::json;
+use tokio::time::sleep;
+
+use crate::{
+    entry::{self, Entry, SHAPE},
+    escape,
+    limits::{IMPORT_BODY, IMPORT_BYTES, IMPORT_ITEMS},
+    outcome::{Code, Failure, Outcome},
+    output::{self, Format, OutputArgs},
+};
+
+use super::{
+    Target,
+    call::{Peer, Question},
+    lines::Lines,
+    print, run, screen,
+};
+
+/// Options of `quorate import`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Each line is {\"key\":TEXT,\"value\":BASE64}, as `quorate export` writes it. Existing keys are
+overwritten, and other keys stay. A file is checked completely before anything is written.
+Input from a pipe is written as it arrives. Each batch is atomic; the whole import is not.
+
+Examples:
+  quorate import backup.jsonl
+  quorate export --group old | quorate import - --group new
+")]
+pub(crate) struct ImportArgs {
+    /// The file to read; - reads stdin.
+    file: PathBuf,
+    #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Between two lines of progress when stderr is not a terminal.
+const REPORT: Duration = Duration::from_secs(2);
+
+/// Before a batch is sent again to a busy peer.
+const BACKOFF: Duration = Duration::from_millis(200);
+
+const NOTHING: &str = "nothing was imported";
+
+/// Imports a file or stdin.
+pub(crate) fn import(args: ImportArgs) -> Outcome {
+    run(async {
+        let input = Input::open(&args.file)?;
+        let total = input.check()?;
+        let mut importer = Importer {
+            peer: args.target.peer().await?,
+            timeout: args.target.timeout_ms,
+            batch: Batch::default(),
+            progress: Progress::new(total),
+            cursor: None,
+        };
+        let ended = importer.import(&input).await;
+        importer.progress.bar.finish_and_clear();
+        ended?;
+        let keys = importer.progress.keys;
+        print(&match args.output.format() {
+            Format::Table => format!("imported {}\n", screen::key_count(keys)),
+            Format::Json | Format::Jsonl => {
+                output::line(&json!({"imported": keys, "cursor": importer.cursor}))
+            }
+        })?;
+        Ok(())
+    })
+}
+
+struct Input {
+    file: File,
+    name: String,
+}
+
+type InputLines<'a> = Lines<BufReader<&'a File>>;
+
+impl Input {
+    fn open(path: &Path) -> Result<Self, Failure> {
+        let (name, file) = if path.as_os_str() == "-" {
+            let stdin = io::stdin().as_fd().try_clone_to_owned();
+            ("stdin".to_owned(), stdin.map(File::from))
+        } else {
+            let name = escape::line(path.as_os_str().as_encoded_bytes());
+            (name, File::open(path))
+        };
+        let file = file.map_err(|error| unreadable(&name, &error))?;
+        Ok(Self { file, name })
+    }
+
+    /// Checks every line of a regular file and returns the number of keys. Leaves a pipe unread.
+    fn check(&self) -> Result<Option<u64>, Failure> {
+        let failed = |error| unreadable(&self.name, &error);
+        if !self.file.metadata().map_err(failed)?.is_file() {
+            return Ok(None);
+        }
+        let start = (&self.file).stream_position().map_err(failed)?;
+        let (mut lines, mut keys) = (self.lines()?, 0);
+        while self.next(&mut lines).map_err(noting(NOTHING))?.is_some() {
+            keys += 1;
+        }
+        (&self.file).seek(SeekFrom::Start(start)).map_err(failed)?;
+        Ok(Some(keys))
+    }
+
+    fn lines(&self) -> Result<InputLines<'_>, Failure> {
+        let lines = Lines::new(BufReader::new(&self.file), IMPORT_BODY);
+        lines.map_err(|error| unreadable(&self.name, &error))
+    }
+
+    fn next(&self, lines: &mut InputLines<'_>) -> Result<Option<Entry>, Failure> {
+        let line = lines.next();
+        let bad_line = |why: String, hint: String| {
+            let (name, number, why) = (&self.name, lines.number(), escape::inert(&why));
+            Failure::new(Code::Failed, format!("{name}, line {number}: {why}"), hint)
+        };
+        let hint = || format!("make each line one {SHAPE} in UTF-8, as `quorate export` does");
+        let line = line.map_err(|error| bad_line(error.to_string(), hint()))?;
+        let entry = line.as_deref().map(Entry::parse).transpose();
+        entry.map_err(|why| match line.as_deref() {
+            Some(entry::CUT_OFF) => bad_line(why, "run `quorate export` again".to_owned()),
+            _ => bad_line(why, hint()),
+        })
+    }
+}
+
+fn unreadable(name: &str, error: &io::Error) -> Failure {
+    Failure::new(
+        Code::Failed,
+        format!("{name} cannot be read: {error}"),
+        "name a text file of JSON lines, or use - to read them from stdin",
+    )
+}
+
+/// Adds a line to an error that says what was imported.
+fn noting(note: &str) -> impl FnOnce(Failure) -> Failure {
+    move |mut failure| {
+        failure.message = format!("{}\n  {note}", failure.message);
+        failure
+    }
+}
+
+struct Importer {
+    peer: Peer,
+    timeout: Duration,
+    batch: Batch,
+    progress: Progress,
+    /// A position at or after the last committed batch.
+    cursor: Option<String>,
+}
+
+#[derive(Default)]
+struct Batch {
+    body: String,
+    keys: usize,
+    last_line: u64,
+}
+
+impl Importer {
+    async fn import(&mut self, input: &Input) -> Result<(), Failure> {
+        let mut lines = input.lines()?;
+        loop {
+            let entry = input.next(&mut lines);
+            let entry = entry.map_err(|failure| noting(&self.progress.summary())(failure))?;
+            let Some(Entry { key, value }) = entry else {
+                return self.flush().await;
+            };
+            if self.batch.body.len() + entry::json_len(&key, &value) >= IMPORT_BYTES {
+                self.flush().await?;
+            }
+            entry::write(&mut self.batch.body, &key, Some(&value));
+            self.batch.body.push('\n');
+            self.batch.keys += 1;
+            self.batch.last_line = lines.number();
+            if self.batch.keys == IMPORT_ITEMS {
+                self.flush().await?;
+            }
+        }
+    }
+
+    async fn flush(&mut self) -> Result<(), Failure> {
+        let batch = std::mem::take(&mut self.batch);
+        if batch.keys == 0 {
+            return Ok(());
+        }
+        self.send(batch.body.into()).await.map_err(|failure| {
+            let note = format!(
+                "the batch up to line {} was not acknowledged; before it, {}; importing again is \
+                 safe",
+                batch.last_line,
+                self.progress.summary()
+            );
+            noting(&note)(failure)
+        })?;
+        self.progress.advance(batch.keys as u64, batch.last_line);
+        Ok(())
+    }
+
+    /// Sends one batch, and repeats it until the timeout while the peer is busy.
+    async fn send(&mut self, body: Bytes) -> Result<(), Failure> {
+        let path = format!("/v1/import?timeout_ms={}", self.timeout.as_millis());
+        let kind = HeaderValue::from_static("application/x-ndjson");
+        let question = Question {
+            method: Method::POST,
+            headers: HeaderMap::from_iter([(CONTENT_TYPE, kind)]),
+            body,
+            ..Question::get(path, self.timeout)
+        };
+        let began = Instant::now();
+        loop {
+            let answer = self.peer.ask_unjudged(question.clone()).await?;
+            if answer.status != StatusCode::TOO_MANY_REQUESTS || began.elapsed() >= self.timeout {
+                self.cursor = answer.judged()?.cursor().map(str::to_owned);
+                return Ok(());
+            }
+            sleep(BACKOFF).await;
+        }
+    }
+}
+
+/// How much has been committed: a bar on a terminal, and an occasional line elsewhere.
+struct Progress {
+    keys: u64,
+    line: u64,
+    total: Option<u64>,
+    bar: ProgressBar,
+    reported: Option<Instant>,
+}
+
+impl Progress {
+    fn new(total: Option<u64>) -> Self {
+        let style = ProgressStyle::with_template(match total {
+            Some(_) => "{bar:30} {human_pos} of {human_len} keys, {eta} left",
+            None => "{human_pos} keys imported",
+        });
+        let bar = ProgressBar::with_draw_target(total, ProgressDrawTarget::stderr());
+        Self {
+            keys: 0,
+            line: 0,
+            total,
+            bar: bar.with_style(style.expect("the templates are valid")),
+            reported: None,
+        }
+    }
+
+    fn advance(&mut self, keys: u64, line: u64) {
+        self.keys += keys;
+        self.line = line;
+        self.bar.set_position(self.keys);
+        let due = self.reported.is_none_or(|at| at.elapsed() >= REPORT);
+        if due && self.bar.is_hidden() {
+            self.reported = Some(Instant::now());
+            let of = self.total.map(|total| format!(" of {total}"));
+            let of = of.unwrap_or_default();
+            output::say(format_args!("keys imported: {}{of}", self.keys));
+        }
+    }
+
+    fn summary(&self) -> String {
+        match self.line {
+            0 => NOTHING.to_owned(),
+            line => format!("everything up to line {line} was imported"),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! `list`: prints keys in order, page by page.
+
+use clap::Args;
+use serde::Deserialize;
+
+use crate::{
+    entry, escape,
+    limits::PAGE_ITEMS_DEFAULT,
+    outcome::{Failure, Outcome},
+    output::{self, Format, OutputArgs},
+};
+
+use super::{
+    Consistency, Target,
+    answer::foreign,
+    call::{Question, parameter},
+    print, run, screen, unprinted,
+};
+
+/// Options of `quorate list`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Keys are ordered by their bytes. A long list is read in pages, so it may include writes that
+happen meanwhile; `quorate export` reads everything at one cursor.
+
+Examples:
+  quorate list
+  quorate list users/ --values
+  quorate list events/ --reverse --limit 10 -o jsonl
+")]
+pub(crate) struct ListArgs {
+    /// Only keys that begin with this.
+    prefix: Option<String>,
+    /// Print each key's value too. JSON output always has the values.
+    #[arg(long)]
+    values: bool,
+    /// Begin at this key.
+    #[arg(long, value_name = "KEY")]
+    start: Option<String>,
+    /// Stop before this key.
+    #[arg(long, value_name = "KEY")]
+    end: Option<String>,
+    /// Print at most this many keys.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    /// List from the highest key to the lowest.
+    #[arg(long)]
+    reverse: bool,
+    #[command(flatten)]
+    consistency: Consistency,
+    #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Deserialize)]
+struct Page {
+    items: Vec<Item>,
+    next: Option<String>,
+    next_base64: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Item {
+    key: Option<String>,
+    key_base64: Option<String>,
+    value: Option<String>,
+}
+
+/// Prints keys.
+pub(crate) fn list(args: ListArgs) -> Outcome {
+    run(async {
+        let peer = args.target.peer().await?;
+        let mut start = args.start.clone().unwrap_or_default().into_bytes();
+        let (limit, mut listed) = (args.limit.unwrap_or(u64::MAX), 0);
+        loop {
+            let path = args.path(&start, (limit - listed).min(PAGE_ITEMS_DEFAULT as u64));
+            let answer = peer.ask(Question::get(path, args.target.timeout_ms)).await;
+            let page: Page = answer?.json()?;
+            let mut text = Vec::new();
+            for item in page.items {
+                args.format(item, listed == 0, &mut text)
+                    .map_err(|why| foreign(&why))?;
+                listed += 1;
+            }
+            if !args.print(&text)? {
+                return Ok(());
+            }
+            if listed >= limit || (page.next.is_none() && page.next_base64.is_none()) {
+                break;
+            }
+            start = entry::key_from(page.next, page.next_base64).map_err(|why| foreign(&why))?;
+        }
+        if args.output.format() == Format::Json {
+            print(if listed == 0 {
+                "{\"items\":[]}\n"
+            } else {
+                "]}\n"
+            })?;
+        }
+        Ok(())
+    })
+}
+
+impl ListArgs {
+    fn path(&self, start: &[u8], limit: u64) -> String {
+        let keys_only = self.output.format() == Format::Table && !self.values;
+        format!(
+            "/v1/kv?timeout_ms={}&limit={limit}&reverse={}&keys_only={keys_only}{}{}{}{}",
+            self.target.timeout_ms.as_millis(),
+            self.reverse,
+            self.consistency.parameter(),
+            parameter("prefix", self.prefix.as_deref().unwrap_or_default()),
+            parameter("start", start),
+            parameter("end", self.end.as_deref().unwrap_or_default()),
+        )
+    }
+
+    fn format(&self, item: Item, first: bool, out: &mut Vec<u8>) -> Result<(), String> {
+        let key = entry::key_from(item.key, item.key_base64)?;
+        let value = item.value.map(|value| entry::decode("value", &value));
+        let value = value.transpose()?;
+        let json = |before: &str, after: &str| {
+            let mut text = before.to_owned();
+            entry::write(&mut text, &key, value.as_deref());
+            (text + after).into_bytes()
+        };
+        out.extend(match (self.output.format(), &value) {
+            (Format::Json, _) => json(if first { "{\"items\":[" } else { "," }, ""),
+            (Format::Jsonl, _) => json("", "\n"),
+            (Format::Table, None) if output::is_terminal() => (escape::line(&key) + "\n").into(),
+            (Format::Table, Some(value)) if output::is_terminal() => {
+                screen::assignment(&key, value).into()
+            }
+            (Format::Table, None) => [&key[..], b"\n"].concat(),
+            (Format::Table, Some(value)) => [&key[..], b" = ", value, b"\n"].concat(),
+        });
+        Ok(())
+    }
+
+    /// Prints a page. Returns false if nobody reads it.
+    fn print(&self, text: &[u8]) -> Result<bool, Failure> {
+        match self.output.format() {
+            Format::Table => output::print_on(text).map_err(|error| unprinted(&error)),
+            Format::Json | Format::Jsonl => print(&String::from_utf8_lossy(text)),
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! A key and its value as JSON, the form that lists, watches, exports and imports share.
+//!
+//! ```text
+//! {"key":"hello","value":"d29ybGQ="}
+//! {"key_base64":"/w==","value":""}      a key that is not UTF-8
+//! ```
+
+use bytes::Bytes;
+use data_encoding::BASE64;
+use serde::Deserialize;
+
+use crate::{blob, limits::KEY};
+
+/// A key and its value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Entry {
+    pub(crate) key: Vec<u8>,
+    pub(crate) value: Bytes,
+}
+
+/// The form of an entry, for hints.
+pub(crate) const SHAPE: &str = r#"{"key":TEXT,"value":BASE64}"#;
+
+/// Unknown fields are refused, because exports of other stores use the same names with other
+/// encodings.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Fields {
+    key: Option<String>,
+    key_base64: Option<String>,
+    value: Option<String>,
+}
+
+/// The last line of an export that was cut off. It makes an import of that export fail.
+pub(crate) const CUT_OFF: &str = r#"{"error":"this export was cut off and is incomplete"}"#;
+
+impl Entry {
+    /// Parses one line and checks that the entry can be written.
+    ///
+    /// # Errors
+    /// A sentence that says what is wrong with the line.
+    pub(crate) fn parse(line: &str) -> Result<Self, String> {
+        let line = line.trim();
+        if line == CUT_OFF {
+            return Err("the export that wrote this input was cut off here".to_owned());
+        }
+        if line.starts_with('[') {
+            return Err("this is a JSON array; `jq -c '.[]'` turns it into JSON lines".to_owned());
+        }
+        if !line.starts_with('{') {
+            return Err("the line is not a JSON object".to_owned());
+        }
+        let fields: Fields = serde_json::from_str(line).map_err(|error| {
+            // The caller knows the real line number.
+            error.to_string().replace(" at line 1 column", " at column")
+        })?;
+        let key = key_from(fields.key, fields.key_base64)?;
+        let value = fields.value.ok_or("\"value\" is missing or null")?;
+        let value = decode("value", &value)?;
+        let (key_bytes, most) = (blob::key_bytes(&key), blob::largest(&key));
+        if key.is_empty() {
+            Err("the key is empty".to_owned())
+        } else if key_bytes > KEY {
+            Err(format!(
+                "the key takes {key_bytes} bytes, and the limit is {KEY}"
+            ))
+        } else if value.len() > most {
+            Err(format!(
+                "the value has {} bytes, and the limit for this key is {most}",
+                value.len()
+            ))
+        } else {
+            let value = value.into();
+            Ok(Self { key, value })
+        }
+    }
+}
+
+/// Returns the key that a JSON object has in one of its two key fields.
+pub(crate) fn key_from(text: Option<String>, base64: Option<String>) -> Result<Vec<u8>, String> {
+    match (text, base64) {
+        (Some(text), None) => Ok(text.into_bytes()),
+        (None, Some(base64)) => decode("key_base64", &base64),
+        (None, None) => Err("\"key\" is missing".to_owned()),
+        (Some(_), Some(_)) => Err("both \"key\" and \"key_base64\" are given".to_owned()),
+    }
+}
+
+/// Decodes the base64 text of the field `name`.
+pub(crate) fn decode(name: &str, text: &str) -> Result<Vec<u8>, String> {
+    let decoded = BASE64.decode(text.as_bytes());
+    decoded.map_err(|error| format!("\"{name}\" is not padded standard base64 ({error})"))
+}
+
+/// Appends the JSON object for a key and its value. A removed key has the value `null`.
+pub(crate) fn write(out: &mut String, key: &[u8], value: Option<&[u8]>) {
+    out.push('{');
+    write_key(out, "key", key);
+    out.push_str(",\"value\":");
+    match value {
+        Some(value) => write_base64(out, value),
+        None => out.push_str("null"),
+    }
+    out.push('}');
+}
+
+/// Returns how many bytes [`write`] appends, without encoding the value.
+pub(crate) fn json_len(key: &[u8], value: &[u8]) -> usize {
+    let mut empty = String::new();
+    write(&mut empty, key, Some(&[]));
+    empty.len() + BASE64.encode_len(value.len())
+}
+
+/// Appends the field `name` with a key as text, or the field `name_base64` if it is not UTF-8.
+pub(crate) fn write_key(out: &mut String, name: &str, key: &[u8]) {
+    out.push('"');
+    out.push_str(name);
+    match std::str::from_utf8(key) {
+        Ok(text) => {
+            out.push_str("\":");
+            out.push_str(&serde_json::to_string(text).expect("a string always serializes"));
+        }
+        Err(_) => {
+            out.push_str("_base64\":");
+            write_base64(out, key);
+        }
+    }
+}
+
+fn write_base64(out: &mut String, bytes: &[u8]) {
+    // Room for the end of the object and of its line avoids doubling a large buffer.
+    out.reserve(BASE64.encode_len(bytes.len()) + 8);
+    out.push('"');
+    BASE64.encode_append(bytes, out);
+    out.push('"');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_is_parsed_as_it_was_written() {
+        let keys: [&[u8]; 4] = [b"k", b"\xff\0", b"\"\n\\", "\u{e9}".as_bytes()];
+        for key in keys {
+            for value in [&b""[..], b"a", b"\0\xff\r\n"] {
+                let mut line = String::new();
+                write(&mut line, key, Some(value));
+                assert_eq!(line.len(), json_len(key, value));
+                let entry = Entry::parse(&line).unwrap();
+                assert_eq!((&entry.key[..], &entry.value[..]), (key, value));
+            }
+        }
+    }
+
+    #[test]
+    fn a_bad_line_is_refused_with_the_cause() {
+        for (line, cause) in [
+            (r#"["k",null,""]"#, "JSON array"),
+            ("# comment", "not a JSON object"),
+            (r#"{"key":"k","value":"""#, "at column 21"),
+            (r#"{"key":"k"}"#, "\"value\" is missing"),
+            (r#"{"key":"k","value":null}"#, "missing or null"),
+            (r#"{"value":""}"#, "\"key\" is missing"),
+            (r#"{"key":"","value":""}"#, "the key is empty"),
+            (r#"{"key":"k","key_base64":"aw==","value":""}"#, "both"),
+            (r#"{"key":"k","value":"hello"}"#, "base64"),
+            (r#"{"key":"aw==","value":"","version":1}"#, "version"),
+            (CUT_OFF, "was cut off"),
+        ] {
+            let error = Entry::parse(line).unwrap_err();
+            assert!(error.contains(cause), "{line}: {error}");
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! A TCP connection that the HTTP server and a watch can both observe.
+//!
+//! The server answers clients that shut down their sending side after the request, so it does not
+//! read while it responds and notices a closed connection only when a write fails. A watch may not
+//! write for seconds. It keeps a clone of the socket to free its slot as soon as the client goes.
+
+use std::{
+    future::pending,
+    io::{self, IoSlice},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use tokio::{
+    io::{AsyncRead, AsyncWrite, Interest, ReadBuf},
+    net::TcpStream,
+};
+
+/// An accepted connection. It closes when the last clone is dropped.
+#[derive(Clone, Debug)]
+pub(super) struct Socket(Arc<TcpStream>);
+
+impl Socket {
+    pub(super) fn new(stream: TcpStream) -> Self {
+        // Responses are small, and Nagle's algorithm would delay them by tens of milliseconds.
+        stream.set_nodelay(true).unwrap_or_default();
+        Self(Arc::new(stream))
+    }
+
+    /// Waits until the client has stopped sending. The client may still be reading: only a write
+    /// can tell, because a closed socket answers it with a reset. Cancel-safe.
+    pub(super) async fn end_of_input(&self) {
+        if let Ok(1..) = self.0.peek(&mut [0]).await {
+            // A pipelined request hides the end of the input.
+            pending().await
+        }
+    }
+
+    /// Waits until the connection has been reset. Cancel-safe.
+    pub(super) async fn reset(&self) {
+        drop(self.0.ready(Interest::ERROR).await);
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        loop {
+            ready!(self.0.poll_read_ready(cx))?;
+            match self.0.try_read_buf(buffer) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                read => return Poll::Ready(read.map(drop)),
+            }
+        }
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        loop {
+            ready!(self.0.poll_write_ready(cx))?;
+            match self.0.try_write_vectored(slices) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                written => return Poll::Ready(written),
+            }
+        }
+    }
+
+    /// Without vectored writes, hyper would copy each shared event into a buffer per connection.
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    /// hyper drops the connection right after this call, which closes the socket.
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}

@@ -1,0 +1,132 @@
+//! `quorate export` and `quorate import`.
+
+use std::{
+    fs,
+    io::{BufRead as _, BufReader, Read as _},
+    process::{Child, ChildStdout, Stdio},
+};
+
+use crate::common::{Ran, Request, Up, World};
+
+fn put(up: &Up, key: &str, value: impl Into<Vec<u8>>) {
+    let put = Request::put(format!("/v1/kv/{key}"), value);
+    assert_eq!(put.send(up.http).unwrap().status, 200);
+}
+
+fn import_file(world: &World, bytes: &[u8]) -> Ran {
+    let path = world.path("input.jsonl");
+    fs::write(&path, bytes).unwrap();
+    world.run(&["import", path.to_str().unwrap()])
+}
+
+fn lines(count: usize) -> String {
+    let line = |n| format!("{{\"key\":\"k{n:05}\",\"value\":\"MQ==\"}}\n");
+    (0..count).map(line).collect()
+}
+
+#[test]
+fn an_export_is_imported_unchanged() {
+    let (from, to) = (World::new(), World::new());
+    let (source, _target) = (from.alone(), to.alone());
+    put(&source, "a/%22%0A", *b"\0\xff");
+    put(&source, "a/%ff", "");
+    put(&source, "largest", vec![7; (1 << 20) - 15 - 7]);
+    let some = from.run(&["export", "a/"]).code(0);
+    let wanted = "{\"key\":\"a/\\\"\\n\",\"value\":\"AP8=\"}\n\
+                  {\"key_base64\":\"YS//\",\"value\":\"\"}\n";
+    assert_eq!(some.out, wanted);
+    assert!(some.err.starts_with("exported 2 keys at cursor "));
+    import_file(&from, lines(4_500).as_bytes()).code(0);
+    let all = from.run(&["export"]).code(0).bytes;
+    let imported = import_file(&to, &all).code(0);
+    assert_eq!(imported.out, "imported 4503 keys\n");
+    assert!(imported.err.contains(" of 4503"), "{}", imported.err);
+    assert!(to.run(&["export"]).code(0).bytes == all);
+    assert_eq!(import_file(&to, b"").code(0).out, "imported 0 keys\n");
+}
+
+/// Starts an export of 20 values that is larger than all buffers, and reads its first line.
+fn paused_export(world: &World, up: &Up) -> (Child, BufReader<ChildStdout>, String) {
+    for n in 0..20 {
+        put(up, &format!("{n:02}"), vec![0; 1_000_000]);
+    }
+    let mut command = world.command(&["export"]);
+    let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut export = command.spawn().unwrap();
+    let mut out = BufReader::new(export.stdout.take().unwrap());
+    let mut text = String::new();
+    out.read_line(&mut text).unwrap();
+    (export, out, text)
+}
+
+#[test]
+fn an_export_does_not_see_writes_that_happen_meanwhile() {
+    let world = World::new();
+    let up = world.alone();
+    let (mut export, mut out, mut text) = paused_export(&world, &up);
+    world.run(&["delete", "19"]).code(0);
+    put(&up, "20", "new");
+    out.read_to_string(&mut text).unwrap();
+    assert!(export.wait().unwrap().success());
+    assert_eq!(text.lines().count(), 20);
+    assert!(text.lines().last().unwrap().starts_with("{\"key\":\"19\""));
+}
+
+#[test]
+fn an_export_that_is_cut_off_fails_and_cannot_be_imported() {
+    let world = World::new();
+    let mut up = world.alone();
+    let (export, mut out, mut text) = paused_export(&world, &up);
+    up.kill();
+    out.read_to_string(&mut text).unwrap();
+    let ended = export.wait_with_output().unwrap();
+    assert_eq!(ended.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&ended.stderr).contains("the export is incomplete"));
+    import_file(&world, text.as_bytes()).fails(1, "was cut off", "nothing was imported");
+}
+
+#[test]
+fn a_bad_line_in_a_file_is_named_before_anything_is_written() {
+    let world = World::new();
+    let _up = world.alone();
+    let input = lines(2_500) + "\n{\"key\":\"k\",\"value\":\"plain text\"}\n";
+    let refused = import_file(&world, input.as_bytes());
+    refused.fails(1, "line 2502: \"value\" is not", "nothing was imported");
+    assert_eq!(world.run(&["list"]).code(0).out, "");
+    // A pipe cannot be read twice, so the error says what was written.
+    let piped = world.run_with(&["import", "-"], input.as_bytes());
+    piped.fails(1, "stdin, line 2502", "up to line 2000 was imported");
+    assert_eq!(world.run(&["list"]).code(0).out.lines().count(), 2_000);
+    let missing = world.run(&["import", "no-such-file"]);
+    missing.fails(1, "no-such-file cannot be read", "JSON lines");
+}
+
+#[test]
+fn files_saved_on_windows_are_imported() {
+    let world = World::new();
+    let _up = world.alone();
+    let line = "{\"key\":\"caf\u{e9}\",\"value\":\"MQ==\"}";
+    let text = format!("\u{feff}\r\n{line}\r\n\r\n");
+    let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [text.into_bytes(), utf16] {
+        assert_eq!(import_file(&world, &bytes).code(0).out, "imported 1 key\n");
+        assert_eq!(world.run(&["export"]).code(0).out, format!("{line}\n"));
+        world.run(&["delete", "caf\u{e9}"]).code(0);
+    }
+}
+
+/// The reply to a batch carries the values that it replaces, and these do not fit into one.
+#[test]
+fn a_batch_may_overwrite_large_values_through_any_peer() {
+    let world = World::new();
+    let peers = world.group(3);
+    for peer in &peers {
+        for n in 0..3 {
+            put(peer, &format!("k{n:05}"), vec![0; 700_000]);
+        }
+        let http = peer.http.to_string();
+        let import = ["import", "-", "--http", &http];
+        world.run_with(&import, lines(3).as_bytes()).code(0);
+        assert_eq!(world.run(&["export"]).code(0).out, lines(3));
+    }
+}

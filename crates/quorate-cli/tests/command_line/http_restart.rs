@@ -1,0 +1,49 @@
+//! What clients see after a peer with a data directory restarts.
+
+use crate::common::{Request, Up, World};
+
+fn start(world: &World, number: usize, flags: &[&str]) -> Up {
+    let directory = world.path(&format!("peer{number}"));
+    world.up(&[flags, &["--data-dir", directory.to_str().unwrap()]].concat())
+}
+
+#[test]
+fn a_watch_resumes_from_before_the_checkpoint_after_a_restart() {
+    let world = World::new();
+    let mut up = start(&world, 0, &["--form", "alone"]);
+    up.wait_ready();
+    let seen = world.run(&["put", "seen", "1", "--json"]).code(0).json();
+    world.run(&["put", "missed", "2"]).code(0);
+    let checkpoint = ["checkpoint", "create", "--timeout-ms", "1m"];
+    world.run(&checkpoint).code(0);
+    up.stop("TERM");
+    let up = start(&world, 0, &[]);
+    up.wait_ready();
+    world.run(&["put", "later", "3"]).code(0);
+    let from = seen["cursor"].as_str().unwrap();
+    let watched = world.run(&["watch", "--from", from, "--count", "2"]);
+    assert_eq!(watched.code(0).out, "missed = 2\nlater = 3\n");
+}
+
+#[test]
+fn a_restart_without_a_quorum_never_denies_an_acknowledged_key() {
+    let world = World::new();
+    let founder = |number| start(&world, number, &["--expect", "3"]);
+    let mut peers: Vec<Up> = (0..3).map(founder).collect();
+    peers.iter().for_each(Up::wait_ready);
+    let put = Request::put("/v1/kv/colour", "teal").send(peers[0].http);
+    assert_eq!(put.unwrap().status, 200);
+    peers.iter_mut().rev().for_each(Up::kill);
+    let alone = founder(0);
+    alone.wait_line(|line| line.contains("quorum"));
+    let local = |command: &[&str], timeout| {
+        let http = alone.http.to_string();
+        let flags = ["--consistency", "local", "--timeout-ms", timeout];
+        world.run(&[command, &flags, &["--http", &http]].concat())
+    };
+    for command in [&["get", "colour"][..], &["list"], &["export"]] {
+        local(command, "300").fails(4, "has not caught up", "quorate status");
+    }
+    let _second = founder(1);
+    assert_eq!(local(&["get", "colour"], "1m").code(0).out, "teal");
+}
