@@ -47,7 +47,7 @@ pub struct Checkpointer {
     /// Whether the newest catalog may be another one than `catalog`.
     doubt: bool,
     pub(crate) flight: Flight,
-    _lock: Option<DirLock>,
+    lock: Option<DirLock>,
 }
 
 /// What an opening found.
@@ -96,7 +96,7 @@ impl Checkpointer {
             catalogs: BTreeMap::new(),
             doubt: true,
             flight: Flight::default(),
-            _lock: lock,
+            lock,
         }
     }
 
@@ -187,6 +187,18 @@ impl Checkpointer {
             self.commit(next).await?;
         }
         Ok(newer.iter().map(|checkpoint| checkpoint.id).collect())
+    }
+
+    /// Frees the few blocks that no checkpoint needs: the previous catalog and the text of the lock
+    /// file. On a full volume they are room for [`Checkpointer::duplicate_latest`]. Cancel-safe.
+    pub async fn release_spare_space(&mut self) {
+        if let Some(lock) = &self.lock {
+            lock.clear();
+        }
+        // While the newest catalog is in doubt, an older one may be the one that counts.
+        if self.settle().await.is_ok() {
+            self.forget_catalogs(self.catalog.generation).await;
+        }
     }
 
     fn find(&self, id: CheckpointId) -> Result<usize, ChangeError> {

@@ -105,6 +105,14 @@ pub fn is_denied(error: &(dyn Error + 'static)) -> bool {
     })
 }
 
+/// Returns true if the cause of an error is a full volume or an exhausted quota.
+pub fn is_out_of_space(error: &(dyn Error + 'static)) -> bool {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+    let causes = iter::successors(Some(error), |&error| error.source());
+    let mut of_system = causes.filter_map(|cause| cause.downcast_ref::<io::Error>());
+    of_system.any(|error| matches!(error.kind(), StorageFull | QuotaExceeded))
+}
+
 /// A checkpoint cannot be called that.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -42,7 +42,9 @@ mod checkpoint;
 mod checkpointer;
 mod collect;
 mod create;
+mod duplicate;
 mod error;
+mod fallback;
 mod flight;
 mod hash;
 mod latest;
@@ -61,7 +63,7 @@ pub use collect::Collected;
 pub use create::{Part, Progress};
 pub use error::{
     ChangeError, CreateError, IdentifierError, LatestError, RestoreError, Unusable, VaultError,
-    is_denied,
+    is_denied, is_out_of_space,
 };
 pub use latest::{Latest, Parts, Skipped, Wanted};
 pub use rebuild::{Rebuilt, rebuild_catalog, rebuild_catalog_local};

@@ -16,7 +16,7 @@ use object_store::local::LocalFileSystem;
 
 use crate::{
     error::{Unusable, VaultError},
-    objects::{CATALOG, CHUNK, MANIFEST, Name},
+    objects::{CATALOG, CHUNK, MANIFEST, Name, Objects},
     vault::Vault,
 };
 
@@ -43,7 +43,10 @@ pub(crate) fn vault(dir: &Path) -> Result<Vault, VaultError> {
         object: place.clone(),
         source,
     })?;
-    Ok(Vault::over(Arc::new(store.with_fsync(true)), place))
+    let objects = Objects::new(Arc::new(store.with_fsync(true)), &place);
+    Ok(Vault {
+        objects: objects.in_directory(dir),
+    })
 }
 
 fn failed(path: &Path, doing: &'static str) -> impl FnOnce(io::Error) -> VaultError {
@@ -77,20 +80,27 @@ pub(crate) fn make_directory(dir: &Path) -> Result<(), VaultError> {
 }
 
 #[cfg(unix)]
-fn sync_directory(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
 /// Elsewhere a directory cannot be opened to be synced; its file system has a journal of names.
 #[cfg(not(unix))]
-fn sync_directory(_: &Path) -> io::Result<()> {
+pub(crate) fn sync_directory(_: &Path) -> io::Result<()> {
     Ok(())
 }
 
 /// A directory that nobody else writes checkpoints to, as long as this lives.
 #[derive(Debug)]
 pub(crate) struct DirLock {
-    _file: File,
+    file: File,
+}
+
+impl DirLock {
+    /// Frees the block that holds the process id, which only error messages use.
+    pub(crate) fn clear(&self) {
+        self.file.set_len(0).unwrap_or_default();
+    }
 }
 
 /// Locks a directory for writing; the error of who comes second names the directory.
@@ -118,7 +128,7 @@ pub(crate) fn lock(dir: &Path) -> Result<DirLock, VaultError> {
     let told = file.set_len(0).and_then(|()| file.rewind());
     let told = told.and_then(|()| writeln!(file, "{}", std::process::id()));
     told.unwrap_or_default();
-    Ok(DirLock { _file: file })
+    Ok(DirLock { file })
 }
 
 /// What became of the files that killed writes had left.

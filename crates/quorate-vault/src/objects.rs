@@ -24,7 +24,7 @@ use futures::{StreamExt, future::BoxFuture};
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::{error::Unusable, hash::Digest, limits};
+use crate::{error::Unusable, fallback, hash::Digest, limits};
 
 /// The directories of a vault.
 pub(crate) const CATALOG: &str = "catalog";
@@ -75,6 +75,8 @@ pub(crate) struct Objects {
     store: Arc<dyn ObjectStore>,
     /// What people call the store.
     place: Arc<str>,
+    /// The directory of a local store, for the fallbacks.
+    directory: Option<Arc<std::path::Path>>,
     /// What a reader found to be bad, for the writer: it shares that no more.
     ///
     /// Chunks by themselves, and manifests of which nothing could be made: whoever reads stops at
@@ -87,8 +89,16 @@ impl Objects {
         Self {
             store,
             place: Arc::from(place),
+            directory: None,
             suspects: Arc::default(),
         }
+    }
+
+    /// Records that the store is this local directory.
+    pub(crate) fn in_directory(mut self, directory: &std::path::Path) -> Self {
+        let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+        self.directory = Some(absolute.into());
+        self
     }
 
     pub(crate) fn place(&self) -> String {
@@ -109,8 +119,14 @@ impl Objects {
     pub(crate) async fn list(&self, directory: &str) -> Result<BTreeMap<Name, u64>, Unusable> {
         // Not `list`, which would also look into directories that somebody has put there.
         let path = Path::from(directory);
-        let listed = self.store.list_with_delimiter(Some(&path));
-        let listed = listed.await.map_err(|source| Unusable::Unread {
+        let listed = self.store.list_with_delimiter(Some(&path)).await;
+        if listed.is_err()
+            && let Some(vault) = &self.directory
+            && let Ok(objects) = fallback::list(vault, directory)
+        {
+            return Ok(objects);
+        }
+        let listed = listed.map_err(|source| Unusable::Unread {
             object: format!("{}/{directory}", self.place),
             source,
         })?;
@@ -203,10 +219,14 @@ impl Objects {
         mode: PutMode,
     ) -> BoxFuture<'static, object_store::Result<()>> {
         let store = Arc::clone(&self.store);
+        let linked_in = self.directory.clone().filter(|_| mode == PutMode::Create);
         Box::pin(async move {
             let path = name.path();
-            let put = store.put_opts(&path, bytes.into(), mode.into());
-            put.await.map(|_| ())
+            let put = store.put_opts(&path, bytes.clone().into(), mode.into());
+            match (put.await, linked_in) {
+                (Err(error), Some(vault)) => fallback::create(&vault, name, &bytes, error),
+                (put, _) => put.map(|_| ()),
+            }
         })
     }
 

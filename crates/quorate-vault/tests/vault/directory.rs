@@ -4,7 +4,7 @@ use std::fs;
 
 use quorate_vault::{Checkpointer, Vault, VaultError, rebuild_catalog_local};
 
-use crate::place::{Place, make};
+use crate::place::{Place, ids, latest, make};
 
 #[tokio::test]
 async fn a_directory_has_one_writer_at_a_time() {
@@ -83,4 +83,53 @@ async fn what_killed_writes_have_left_is_swept() {
         }
     }
     assert_eq!(opened.bytes_in_use, bytes);
+}
+
+#[tokio::test]
+#[cfg(unix)]
+async fn file_names_that_are_no_object_paths_are_skipped() {
+    let place = Place::local();
+    let mut writer = place.open().await;
+    make(&mut writer, 1, &["a"]).await;
+    drop(writer);
+    let strays = ["catalog", "manifest", "chunk"].map(|below| place.file(below).join("Icon\r"));
+    for stray in &strays {
+        fs::write(stray, "").expect("it writes");
+    }
+    let mut writer = place.open().await;
+    make(&mut writer, 2, &["b"]).await;
+    make(&mut writer, 3, &["c"]).await;
+    assert_eq!(writer.gc(&[]).await.expect("it collects").removed.len(), 1);
+    let (_, words) = latest(&place.vault()).await.loaded.expect("it loads");
+    assert_eq!(words, ["c"]);
+    assert!(strays.iter().all(|stray| stray.exists()));
+}
+
+#[tokio::test]
+async fn a_duplicate_shares_all_parts_and_replaces_the_older_checkpoint() {
+    let place = Place::local();
+    let mut writer = place.open().await;
+    assert_eq!(writer.duplicate_latest().await.expect("it is empty"), None);
+    make(&mut writer, 1, &["a"]).await;
+    let original = make(&mut writer, 2, &["b", "c"]).await;
+    writer.release_spare_space().await;
+    assert_eq!(place.names("catalog").await.len(), 1);
+    let duplicate = writer.duplicate_latest().await.expect("it is intact");
+    assert_eq!(duplicate.expect("there is one").about, original.about);
+    writer.gc(&[]).await.expect("it collects");
+    assert_eq!(ids(writer.list()), [2, 3]);
+    assert_eq!(place.names("chunk").await.len(), 2);
+    let (_, words) = latest(&place.vault()).await.loaded.expect("it loads");
+    assert_eq!(words, ["b", "c"]);
+}
+
+#[tokio::test]
+async fn a_damaged_checkpoint_is_not_duplicated() {
+    let place = Place::local();
+    let mut writer = place.open().await;
+    make(&mut writer, 1, &["a"]).await;
+    let chunk = place.names("chunk").await.remove(0);
+    place.write(&chunk, "b").await;
+    assert!(writer.duplicate_latest().await.is_err());
+    assert_eq!(ids(writer.list()), [1]);
 }
