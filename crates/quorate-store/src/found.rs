@@ -1,12 +1,13 @@
 //! What recovery has read of a directory, and what it makes of it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_core::{Body, Canary, Cursor, GroupId, Index, Planted, RecoveredGroup};
 
 use crate::{
     file::{FileOp, FileRequest, Requests},
+    gap::FindCheckpoint,
     link::Links,
     mirror::Mirror,
     record::Position,
@@ -119,19 +120,29 @@ impl Found {
     }
 
     /// Replays what could not be before, and names all damage; where the log was hurt, notes how
-    /// far it had gone.
-    pub(crate) fn judge(&mut self, planted: Planted) -> (Verdict, Vec<Damage>) {
+    /// far it had gone. A gap that a checkpoint closes is named too, but costs no entry after it.
+    pub(crate) fn judge(
+        &mut self,
+        planted: Planted,
+        find: &mut FindCheckpoint<'_>,
+    ) -> (Verdict, Vec<Damage>) {
         let verdict = self.scan.verdict(self.superblock.seal);
         self.links = self.scan.take_links();
         for (number, batches) in std::mem::take(&mut self.unjudged) {
             self.replay(number, batches, verdict.torn);
         }
         let astray = verdict.damage.iter().filter(|bad| bad.astray);
-        for group in astray.filter_map(|bad| bad.group) {
-            self.replay.doubt(group);
+        let astray: BTreeSet<GroupId> = astray.filter_map(|bad| bad.group).collect();
+        for group in &astray {
+            self.replay.doubt(*group);
         }
         let mut holes: BTreeMap<GroupId, Index> = BTreeMap::new();
         for (group, facts) in &mut self.superblock.groups {
+            let first_missing = self.replay.hole(*group, self.known, facts);
+            // Records of another log may be among those after the gap, so none of them is trusted.
+            if let Some(genesis) = facts.genesis.filter(|_| !astray.contains(group)) {
+                self.replay.close_gap(*group, genesis, find);
+            }
             let whole = self.replay.whole(*group);
             let hole = self.replay.hole(*group, self.known, facts);
             let doubtful = verdict.damaged_upto > self.known
@@ -145,8 +156,8 @@ impl Found {
                 floor = Some(Cursor::new(term, Index(u64::MAX)));
             }
             facts.floor = floor.filter(|_| !planted.has(Canary::DamageIsTornTail));
-            if hole.is_some() || doubtful {
-                holes.insert(*group, hole.unwrap_or(whole.index.next()));
+            if first_missing.is_some() || doubtful {
+                holes.insert(*group, first_missing.unwrap_or(whole.index.next()));
             }
         }
         let mut damage = Vec::new();

@@ -142,7 +142,7 @@ pub fn inspect<E: From<RecoveryError>>(
             segment.bytes = found.scan.length(segment.number);
         }
     }
-    let (verdict, damage) = found.judge(Planted::default());
+    let (verdict, damage) = found.judge(Planted::default(), &mut |_| None);
     inspection.damage = damage;
     inspection.torn = verdict.torn.map(|at| {
         let is_own = |segment: &&SegmentFound| !segment.left_over && !segment.foreign;

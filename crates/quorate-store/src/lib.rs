@@ -16,6 +16,7 @@ mod batch;
 pub mod file;
 mod flight;
 mod found;
+mod gap;
 pub mod inspection;
 pub mod limits;
 mod link;
@@ -34,13 +35,16 @@ pub mod store;
 pub mod superblock;
 
 pub use file::{FileDone, FileError, FileId, FileOp, FileOpId, FileRequest, FileResult, Listed};
+pub use gap::{FindCheckpoint, LogGap};
 pub use inspection::{GroupFound, Inspection, SegmentFound, inspect, segment_number};
 pub use link::Link;
 pub use memory::{Fate, MemoryFiles, Unsynced};
 pub use memory_store::{MemoryStore, recover};
 pub use reading::Reading;
 pub use record::Position;
-pub use recovery::{Opened, Recovery, RecoveryError, StoreOptions, recover_with};
+pub use recovery::{
+    Opened, Recovery, RecoveryError, StoreOptions, recover_with, recover_with_checkpoints,
+};
 pub use replay::genesis_entry;
 pub use report::{Damage, Report, Torn};
 pub use store::{DiskCompletion, Store, StoreEffects};

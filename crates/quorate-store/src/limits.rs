@@ -10,6 +10,16 @@ use quorate_core::limits::COPIED_LOG;
 /// smaller ones cost a file creation and a directory sync more often.
 pub const SEGMENT_BYTES: u64 = 4 << 20;
 
+/// Bytes of a segment on a volume that is almost full: a few file system blocks.
+pub const MIN_SEGMENT_BYTES: u64 = 64 << 10;
+
+/// Returns the segment size for a volume with `free` bytes left.
+///
+/// A segment is allocated whole and freed whole, so it may take a sixteenth of the free space.
+pub fn segment_bytes(free: u64) -> u64 {
+    (free / 16).clamp(MIN_SEGMENT_BYTES, SEGMENT_BYTES)
+}
+
 /// Bytes of the longest segment there can be: one that was not full took a last batch, and that a
 /// last operation, of the largest entry. A file with more is none of ours.
 pub const LONGEST_SEGMENT: u64 =

@@ -137,6 +137,13 @@ impl MemoryFiles {
         (request.id, self.carry_out(request.op))
     }
 
+    /// Returns how many bytes the files with a name hold. Unlike [`Self::bytes`], this leaves out a
+    /// removed file that a crash could bring back.
+    pub fn named_bytes(&self) -> u64 {
+        let named = self.names.values().filter_map(|id| self.contents.get(id));
+        named.map(|content| content.length).sum()
+    }
+
     /// Returns how many bytes the files hold, those without a name but open included.
     pub fn bytes(&self) -> u64 {
         self.contents.values().map(|content| content.length).sum()

@@ -16,7 +16,8 @@
 //!   it goes when the log that is synced has got there. The damaged log is removed, but set aside
 //!   if it is that of a voter that is alone, which has no others to get anything from, or may be:
 //!   what the log says of its voters is damaged. So it is if parts could not be read: another time
-//!   the device may give them.
+//!   the device may give them. If the caller has a checkpoint that covers the hole, the log starts
+//!   after that checkpoint instead and keeps its end (see [`LogGap`](crate::LogGap)).
 //! * **Both copies of the superblock bad or gone**: the ballot is forgotten, so this life of the
 //!   directory is over, and another incarnation begins, which nobody has a promise of. The log is
 //!   set aside under other names, for a peer that was alone has no other copy.
@@ -43,6 +44,7 @@ use crate::{
         Awaited, FileDone, FileError, FileOp, FileOpId, FileRequest, FileResult, Listed, Requests,
     },
     found::Found,
+    gap::FindCheckpoint,
     limits,
     mirror::{self, Mirror, Progress},
     reading::Reading,
@@ -119,14 +121,27 @@ pub enum RecoveryError {
 /// As [`Recovery::completed`].
 pub fn recover_with(
     options: StoreOptions,
+    execute: impl FnMut(FileRequest) -> (FileOpId, FileResult),
+) -> Result<Opened, RecoveryError> {
+    recover_with_checkpoints(options, execute, &mut |_| None)
+}
+
+/// Starts a store like [`recover_with`], and calls `find` for each gap in a damaged log.
+///
+/// # Errors
+///
+/// As [`Recovery::completed`].
+pub fn recover_with_checkpoints(
+    options: StoreOptions,
     mut execute: impl FnMut(FileRequest) -> (FileOpId, FileResult),
+    find: &mut FindCheckpoint<'_>,
 ) -> Result<Opened, RecoveryError> {
     let mut requests = Vec::new();
     let mut recovery = Recovery::new(options, &mut requests);
     while !requests.is_empty() {
         for request in std::mem::take(&mut requests) {
             let (id, result) = execute(request);
-            if let Some(ended) = recovery.completed(id, result, &mut requests) {
+            if let Some(ended) = recovery.completed_with(id, result, &mut requests, find) {
                 return ended;
             }
         }
@@ -162,6 +177,8 @@ enum Phase {
     Superblocks,
     Ending,
     Segment,
+    /// All segments are read and have yet to be judged.
+    Read,
     Mending,
     Booting,
     Clearing,
@@ -198,7 +215,18 @@ impl Recovery {
         result: FileResult,
         out: &mut Vec<FileRequest>,
     ) -> Option<Result<Opened, RecoveryError>> {
-        let ended = match self.advance(id, result, out) {
+        self.completed_with(id, result, out, &mut |_| None)
+    }
+
+    /// Takes a result like [`Recovery::completed`], and calls `find` for each gap in a damaged log.
+    pub fn completed_with(
+        &mut self,
+        id: FileOpId,
+        result: FileResult,
+        out: &mut Vec<FileRequest>,
+        find: &mut FindCheckpoint<'_>,
+    ) -> Option<Result<Opened, RecoveryError>> {
+        let ended = match self.advance(id, result, out, find) {
             Ok(None) => return None,
             Ok(Some(opened)) => Ok(opened),
             Err(error) => Err(error),
@@ -213,6 +241,7 @@ impl Recovery {
         id: FileOpId,
         result: FileResult,
         out: &mut Vec<FileRequest>,
+        find: &mut FindCheckpoint<'_>,
     ) -> Result<Option<Opened>, RecoveryError> {
         if self.phase == Phase::Booting {
             result?;
@@ -243,7 +272,10 @@ impl Recovery {
             }
             // What is in the way still is removed at the next start.
             Phase::Clearing => return Ok(self.opened()),
-            Phase::Booting | Phase::Over => {}
+            Phase::Read | Phase::Booting | Phase::Over => {}
+        }
+        if self.phase == Phase::Read {
+            self.mend(out, find)?;
         }
         self.awaited = Awaited::since(from, &self.requests);
         Ok(None)
@@ -435,11 +467,15 @@ impl Recovery {
     }
 
     /// Everything has been read: judge it, and put the log in order.
-    fn mend(&mut self, out: &mut Vec<FileRequest>) -> Result<(), RecoveryError> {
+    fn mend(
+        &mut self,
+        out: &mut Vec<FileRequest>,
+        find: &mut FindCheckpoint<'_>,
+    ) -> Result<(), RecoveryError> {
         let Some(found) = self.found.as_mut() else {
             return Err(RecoveryError::Driver);
         };
-        let (verdict, damage) = found.judge(self.options.planted);
+        let (verdict, damage) = found.judge(self.options.planted, find);
         found.take();
         if damage.is_empty() {
             if let Some(torn) = verdict.torn {

@@ -19,10 +19,11 @@
 use std::collections::BTreeMap;
 
 use quorate_core::{
-    Body, Configuration, Cursor, Entry, Genesis, GroupId, Index, RecoveredGroup, Term,
+    Body, Configuration, Cursor, Entry, Genesis, GenesisId, GroupId, Index, RecoveredGroup, Term,
 };
 
 use crate::{
+    gap::{FindCheckpoint, LogGap},
     record::{Base, Record},
     segment::end_of,
     superblock::Facts,
@@ -96,6 +97,38 @@ impl Replay {
         if let Some(log) = self.logs.get_mut(&group) {
             log.beyond = Some(Run::after(log.end()));
             log.entries.clear();
+        }
+    }
+
+    /// Starts a group's log after a checkpoint, if `find` has one that closes its last gap.
+    pub(crate) fn close_gap(
+        &mut self,
+        group: GroupId,
+        genesis: GenesisId,
+        find: &mut FindCheckpoint<'_>,
+    ) {
+        let Some(log) = self.logs.get_mut(&group) else {
+            return;
+        };
+        let Some(intact) = &log.beyond else {
+            return;
+        };
+        let gap = LogGap {
+            group,
+            genesis,
+            base: log.base,
+            start: intact.start,
+            entries: &intact.entries,
+        };
+        let found = find(&gap).filter(|it| it.genesis == genesis && gap.is_closed_by(it.cursor));
+        if let Some(checkpoint) = found {
+            log.rebase(Base {
+                base: checkpoint.cursor,
+                end: log.end(),
+                genesis,
+                keep: true,
+                configuration: checkpoint.configuration,
+            });
         }
     }
 
@@ -241,7 +274,7 @@ impl Run {
 
 /// Returns how many of `entries`, which follow `start`, lie at or below `cursor`, if that is one
 /// of them.
-fn position(start: Cursor, entries: &[Entry], cursor: Cursor) -> Option<usize> {
+pub(crate) fn position(start: Cursor, entries: &[Entry], cursor: Cursor) -> Option<usize> {
     if cursor == start {
         return Some(0);
     }
@@ -253,8 +286,6 @@ fn position(start: Cursor, entries: &[Entry], cursor: Cursor) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::GenesisId;
-
     use super::*;
 
     const GROUP: GroupId = GroupId([1; 16]);

@@ -271,6 +271,12 @@ impl Store {
         }
     }
 
+    /// Sets the size at which the current segment and all later ones end; at most
+    /// [`limits::SEGMENT_BYTES`]. See [`limits::segment_bytes`].
+    pub fn set_segment_bytes(&mut self, bytes: u64) {
+        self.segment_bytes = bytes.min(limits::SEGMENT_BYTES);
+    }
+
     /// Tells why the store accepts nothing any more, if it does not.
     pub fn failure(&self) -> Option<DiskError> {
         self.failed

@@ -9,10 +9,11 @@ use crate::{
 use super::{Phase, Recovery, RecoveryError};
 
 impl Recovery {
-    /// Opens the next segment and begins to read it; mends the log once there is none left.
+    /// Opens the next segment and begins to read it, if there is one left.
     pub(super) fn next_segment(&mut self, out: &mut Vec<FileRequest>) -> Result<(), RecoveryError> {
         let Some((number, length)) = self.unread.last().copied() else {
-            return self.mend(out);
+            self.phase = Phase::Read;
+            return Ok(());
         };
         let (file, name) = (segment::file(number), segment::name(number));
         let open = FileOp::Open {

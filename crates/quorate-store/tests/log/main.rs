@@ -9,6 +9,7 @@ mod crash;
 mod damage;
 mod files;
 mod format;
+mod gaps;
 mod order;
 mod rare;
 mod removal;
