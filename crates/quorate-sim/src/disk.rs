@@ -9,8 +9,9 @@ use std::collections::VecDeque;
 
 use quorate_core::{Boot, DiskOp, GroupId, Incarnation, Member, Planted, Recovered};
 use quorate_store::{
-    DiskCompletion, Fate, FileError, FileOp, FileOpId, FileRequest, FileResult, MemoryFiles,
-    Opened, Recovery, RecoveryError, Report, Store, StoreEffects, StoreOptions, Unsynced,
+    DiskCompletion, Fate, FileError, FileOp, FileOpId, FileRequest, FileResult, LogGap,
+    MemoryFiles, Opened, Recovery, RecoveryError, Report, Store, StoreEffects, StoreOptions,
+    Unsynced,
 };
 
 use crate::{
@@ -30,6 +31,8 @@ pub(crate) struct Disk {
     vault: Vault,
     running: Option<Running>,
     ills: Ills,
+    /// The bytes that the log and the checkpoints may take together, if they are limited.
+    volume: Option<u64>,
 }
 
 /// What is wrong with a disk just now.
@@ -79,6 +82,8 @@ struct Running {
     begun: u32,
     /// Whether a busy group's log was wanted once more.
     copied: bool,
+    /// The free space that the peer was last told.
+    reported_free: Option<u64>,
 }
 
 impl Disk {
@@ -92,6 +97,7 @@ impl Disk {
             vault: Vault::default(),
             running: None,
             ills: Ills::default(),
+            volume: None,
         }
     }
 
@@ -120,6 +126,7 @@ impl Disk {
                         queue: VecDeque::new(),
                         begun: 0,
                         copied: false,
+                        reported_free: None,
                     });
                     return Ok((opened.recovered, opened.report));
                 }
@@ -143,7 +150,8 @@ impl Disk {
                     *left = left.checked_sub(1)?;
                 }
                 let (id, result) = self.ills.execute(request, &mut self.files);
-                if let Some(ended) = recovery.completed(id, result, &mut requests) {
+                let mut find = |gap: &LogGap<'_>| self.vault.close_gap(gap);
+                if let Some(ended) = recovery.completed_with(id, result, &mut requests, &mut find) {
                     return Some(ended);
                 }
             }
@@ -284,6 +292,30 @@ impl Disk {
             running.store.retry(&mut running.effects);
             running.run_cached(&mut self.files, &mut self.ills, done);
         }
+    }
+
+    /// Limits the log and the checkpoints to `bytes` together.
+    pub(crate) fn set_volume(&mut self, bytes: u64) {
+        self.volume = Some(bytes);
+    }
+
+    /// Returns the bytes that the log and the checkpoints take.
+    pub(crate) fn used_space(&self) -> u64 {
+        self.files.named_bytes() + self.vault.bytes()
+    }
+
+    /// Returns the free bytes, if the volume is limited.
+    pub(crate) fn free_space(&self) -> Option<u64> {
+        Some(self.volume?.saturating_sub(self.used_space()))
+    }
+
+    /// Returns the free bytes if they have changed since the last call, and limits the log's files
+    /// to what the checkpoints leave.
+    pub(crate) fn take_free_space(&mut self) -> Option<u64> {
+        let free = self.free_space()?;
+        self.files.set_capacity(Some(self.files.bytes() + free));
+        let reported = self.running.as_mut()?.reported_free.replace(free);
+        (reported != Some(free)).then_some(free)
     }
 
     /// Lets no file grow any more, or any again.

@@ -56,6 +56,7 @@ impl World {
         let mut idle = true;
         let mut effects = std::mem::take(&mut self.effects);
         self.report_links(number, life, &mut effects);
+        self.tell_free_space(number, life, &mut effects);
         for _ in 0..most {
             let Some(input) = self.nodes[number]
                 .living(life)
@@ -86,6 +87,37 @@ impl World {
             self.schedule(self.at + delay(), Happening::Turn { peer: number, life });
         }
         self.plan_wake(number, life);
+    }
+
+    /// Puts the log and the checkpoints of a peer on a volume of `bytes`, from its next turn on.
+    ///
+    /// The peer is then told the free space, and its writes fail when there is none. A smaller size
+    /// stands for another program that fills the volume. Volumes are unlimited by default.
+    ///
+    /// # Panics
+    /// If there is no such peer.
+    pub fn set_volume(&mut self, peer: usize, bytes: u64) {
+        self.nodes[peer].disk.set_volume(bytes);
+    }
+
+    /// Returns the bytes that the log and the checkpoints of a peer take.
+    ///
+    /// # Panics
+    /// If there is no such peer.
+    pub fn used_space(&self, peer: usize) -> u64 {
+        self.nodes[peer].disk.used_space()
+    }
+
+    /// Tells a peer the free space of its volume, if that has changed.
+    fn tell_free_space(&mut self, number: usize, life: u64, effects: &mut Effects) {
+        let node = &mut self.nodes[number];
+        if let Some(free) = node.disk.take_free_space()
+            && let Some(living) = node.living(life)
+        {
+            let now = living.clock.now(self.at);
+            living.peer.set_free_space(now, free, effects);
+            self.stepped(number, life, effects);
+        }
     }
 
     /// Wakes a peer if its deadline has come.

@@ -5,8 +5,13 @@
 //! one takes its time, now and then cannot be written, is gone with the process until it is done,
 //! and then is whole.
 
-use quorate_core::{Cursor, DiskOp, DiskWrite, GenesisId, Index, Input, StateDone, StateOp};
-use quorate_state::Fork;
+use std::collections::BTreeMap;
+
+use quorate_core::{
+    Cursor, DiskOp, DiskWrite, GenesisId, Index, Input, LogBase, StateDone, StateOp,
+};
+use quorate_state::{Fork, space};
+use quorate_store::LogGap;
 
 use crate::{
     dice::Span,
@@ -102,6 +107,35 @@ impl Vault {
             fork,
             newest,
         })
+    }
+
+    /// Returns the oldest intact checkpoint that closes a gap in a damaged log.
+    pub(crate) fn close_gap(&self, gap: &LogGap<'_>) -> Option<LogBase> {
+        let closes = |kept: &&Kept| {
+            kept.genesis == gap.genesis && !kept.damaged && gap.is_closed_by(kept.fork.anchor)
+        };
+        let fork = &self.kept.iter().find(closes)?.fork;
+        Some(LogBase {
+            cursor: fork.anchor,
+            configuration: space::configuration(&fork.tree)?,
+            genesis: gap.genesis,
+        })
+    }
+
+    /// Returns the bytes that all checkpoints take. Checkpoints at one cursor share their files.
+    pub(crate) fn bytes(&self) -> u64 {
+        let sizes = self.kept.iter();
+        let sizes = sizes.map(|kept| ((kept.genesis, kept.fork.anchor), kept.fork.tree.bytes()));
+        sizes.collect::<BTreeMap<_, _>>().values().sum()
+    }
+
+    /// Duplicates the latest checkpoint of a history if it is intact, and returns its cursor.
+    fn duplicate_latest(&mut self, genesis: GenesisId) -> Option<Cursor> {
+        let latest = self.kept.iter().rfind(|kept| kept.genesis == genesis)?;
+        let fork = (!latest.damaged).then(|| latest.fork.clone())?;
+        let anchor = fork.anchor;
+        self.keep(genesis, fork);
+        Some(anchor)
     }
 
     /// Tells whether a log that begins at `base` and the latest checkpoint make the state.
@@ -204,6 +238,16 @@ impl World {
             return;
         };
         let anchor = fork.anchor;
+        let free = node.disk.free_space();
+        if free.is_some_and(|free| free < fork.tree.bytes()) {
+            self.mark("checkpoint: no space on the volume");
+            let duplicate = self.nodes[peer].disk.vault_mut().duplicate_latest(genesis);
+            if let Some(latest) = duplicate.filter(|latest| *latest != anchor) {
+                self.tell_of_checkpoint((peer, life, place), latest, true);
+            }
+            let kept = duplicate == Some(anchor);
+            return self.tell_of_checkpoint((peer, life, place), anchor, kept);
+        }
         if given_up {
             self.mark("checkpoint: could not be written");
         } else {

@@ -154,6 +154,9 @@ impl<M> GroupBuilder<M> {
     ///
     /// A start goes on from the latest one, and the log before the older of two is dropped. Without
     /// any the log stays whole, on the disk and in memory, and a start applies all of it.
+    ///
+    /// A policy with any automatic trigger also gets checkpoints when the volume is small or almost
+    /// full, and after deletes have shrunk the state.
     pub fn checkpoints(mut self, policy: impl Into<Option<CheckpointPolicy>>) -> Self {
         self.profile.checkpoints = policy.into();
         self

@@ -5,8 +5,10 @@ use std::{
     time::Duration,
 };
 
-use quorate_core::{GroupId, Incarnation};
-use quorate_store::{Damage, Opened, Torn};
+use quorate_core::{Cursor, GroupId, Incarnation};
+use quorate_store::{Damage, Torn};
+
+use crate::data_dir::RecoveredLog;
 
 /// What a peer found in its data directory when it started.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,8 +30,12 @@ pub struct RecoveryReport {
     /// The end of a log that a crash left in pieces, and that was cut; nobody was told that it is
     /// durable.
     pub torn: Option<Torn>,
-    /// What had been promised and is bad or gone; this peer gets it again from the others.
+    /// What had been promised and is bad or gone; this peer gets it again from the others, unless a
+    /// checkpoint covers it.
     pub damage: Vec<Damage>,
+    /// The groups whose damaged log now starts after a verified checkpoint, with the cursor of that
+    /// checkpoint. Damage up to the cursor has lost no write.
+    pub repaired: Vec<(GroupId, Cursor)>,
     /// Files with the names of segments that are none of this log's, and are set aside.
     pub foreign: usize,
     /// Copies of the superblock that were bad and are written anew.
@@ -41,8 +47,8 @@ pub struct RecoveryReport {
 }
 
 impl RecoveryReport {
-    pub(crate) fn new(path: &Path, opened: &Opened, took: Duration) -> Self {
-        let (report, recovered) = (&opened.report, &opened.recovered);
+    pub(crate) fn new(path: &Path, log: &RecoveredLog, took: Duration) -> Self {
+        let (report, recovered) = (&log.opened.report, &log.opened.recovered);
         let entries = recovered.groups.iter().map(|group| group.entries.len());
         Self {
             path: path.to_owned(),
@@ -53,6 +59,7 @@ impl RecoveryReport {
             entries: entries.sum::<usize>() as u64,
             torn: report.torn,
             damage: report.damage.clone(),
+            repaired: log.repaired.clone(),
             foreign: report.foreign,
             bad_copies: report.bad_copies,
             read: report.read,
@@ -76,6 +83,12 @@ impl RecoveryReport {
         }
         for damage in &self.damage {
             tracing::warn!(target: "quorate::disk", %path, ?damage, "the log is damaged");
+        }
+        for (group, cursor) in &self.repaired {
+            tracing::warn!(
+                target: "quorate::disk", %path, %group, %cursor,
+                "a checkpoint covers the damage: the log continues after it"
+            );
         }
         if self.foreign > 0 {
             let files = self.foreign;

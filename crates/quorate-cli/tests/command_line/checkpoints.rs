@@ -1,7 +1,12 @@
 //! `checkpoint`, `up --checkpoint` and what HTTP says of them: kept while a peer runs, seen at any
 //! time, and changed only while none does.
 
-use std::{collections::BTreeSet, fs, ops::ControlFlow, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    fs,
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+};
 
 use quorate::checkpoints::{About, Checkpointer};
 use serde_json::Value;
@@ -521,4 +526,52 @@ fn a_state_of_another_kind_is_stepped_over_only_if_that_is_accepted() {
         .up(&["--data-dir", &ground.data, "--accept-older"]);
     up.wait_ready();
     holds(&up, 1);
+}
+
+/// Returns the bytes of all files below a directory.
+fn size_of(directory: &Path) -> u64 {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let sizes = entries.map(|entry| match entry.metadata() {
+        Ok(found) if found.is_dir() => size_of(&entry.path()),
+        // A running peer may have removed it.
+        found => found.map_or(0, |found| found.len()),
+    });
+    sizes.sum()
+}
+
+#[test]
+fn deletes_give_space_back_without_further_writes() {
+    let ground = Ground::new();
+    let mut up = ground.start();
+    put(&up, "stays", b"here".to_vec());
+    fill(&up, 1);
+    let (log, vault) = (ground.world.path("data/log"), ground.vault());
+    assert!(size_of(&log) > 12_000_000 && size_of(&vault) > 1_000_000);
+    for n in 0..12 {
+        let deleted = Request::delete(format!("/v1/kv/{n}")).send(up.http);
+        assert_eq!(deleted.unwrap().status, 200);
+    }
+    settles("the space comes back", || {
+        // The last segment stays, and a remainder under 4 MiB is not worth a compaction.
+        let sizes = (size_of(&log), size_of(&vault));
+        let small = sizes.0 < 5 << 20 && sizes.1 < 5 << 20;
+        small.then_some(()).ok_or_else(|| format!("{sizes:?}"))
+    });
+    up.stop("TERM");
+    // The two checkpoints that replace the log share no file, so either survives the other.
+    for chunk in ground.chunks() {
+        let copy = Ground::new();
+        let mut cp = std::process::Command::new("cp");
+        assert!(
+            cp.args(["-a", &ground.data, &copy.data])
+                .status()
+                .unwrap()
+                .success()
+        );
+        let name = chunk.file_name().unwrap();
+        fs::write(copy.vault().join("chunk").join(name), "rotten").unwrap();
+        let up = copy.start();
+        let read = Request::get("/v1/kv/stays").send(up.http).unwrap();
+        assert_eq!(read.body, b"here");
+    }
 }

@@ -1,6 +1,13 @@
 //! `up --data-dir` and `log`: a peer that comes back as itself, and directories that are refused.
 
-use std::{fs, path::Path};
+use std::{
+    ffi::OsStr,
+    fs,
+    io::{self, Write},
+    os::unix::{ffi::OsStrExt, fs::symlink},
+    path::Path,
+    process::Command,
+};
 
 use quorate::data_dir::hold;
 
@@ -408,4 +415,101 @@ fn a_peer_takes_a_directory_that_is_there_before_it_makes_another() {
     peers.iter().for_each(Up::wait_ready);
     assert_eq!(world.run(&["get", "k"]).code(0).out, "v");
     assert!(!place.join("1").exists());
+}
+
+/// Leaves what desktops, file servers and tools leave, in a directory and all below it.
+fn litter(directory: &Path) {
+    for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
+        if entry.file_type().unwrap().is_dir() && entry.file_name() != "lost+found" {
+            litter(&entry.path());
+        }
+    }
+    for name in [".gitkeep", ".DS_Store", "._log", "Icon\r", "Thumbs.db"] {
+        fs::write(directory.join(name), "stray").unwrap();
+    }
+    fs::create_dir_all(directory.join("lost+found")).unwrap();
+    // Some file systems refuse a name that is not UTF-8, and the link may be there already.
+    fs::write(directory.join(OsStr::from_bytes(b".\xff")), "").unwrap_or_default();
+    symlink("nowhere", directory.join(".#lock")).unwrap_or_default();
+}
+
+#[test]
+fn stray_files_stop_neither_a_peer_nor_the_offline_commands() {
+    let world = World::new();
+    let data = directory(&world, "data");
+    fs::create_dir(&data).unwrap();
+    for round in ["1", "2", "3", "4"] {
+        litter(Path::new(&data));
+        litter(&world.runtime());
+        let mut up = alone(&world, &data);
+        world.run(&["put", round, "v"]).code(0);
+        world.run(&["checkpoint", "create"]).code(0);
+        assert_eq!(world.run(&["get", "1"]).code(0).out, "v");
+        up.stop("TERM");
+    }
+    symlink("nowhere", world.path("data/log/notes")).unwrap();
+    for command in [
+        &["log", "verify"][..],
+        &["log", "inspect"],
+        &["checkpoint", "list"],
+        &["checkpoint", "verify", "--deep"],
+        &["checkpoint", "gc"],
+        &["checkpoint", "rebuild-catalog"],
+    ] {
+        world.run(&[command, &[&data]].concat()).code(0);
+    }
+    let _up = alone(&world, &data);
+    assert_eq!(world.run(&["get", "4"]).code(0).out, "v");
+    assert!(world.path("data/log/Icon\r").exists());
+}
+
+#[test]
+fn a_peer_writes_checkpoints_where_hard_links_fail() {
+    let world = World::new();
+    let data = directory(&world, "data");
+    let key = world.secret("key", &"7".repeat(64));
+    let arguments = [
+        "up",
+        "--form",
+        "alone",
+        "--key-file",
+        &key,
+        "--data-dir",
+        &data,
+    ];
+    // strace makes the system call fail as it does on FAT. With -D the peer stays our child.
+    let strace = || {
+        let mut strace = Command::new("strace");
+        strace.args(["-D", "-f", "-o", "/dev/null", "-e", "trace=/^link"]);
+        strace.args(["-e", "inject=/^link:error=EPERM"]);
+        strace
+    };
+    let traces = strace().arg("true").output();
+    if !traces.is_ok_and(|ran| ran.status.success()) {
+        writeln!(io::stderr(), "skipped: strace cannot be used here").unwrap();
+        return;
+    }
+    let (plain, mut traced) = (world.command(&arguments), strace());
+    traced.arg(plain.get_program()).args(arguments);
+    traced.envs(
+        plain
+            .get_envs()
+            .filter_map(|(name, value)| Some((name, value?))),
+    );
+    let mut up = Up::start(traced);
+    up.wait_ready();
+    for key in ["a", "b", "c"] {
+        assert_eq!(
+            Request::put(format!("/v1/kv/{key}"), "v")
+                .send(up.http)
+                .unwrap()
+                .status,
+            200
+        );
+        let kept = Request::new("POST", "/v1/checkpoint?timeout_ms=60000").send(up.http);
+        assert_eq!(kept.unwrap().status, 200);
+    }
+    up.stop("TERM");
+    let verified = world.run(&["checkpoint", "verify", "--deep", &data]);
+    verified.code(0);
 }

@@ -58,7 +58,8 @@ fn a_changed_bit_in_any_file_of_a_peer_is_found() {
     let mut kinds = 0;
     for (path, (bytes, _)) in files(Path::new(&data)) {
         // A lock has the number of the process that held it last, and nothing rests on it.
-        if path.ends_with("lock") {
+        // The ballast holds no data.
+        if path.ends_with("lock") || path.ends_with("ballast") {
             continue;
         }
         kinds += 1;
@@ -89,5 +90,73 @@ fn whoever_looks_into_a_directory_writes_nothing() {
     ] {
         world.run(&[look, &[&data]].concat()).code(0);
         assert!(files(Path::new(&data)) == before, "{look:?} wrote");
+    }
+}
+
+/// Writes 60 items with checkpoints after the 20th and the 40th, then flips a bit of one item.
+fn with_a_damaged_entry(world: &World, item: u32) -> String {
+    let data = world.path("data").to_str().unwrap().to_owned();
+    let mut up = world.up(&["--form", "alone", "--data-dir", &data]);
+    up.wait_ready();
+    for n in 0..60 {
+        let put = Request::put(format!("/v1/kv/{n}"), format!("content-{n:03}"));
+        assert_eq!(put.send(up.http).unwrap().status, 200);
+        if n == 19 || n == 39 {
+            world.run(&["checkpoint", "create"]).code(0);
+        }
+    }
+    up.stop("TERM");
+    flip(&world.path("data/log/log-0000000001"), item);
+    data
+}
+
+fn flip(file: &Path, item: u32) {
+    let (mut bytes, wanted) = (fs::read(file).unwrap(), format!("content-{item:03}"));
+    let mut windows = bytes.windows(wanted.len());
+    let at = windows.position(|window| window == wanted.as_bytes());
+    bytes[at.unwrap()] ^= 1;
+    fs::write(file, bytes).unwrap();
+}
+
+#[test]
+fn a_lone_voter_goes_on_after_damage_that_a_checkpoint_covers() {
+    // Both checkpoints cover the first item, and only the latest covers the second.
+    for item in [5, 30] {
+        let world = World::new();
+        let data = with_a_damaged_entry(&world, item);
+        for start in 0..2 {
+            let mut up = world.up(&["--data-dir", &data]);
+            up.wait_ready();
+            if start == 0 {
+                up.wait_line(|line| line.contains("ALARM") && line.contains("was damaged"));
+            }
+            for n in 0..60 {
+                let read = Request::get(format!("/v1/kv/{n}")).send(up.http).unwrap();
+                assert_eq!(read.body, format!("content-{n:03}").as_bytes());
+            }
+            world.run(&["put", "new", "1"]).code(0);
+            up.stop("TERM");
+            world.run(&["log", "verify", &data]).code(0);
+        }
+    }
+}
+
+#[test]
+fn a_lone_voter_stops_if_no_intact_checkpoint_covers_the_damage() {
+    for item in [30, 50] {
+        let world = World::new();
+        let data = with_a_damaged_entry(&world, item);
+        // The only checkpoint that covers item 30 is damaged too.
+        for (path, (bytes, _)) in files(&world.path("data/checkpoints")) {
+            if item == 30 && bytes.windows(11).any(|window| window == b"content-030") {
+                flip(&path, 30);
+            }
+        }
+        let mut up = world.up(&["--data-dir", &data]);
+        up.wait_line(|line| line.contains("ALARM") && line.contains("was damaged"));
+        let read = Request::get("/v1/kv/59?timeout_ms=1000").send(up.http);
+        assert_eq!(read.unwrap().status, 503);
+        up.stop("TERM");
+        world.run(&["log", "verify", &data]).code(6);
     }
 }

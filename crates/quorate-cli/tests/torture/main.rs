@@ -9,6 +9,8 @@ mod common;
 mod full_disk;
 mod load;
 mod restarts;
+mod small_volume;
+mod volume;
 
 use std::{
     net::SocketAddr,

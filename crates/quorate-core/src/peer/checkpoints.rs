@@ -35,7 +35,7 @@ use crate::{
     time::{Now, Time},
 };
 
-use super::group::Group;
+use super::{compaction::Compaction, group::Group};
 
 /// How long a peer waits before it tries again to write a checkpoint; each time twice as long.
 ///
@@ -65,6 +65,7 @@ pub(crate) struct Checkpoints {
     /// From where on the next one is due whatever the policy's limits say: the log is in the way of
     /// others on the disk, and too long to be written once more, or a checkpoint is damaged.
     wanted: Option<Index>,
+    pub(super) compaction: Compaction,
 }
 
 /// A client that waits for a checkpoint.
@@ -80,6 +81,21 @@ impl Checkpoints {
     /// Returns where the two latest were cut, the older one first.
     pub(crate) fn kept(&self) -> [Cursor; 2] {
         self.kept
+    }
+
+    /// Returns true while a checkpoint is being written.
+    pub(super) fn is_writing(&self) -> bool {
+        self.writing.is_some()
+    }
+
+    /// Returns true during the backoff after a failed checkpoint.
+    pub(super) fn awaits_retry(&self) -> bool {
+        self.retry_at.is_some()
+    }
+
+    /// Returns how many checkpoints in a row could not be written.
+    pub(super) fn failures(&self) -> u32 {
+        self.given_up
     }
 
     /// Forgets those of a history that is left or begins anew; clients go on waiting.
@@ -144,8 +160,10 @@ impl Group {
         let anchor = self.checkpoints.kept[1];
         let policy = self.profile.checkpoints;
         if policy.is_none_or(|policy| policy.only_restored) {
-            out.reply(request, Reply::Unavailable);
-        } else if anchor.index >= applied {
+            return out.reply(request, Reply::Unavailable);
+        }
+        self.compact_on_request(out);
+        if anchor.index >= applied {
             out.reply(request, Reply::Checkpointed { anchor });
         } else if self.checkpoints.asked.len() >= limits::WISHES {
             out.reply(request, Reply::Busy);
@@ -181,7 +199,14 @@ impl Group {
         };
         let (anchor, bytes) = (self.applier.handed(), self.applier.bytes_handed());
         let handed = (anchor.index, bytes);
-        if !self.may_keep_state() || !self.checkpoints.is_due(policy, now.time, handed) {
+        if !self.may_keep_state() {
+            return;
+        }
+        let over_budget = bytes.saturating_sub(self.checkpoints.since.1) >= self.log_budget();
+        let due = self.checkpoints.is_due(policy, now.time, handed)
+            || self.is_compacting()
+            || (over_budget && self.checkpoints_automatically());
+        if !due {
             return;
         }
         self.checkpoints.writing = Some(anchor);
@@ -201,10 +226,11 @@ impl Group {
             retry_at,
             ..
         } = &self.checkpoints;
+        let handed = self.applier.handed();
         self.begun
             && writing.is_none()
             && retry_at.is_none()
-            && self.applier.handed().index > kept[1].index
+            && (handed.index > kept[1].index || (handed == kept[1] && self.is_compacting()))
             && !self.syncing.is_installing()
             && !self.is_in_doubt()
             && !self.is_poisoned()
@@ -219,7 +245,8 @@ impl Group {
         let interval = policy.interval.filter(|_| self.may_keep_state());
         let due = interval.map(|interval| checkpoints.since.0.after(interval));
         let deadlines = checkpoints.asked.iter().map(|asked| asked.deadline);
-        let first = deadlines.chain(due).chain(checkpoints.retry_at).min();
+        let timers = [due, checkpoints.retry_at, checkpoints.compaction.shrink_at];
+        let first = deadlines.chain(timers.into_iter().flatten()).min();
         first.unwrap_or(Time::NEVER)
     }
 
@@ -239,6 +266,14 @@ impl Group {
     /// Takes the news that a checkpoint is kept, or that it was given up.
     pub(super) fn on_checkpointed(&mut self, now: Now, anchor: Cursor, kept: bool, out: &mut Out) {
         let checkpoints = &mut self.checkpoints;
+        if kept && anchor == checkpoints.kept[1] && checkpoints.writing != Some(anchor) {
+            // The driver found no space for a new checkpoint and has duplicated the latest one.
+            out.mark("checkpoint.duplicated");
+            checkpoints.kept[0] = anchor;
+            checkpoints.given_up = 0;
+            checkpoints.compaction.target = checkpoints.compaction.target.max(anchor.index);
+            return self.prune(out);
+        }
         if checkpoints.writing != Some(anchor) {
             out.mark("checkpoint.passed_over");
             return;
@@ -268,6 +303,7 @@ impl Group {
             let checkpoints = &mut self.checkpoints;
             checkpoints.writing = None;
             checkpoints.kept = [Cursor::ZERO, anchor];
+            checkpoints.compaction = Compaction::default();
             checkpoints.reach(anchor.index);
             checkpoints.since = (now.time, self.applier.bytes_handed());
             checkpoints.answer(true, anchor, out);
@@ -309,9 +345,11 @@ impl Group {
         } else {
             applied.index
         };
+        let (retained, pinned) = (self.log_budget(), self.pinned_log_budget());
         let Some(raft) = &mut self.raft else {
             return;
         };
+        raft.limit_retention(retained, pinned, self.checkpoints.compaction.target);
         raft.prune(applied, oldest_anchor, most, out);
         let base = raft.log().base().index;
         let first = self.markers.first_key_value();

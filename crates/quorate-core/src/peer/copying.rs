@@ -16,17 +16,32 @@ use crate::{
     wire::entry_size,
 };
 
-use super::Peer;
+use super::{Peer, group::Group};
 
 impl Peer {
     pub(super) fn copy_forward(&mut self, now: Now, id: GroupId, effects: &mut Effects) {
-        if let Some(closed) = self.recovered.get(&id) {
-            copy(closed, &mut self.out);
+        // A copy that does not fit would block every later record, so it may take only a part of
+        // the free space. The store asks for several copies at once, which share that space.
+        let room = self.free_space.map_or(u64::MAX, |free| free / 4);
+        let closed = self.recovered.get(&id);
+        let open = self.groups.get(&id).map(Group::log_bytes);
+        let bytes = closed.map(log_bytes).or(open).unwrap_or(0);
+        let fits = bytes <= room.min(limits::COPIED_LOG);
+        if fits {
+            self.free_space = self.free_space.map(|free| free - bytes);
+        }
+        if let Some(closed) = closed {
+            if fits {
+                copy(closed, &mut self.out);
+            }
             self.flush(id, None, effects);
             return;
         }
         self.with_group(now, id, effects, |group, out| {
-            let copied = group.raft.as_ref().map(|raft| raft.copy_forward(out));
+            let copied = group
+                .raft
+                .as_ref()
+                .map(|raft| fits && raft.copy_forward(out));
             if copied == Some(false) {
                 group.want_checkpoint(out);
             }
@@ -34,14 +49,15 @@ impl Peer {
     }
 }
 
+fn log_bytes(closed: &RecoveredGroup) -> u64 {
+    let bytes = closed.entries.iter().map(|entry| entry_size(entry) as u64);
+    bytes.sum()
+}
+
 fn copy(closed: &RecoveredGroup, out: &mut Out) {
     let Some(genesis) = closed.genesis.filter(|_| closed.founding.is_none()) else {
         return;
     };
-    let bytes = closed.entries.iter().map(|entry| entry_size(entry) as u64);
-    if bytes.sum::<u64>() > limits::COPIED_LOG {
-        return;
-    }
     let base = LogBase {
         cursor: closed.base,
         configuration: closed.configuration.clone(),

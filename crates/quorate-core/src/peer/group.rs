@@ -62,6 +62,8 @@ pub(crate) struct Group {
     pub(super) applier: Applier,
     pub(super) syncing: Syncing,
     pub(super) checkpoints: Checkpoints,
+    /// The free bytes on the volume, if the driver reports them.
+    pub(super) free_space: Option<u64>,
     /// When markers in the log were appended here, by index.
     pub(super) markers: BTreeMap<Index, Time>,
     /// Who has proven the group's key, and is reachable.
@@ -130,6 +132,7 @@ impl Group {
             applier: Applier::new(open.versions, planted),
             syncing: Syncing::new(&open.profile),
             checkpoints: Checkpoints::default(),
+            free_space: None,
             markers: BTreeMap::new(),
             peers: Vec::new(),
             told: None,
@@ -373,6 +376,10 @@ impl Group {
         }
         if let Some(raft) = &mut self.raft {
             raft.on_disk(now.time, id, result.is_err(), out);
+            // The log is dropped in slices, and an idle follower has no tick for the next one.
+            if raft.log().base().index < self.checkpoints.compaction.target {
+                self.prune(out);
+            }
         }
         self.follow_up(now, out);
     }
@@ -474,6 +481,7 @@ impl Group {
         self.early.expire(now.time, out);
         self.tick_sync(now, out);
         self.tick_checkpoints(now.time, out);
+        self.tick_compaction(now.time, out);
         // What was needed when the last entry was applied may be so no more: a follower has it
         // now, or a snapshot has just expired.
         self.prune(out);
@@ -484,6 +492,7 @@ impl Group {
 
     /// Sends what the inputs since the last call have in common.
     pub(crate) fn settle(&mut self, now: Now, out: &mut Out) {
+        self.throttle_appends();
         if let Some(raft) = &mut self.raft {
             let peers = &self.peers;
             raft.settle(now, |member| peers.contains(&member), out);
@@ -491,7 +500,10 @@ impl Group {
                 raft.answer_reads(self.applier.applied, out);
             }
         }
+        self.plan_compaction(now.time, out);
         self.keep_state(now, out);
+        // A follower is throttled by the checkpoint that may have just begun.
+        self.throttle_appends();
         self.tell_standing(out);
     }
 

@@ -11,6 +11,7 @@ mod applier;
 mod boots;
 mod catching;
 mod checkpoints;
+mod compaction;
 mod copying;
 mod divergence;
 mod due;
@@ -103,6 +104,8 @@ pub struct Peer {
     writing: VecDeque<(DiskId, GroupId)>,
     /// Whether there is no space for what is to be written.
     full: bool,
+    /// The free bytes on the volume, if the driver reports them.
+    free_space: Option<u64>,
     out: Out,
     scratch: Scratch,
 }
@@ -141,6 +144,7 @@ impl Peer {
             due: Due::default(),
             writing: VecDeque::new(),
             full: false,
+            free_space: None,
             out: Out::default(),
             scratch: Scratch::default(),
         }
@@ -311,6 +315,7 @@ impl Peer {
         );
         // Nothing durable says whether an earlier boot of this life asked for a seat.
         group.has_asked = self.restarted;
+        group.free_space = self.free_space;
         self.groups.insert(id, group);
         self.keys.add(id, &open);
         let enough = !self.full;

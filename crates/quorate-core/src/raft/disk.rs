@@ -30,7 +30,7 @@ use crate::{
     time::Time,
 };
 
-use super::{Raft, RoleState, role::Cause};
+use super::{Raft, RoleState, reserve::Retention, role::Cause};
 
 /// Election timeouts for which a leader that has handed over for its disk's sake does not do so
 /// again: half a minute on a LAN.
@@ -43,6 +43,10 @@ pub(super) struct Disk {
     floor: Option<Cursor>,
     /// Whether there is no space for what was to be written.
     full: bool,
+    /// Bytes of entries that the free space allows on their way to the disk.
+    append_limit: u64,
+    /// How the free space limits the log.
+    pub(super) retention: Retention,
     /// On a leader: the oldest write of its own that is under way, and since when it is known.
     oldest: Option<(DiskId, Time)>,
     /// On a leader: up to where the others had committed what it lacked, and when that was noted.
@@ -58,6 +62,8 @@ impl Disk {
         Self {
             floor,
             full: false,
+            append_limit: u64::MAX,
+            retention: Retention::UNLIMITED,
             oldest: None,
             lacks: None,
             stays_until: Time(0),
@@ -85,6 +91,18 @@ impl Raft {
     /// Tells whether there is no space for what is to be written here.
     pub(crate) fn is_short_of_space(&self) -> bool {
         self.disk.full
+    }
+
+    /// Sets how many bytes of entries may be on their way to the disk. Zero stops appends.
+    pub(crate) fn limit_appends(&mut self, bytes: u64) {
+        self.disk.append_limit = bytes;
+    }
+
+    /// Returns how many more bytes of entries the disk accepts now. The last append may exceed it.
+    pub(super) fn append_room(&self) -> usize {
+        let limit = usize::try_from(self.disk.append_limit).unwrap_or(usize::MAX);
+        // An install appends all staged entries at once.
+        limit.saturating_sub(self.log.writing_bytes() + self.staged_bytes())
     }
 
     /// Tells whether a candidate whose log ends at `last` is not behind this peer.

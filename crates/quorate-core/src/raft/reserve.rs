@@ -15,7 +15,40 @@ use crate::{
 
 use super::{Raft, role::RoleState};
 
+/// The limits that the free disk space puts on the log.
+#[derive(Clone, Copy, Hash, Debug)]
+pub(super) struct Retention {
+    /// Bytes of applied entries that are retained at most.
+    retained_bytes: u64,
+    /// Bytes of entries that followers and snapshots may pin at most.
+    pinned_bytes: u64,
+    /// Entries up to this index are retained only while they are pinned.
+    drop_upto: Index,
+}
+
+impl Retention {
+    pub(super) const UNLIMITED: Self = Self {
+        retained_bytes: u64::MAX,
+        pinned_bytes: u64::MAX,
+        drop_upto: Index(0),
+    };
+}
+
 impl Raft {
+    /// Sets the limits for the next [`Raft::prune`]; see [`Retention`].
+    pub(crate) fn limit_retention(
+        &mut self,
+        retained_bytes: u64,
+        pinned_bytes: u64,
+        drop_upto: Index,
+    ) {
+        self.disk.retention = Retention {
+            retained_bytes,
+            pinned_bytes,
+            drop_upto,
+        };
+    }
+
     /// Drops the entries up to `applied`, and not beyond `most`, that nothing needs any more.
     pub(crate) fn prune(
         &mut self,
@@ -34,29 +67,29 @@ impl Raft {
             base.0.saturating_add(limits::PRUNED_ENTRIES.max(reserve)),
         ));
         let over_entries = applied.index.since(base) > reserve.saturating_add(reserve / 4);
-        let slack = self.profile.reserve_bytes / 4;
-        let over_bytes = self.log.bytes()
-            > self
-                .profile
-                .reserve_bytes
-                .saturating_add(slack)
-                .max(self.prune_above);
-        if !over_entries && !over_bytes {
+        let retention = self.disk.retention;
+        let reserve_bytes = self.profile.reserve_bytes.min(retention.retained_bytes);
+        let slack = reserve_bytes / 4;
+        let over_bytes =
+            self.log.bytes() > reserve_bytes.saturating_add(slack).max(self.prune_above);
+        let forced = retention.drop_upto > base;
+        if !over_entries && !over_bytes && !forced {
             return;
         }
         // Looking for the place costs a walk over the log: what cannot go now is not looked at
         // again before the log has grown by as much as would be worth dropping.
         self.prune_above = self.log.bytes().saturating_add(slack);
-        let mut keep_after = Index(applied.index.0.saturating_sub(reserve));
+        let mut keep_after =
+            Index(applied.index.0.saturating_sub(reserve)).max(retention.drop_upto);
         if over_bytes {
-            keep_after = keep_after.max(self.within_bytes(self.profile.reserve_bytes, most));
+            keep_after = keep_after.max(self.within_bytes(reserve_bytes, most));
         }
         let needed = oldest_anchor
             .into_iter()
             .chain(self.needed_by_followers())
             .min();
         if let Some(needed) = needed {
-            let pinned = self.within_bytes(limits::PINNED_BYTES, most);
+            let pinned = self.within_bytes(limits::PINNED_BYTES.min(retention.pinned_bytes), most);
             keep_after = keep_after.min(needed.max(pinned));
         }
         // Never more than what is committed and applied, never what only the log has of the state,
@@ -68,10 +101,8 @@ impl Raft {
         let Some(term) = self.log.term_at(keep_after) else {
             return;
         };
-        if keep_after.since(self.log.base().index) < (reserve / 4).max(1) && !over_bytes {
-            return;
-        }
-        if keep_after <= self.log.base().index {
+        let too_few = keep_after.since(base) < (reserve / 4).max(1) && !over_bytes && !forced;
+        if too_few || keep_after <= base {
             return;
         }
         let base = Cursor::new(term, keep_after);

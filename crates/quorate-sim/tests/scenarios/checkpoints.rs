@@ -119,3 +119,32 @@ fn a_restored_snapshot_outlives_the_process() {
         );
     }
 }
+
+#[test]
+fn damage_that_a_checkpoint_covers_costs_no_later_entry() {
+    for seed in 0..8 {
+        let mut world = three(seed);
+        prune(&mut world);
+        settle(&mut world);
+        let peer = seed as usize % 3;
+        // Cut off, the peer has nothing but its own disk.
+        let ways = world.ways_of(peer);
+        world.cut(&ways);
+        world.run_for(Duration::from_millis(100));
+        let view = world.view(peer).unwrap();
+        let (last, base) = (view.last, view.base);
+        // The log has one segment, so this byte belongs to an entry long before the checkpoints.
+        let (place, away) = (100_000, AWAY);
+        world.inject(FaultKind::BitRot { peer, place, away });
+        wait(&mut world, 10, "end of the peer", |world| {
+            world.view(peer).is_none()
+        });
+        wait(&mut world, 10, "start", |world| world.view(peer).is_some());
+        let view = world.view(peer).unwrap();
+        assert_eq!((view.last, view.floor()), (last, None), "seed {seed}");
+        assert!(view.base >= base && count(&world, "disk: damage found") > 0);
+        world.mend(&ways);
+        write_at_last(&mut world, peer, 900);
+        settle(&mut world);
+    }
+}

@@ -184,9 +184,14 @@ impl RealFiles {
             if !is_plain(&name) {
                 continue;
             }
-            // Of a link, what it leads to.
-            let metadata = fs::metadata(entry.path())?;
             let ours = segment_number(&name).is_some() || superblock::NAMES.contains(&&*name);
+            // Of a link, what it leads to.
+            let metadata = match fs::metadata(entry.path()) {
+                Ok(metadata) => metadata,
+                Err(error) if ours => return Err(error),
+                // A stray file may be a dangling link, or be gone already.
+                Err(_) => continue,
+            };
             if metadata.is_file() {
                 let length = metadata.len();
                 files.push(Listed { name, length });
@@ -310,6 +315,13 @@ fn reserve(file: &File, length: u64) -> io::Result<()> {
         fs::{FallocateFlags, fallocate},
         io::{Errno, retry_on_intr},
     };
+    // The last blocks of a volume are needed for the checkpoint that frees the log.
+    let almost_full = rustix::fs::fstatvfs(file).is_ok_and(|found| {
+        found.f_blocks > 0 && found.f_bavail.saturating_mul(found.f_frsize) / 2 < length
+    });
+    if almost_full {
+        return file.set_len(length);
+    }
     match retry_on_intr(|| fallocate(file, FallocateFlags::empty(), 0, length)) {
         // Not every file system can; all can lengthen a file. And where there is less space than
         // that, what is written next may fit.

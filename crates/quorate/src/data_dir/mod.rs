@@ -4,6 +4,7 @@
 //! DIR/identity-a, identity-b   network and secret key (see `identity`)
 //! DIR/peers                    where peers of other machines were (see `address_book`)
 //! DIR/lock                     locked by the process that uses the directory
+//! DIR/ballast                  room for compaction on a full volume (see `volume`)
 //! DIR/log/                     the superblock's two copies, and the segments of the log
 //! DIR/checkpoints/             a vault for each history (see `quorate_vault`)
 //! DIR/staging/                 what has come of a catch-up that is under way
@@ -24,10 +25,13 @@
 
 mod address_book;
 mod files;
+mod gaps;
 mod held;
 mod identity;
 mod inspection;
 mod io;
+mod stray;
+pub(crate) mod volume;
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
@@ -36,9 +40,9 @@ use std::{
     time::Duration,
 };
 
-use quorate_core::PeerId;
-use quorate_store::{Opened, StoreOptions, recover_with, superblock};
-use tokio::time::Instant;
+use quorate_core::{Cursor, GroupId, PeerId};
+use quorate_store::{LogGap, Opened, StoreOptions, recover_with_checkpoints, superblock};
+use tokio::{runtime::Handle, time::Instant};
 
 use crate::limits::IDENTITY_TIME;
 pub(crate) use address_book::AddressBook;
@@ -46,6 +50,7 @@ pub(crate) use files::RealFiles;
 pub use held::{Held, hold, is_held, vaults};
 use identity::Identity;
 pub use quorate_store::RecoveryError;
+use volume::Volume;
 
 pub use quorate_store::{Inspection as LogInspection, Position as LogPosition};
 
@@ -62,9 +67,6 @@ pub(crate) const STAGING: &str = "staging";
 
 /// The file that is locked.
 const LOCK: &str = "lock";
-
-/// What the root of a file system has in it from the beginning.
-const LOST: &str = "lost+found";
 
 /// Between two looks whether another process has let go of a directory.
 const LOCK_LOOK: Duration = Duration::from_millis(20);
@@ -172,6 +174,17 @@ pub(crate) struct DataDir {
     lock: DirLock,
 }
 
+/// A log that has been recovered, with everything that is needed to run it.
+#[derive(Debug)]
+pub(crate) struct RecoveredLog {
+    pub(crate) opened: Opened,
+    pub(crate) files: RealFiles,
+    pub(crate) volume: Volume,
+    pub(crate) lock: DirLock,
+    /// The groups whose damaged log now starts after a checkpoint, with its cursor.
+    pub(crate) repaired: Vec<(GroupId, Cursor)>,
+}
+
 /// Locked as long as it lives.
 #[derive(Debug)]
 pub(crate) struct DirLock {
@@ -253,24 +266,42 @@ impl DataDir {
         })
     }
 
-    /// Starts the log: reads and mends it. Blocks as long as that takes.
+    /// Starts the log: reads and mends it. Blocks as long as that takes, so it must run on a
+    /// blocking thread of `runtime`.
     pub(crate) fn recover(
         mut self,
         mut options: StoreOptions,
-    ) -> Result<(Opened, RealFiles, DirLock), DataDirError> {
+        runtime: &Handle,
+    ) -> Result<RecoveredLog, DataDirError> {
         self.lock.log = lock_log(&self.path)?;
         let path = self.path.join(LOG);
         let files = RealFiles::new(path.clone());
         let mut files = files.map_err(|error| DataDirError::io(&path, "open", error))?;
         options.lived_in = self.lived_in;
-        let opened = recover_with(options, |request| files.execute(request));
+        let mut volume = Volume::new(&self.path);
+        if let Some(free) = volume.check() {
+            options.segment_bytes = quorate_store::limits::segment_bytes(free);
+        }
+        let mut repaired = Vec::new();
+        let mut find = |gap: &LogGap<'_>| {
+            let checkpoint = runtime.block_on(gaps::find_checkpoint(&self.path, gap))?;
+            repaired.push((gap.group, checkpoint.cursor));
+            Some(checkpoint)
+        };
+        let opened = recover_with_checkpoints(options, |request| files.execute(request), &mut find);
         let opened = opened.map_err(|source| unusable(path, source, &mut files))?;
         if opened.report.fresh {
             self.identity.write(&self.path, 1)?;
         } else if !self.lived_in {
             mend(&self.path, &self.identity, 1);
         }
-        Ok((opened, files, self.lock))
+        Ok(RecoveredLog {
+            opened,
+            files,
+            volume,
+            lock: self.lock,
+            repaired,
+        })
     }
 }
 
@@ -357,11 +388,15 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
     for entry in entries {
         let entry = entry.map_err(|error| DataDirError::io(path, "read", error))?;
         let name = entry.file_name();
+        if stray::is_stray(&name) {
+            continue;
+        }
         let drafted = |name: &str| name.strip_suffix(io::DRAFT).unwrap_or(name).to_owned();
         let name = name.to_str().map(drafted).unwrap_or_default();
         let identifies = identity::NAMES.contains(&&*name);
         known |= identifies;
-        foreign |= !identifies && ![LOCK, LOG, CHECKPOINTS, STAGING, LOST].contains(&&*name);
+        foreign |=
+            !identifies && ![LOCK, LOG, CHECKPOINTS, STAGING, volume::BALLAST].contains(&&*name);
     }
     // Beside an identity, or a log that has lost it, there may be what people have put there.
     let begun = || path.join(LOG).join(superblock::NAMES[0]).exists();

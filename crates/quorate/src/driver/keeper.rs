@@ -38,7 +38,7 @@ use quorate_state::{
 };
 use quorate_vault::{
     About, ChangeError, Checkpointer, CreateError, ListedCheckpoint, Part, Parts, Progress,
-    Unusable, VaultError, Wanted,
+    Unusable, VaultError, Wanted, is_out_of_space,
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -47,12 +47,13 @@ use tokio::{
 };
 
 mod apart;
+mod space;
 mod trouble;
 
 use super::{background, clock, errands::written, staging};
 use crate::{
     checkpoints::{Activity, CheckpointFailure, Checkpoints, Naming, Shelf, StartedFrom},
-    data_dir::STAGING,
+    data_dir::{STAGING, volume},
     limits::KEEPER_JOBS,
     meter::CheckpointMeter,
 };
@@ -149,6 +150,7 @@ impl Keeper {
             wishes,
             vault: None,
             history: None,
+            duplicated: None,
             meter,
             shown,
             told,
@@ -215,6 +217,8 @@ struct Work {
     /// The vault of the history, once there is one.
     vault: Option<Checkpointer>,
     history: Option<GenesisId>,
+    /// The cursor of the checkpoint that was last duplicated for lack of space.
+    duplicated: Option<Cursor>,
     meter: CheckpointMeter,
     shown: watch::Sender<Checkpoints>,
     told: mpsc::Sender<Kept>,
@@ -292,6 +296,7 @@ impl Work {
     async fn begin(&mut self, genesis: GenesisId) -> Option<Option<Counted>> {
         self.vault = None;
         self.history = Some(genesis);
+        self.duplicated = None;
         self.shown
             .send_modify(|shown| *shown = Checkpoints::of(shown.policy));
         self.meter.show(&[]);
@@ -434,6 +439,11 @@ impl Work {
                     return false;
                 }
                 Err(error) => {
+                    let full = !must && is_out_of_space(&*error);
+                    if full && self.make_room(state.fork.anchor).await {
+                        self.show(Activity::Idle);
+                        return true;
+                    }
                     // There may be old ones whose turn to go never came: they take the space.
                     self.collect().await;
                     let reason = text(&*error);
@@ -463,12 +473,17 @@ impl Work {
             digest: digest_of(tree, &self.era).await?.0,
             created: clock::today(),
         };
-        let of = tree.sections().count() as u64;
+        let own_files = space::needs_own_files(self, *anchor, tree.bytes());
+        let of = tree.sections().count() as u64 * if own_files { 2 } else { 1 };
         let (path, era) = (self.path(genesis), self.era.clone());
         let shown = self.shown.clone();
         let vault = self.open(&path).await?;
-        let parts = tree.sections();
-        let parts = parts.map(|part| Part::new(part.key(), move || part.encode()));
+        let sections = tree.sections();
+        let parts: Box<dyn Iterator<Item = Part<'_>> + Send> = if own_files {
+            Box::new(sections.flat_map(|section| space::halves(section.encode())))
+        } else {
+            Box::new(sections.map(|part| Part::new(part.key(), move || part.encode())))
+        };
         let mut written = 0;
         let report = |progress: Progress| {
             written = progress.bytes_written;
@@ -491,6 +506,10 @@ impl Work {
     async fn collect(&mut self) {
         let Some(vault) = &mut self.vault else { return };
         let collected = vault.gc(&[]).await;
+        if volume::is_exhausted(&self.directory) {
+            // The record that shortens the log needs a block too.
+            vault.release_spare_space().await;
+        }
         self.show_list();
         if let Err(error) = collected {
             // They only take space, and the next one tries again. But if one of those that are

@@ -9,23 +9,29 @@
 //! The thread ends once the driver's end of the queue is gone and what was asked is done; the lock
 //! on the directory goes with it, so nobody else opens a directory that is still written to.
 
+mod monitor;
+
 use std::{
     path::PathBuf,
-    sync::{Arc, mpsc as std_mpsc},
+    sync::{
+        Arc,
+        mpsc::{self as std_mpsc, RecvTimeoutError},
+    },
     thread,
 };
 
 use quorate_core::{Boot, DiskOp, GroupId, Member, Time};
 use quorate_store::{
     DiskCompletion, FileOp, FileOpId, FileRequest, FileResult, Store, StoreEffects,
-    limits::{SEAL_BUSY, SEAL_IDLE, SPACE_RETRY},
+    limits::{SEAL_BUSY, SEAL_IDLE, SPACE_RETRY, segment_bytes},
 };
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::{
-    data_dir::{DirLock, RealFiles},
+    data_dir::{DirLock, RealFiles, volume::Volume},
     limits::DISK_MESSAGES,
 };
+use monitor::SpaceMonitor;
 
 /// The peer's log.
 #[derive(Debug)]
@@ -61,6 +67,10 @@ pub(crate) struct DiskLog {
     retrying: Option<FileOpId>,
     /// Whether it was said that the disk has failed.
     failed: bool,
+    /// The free bytes on the volume, as the disk thread has last measured them.
+    free: watch::Receiver<Option<u64>>,
+    /// The value that the core was last told.
+    reported_free: Option<u64>,
 }
 
 impl Log {
@@ -130,6 +140,26 @@ impl Log {
         (before != full).then_some(!full)
     }
 
+    /// Returns true if [`Self::take_free_space`] has a value. A turn may already have taken the
+    /// message that announced it.
+    pub(super) fn has_new_free_space(&self) -> bool {
+        matches!(self, Self::Disk(log) if log.reported_free != Some(log.free_space()))
+    }
+
+    /// Returns the free bytes on the volume if they have changed since the last call, and sizes the
+    /// log's segments by them.
+    pub(super) fn take_free_space(&mut self) -> Option<u64> {
+        let Self::Disk(log) = self else {
+            return None;
+        };
+        let free = log.free_space();
+        if log.reported_free.replace(free) == Some(free) {
+            return None;
+        }
+        log.store.set_segment_bytes(segment_bytes(free));
+        Some(free)
+    }
+
     /// Returns when there is something to do, if nothing happens until then.
     pub(super) fn deadline(&self) -> Option<Time> {
         match self {
@@ -195,13 +225,15 @@ impl DiskLog {
         path: PathBuf,
         store: Store,
         files: RealFiles,
+        volume: Volume,
         lock: Arc<DirLock>,
     ) -> std::io::Result<Self> {
         let (requests, asked) = std_mpsc::sync_channel(DISK_MESSAGES);
         let (told, results) = mpsc::channel(DISK_MESSAGES);
+        let (monitor, free) = SpaceMonitor::new(volume);
         let name = "quorate-disk".to_owned();
         thread::Builder::new().name(name).spawn(move || {
-            carry_out(files, &asked, &told);
+            carry_out(files, monitor, &asked, &told);
             drop(lock);
         })?;
         Ok(Self {
@@ -217,6 +249,8 @@ impl DiskLog {
             full: false,
             retrying: None,
             failed: false,
+            free,
+            reported_free: None,
         })
     }
 
@@ -237,6 +271,11 @@ impl DiskLog {
             self.retrying = self.effects.files.last().map(|request| request.id);
         }
         self.pass_on(now, done);
+    }
+
+    /// Returns the free bytes on the volume. Unknown space counts as unlimited.
+    fn free_space(&self) -> u64 {
+        self.free.borrow().unwrap_or(u64::MAX)
     }
 
     fn take(&mut self, results: &Results) {
@@ -283,22 +322,34 @@ impl DiskLog {
 /// Carries requests out until nobody can ask for more.
 fn carry_out(
     mut files: RealFiles,
+    mut monitor: SpaceMonitor,
     asked: &std_mpsc::Receiver<Vec<FileRequest>>,
     told: &mpsc::Sender<Results>,
 ) {
-    while let Ok(requests) = asked.recv() {
+    loop {
+        let requests = match asked.recv_timeout(monitor.period()) {
+            Ok(requests) => requests,
+            Err(RecvTimeoutError::Timeout) => Vec::new(),
+            Err(RecvTimeoutError::Disconnected) => return,
+        };
         let mut results = Vec::with_capacity(requests.len());
         for request in requests {
             let synced = matches!(request.op, FileOp::Sync { .. });
-            results.push(files.execute(request));
+            monitor.note_request(&request.op);
+            let (id, result) = files.execute(request);
+            monitor.note_result(&result);
+            results.push((id, result));
             if synced {
+                // The space that a write took must be known when the write is reported.
+                monitor.update();
                 // A driver that is gone does not want to know; what it asked for is done all the
                 // same.
                 told.blocking_send(std::mem::take(&mut results))
                     .unwrap_or_default();
             }
         }
-        if !results.is_empty() {
+        // An empty message wakes the driver for a new measurement.
+        if monitor.update() || !results.is_empty() {
             told.blocking_send(results).unwrap_or_default();
         }
     }

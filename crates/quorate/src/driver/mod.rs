@@ -214,6 +214,11 @@ impl Driver {
         finding::watch_endpoint(&self.carrier, &self.hall);
         let stopped = loop {
             let began = Instant::now();
+            if let Some(free) = self.log.take_free_space() {
+                // The turn executes the effects.
+                let now = self.hall.clock.now();
+                self.peer.set_free_space(now, free, &mut self.effects);
+            }
             if let Some(done) = self.turn() {
                 break Some(done);
             }
@@ -230,7 +235,7 @@ impl Driver {
             if !self.is_idle() || began.elapsed() >= LONG_TURN {
                 tokio::task::yield_now().await;
             }
-            if self.is_idle() {
+            if self.is_idle() && !self.log.has_new_free_space() {
                 self.wait(&mut alarm).await;
                 self.let_clients_speak().await;
             }

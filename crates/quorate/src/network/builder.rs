@@ -14,7 +14,7 @@ use quorate_net::{
     presets::Lan,
     rendezvous::{Card, Rendezvous, RendezvousError},
 };
-use quorate_store::{MemoryStore, StoreOptions};
+use quorate_store::{MemoryStore, Opened, StoreOptions};
 use tokio::{sync::Semaphore, time::Instant};
 
 use super::{BuildError, Inner, Network};
@@ -443,22 +443,26 @@ async fn start_log(
     };
     let began = Instant::now();
     let path = directory.path().to_owned();
-    let recovering = tokio::task::spawn_blocking(move || directory.recover(options));
+    let runtime = tokio::runtime::Handle::current();
+    let recovering = tokio::task::spawn_blocking(move || directory.recover(options, &runtime));
     let panicked = |_| DataDirError::Damaged {
         path: path.clone(),
         what: "reading the log failed in a way that should not be",
     };
-    let (opened, files, lock) = recovering.await.map_err(panicked)??;
-    let report = RecoveryReport::new(&path, &opened, began.elapsed());
+    let found = recovering.await.map_err(panicked)??;
+    let report = RecoveryReport::new(&path, &found, began.elapsed());
     report.trace();
-    let lock = Arc::new(lock);
+    let lock = Arc::new(found.lock);
+    let Opened {
+        store, recovered, ..
+    } = found.opened;
     let book = AddressBook::open(&path, Arc::clone(&lock));
-    let log = DiskLog::start(path.clone(), opened.store, files, lock)
+    let log = DiskLog::start(path.clone(), store, found.files, found.volume, lock)
         .map_err(|source| DataDirError::io(&path, "start a thread for", source))?;
     Ok(Started {
         log: Log::Disk(Box::new(log)),
         book,
-        recovered: opened.recovered,
+        recovered,
         report: Some(report),
     })
 }

@@ -60,6 +60,7 @@ impl Work {
             wishes: self.wishes,
             vault: None,
             history: self.history,
+            duplicated: self.duplicated,
             meter: self.meter.clone(),
             shown: self.shown.clone(),
             told: self.told.clone(),

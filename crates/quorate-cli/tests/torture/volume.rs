@@ -1,0 +1,57 @@
+//! A small file system for tests. Mounting one needs root; without it the tests say so and pass.
+
+use std::{
+    fs::{self, File},
+    io::{self, ErrorKind, Write},
+    path::PathBuf,
+    process::Command,
+};
+
+use crate::common::World;
+
+/// A mounted tmpfs.
+pub(crate) struct Volume(PathBuf);
+
+impl Volume {
+    /// Mounts a volume of `mebibytes`. Returns `None` if mounting is not allowed.
+    pub(crate) fn mount(world: &World, mebibytes: u32) -> Option<Self> {
+        let path = world.path("volume");
+        fs::create_dir(&path).unwrap();
+        let options = format!("size={mebibytes}m,mode=700");
+        let mut mount = Command::new("mount");
+        mount.args(["-t", "tmpfs", "-o", &options, "tmpfs"]);
+        let mounted = mount.arg(&path).output();
+        if mounted.is_ok_and(|mounted| mounted.status.success()) {
+            return Some(Self(path));
+        }
+        // Written past the harness, which hides the output of a test that passes.
+        let skipped = "skipped: no file system can be mounted here, so no disk can be filled";
+        writeln!(io::stderr(), "{skipped}").unwrap();
+        None
+    }
+
+    /// Returns the path of a data directory on the volume.
+    pub(crate) fn data_dir(&self) -> String {
+        self.0.join("data").to_str().unwrap().to_owned()
+    }
+
+    /// Takes every free block, as another program would.
+    pub(crate) fn fill(&self) {
+        let mut filler = File::create(self.0.join("filler")).unwrap();
+        let full = io::copy(&mut io::repeat(1), &mut filler).unwrap_err();
+        assert_eq!(full.kind(), ErrorKind::StorageFull);
+    }
+
+    /// Gives back what [`Self::fill`] took.
+    pub(crate) fn unfill(&self) {
+        fs::remove_file(self.0.join("filler")).unwrap();
+    }
+}
+
+impl Drop for Volume {
+    fn drop(&mut self) {
+        // A lazy unmount succeeds while a peer still uses the volume.
+        let unmounted = Command::new("umount").arg("-l").arg(&self.0).status();
+        assert!(unmounted.is_ok() || std::thread::panicking());
+    }
+}

@@ -1,0 +1,135 @@
+//! The free space of a data directory's volume, and the ballast file.
+//!
+//! Compaction frees space, but must first write a checkpoint and a log record. `DIR/ballast` holds
+//! room for that where no other program can take it. The ballast is deleted when the volume is
+//! almost full, and created again when there is plenty of room. It holds no data.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, Read},
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use super::{LOCK, io::private};
+
+/// The name of the ballast file.
+pub(super) const BALLAST: &str = "ballast";
+
+/// The largest ballast: room for a blocked command of the largest size and for the checkpoint of a
+/// small state. A volume under 64 MiB gives a sixteenth of its size.
+const BALLAST_BYTES: u64 = 4 << 20;
+
+/// Multiples of the ballast's size that must be free before the ballast is created.
+const PLENTY: u64 = 4;
+
+/// How long the ballast stays deleted. A quota does not show in the free space, so without this
+/// delay the ballast would take the room back before the compaction could use it.
+const RELEASED_FOR: Duration = Duration::from_secs(10);
+
+/// Below this many free bytes, even single blocks such as the text of a lock file are given up.
+const LAST_BLOCKS: u64 = 64 << 10;
+
+/// The volume of one data directory.
+#[derive(Debug)]
+pub(crate) struct Volume {
+    directory: PathBuf,
+    /// When the ballast was last deleted, or could not be created.
+    released_at: Option<Instant>,
+}
+
+/// The size of a file system, and how much of it this process may still use.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Space {
+    total: u64,
+    pub(crate) free: u64,
+}
+
+impl Volume {
+    /// Manages the ballast of a data directory that this process has locked.
+    pub(crate) fn new(directory: &Path) -> Self {
+        Self {
+            directory: directory.to_owned(),
+            released_at: None,
+        }
+    }
+
+    /// Deletes or creates the ballast as the free space requires, then returns the free bytes.
+    /// Returns `None` if the file system does not report its size. Blocks briefly.
+    pub(crate) fn check(&mut self) -> Option<u64> {
+        let Space { total, free } = space(&self.directory)?;
+        let size = BALLAST_BYTES.min(total / 16);
+        let path = self.directory.join(BALLAST);
+        let waits = self
+            .released_at
+            .is_some_and(|at| at.elapsed() < RELEASED_FOR);
+        if free < size {
+            self.release();
+        } else if free >= PLENTY * size && !waits && !has_length(&path, size) {
+            if let Err(error) = create(&path, size) {
+                tracing::debug!(target: "quorate::disk", %error, "cannot create the ballast");
+                self.release();
+            }
+        } else {
+            return Some(free);
+        }
+        space(&self.directory).map(|space| space.free)
+    }
+
+    /// Gives up the room that was kept for compaction.
+    pub(crate) fn release(&mut self) {
+        self.released_at = Some(Instant::now());
+        if fs::remove_file(self.directory.join(BALLAST)).is_ok() {
+            let path = self.directory.display();
+            tracing::warn!(
+                target: "quorate::disk", %path,
+                "the volume is almost full: the ballast file is deleted to make room for compaction"
+            );
+        }
+        // A directory that an older version has filled has no ballast. The lock file's text is only
+        // a process id for error messages, and its block is enough for the next log record.
+        if is_exhausted(&self.directory) {
+            let lock = OpenOptions::new()
+                .write(true)
+                .open(self.directory.join(LOCK));
+            lock.and_then(|lock| lock.set_len(0)).unwrap_or_default();
+        }
+    }
+}
+
+/// Returns the space of the file system that holds `path`. Some FUSE file systems report a size of
+/// zero, which counts as unknown.
+#[cfg(unix)]
+pub(crate) fn space(path: &Path) -> Option<Space> {
+    let found = rustix::fs::statvfs(path).ok()?;
+    let space = Space {
+        total: found.f_blocks.saturating_mul(found.f_frsize),
+        free: found.f_bavail.saturating_mul(found.f_frsize),
+    };
+    (space.total > 0).then_some(space)
+}
+
+#[cfg(not(unix))]
+pub(crate) fn space(_: &Path) -> Option<Space> {
+    None
+}
+
+/// Returns true if only the last few blocks are free on the file system that holds `path`.
+pub(crate) fn is_exhausted(path: &Path) -> bool {
+    space(path).is_some_and(|space| space.free < LAST_BLOCKS)
+}
+
+fn has_length(path: &Path, length: u64) -> bool {
+    fs::metadata(path).is_ok_and(|metadata| metadata.len() == length)
+}
+
+fn create(path: &Path, size: u64) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true);
+    let mut file: File = private(&mut options).open(path)?;
+    #[cfg(target_os = "linux")]
+    if rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, size).is_ok() {
+        return Ok(());
+    }
+    io::copy(&mut io::repeat(0xff).take(size), &mut file).map(drop)
+}
