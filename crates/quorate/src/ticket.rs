@@ -77,6 +77,9 @@ pub enum TicketError {
         /// The ticket's version.
         version: u8,
     },
+    /// The text holds two different tickets.
+    #[error("the text holds more than one ticket: give each one separately")]
+    Several,
 }
 
 const PREFIX: &str = "quorate";
@@ -84,6 +87,8 @@ const VERSION: u8 = 1;
 /// Version and length.
 const HEAD: usize = 5;
 const CHECKSUM: usize = 4;
+/// How many occurrences of the prefix are tried in one text. Labels and paths contain it too.
+const CANDIDATES: usize = 16;
 
 impl Ticket {
     /// Returns the key of the network's group called `group`: the same from every ticket of the
@@ -177,20 +182,56 @@ impl fmt::Display for Ticket {
 impl FromStr for Ticket {
     type Err = TicketError;
 
-    /// Reads a ticket; white space around it does not matter.
+    /// Reads a ticket as terminals, mail and configuration files deliver it.
+    ///
+    /// Case does not matter. Line breaks and punctuation inside the ticket are ignored, and so is
+    /// other text around it, such as quotes or a label. The checksum makes that safe. No error
+    /// repeats any part of `text`.
     fn from_str(text: &str) -> Result<Self, TicketError> {
-        let text = text.trim();
-        let Some(word) = text.strip_prefix(PREFIX) else {
-            let begins = !text.is_empty() && PREFIX.starts_with(text);
-            return Err(if begins {
-                TicketError::CutShort
-            } else {
-                TicketError::NotATicket
-            });
-        };
-        if text.len() > TICKET_TEXT {
-            return Err(TicketError::NotATicket);
+        let (mut letters, mut word_ends) = (String::new(), Vec::new());
+        let words = text.split(|c: char| !c.is_ascii_alphanumeric());
+        for word in words.filter(|word| !word.is_empty()) {
+            if letters.len() + word.len() > TICKET_TEXT {
+                return Err(TicketError::NotATicket);
+            }
+            letters.push_str(&word.to_ascii_lowercase());
+            word_ends.push(letters.len());
         }
+        let mut result = Err(if !letters.is_empty() && PREFIX.starts_with(&letters) {
+            TicketError::CutShort
+        } else {
+            TicketError::NotATicket
+        });
+        for (at, _) in letters.match_indices(PREFIX).take(CANDIDATES) {
+            let start = at + PREFIX.len();
+            // The ticket takes the whole of its last word, so that added letters count as damage.
+            let stated_end = start.saturating_add(stated_letters(&letters[start..]));
+            let end = word_ends.iter().find(|end| **end >= stated_end);
+            let end = end.copied().unwrap_or(letters.len());
+            match (&result, Self::decode(&letters[start..end])) {
+                (Ok(first), Ok(second)) if *first != second => return Err(TicketError::Several),
+                (Ok(_), _) => {}
+                (Err(_), candidate) => result = candidate,
+            }
+        }
+        result
+    }
+}
+
+/// Returns the number of letters that the frame at the start of `letters` claims to have.
+fn stated_letters(letters: &str) -> usize {
+    let head = letters.get(..HEAD * 8 / 5).map(base32::decode);
+    let Some(Ok((head, _))) = head else {
+        return usize::MAX;
+    };
+    let body = u32::from_be_bytes([head[1], head[2], head[3], head[4]]);
+    let bits = (u64::from(body) + (HEAD + CHECKSUM) as u64) * 8;
+    usize::try_from(bits.div_ceil(5)).unwrap_or(usize::MAX)
+}
+
+impl Ticket {
+    /// Decodes the base 32 that follows the prefix.
+    fn decode(word: &str) -> Result<Self, TicketError> {
         let (bytes, whole) = base32::decode(word).map_err(|_| TicketError::Damaged)?;
         let Some((head, _)) = bytes.split_first_chunk::<HEAD>() else {
             return Err(TicketError::CutShort);
@@ -280,7 +321,8 @@ mod tests {
                     let mut bytes = text.clone().into_bytes();
                     bytes[at] ^= 1 << bit;
                     let flipped = String::from_utf8(bytes).unwrap();
-                    prop_assert!(flipped.parse::<Ticket>().is_err(), "{flipped:?}");
+                    let expected = flipped.eq_ignore_ascii_case(&text).then(|| ticket.clone());
+                    prop_assert_eq!(flipped.parse().ok(), expected, "{}", flipped);
                 }
             }
         }
@@ -310,13 +352,41 @@ mod tests {
     }
 
     #[test]
+    fn a_pasted_ticket_is_read() {
+        let text = ticket().to_string();
+        let (front, back) = text.split_at(68);
+        for pasted in [
+            text.to_uppercase(),
+            format!("{front}\r\n  {back}"),
+            format!("> {front}\n> {back}"),
+            format!("{front}\\\n{back}"),
+            format!("\u{feff}{front}\u{200b}{back}\u{a0}"),
+            format!("\u{201c}{text}\u{201d}."),
+            format!("export QUORATE_TICKET='{text}'"),
+            format!("quorate up --peer {text}"),
+            format!("data    /srv/quorate/1\nticket  {text}\nhttp    http://127.0.0.1:80\n"),
+            format!("{{\"ticket\":\"{text}\",\"again\":\"{text}\"}}"),
+        ] {
+            assert_eq!(pasted.parse(), Ok(ticket()), "{pasted}");
+        }
+        let cut = format!("QUORATE_TICKET=\"{front}\"");
+        assert_eq!(cut.parse::<Ticket>(), Err(TicketError::CutShort));
+        let other = Ticket {
+            peer: PeerId([2; 32]),
+            ..ticket()
+        };
+        let both = format!("{text},{other}");
+        assert_eq!(both.parse::<Ticket>(), Err(TicketError::Several));
+    }
+
+    #[test]
     fn what_is_wrong_is_said() {
         let newer = frame(2, b"who knows");
         assert_eq!(
             newer.parse::<Ticket>(),
             Err(TicketError::Newer { version: 2 })
         );
-        for garbage in ["", "127.0.0.1:4433", "Quorate", "qx"] {
+        for garbage in ["", "127.0.0.1:4433", "ticket", "qx"] {
             assert_eq!(
                 garbage.parse::<Ticket>(),
                 Err(TicketError::NotATicket),
