@@ -1,11 +1,12 @@
 //! How a command ends: what the user reads, and what the shell is told.
 
+mod redact;
+
 use std::process::ExitCode;
 
-/// Parses the command line. Exits after a usage error, `--help` or `--version`.
-pub(crate) fn parse_arguments<T: clap::Parser>() -> T {
-    T::parse()
-}
+use crate::output;
+
+pub(crate) use redact::{looks_like_secret, parse_arguments};
 
 /// How a command ended.
 #[derive(Debug)]
@@ -84,24 +85,22 @@ impl From<Result<(), Failure>> for Outcome {
 }
 
 impl Outcome {
-    /// Tells the user, and the shell.
+    /// Tells the user, and the shell. Secrets are removed from the message.
     pub(crate) fn report(self) -> ExitCode {
-        match self {
-            Self::Well => ExitCode::SUCCESS,
-            Self::Bad => ExitCode::from(1),
-            Self::Failed(error) => {
-                crate::output::say(format_args!("error: {error:#}"));
-                ExitCode::from(1)
-            }
-            Self::Usage(what) => {
-                crate::output::say(format_args!("error: {what}"));
-                ExitCode::from(2)
-            }
+        let (code, error) = match self {
+            Self::Well => (0, None),
+            Self::Bad => (1, None),
+            Self::Failed(error) => (1, Some(format!("{error:#}"))),
+            Self::Usage(what) => (2, Some(what)),
             Self::Stopped(failure) => {
-                crate::output::say(format_args!("error: {}", failure.message));
-                crate::output::say(format_args!("hint: {}", failure.hint));
-                ExitCode::from(failure.code as u8)
+                let text = format!("{}\nhint: {}", failure.message, failure.hint);
+                (failure.code as u8, Some(text))
             }
+        };
+        if let Some(error) = error {
+            output::say(format_args!("error: {}", redact::redact(&error)));
         }
+        output::background::flush();
+        ExitCode::from(code)
     }
 }

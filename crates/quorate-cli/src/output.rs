@@ -1,5 +1,7 @@
 //! How results are printed: for people, or for programs.
 
+pub(crate) mod background;
+
 use std::io::{IsTerminal as _, Write as _};
 
 use clap::{Args, ValueEnum};
@@ -56,7 +58,10 @@ pub(crate) fn print_on(bytes: &[u8]) -> std::io::Result<bool> {
 
 /// Tells something beside the result, on stderr; a reader that has gone away has had enough.
 pub(crate) fn say(what: impl std::fmt::Display) {
-    writeln!(std::io::stderr().lock(), "{what}").unwrap_or_default();
+    match background::stderr() {
+        Some(queue) => queue.push(format!("{what}\n")),
+        None => writeln!(std::io::stderr().lock(), "{what}").unwrap_or_default(),
+    }
 }
 
 /// Shows on stderr how far something is, in the place of what was shown before.

@@ -1,36 +1,42 @@
 //! Files that hold a secret: the network's key, and the token of an HTTP interface.
 //!
-//! A key file is 64 hexadecimal digits and a line break. It is made once, by whichever peer comes
-//! first: written under another name, then linked to its own, which fails if somebody was faster.
-//! So every peer that starts at the same time reads the same key, whole.
+//! A key file holds 64 hexadecimal digits, once or, as in a data directory, twice. White space,
+//! quotes around the digits and a byte order mark are ignored. The first peer that needs the file
+//! creates it.
 //!
 //! A secret that others can read is none: such a file is refused, with the command that mends it.
 
+mod create;
+
 use std::{
     fs::{self, File, OpenOptions},
-    io::{self, Read as _, Write as _},
+    io::{self, ErrorKind, Read as _, Write as _},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
 };
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use quorate::Ticket;
 
 use crate::{
     limits::SECRET_FILE,
-    outcome::{Code, Failure},
+    outcome::{Code, Failure, looks_like_secret},
+    words::encoding::without_bom,
 };
 
-/// Returns where the key of `network` is, unless the user says otherwise.
-pub(crate) fn default_key_path(network: &str) -> Result<PathBuf, Failure> {
-    user_data()
-        .map(|data| data.join("quorate").join(network).join("key"))
-        .ok_or_else(|| {
-            Failure::new(
-                Code::Failed,
-                "this user has no directory for data",
-                "set HOME, or name a file: --key-file FILE",
-            )
-        })
+/// The number of hexadecimal digits in a key.
+const DIGITS: usize = 64;
+
+/// The content of a key file.
+#[derive(Clone, Copy)]
+pub(crate) struct Key {
+    pub(crate) secret: [u8; 32],
+    /// True if this process created the file.
+    pub(crate) is_new: bool,
+}
+
+/// Returns the path of the default key of `network`, if the user has a directory for data.
+pub(crate) fn default_key_path(network: &str) -> Option<PathBuf> {
+    user_data().map(|data| data.join("quorate").join(network).join("key"))
 }
 
 /// The user's directory for data, as the system has it.
@@ -50,26 +56,74 @@ pub(crate) fn user_data() -> Option<PathBuf> {
     })
 }
 
-/// Reads the key in `path`, or makes one there.
-pub(crate) fn key(path: &Path) -> Result<[u8; 32], Failure> {
-    match read(path) {
-        Ok(text) => return parse_key(path, &text),
-        Err(ReadingError::Refused(failure)) => return Err(failure),
-        Err(ReadingError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(ReadingError::Io(error)) => return Err(unreadable(path, &error)),
+/// Reads the key in `path`. If there is no such file, creates it with `secret` or a random key.
+pub(crate) fn key(path: &Path, secret: Option<[u8; 32]>) -> Result<Key, Failure> {
+    read_or_create(path, secret)?.map_err(|error| not_created(path, &error))
+}
+
+/// Reads or creates the user's default key of `network`.
+///
+/// Returns `None` if the key does not exist and the user has no writable directory for it, as is
+/// usual for system services and in containers.
+pub(crate) fn default_key(network: &str) -> Result<Option<[u8; 32]>, Failure> {
+    let Some(path) = default_key_path(network) else {
+        return Ok(None);
+    };
+    match read_or_create(&path, None)? {
+        Ok(key) => Ok(Some(key.secret)),
+        Err(error) => match error.kind() {
+            ErrorKind::PermissionDenied
+            | ErrorKind::ReadOnlyFilesystem
+            | ErrorKind::NotADirectory => Ok(None),
+            _ => Err(not_created(&path, &error)),
+        },
     }
-    make_key(path).map_err(|error| {
+}
+
+/// Returns a new random key.
+pub(crate) fn random_key() -> Result<[u8; 32], Failure> {
+    let mut key = [0; 32];
+    getrandom::fill(&mut key).map_err(|error| {
         Failure::new(
             Code::Failed,
-            format!("the key file {} cannot be made: {error}", path.display()),
-            "make its directory writable, or name another file: --key-file FILE",
+            format!("the system provides no random bytes for a key: {error}"),
+            "create a key on another machine, and name it with --key-file FILE",
         )
     })?;
-    match read(path) {
-        Ok(text) => parse_key(path, &text),
-        Err(ReadingError::Refused(failure)) => Err(failure),
-        Err(ReadingError::Io(error)) => Err(unreadable(path, &error)),
+    Ok(key)
+}
+
+/// The inner error says why a missing file cannot be created.
+fn read_or_create(path: &Path, secret: Option<[u8; 32]>) -> Result<io::Result<Key>, Failure> {
+    let is_missing = |kind| matches!(kind, ErrorKind::NotFound | ErrorKind::NotADirectory);
+    let mut is_new = false;
+    let mut text = read(path);
+    if matches!(&text, Err(ReadingError::Io(error)) if is_missing(error.kind())) {
+        refuse_secret_as_path(path)?;
+        let secret = secret.map_or_else(random_key, Ok)?;
+        match create::create(path, &format!("{}\n", HEXLOWER.encode(&secret))) {
+            Ok(created) => is_new = created,
+            Err(error) => return Ok(Err(error)),
+        }
+        text = read(path);
     }
+    let secret = match text {
+        Ok(text) => parse_key(path, &text)?,
+        Err(ReadingError::Refused(failure)) => return Err(failure),
+        Err(ReadingError::Io(error)) => return Err(unreadable(path, &error)),
+    };
+    Ok(Ok(Key { secret, is_new }))
+}
+
+/// Without this check, `--key-file KEY` would start a new network in a file named by the secret.
+fn refuse_secret_as_path(path: &Path) -> Result<(), Failure> {
+    if path.components().count() > 1 || !looks_like_secret(&path.to_string_lossy()) {
+        return Ok(());
+    }
+    Err(Failure::usage(
+        "--key-file takes the path of a file, but the value looks like a key or a ticket",
+        "write a key into a file with mode 600 and name that file, or pass a ticket with --peer",
+    ))
 }
 
 /// Writes a secret into `path`, whole, in the place of what was there.
@@ -85,20 +139,29 @@ pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
     })
 }
 
-/// Reads the token in `path`: its first line, without blanks around it.
+/// Reads the token in `path`: its first line that is not blank, without blanks around it.
 pub(crate) fn token(path: &Path) -> Result<String, Failure> {
     let text = match read(path) {
         Ok(text) => text,
         Err(ReadingError::Refused(failure)) => return Err(failure),
         Err(ReadingError::Io(error)) => {
+            // A token has no fixed shape. A value that leads into no directory may be the token
+            // itself, so the message does not repeat it.
+            let in_directory = path.parent().is_some_and(Path::is_dir);
+            let file = if in_directory || path.symlink_metadata().is_ok() {
+                path.display().to_string()
+            } else {
+                "named by --http-token-file".to_owned()
+            };
             return Err(Failure::new(
                 Code::Failed,
-                format!("the token file {} cannot be read: {error}", path.display()),
-                "write a secret into it: `openssl rand -hex 32 > FILE; chmod 600 FILE`",
+                format!("the token file {file} cannot be read: {error}"),
+                "give the path of a file, not the token; to create one, run `openssl rand -hex 32 \
+                 > FILE; chmod 600 FILE`",
             ));
         }
     };
-    let token = text.lines().next().unwrap_or_default().trim();
+    let token = text.trim_start().lines().next().unwrap_or_default().trim();
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Failure::new(
             Code::Damaged,
@@ -123,10 +186,13 @@ impl From<io::Error> for ReadingError {
 /// Reads a file that only its owner may read.
 fn read(path: &Path) -> Result<String, ReadingError> {
     let file = File::open(path)?;
+    if file.metadata()?.is_dir() {
+        return Err(io::Error::from(ErrorKind::IsADirectory).into());
+    }
     check_private(path, &file)?;
     let mut text = Vec::new();
     file.take(SECRET_FILE as u64).read_to_end(&mut text)?;
-    Ok(String::from_utf8_lossy(&text).into_owned())
+    Ok(String::from_utf8_lossy(&without_bom(text)).into_owned())
 }
 
 #[cfg(unix)]
@@ -139,7 +205,11 @@ fn check_private(path: &Path, file: &File) -> Result<(), ReadingError> {
     Err(ReadingError::Refused(Failure::new(
         Code::Failed,
         format!("{} can be read by others (mode {mode:03o})", path.display()),
-        format!("run `chmod 600 {}`", path.display()),
+        format!(
+            "run `chmod 600 {}`; a file system without modes, such as FAT, needs the mount option \
+             umask=077",
+            path.display()
+        ),
     )))
 }
 
@@ -149,42 +219,35 @@ fn check_private(_: &Path, _: &File) -> Result<(), ReadingError> {
 }
 
 fn parse_key(path: &Path, text: &str) -> Result<[u8; 32], Failure> {
-    let digits = text.trim();
+    let text = text.trim().trim_matches(['"', '\'']);
+    let lines: Vec<&str> = text.split_whitespace().collect();
+    let is_twice = matches!(lines[..], [one, two] if one.len() == DIGITS && two.len() == DIGITS);
+    let digits = if is_twice && lines[0].eq_ignore_ascii_case(lines[1]) {
+        lines[0].to_owned()
+    } else {
+        // `xxd -p` wraps a key after 60 digits.
+        lines.concat()
+    };
     let key = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
     key.and_then(|key| key.try_into().ok()).ok_or_else(|| {
-        let problem = if digits.len() < 64 && digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            format!("is cut short: {} of 64 hexadecimal digits", digits.len())
+        let mut hint =
+            "copy it again from another peer, or remove it to start a network of its own";
+        let count = digits.len();
+        let problem = if text.parse::<Ticket>().is_ok() {
+            hint = "pass the ticket with --peer \"$(cat FILE)\" instead";
+            "holds a ticket, not a key".to_owned()
+        } else if is_twice {
+            "holds two lines that differ".to_owned()
+        } else if !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            format!("is no key: a key is {DIGITS} hexadecimal digits")
+        } else if count < DIGITS {
+            format!("is cut short: {count} of {DIGITS} hexadecimal digits")
         } else {
-            "is no key: a key is 64 hexadecimal digits".to_owned()
+            format!("is no key: it has {count} hexadecimal digits, and a key has {DIGITS}")
         };
-        Failure::new(
-            Code::Damaged,
-            format!("the key file {} {problem}", path.display()),
-            "copy it again from another peer, or remove it to start a network of its own",
-        )
+        let message = format!("the key file {} {problem}", path.display());
+        Failure::new(Code::Damaged, message, hint)
     })
-}
-
-fn make_key(path: &Path) -> io::Result<()> {
-    if let Some(directory) = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty())
-    {
-        make_directory(directory)?;
-    }
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    let nth = NEXT.fetch_add(1, Ordering::Relaxed);
-    let temporary = path.with_extension(format!("new-{}-{nth}", std::process::id()));
-    let text = format!("{}\n", HEXLOWER.encode(&random()?));
-    let written =
-        write_new(&temporary, &text).and_then(|()| match fs::hard_link(&temporary, path) {
-            // Another peer was faster; its key is as good.
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            linked => linked,
-        });
-    // What cannot be removed does no harm; the error to tell is the first one.
-    fs::remove_file(&temporary).unwrap_or_default();
-    written
 }
 
 fn write_new(path: &Path, text: &str) -> io::Result<()> {
@@ -197,12 +260,6 @@ fn write_new(path: &Path, text: &str) -> io::Result<()> {
     file.sync_all()
 }
 
-fn random() -> io::Result<[u8; 32]> {
-    let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).map_err(io::Error::other)?;
-    Ok(bytes)
-}
-
 /// Makes a directory, with those above it, for this user alone.
 pub(crate) fn make_directory(path: &Path) -> io::Result<()> {
     let mut builder = fs::DirBuilder::new();
@@ -213,16 +270,56 @@ pub(crate) fn make_directory(path: &Path) -> io::Result<()> {
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Failure {
+    let hint = if error.kind() == ErrorKind::IsADirectory {
+        "name a file; the secret of a data directory is in --key-file DIR/key"
+    } else {
+        "make it readable for this user alone, or name another: --key-file FILE"
+    };
+    let message = format!("the key file {} cannot be read: {error}", path.display());
+    Failure::new(Code::Failed, message, hint)
+}
+
+fn not_created(path: &Path, error: &io::Error) -> Failure {
     Failure::new(
         Code::Failed,
-        format!("the key file {} cannot be read: {error}", path.display()),
-        "make it readable for this user alone, or name another: --key-file FILE",
+        format!("the key file {} cannot be made: {error}", path.display()),
+        "make its directory writable, or name another file: --key-file FILE",
     )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn key(path: &Path) -> Result<[u8; 32], Failure> {
+        super::key(path, None).map(|key| key.secret)
+    }
+
+    #[test]
+    fn every_spelling_of_a_key_gives_the_same_key() {
+        let key: [u8; 32] = std::array::from_fn(|at| 0xa0 + at as u8);
+        let hex = HEXLOWER.encode(&key);
+        for text in [
+            // Release 0.1.0 accepts these, and peers of both versions must agree on the key.
+            hex.clone(),
+            format!("{hex}\r\n"),
+            format!("\n\t {}\u{a0}\n\n", hex.to_uppercase()),
+            // It refuses these.
+            format!("{hex}\n{hex}\n"),
+            format!("\"{hex}\" \r\n"),
+            format!("{}\n{}\n", &hex[..60], &hex[60..]),
+        ] {
+            assert_eq!(parse_key(Path::new("key"), &text), Ok(key), "{text}");
+        }
+        for (text, says) in [
+            (format!("{hex}\n{}\n", "0".repeat(64)), "lines that differ"),
+            (format!("{hex}{hex}"), "128 hexadecimal digits"),
+            (format!("{hex}\n{}", &hex[..10]), "74 hexadecimal digits"),
+        ] {
+            let message = parse_key(Path::new("key"), &text).unwrap_err().message;
+            assert!(message.contains(says), "{message}");
+        }
+    }
 
     #[test]
     fn whoever_starts_at_the_same_time_has_the_same_key() {

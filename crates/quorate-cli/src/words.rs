@@ -1,5 +1,6 @@
 //! How things are called when people read them.
 
+pub(crate) mod encoding;
 pub(crate) mod parse;
 
 use chrono::{DateTime, Local};

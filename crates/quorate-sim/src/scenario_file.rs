@@ -81,14 +81,22 @@ pub enum ScenarioError {
 }
 
 impl ScenarioFile {
-    /// Reads a file strictly.
+    /// Reads a file strictly. A byte order mark is ignored.
     ///
     /// Costs memory in proportion to the text. Errors say where the file is wrong.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
         if text.len() > limits::FILE_BYTES {
             return Err(ScenarioError::TooLarge);
         }
-        let malformed = |error: serde_json::Error| ScenarioError::Malformed(error.to_string());
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let malformed = |error: serde_json::Error| {
+            // This error would quote the file's content, and a file named by mistake may be a key.
+            ScenarioError::Malformed(if error.is_data() {
+                "the file is not a JSON object".to_owned()
+            } else {
+                error.to_string()
+            })
+        };
         let mut whole: Map<String, Value> = serde_json::from_str(text).map_err(malformed)?;
         match whole.remove("format").as_ref().map(Value::as_u64) {
             Some(Some(1..=FORMAT)) => {}

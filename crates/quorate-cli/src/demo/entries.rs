@@ -4,6 +4,8 @@ use std::{fmt, path::Path};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Visitor};
 
+use crate::words::encoding::without_bom;
+
 /// Bytes of a generated entry.
 const GENERATED: usize = 100;
 
@@ -35,7 +37,8 @@ impl Entries {
         Self::Generated { count, seed }
     }
 
-    /// Reads the lines of a file, as bytes.
+    /// Reads the lines of a file, as bytes. A byte order mark is not part of the first line, and
+    /// UTF-16 is converted so that its line breaks are found.
     ///
     /// # Errors
     /// Why the file cannot be the input, and what to do.
@@ -44,7 +47,7 @@ impl Entries {
         let text = std::fs::read(path).map_err(|error| {
             format!("--input {name} cannot be read ({error}): name a file that can")
         })?;
-        Self::lines(text).map_err(|problem| format!("--input {name} {problem}"))
+        Self::lines(without_bom(text)).map_err(|problem| format!("--input {name} {problem}"))
     }
 
     fn lines(text: Vec<u8>) -> Result<Self, String> {

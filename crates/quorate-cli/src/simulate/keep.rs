@@ -15,6 +15,8 @@ use quorate_sim::{
     run_scenario, run_told, shrink,
 };
 
+use crate::words::encoding::without_bom;
+
 use super::summary::ShrunkDetail;
 
 /// How long shrinking takes at most: what somebody waits for.
@@ -25,16 +27,22 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<ScenarioFile> {
     let name = path.display();
     let hint = || format!("{name} cannot be read; name a file that `--shrink` wrote");
     // A pipe or a device tells no size.
-    let (mut text, most) = (String::new(), limits::FILE_BYTES as u64);
+    let (mut bytes, most) = (Vec::new(), limits::FILE_BYTES);
     fs::File::open(path)
-        .and_then(|file| file.take(most + 1).read_to_string(&mut text))
+        .and_then(|file| file.take(most as u64 + 1).read_to_end(&mut bytes))
         .with_context(hint)?;
+    let refused = || format!("{name} is no scenario to run");
+    if bytes.len() > most {
+        return Err(ScenarioError::TooLarge).with_context(refused);
+    }
+    let text = String::from_utf8(without_bom(bytes))
+        .with_context(|| format!("{name} cannot be read as text; save it as UTF-8"))?;
     let parsed = ScenarioFile::parse(&text).and_then(|file| match file.scenario.subject {
         // The peers of this program run a map.
         Some(other) => Err(ScenarioError::Subject(other)),
         None => Ok(file),
     });
-    parsed.with_context(|| format!("{name} is no scenario to run"))
+    parsed.with_context(refused)
 }
 
 /// Writes a history: one event a line.

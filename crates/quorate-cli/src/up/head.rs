@@ -1,16 +1,25 @@
 //! What a peer says of itself when it starts.
 
-use std::{io::Write as _, net::SocketAddr};
+use std::net::SocketAddr;
 
 use quorate::{Network, Ticket};
 use serde_json::json;
 
-use crate::{output::columns, words};
+use crate::{
+    outcome::{Code, Failure},
+    output::{background, columns},
+    words,
+};
 
 use super::UpArgs;
 
 /// Prints who the peer is that made `ticket`, and where it can be reached: lines, or an object.
-pub(super) fn print(args: &UpArgs, network: &Network, ticket: &Ticket, http: SocketAddr) {
+pub(super) fn print(
+    args: &UpArgs,
+    network: &Network,
+    ticket: &Ticket,
+    http: SocketAddr,
+) -> Result<(), Failure> {
     let peer = ticket.peer.to_string();
     let http = format!("http://{http}");
     let listens: Vec<String> = ticket.addresses.iter().map(ToString::to_string).collect();
@@ -45,8 +54,11 @@ pub(super) fn print(args: &UpArgs, network: &Network, ticket: &Ticket, http: Soc
         let line = |(name, text): (&str, String)| vec![name.to_owned(), text];
         columns(&lines.into_iter().map(line).collect::<Vec<_>>())
     };
-    let mut out = std::io::stdout().lock();
-    // A reader that has gone away is no reason to stop.
-    out.write_all(text.as_bytes()).unwrap_or_default();
-    out.flush().unwrap_or_default();
+    background::print(text).map_err(|error| {
+        Failure::new(
+            Code::Failed,
+            format!("a thread cannot be started: {error}"),
+            "raise this user's limit on processes: `ulimit -u`",
+        )
+    })
 }

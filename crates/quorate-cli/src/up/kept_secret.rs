@@ -19,7 +19,8 @@ use quorate::{Network, data_dir::DataDirError};
 use crate::{
     data_dir,
     outcome::{Code, Failure},
-    secret_file,
+    output, secret_file,
+    words::encoding::without_bom,
 };
 
 /// What a directory's file says.
@@ -42,32 +43,52 @@ pub(crate) fn is_damaged(directory: &Path) -> bool {
 }
 
 /// Returns the network's secret where none was given: what the data directory was used with
-/// before, or this user's.
+/// before, or this user's, or a new one if the user has no place for a key.
 pub(super) fn find(network: &Network, group: &str) -> Result<[u8; 32], Failure> {
-    let own = || secret_file::key(&secret_file::default_key_path(network.name())?);
+    let own = || secret_file::default_key(network.name());
     let Some(found) = network.recovery() else {
-        return own();
+        return own()?.map_or_else(|| create(network), Ok);
     };
     let path = file(&found.path);
-    match read(&path).map_err(|error| data_dir::failure(&error))? {
+    let problem = match read(&path).map_err(|error| data_dir::failure(&error))? {
         Kept::Secret(secret) => return Ok(secret),
-        Kept::Nothing => return own(),
-        Kept::Damaged => {}
-    }
+        Kept::Nothing => match own()? {
+            Some(secret) => return Ok(secret),
+            None if found.groups.is_empty() => return create(network),
+            None => "missing",
+        },
+        Kept::Damaged => "damaged",
+    };
     let is_its = |secret: &[u8; 32]| {
         let key = network.ticket(*secret).group_key(group);
         found.groups.is_empty() || found.groups.contains(&network.group(key).id())
     };
-    own().ok().filter(is_its).ok_or_else(|| {
+    own().ok().flatten().filter(is_its).ok_or_else(|| {
         Failure::new(
             Code::Damaged,
             format!(
-                "{} is damaged, and the group here is none of this user's own network",
+                "{} is {problem}, and the group here is none of this user's own network",
                 path.display()
             ),
             "give the network's secret once more: --peer with a ticket, or --key-file FILE",
         )
     })
+}
+
+/// Creates a secret for a user who has no default key, and says how other peers get it.
+fn create(network: &Network) -> Result<[u8; 32], Failure> {
+    let secret = secret_file::random_key()?;
+    // This is the only copy, so it must be durable before the log holds a group that needs it.
+    keep(network, &secret)?;
+    let place = match network.recovery() {
+        Some(found) => file(&found.path).display().to_string(),
+        None => "memory".to_owned(),
+    };
+    output::say(format_args!(
+        "note: this user has no writable home directory, so the peer created a new secret in \
+         {place}; other peers join it with --peer TICKET"
+    ));
+    Ok(secret)
 }
 
 /// Keeps the secret in the data directory, if there is one.
@@ -99,7 +120,7 @@ fn read(path: &Path) -> Result<Kept, DataDirError> {
             });
         }
     };
-    let text = String::from_utf8_lossy(&bytes);
+    let text = String::from_utf8_lossy(&without_bom(bytes)).replace("\r\n", "\n");
     let text = text.trim_end();
     // Cut short behind the first line it is still whole.
     let (one, other) = text.split_once('\n').unwrap_or((text, text));
@@ -126,6 +147,8 @@ mod tests {
         fs::write(&path, &whole).unwrap();
         assert_eq!(read(&path), Kept::Secret([0x5a; 32]));
         assert!(is_of_another(&[1; 32]));
+        fs::write(&path, format!("\u{feff}{text}\r\n{text}\r\n")).unwrap();
+        assert_eq!(read(&path), Kept::Secret([0x5a; 32]));
         // But for the last byte, which says nothing.
         for at in 0..whole.len() - 1 {
             let mut rotten = whole.clone();

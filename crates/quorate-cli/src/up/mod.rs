@@ -5,7 +5,8 @@
 //! find each other in a directory, and the group forms by itself. What it is and where it can be
 //! reached goes to stdout, at once; what happens to it, and what it waits for, goes to stderr.
 //!
-//! Ctrl-C and SIGTERM stop it in good order within two seconds; a second Ctrl-C stops it at once.
+//! Ctrl-C and SIGTERM stop it in good order within two seconds; a second Ctrl-C stops it at once. A
+//! blocked stdout or stderr stops neither the peer nor its shutdown: see [`output::background`].
 
 mod found;
 mod head;
@@ -30,7 +31,7 @@ use crate::{
     http::{self, App, Guard},
     limits::STOP_TIME,
     outcome::{Code, Failure, Outcome},
-    secret_file,
+    output, secret_file,
 };
 
 pub(crate) use options::UpArgs;
@@ -62,13 +63,14 @@ async fn up(args: UpArgs) -> Result<(), Failure> {
     args.check()?;
     raise_open_files();
     let name = args.network()?;
-    let mut signals = Signals::install()?;
     let token = args.http_token_file.as_deref();
     let token = token.map(secret_file::token).transpose()?;
     let listener = bind(args.http).await?;
     let http = listener.local_addr();
     let http = http.map_err(|error| no_address(args.http, &error))?;
     let given = given_secret(&args)?;
+    // The files above may be pipes, and a signal must end a process that waits for one.
+    let mut signals = Signals::install()?;
     let network = build(&args, &name, http, given.as_ref()).await?;
     let secret = match given {
         Some(secret) => secret,
@@ -83,7 +85,7 @@ async fn up(args: UpArgs) -> Result<(), Failure> {
     let app = Arc::new(app);
     let router = http::router(Arc::clone(&app), Arc::new(Guard { token }));
     let server = tokio::spawn(http::serve(listener, router, stopping, STOP_TIME / 2));
-    head::print(&args, &network, &ticket, http);
+    head::print(&args, &network, &ticket, http)?;
 
     let mut story = Story::new(group, &args);
     if let Some(found) = network.recovery() {
@@ -150,15 +152,25 @@ fn given_secret(args: &UpArgs) -> Result<Option<[u8; 32]>, Failure> {
     let Some(path) = &args.key_file else {
         return Ok(of_tickets);
     };
-    let of_file = secret_file::key(path)?;
-    if of_tickets.is_some_and(|ticket| ticket != of_file) {
+    let key = secret_file::key(path, of_tickets)?;
+    if key.is_new {
+        let path = path.display();
+        output::say(match of_tickets {
+            Some(_) => format!("note: {path} did not exist, and now holds the ticket's secret"),
+            None => format!(
+                "warning: {path} did not exist, and now holds a new secret, which starts a new \
+                 network; to join an existing one, stop this peer and correct --key-file"
+            ),
+        });
+    }
+    if of_tickets.is_some_and(|ticket| ticket != key.secret) {
         return Err(Failure::new(
             Code::Damaged,
             "the key file does not hold the secret of the ticket's network",
             "leave --key-file out: the ticket carries the secret",
         ));
     }
-    Ok(Some(of_file))
+    Ok(Some(key.secret))
 }
 
 async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
@@ -205,6 +217,7 @@ async fn build(
     let builder = || {
         let builder = Network::builder(name)
             .listen(args.listen)
+            .tuning(args.profile.tuning())
             .note(HTTP_NOTE, &reach.to_string())
             .note(GROUP_NOTE, &args.group);
         let tickets = args.peer.iter();
@@ -251,7 +264,8 @@ async fn build(
 }
 
 async fn open(args: &UpArgs, network: &Network, ticket: &Ticket) -> Result<Group, Failure> {
-    let mut builder = network.group(ticket.group_key(&args.group));
+    let key = ticket.group_key(&args.group);
+    let mut builder = network.group(key).profile(args.profile.group());
     if let Some(form) = args.form() {
         builder = builder.form(form);
     }

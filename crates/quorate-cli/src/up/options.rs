@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use clap::{Args, ValueEnum};
-use quorate::{Form, Ticket, TicketError};
+use quorate::{Form, GroupProfile, Ticket, TicketError, Tuning};
 
 use crate::{
     names::{self, GROUP, NETWORK, name},
@@ -26,9 +26,11 @@ pub(crate) struct UpArgs {
     #[arg(long, value_name = "NAME", default_value = GROUP, value_parser = name)]
     pub(crate) group: String,
     /// Where to listen for other peers; port 0 is any free one.
+    ///
+    /// An address is IP:PORT, HOST:PORT, PORT for 127.0.0.1, or :PORT for every IPv4 interface.
     #[arg(long, value_name = "ADDRESS", default_value = ANY_PORT, value_parser = listen_address)]
     pub(crate) listen: SocketAddr,
-    /// Where to serve HTTP; port 0 is any free one.
+    /// Where to serve HTTP, in the same forms as --listen; port 0 is any free one.
     #[arg(long, value_name = "ADDRESS", default_value = ANY_PORT, value_parser = listen_address)]
     pub(crate) http: SocketAddr,
     /// A ticket of a peer elsewhere, as its `quorate up` printed it; may be given several times.
@@ -36,7 +38,17 @@ pub(crate) struct UpArgs {
     /// Without --expect and --form, a peer with a ticket joins and never founds a group.
     #[arg(long, value_name = "TICKET", value_parser = ticket)]
     pub(crate) peer: Vec<Ticket>,
-    /// The file that holds the network's secret; made where there is none.
+    /// The timeouts and transport settings to start with; use the same on every peer of a group.
+    #[arg(
+        long,
+        value_name = "PROFILE",
+        default_value = "lan",
+        ignore_case = true
+    )]
+    pub(crate) profile: Profile,
+    /// The file that holds the network's secret, such as DIR/key of another peer's data directory.
+    ///
+    /// A missing file is created, with the secret of the ticket or else with a new secret.
     ///
     /// [default: key in the user's data directory, under quorate/NETWORK]
     #[arg(long, value_name = "FILE")]
@@ -97,6 +109,33 @@ pub(crate) enum HowToForm {
     Join,
 }
 
+/// The kind of network between the peers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum Profile {
+    /// Start with short timeouts, and adapt them to slow links.
+    Lan,
+    /// Start with long timeouts: fewer heartbeats, slower failover.
+    Wan,
+}
+
+impl Profile {
+    /// Returns the timeouts of the group.
+    pub(super) fn group(self) -> GroupProfile {
+        match self {
+            Self::Lan => GroupProfile::lan(),
+            Self::Wan => GroupProfile::wan(),
+        }
+    }
+
+    /// Returns the QUIC settings.
+    pub(super) fn tuning(self) -> Tuning {
+        match self {
+            Self::Lan => Tuning::lan(),
+            Self::Wan => Tuning::wan(),
+        }
+    }
+}
+
 const ANY_PORT: &str = "127.0.0.1:0";
 
 const EXAMPLES: &str = "\
@@ -149,6 +188,9 @@ impl UpArgs {
         if !self.peer.is_empty() {
             command += " --peer TICKET";
         }
+        if self.profile == Profile::Wan {
+            command += " --profile wan";
+        }
         if let Some(file) = &self.key_file {
             command += &format!(" --key-file {}", file.display());
         }
@@ -179,5 +221,31 @@ fn founders(text: &str) -> Result<usize, String> {
         Ok(n) if n > most => Err(format!("at most {most} peers found a group: the rest join")),
         Ok(n) => Ok(n),
         Err(_) => Err(format!("expected a number of peers from 1 to {most}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Up {
+        #[command(flatten)]
+        args: UpArgs,
+    }
+
+    #[test]
+    fn a_profile_selects_both_the_timeouts_and_the_transport() {
+        let selected = |arguments: &[&str]| {
+            let profile = Up::parse_from(arguments).args.profile;
+            (profile.group(), profile.tuning().idle)
+        };
+        let lan = (GroupProfile::lan(), Tuning::lan().idle);
+        assert_eq!(selected(&["up"]), lan);
+        assert_eq!(selected(&["up", "--profile", "lan"]), lan);
+        let wan = (GroupProfile::wan(), Tuning::wan().idle);
+        assert_eq!(selected(&["up", "--profile", "WAN"]), wan);
     }
 }

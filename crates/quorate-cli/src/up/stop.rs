@@ -2,7 +2,10 @@
 
 use std::io;
 
-use crate::outcome::{Code, Failure};
+use crate::{
+    outcome::{Code, Failure},
+    output,
+};
 
 /// The signals that ask a process to end.
 #[derive(Debug)]
@@ -15,8 +18,11 @@ pub(super) struct Signals {
 
 impl Signals {
     /// Takes the signals over from the system, which would end the process.
+    ///
+    /// From then on a blocked write would keep the process alive, so stderr moves to a thread.
     pub(super) fn install() -> Result<Self, Failure> {
-        Self::try_install().map_err(|error| {
+        let installed = output::background::start().and_then(|()| Self::try_install());
+        installed.map_err(|error| {
             Failure::new(
                 Code::Failed,
                 format!("the system does not let this process handle signals: {error}"),

@@ -5,19 +5,19 @@
 
 use std::{
     collections::BTreeSet,
-    io::{IsTerminal as _, Write as _},
-    time::Duration,
+    io::IsTerminal as _,
+    time::{Duration, Instant},
 };
 
 use futures::{StreamExt as _, stream};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{HumanCount, HumanDuration, ProgressBar};
 use quorate::{
     Checkpoints, CloseCode, Event, Form, Group, GroupEvent, GroupStatus, LinkState, PeerId,
     StandstillCause, checkpoints::StartedFrom,
 };
 use tokio::time::timeout;
 
-use crate::words;
+use crate::{output, words};
 
 use super::UpArgs;
 
@@ -26,7 +26,10 @@ use super::UpArgs;
 pub(super) struct Story {
     group: Group,
     words: Words,
+    /// Estimates the time left in a catch-up. It does not draw, because drawing can block.
     bar: Option<ProgressBar>,
+    /// The earliest time at which the progress line is drawn again.
+    next_draw: Instant,
     /// The state that was told last.
     told: State,
     /// Who was told to be refused, and why.
@@ -44,6 +47,9 @@ const LASTING: Duration = Duration::from_millis(300);
 /// How long it may take to be let into a group, or to find the others after all were started again,
 /// before that is worth a line.
 const ADMISSION: Duration = Duration::from_secs(3);
+
+/// The time between two drawings of the progress line.
+const REDRAW: Duration = Duration::from_millis(50);
 
 const INVITED: &str = "waiting for the peer of the ticket: from another machine it is reached only \
                        if it, and this one, were started with --listen";
@@ -67,6 +73,7 @@ impl Story {
                 another: args.another(),
             },
             bar: None,
+            next_draw: Instant::now(),
             told: State::default(),
             refused: BTreeSet::new(),
             kept: (None, None),
@@ -75,21 +82,8 @@ impl Story {
 
     /// Tells one thing.
     pub(super) fn tell(&self, what: impl AsRef<str>) {
-        let line = format!(
-            "{}  {}\n",
-            chrono::Local::now().format("%H:%M:%S"),
-            what.as_ref()
-        );
-        // A reader that has gone away is no reason to stop.
-        let write = || {
-            std::io::stderr()
-                .write_all(line.as_bytes())
-                .unwrap_or_default()
-        };
-        match &self.bar {
-            Some(bar) => bar.suspend(write),
-            None => write(),
-        }
+        let now = chrono::Local::now().format("%H:%M:%S");
+        output::say(format_args!("{now}  {}", what.as_ref()));
     }
 
     /// Tells what happens until the peer has stopped.
@@ -241,25 +235,33 @@ impl Story {
 
     /// Shows how far a catch-up is, if a person is looking.
     fn progress(&mut self, done: u64, total: u64) {
-        if !std::io::stderr().is_terminal() {
+        let has_escapes = std::env::var_os("TERM").is_some_and(|term| term != "dumb");
+        if !has_escapes || !std::io::stderr().is_terminal() {
             return;
         }
-        let bar = self.bar.get_or_insert_with(|| {
-            let target = ProgressDrawTarget::stderr_with_hz(20);
-            let bar = ProgressBar::with_draw_target(Some(total), target);
-            let style = "          {bar:40} {human_pos} of {human_len} items, {eta} left";
-            let style = ProgressStyle::with_template(style);
-            bar.with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
-        });
+        let bar = self.bar.get_or_insert_with(ProgressBar::hidden);
         bar.set_length(total);
         bar.set_position(done);
+        if Instant::now() >= self.next_draw {
+            self.next_draw = Instant::now() + REDRAW;
+            output::background::set_status(Some(progress_line(done, total, bar.eta())));
+        }
     }
 
     fn end_progress(&mut self) {
-        if let Some(bar) = self.bar.take() {
-            bar.finish_and_clear();
+        if self.bar.take().is_some() {
+            output::background::set_status(None);
         }
     }
+}
+
+fn progress_line(done: u64, total: u64, left: Duration) -> String {
+    const WIDTH: u128 = 24;
+    let filled = u128::from(done.min(total)) * WIDTH / u128::from(total.max(1));
+    let cell = |at| if at < filled { '\u{2588}' } else { '\u{2591}' };
+    let bar: String = (0..WIDTH).map(cell).collect();
+    let (done, total, left) = (HumanCount(done), HumanCount(total), HumanDuration(left));
+    format!("          {bar} {done} of {total} items, {left:#} left")
 }
 
 /// Waits until the group has been in a state other than `told` for a moment; nothing once the

@@ -131,6 +131,16 @@ fn the_lines_of_any_file_are_entries() {
 }
 
 #[test]
+fn a_utf16_file_has_the_same_lines() {
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    let units = "\u{feff}one\r\n\u{10a}\r\n".encode_utf16();
+    let bytes: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
+    file.write_all(&bytes).unwrap();
+    let report = demo(&["--peers", "1", "--input", file.path().to_str().unwrap()]);
+    assert_eq!(number(&report, "entries"), 2);
+}
+
+#[test]
 fn a_single_entry_is_restored_too() {
     let report = demo(&["--peers", "3", "--entries", "1"]);
     assert_eq!(number(&report, "entries"), 1);

@@ -1,6 +1,10 @@
 //! What is called the wrong way, or finds things not as they should be: said clearly, with the way
 //! out and the right exit code, and never by hanging.
 
+mod blocked_output;
+mod secrets;
+mod spellings;
+
 use std::{fs, net::TcpListener};
 
 use crate::common::{World, mode};

@@ -1,0 +1,132 @@
+//! Removal of secrets from error messages.
+//!
+//! Errors repeat the values that they refuse, and stderr ends up in logs and bug reports. A user
+//! can put a secret anywhere: a ticket without `--peer`, or a key where a path belongs. Secrets are
+//! therefore recognized by their shape:
+//!
+//! - The start of a ticket is unmistakable, so a ticket is removed from every error.
+//! - A key looks like a peer id or a hash, and a later line of a wrapped ticket looks like any long
+//!   word. Such a word is removed only if the user typed it where no such word belongs.
+
+use std::{process, sync::OnceLock};
+
+use clap::{
+    Arg, ArgMatches, Command, Parser,
+    error::{ContextKind, ContextValue},
+};
+
+const REDACTED: &str = "[redacted]";
+
+/// The start of every ticket: the prefix and the high bits of the version.
+const TICKET_START: &str = "quoratea";
+
+/// The number of characters at the start of a ticket that hold no bit of the secret.
+const TICKET_HEAD: usize = 18;
+
+/// The shortest run of base 32 that counts as a part of a ticket. No word in a message is as long.
+const TICKET_PART: usize = 24;
+
+/// The shortest run of hexadecimal digits that counts as a key or a token: 128 bits.
+const KEY_PART: usize = 32;
+
+/// The words on the command line that look like secrets.
+static TYPED: OnceLock<Vec<String>> = OnceLock::new();
+
+/// Parses the command line like [`Parser::parse`], but keeps secrets out of errors.
+///
+/// Exits after a usage error, `--help` or `--version`.
+pub(crate) fn parse_arguments<T: Parser>() -> T {
+    let mut command = T::command();
+    let matches = command.try_get_matches_from_mut(std::env::args_os());
+    let matches = matches.unwrap_or_else(|error| exit(error));
+    TYPED.get_or_init(|| typed_secrets(&command, &matches));
+    T::from_arg_matches(&matches).unwrap_or_else(|error| exit(error.format(&mut command)))
+}
+
+/// Returns an error message without the secrets in it.
+pub(super) fn redact(message: &str) -> String {
+    let typed = TYPED.get().into_iter().flatten();
+    let message = replace_words(message, is_ticket);
+    typed.fold(message, |message, word| message.replace(word, REDACTED))
+}
+
+/// Returns true if `text` contains a ticket, or is nothing but a key.
+pub(crate) fn looks_like_secret(text: &str) -> bool {
+    text.split(is_separator).any(is_ticket) || is_key(text.trim())
+}
+
+fn exit(mut error: clap::Error) -> ! {
+    // A damaged ticket may have any shape.
+    if let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg)
+        && flag.ends_with("<TICKET>")
+        && let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue)
+        && value.len() > TICKET_HEAD
+    {
+        let hidden = ContextValue::String(REDACTED.to_owned());
+        error.insert(ContextKind::InvalidValue, hidden);
+    }
+    let message = error.to_string();
+    let redacted = replace_words(&message, may_be_secret);
+    if !error.use_stderr() || redacted == message {
+        error.exit();
+    }
+    crate::output::say(redacted.trim_end());
+    process::exit(error.exit_code())
+}
+
+/// Collects the words that may be secrets from the values of options and from paths.
+fn typed_secrets(command: &Command, matches: &ArgMatches) -> Vec<String> {
+    let mut found = Vec::new();
+    for argument in command.get_arguments().filter(|it| !holds_data(it)) {
+        let values = matches.try_get_raw(argument.get_id().as_str());
+        for value in values.ok().flatten().into_iter().flatten() {
+            let value = value.to_string_lossy();
+            // A cursor starts with a hash, and a path may contain one, as container volumes do.
+            if !value.contains('/') {
+                let words = value.split(is_separator).filter(|it| may_be_secret(it));
+                found.extend(words.map(str::to_owned));
+            }
+        }
+    }
+    if let Some((name, matches)) = matches.subcommand()
+        && let Some(command) = command.find_subcommand(name)
+    {
+        found.extend(typed_secrets(command, matches));
+    }
+    found
+}
+
+/// Returns true for an argument such as a map's key or a peer id, which an error has to name.
+fn holds_data(argument: &Arg) -> bool {
+    let mut names = argument.get_value_names().into_iter().flatten();
+    argument.is_positional() && !names.any(|name| name.contains("DIR") || name.contains("FILE"))
+}
+
+/// Replaces the runs of ASCII letters and digits for which `is_secret` is true.
+fn replace_words(text: &str, is_secret: fn(&str) -> bool) -> String {
+    let mut result = String::with_capacity(text.len());
+    for piece in text.split_inclusive(is_separator) {
+        let word = piece.trim_end_matches(is_separator);
+        result.push_str(if is_secret(word) { REDACTED } else { word });
+        result.push_str(&piece[word.len()..]);
+    }
+    result
+}
+
+fn is_separator(c: char) -> bool {
+    !c.is_ascii_alphanumeric()
+}
+
+fn may_be_secret(word: &str) -> bool {
+    let is_base32 = |c: char| c.is_ascii_alphabetic() || matches!(c, '2'..='7');
+    is_ticket(word) || is_key(word) || (word.len() >= TICKET_PART && word.chars().all(is_base32))
+}
+
+fn is_ticket(word: &str) -> bool {
+    word.len() > TICKET_HEAD && word.to_ascii_lowercase().contains(TICKET_START)
+}
+
+fn is_key(word: &str) -> bool {
+    let digits = word.strip_prefix("0x").unwrap_or(word);
+    digits.len() >= KEY_PART && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
