@@ -98,6 +98,10 @@ impl World {
     /// If there is no such peer.
     pub fn set_volume(&mut self, peer: usize, bytes: u64) {
         self.nodes[peer].disk.set_volume(bytes);
+        self.checkers.limited_volumes.insert(peer);
+        self.each_beside(|checkers| {
+            checkers.limited_volumes.insert(peer);
+        });
     }
 
     /// Returns the bytes that the log and the checkpoints of a peer take.

@@ -51,9 +51,16 @@ pub(super) fn tell(found: &RecoveryReport, story: &Story) {
             places.push("and more".to_owned());
         }
         let places = places.join("; ");
+        let remedy = match found.repaired.as_slice() {
+            [] => "this peer gets what is missing from the others".to_owned(),
+            [(_, cursor), ..] => format!(
+                "the checkpoint at {cursor} covers the damage before it, and this peer continues \
+                 with the intact entries after it"
+            ),
+        };
         story.tell(format!(
-            "ALARM: the log in {path} was damaged, {places}; this peer gets what is missing from \
-             the others. If it votes alone, the log as it was is set aside there as lost-*"
+            "ALARM: the log in {path} was damaged, {places}; {remedy}. If it votes alone, the log \
+             as it was is set aside there as lost-*"
         ));
     }
     if found.bad_copies == 1 && !found.ended {

@@ -145,7 +145,7 @@ impl Raft {
         commit: Index,
         out: &mut Out,
     ) {
-        if self.disk.is_full() {
+        if self.disk.is_full() || self.append_room() == 0 {
             // They will be sent again; what waits to be written must not grow meanwhile.
             out.mark("disk.no_space_for_entries");
             return;

@@ -98,6 +98,7 @@ impl Raft {
         // More than this could not be staged by a voter that restores, and the commit may wait for
         // just that one.
         let room = limits::UNCOMMITTED_BYTES.saturating_sub(self.open_bytes());
+        let room = room.min(self.append_room());
         if room == 0 {
             out.mark("proposal.waits_for_room");
             return;

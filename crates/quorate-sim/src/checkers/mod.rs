@@ -101,6 +101,8 @@ pub(crate) struct Checkers {
     lives: Vec<Life>,
     /// Peers whose disk was damaged since they were last started.
     damaged: BTreeSet<usize>,
+    /// Peers on a limited volume, whose free space also limits what snapshots may pin.
+    pub(crate) limited_volumes: BTreeSet<usize>,
     /// Whose directory it is that a machine was started with, if that is a copy.
     copied: BTreeMap<usize, Member>,
     /// By member; what it acknowledged stays in its own book, whatever a copy of it holds.
@@ -139,6 +141,7 @@ impl Checkers {
             histories: BTreeMap::new(),
             lives: (0..peers).map(|_| Life::default()).collect(),
             damaged: BTreeSet::new(),
+            limited_volumes: BTreeSet::new(),
             synced: BTreeMap::new(),
             copied: BTreeMap::new(),
             twin: BTreeMap::new(),
@@ -297,7 +300,9 @@ impl Checkers {
     /// Looks at a peer that has changed in a step.
     pub(crate) fn observe(&mut self, spot: Spot, view: &GroupView<'_>) {
         let before = std::mem::replace(&mut self.lives[spot.peer].base, view.base.index);
-        self.note(spot, snapshots::judge_tail(view, before));
+        if !self.limited_volumes.contains(&spot.peer) {
+            self.note(spot, snapshots::judge_tail(view, before));
+        }
         let result = self.look(spot.peer, view);
         self.note(spot, result);
     }

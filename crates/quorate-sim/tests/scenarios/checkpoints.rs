@@ -1,5 +1,7 @@
 //! Peers that keep their states: logs stay short, and starts go on from what was kept.
 
+mod space;
+
 use std::time::Duration;
 
 use quorate_core::{CheckpointPolicy, Form};
