@@ -2,11 +2,8 @@
 
 use std::time::Duration;
 
-pub use quorate_core::limits::{
-    COMMAND, UNCOMMITTED_BYTES, VOTERS as FOUNDERS, WAITING as PENDING_REQUESTS,
-    WISHES as PENDING_ADMIN_REQUESTS,
-};
-pub use quorate_state::limits::{CLIENTS, KEY as KEY_BYTES};
+pub use quorate_core::limits::{COMMAND, VOTERS as FOUNDERS};
+pub use quorate_state::limits::KEY as KEY_BYTES;
 
 /// Items in one [`crate::Map::insert_many`]: the most operations that peers apply as one command.
 pub const BATCH_ITEMS: usize = quorate_state::limits::TRANSACTION;
