@@ -226,21 +226,26 @@ impl World {
             tested,
             scenario,
         };
-        if keep == Keep::History {
-            world.checkers.clients.keep_history();
-        }
-        if let Some(narration) = &mut world.trace.narration {
-            narration.know(&world.numbers);
-        }
-        for number in 0..peers {
-            let start = nanos(world.scenario.peers[number].start);
-            world.schedule(start, Happening::Start(number));
-        }
-        world.schedule_fault(0);
-        world.schedule_operation(0);
-        world.schedule_beside();
-        world.check_subject();
+        world.prepare(keep);
         world
+    }
+
+    /// Sets up recording and schedules the first events.
+    fn prepare(&mut self, keep: Keep) {
+        if keep == Keep::History {
+            self.checkers.clients.keep_history();
+        }
+        if let Some(narration) = &mut self.trace.narration {
+            narration.know(&self.numbers);
+        }
+        for number in 0..self.peers() {
+            let start = nanos(self.scenario.peers[number].start);
+            self.schedule(start, Happening::Start(number));
+        }
+        self.schedule_fault(0);
+        self.schedule_operation(0);
+        self.schedule_beside();
+        self.check_subject();
     }
 
     /// Returns how much time has passed in the world.

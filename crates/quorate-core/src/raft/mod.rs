@@ -23,7 +23,7 @@
 //! |---|---|---|
 //! | [`role`] | roles, and all ways between them | 5.1, figure 4 |
 //! | [`election`] | pre-votes and votes | 5.2, 5.4.1; D 9.6 |
-//! | [`timeouts`] | election timeouts scaled by round-trip time, and backoff | 5.6; the rules ours |
+//! | [`timeouts`] | election timeouts by round-trip time, and backoff | 5.6 |
 //! | [`leader`], [`replication`], [`follower`] | the log, from the leader to the others | 5.3 |
 //! | [`conversation`] | one stream: modes, losses, late answers | D 10.2.2; run ids ours |
 //! | [`window`] | how much of a stream is on its way | D 10.2.2; its size as TCP Vegas |

@@ -1,8 +1,8 @@
 //! The leader's side of replication: what is sent, and what the answers mean (Raft, section 5.3).
 //!
 //! Flow control is per follower, in frames and in bytes: a window of appends is under way at once,
-//! and a follower that does not answer costs its window and nothing else. Entries are sent again only
-//! after the follower has reported a gap, or on a new link. An answer counts only in its own
+//! and a follower that does not answer costs its window and nothing else. Entries are sent again
+//! only after the follower has reported a gap, or on a new link. An answer counts only in its own
 //! conversation, by the run id, and never beyond what this leader has.
 //!
 //! A follower whose entries are gone here is told so and restores from a snapshot; so is one for

@@ -12,8 +12,8 @@
 //!
 //! The first burst of writes on a thin link delays heartbeats before any round trip has measured
 //! the queue. Bulk data that is arriving from the leader therefore counts as a heartbeat, for at
-//! most [`BULK_TIMEOUTS`] election timeouts after the last real message. The limit is needed because
-//! the data may belong to another group.
+//! most [`BULK_TIMEOUTS`] election timeouts after the last real message. The limit is needed
+//! because the data may belong to another group.
 //!
 //! The heartbeat interval does not change: a follower with shorter timeouts, such as a peer of an
 //! earlier release, keeps following. Check-quorum and leadership transfer use the adapted values.
