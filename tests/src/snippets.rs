@@ -14,3 +14,8 @@ pub struct Consistency;
 #[doc = include_str!("../../book/src/quick-start.md")]
 #[derive(Debug)]
 pub struct QuickStart;
+
+/// Value types and schema changes.
+#[doc = include_str!("../../book/src/values.md")]
+#[derive(Debug)]
+pub struct Values;

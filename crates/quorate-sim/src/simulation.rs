@@ -53,7 +53,7 @@ const CLIENTS: u64 = 4;
 /// const SWEETS: Table<u64, u64> = Table::new(1);
 ///
 /// fn sweets(state: View<'_>, jar: u64) -> u64 {
-///     SWEETS.get(state, &jar).unwrap_or(10)
+///     SWEETS.try_get(state, &jar).expect("only numbers are stored").unwrap_or(10)
 /// }
 ///
 /// impl StateMachine for Jars {
@@ -70,8 +70,8 @@ const CLIENTS: u64 = 4;
 ///         let (one, other) = (sweets(cx.view(), from), sweets(cx.view(), to));
 ///         // Wrong where both are one jar: what is taken out is overwritten.
 ///         one > 0
-///             && SWEETS.insert(cx, &from, &(one - 1)).is_ok()
-///             && SWEETS.insert(cx, &to, &(other + 1)).is_ok()
+///             && SWEETS.try_insert(cx, &from, &(one - 1)).is_ok()
+///             && SWEETS.try_insert(cx, &to, &(other + 1)).is_ok()
 ///     }
 ///
 ///     fn query(&self, state: View<'_>, jar: u64) -> u64 {

@@ -13,11 +13,12 @@ use std::{fmt, marker::PhantomData, panic::resume_unwind, sync::Arc};
 use bytes::Bytes;
 use quorate_core::{Applied, Body, Cursor, Entries, StateDone, StateOp, Versions};
 use quorate_state::{
-    ApplyContext, Machine, Replica, StateMachine, Typed, View,
+    ApplyContext, Machine, Replica, StateMachine, Typed, UndecodableRows, View,
     collections::{ValueError, decode_value},
     space,
     tree::{OpaqueKind, Tree},
     typed::{decode_outcome, encode_command},
+    value::encode_checked,
 };
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -32,6 +33,12 @@ pub(crate) const REPEATABLE: &str = "apply-is-repeatable";
 
 /// The invariant that a machine breaks by panicking.
 pub(crate) const NO_PANIC: &str = "apply-does-not-panic";
+
+/// The invariant that a machine breaks when a deprecated method skips an undecodable row.
+const ROWS_DECODE: &str = "rows-are-decodable";
+
+/// The invariant that a machine breaks with an outcome that its caller could not read back.
+const OUTCOMES_DECODE: &str = "outcomes-are-readable";
 
 /// A state machine to be tested, what is asked of it, and what must hold.
 ///
@@ -48,6 +55,7 @@ pub struct Subject<M> {
 pub(crate) struct Tested {
     name: Arc<str>,
     make: Arc<dyn Fn() -> Arc<dyn Machine> + Send + Sync>,
+    apply_anew: Arc<ApplyAnew>,
     describe: fn(&[u8]) -> String,
     describe_outcome: fn(&[u8]) -> String,
     generate: Option<Arc<Generate>>,
@@ -55,6 +63,8 @@ pub(crate) struct Tested {
     transitions: Vec<(&'static str, Arc<TransitionCheck>)>,
 }
 
+/// Applies a command with a new instance, and checks that the outcome can be read back.
+type ApplyAnew = dyn Fn(&mut ApplyContext<'_>, &[u8]) -> Result<Bytes, ValueError> + Send + Sync;
 type Generate = dyn Fn(&mut Dice) -> Result<Bytes, ValueError> + Send + Sync;
 type StateCheck = dyn Fn(View<'_>) -> Result<(), String> + Send + Sync;
 type TransitionCheck = dyn Fn(&Transition<'_, Bytes, Bytes>) -> Result<(), String> + Send + Sync;
@@ -81,10 +91,13 @@ where
     /// Names the machine to test.
     pub fn new(make: impl Fn() -> M + Send + Sync + 'static) -> Self {
         let name = make().name().into();
+        let typed = Arc::new(move || Typed(Arc::new(make())));
+        let anew = Arc::clone(&typed);
         Self {
             tested: Tested {
                 name,
-                make: Arc::new(move || Arc::new(Typed(Arc::new(make())))),
+                make: Arc::new(move || Arc::new(typed())),
+                apply_anew: Arc::new(move |cx, command| anew().apply_checked(cx, command)),
                 describe: describe::<M::Command>,
                 describe_outcome: describe_outcome::<M::Outcome>,
                 generate: None,
@@ -104,7 +117,9 @@ where
         mut self,
         draw: impl Fn(&mut Dice) -> M::Command + Send + Sync + 'static,
     ) -> Self {
-        self.tested.generate = Some(Arc::new(move |dice| encode_command(&draw(dice))));
+        self.tested.generate = Some(Arc::new(
+            move |dice| Ok(encode_checked(&draw(dice))?.into()),
+        ));
         self
     }
 
@@ -323,10 +338,17 @@ impl Tested {
         let mut again = before.clone();
         let version = space::machine_version(before);
         let mut cx = ApplyContext::new(&mut again, cursor, version, None);
-        let second = panics::catch(|| (self.make)().apply(&mut cx, command));
+        let second = panics::catch(|| (self.apply_anew)(&mut cx, command));
         let named = || format!("{} at {cursor}", self.describe(command));
         let second =
             second.map_err(|told| Found::new(NO_PANIC, format!("{}, again: {told}", named())))?;
+        judge_rows(cx.undecodable_rows(), &named)?;
+        let second = second.map_err(|error| {
+            Found::new(
+                OUTCOMES_DECODE,
+                format!("the outcome of {}: {error}", named()),
+            )
+        })?;
         if second != *outcome {
             let say = self.describe_outcome;
             let detail = format!(
@@ -349,22 +371,26 @@ impl Tested {
             );
             return Err(Found::new(REPEATABLE, detail));
         }
+        let rows = UndecodableRows::default();
         let transition = Transition {
-            before: View::new(before),
+            before: View::new(before).reporting_to(&rows),
             command,
             outcome,
-            after,
+            after: after.reporting_to(&rows),
         };
         for (name, check) in &self.transitions {
-            judge(name, || check(&transition), &named)?;
+            let judged = judge(name, || check(&transition), &named);
+            judge_rows(&rows, &named).and(judged)?;
         }
         self.judge_state(after, &named)
     }
 
     fn judge_state(&self, state: View<'_>, named: &dyn Fn() -> String) -> Result<(), Found> {
-        self.states
-            .iter()
-            .try_for_each(|(name, check)| judge(name, || check(state), named))
+        let rows = UndecodableRows::default();
+        self.states.iter().try_for_each(|(name, check)| {
+            let judged = judge(name, || check(state.reporting_to(&rows)), named);
+            judge_rows(&rows, named).and(judged)
+        })
     }
 }
 
@@ -427,6 +453,14 @@ fn judge(
     panics::catch(check)
         .unwrap_or_else(Err)
         .map_err(|told| Found::new(name, format!("after {}: {told}", named())))
+}
+
+/// Reports a skipped row. Callers prefer this finding to a failed check, which it likely caused.
+fn judge_rows(rows: &UndecodableRows, named: &dyn Fn() -> String) -> Result<(), Found> {
+    match rows.count() {
+        0 => Ok(()),
+        _ => Err(Found::new(ROWS_DECODE, format!("with {}: {rows}", named()))),
+    }
 }
 
 /// A machine whose panics say which command they are about.

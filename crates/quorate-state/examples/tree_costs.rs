@@ -156,21 +156,21 @@ fn sequence(name: &str, spot: fn(u64) -> u64) {
     let (mut tree, mut feed, mut writes, mut most) = (Tree::new(SALT), Vec::new(), 0, 0);
     let insert = each(MILLION, |len| {
         let cx = &mut ApplyContext::new(&mut tree, cursor(len), 1, Some(&mut feed));
-        LIST.insert(cx, spot(len), &7).expect("within range");
+        LIST.try_insert(cx, spot(len), &7).expect("within range");
         (writes, most) = (writes + feed.len(), most.max(feed.len()));
         feed.clear();
     });
     let [nodes, size] = medians(|round| {
         let mut copy = tree.clone();
         let cx = &mut ApplyContext::new(&mut copy, cursor(MILLION), 1, None);
-        LIST.insert(cx, scatter(round) % MILLION, &7)
+        LIST.try_insert(cx, scatter(round) % MILLION, &7)
             .expect("within range");
         unshared(&copy)
     });
     let state = View::new(&tree);
-    let get = each(MILLION / 4, |i| LIST.get(state, scatter(i) % MILLION));
-    let mut values = LIST.iter(state);
-    let next = each(MILLION, move |_| assert_eq!(values.next(), Some(7)));
+    let get = each(MILLION / 4, |i| LIST.try_get(state, scatter(i) % MILLION));
+    let mut values = LIST.try_iter(state);
+    let next = each(MILLION, move |_| assert_eq!(values.next(), Some(Ok(7))));
     let cx = &mut ApplyContext::new(&mut tree, cursor(MILLION), 1, None);
     let remove = each(MILLION, |i| {
         assert_eq!(LIST.remove(cx, spot(MILLION - 1 - i)), Ok(7))

@@ -8,12 +8,13 @@
 //! [`tree::assembly`] (moving it between peers), [`space`] (who owns which keys), [`machine`] (what
 //! commands may do, in bytes), [`typed`], [`table`] and [`sequence`] (machines as applications
 //! write them), [`opaque`] (those whose state is no set of items), [`collections`] (the machine
-//! most groups run), [`replica`] (what the core talks to).
+//! most groups run), [`replica`] (what the core talks to), [`value`] (how values are encoded).
 
 #![forbid(unsafe_code)]
 
 pub mod clients;
 pub mod collections;
+mod compat;
 pub mod limits;
 pub mod machine;
 pub mod opaque;
@@ -24,13 +25,17 @@ pub mod staged;
 pub mod table;
 pub mod tree;
 pub mod typed;
+pub mod value;
 mod verdict;
 
 pub use clients::ClientLimits;
 pub use collections::Collections;
+pub use compat::UndecodableRows;
 pub use machine::{ApplyContext, Change, Machine, View};
 pub use opaque::OpaqueMachine;
 pub use replica::{Errand, Fork, Replica};
 pub use sequence::{ItemId, Sequence, SequenceError};
 pub use table::{ItemError, Table};
 pub use typed::{StateMachine, Typed};
+#[cfg(feature = "cbor")]
+pub use value::Cbor;

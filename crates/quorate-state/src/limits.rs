@@ -34,6 +34,10 @@ pub const NAME: usize = 128;
 /// hostile command says.
 pub const TRANSACTION: usize = 4_096;
 
+/// Levels of nesting in a `Cbor` value: as many as `serde_json` parses, and few enough for the
+/// stack. The limit decides which rows decode, so all peers must use the same.
+pub const CBOR_DEPTH: usize = 128;
+
 /// Bytes hashed in one slice of a snapshot's digest: some hundred microseconds.
 pub const HASH_SLICE: usize = 256 << 10;
 

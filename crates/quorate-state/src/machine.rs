@@ -14,6 +14,7 @@ use bytes::{Buf as _, Bytes};
 use quorate_core::Cursor;
 
 use crate::{
+    compat::UndecodableRows,
     space::MACHINE,
     tree::{Difference, InsertError, Iter, Opaque, OpaqueKind, Tree, Value, ValueRef},
 };
@@ -58,12 +59,32 @@ pub struct Change {
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
     tree: &'a Tree,
+    undecodable: Option<&'a UndecodableRows>,
 }
 
 impl<'a> View<'a> {
     /// Looks at the machine's items in a group's tree.
     pub fn new(tree: &'a Tree) -> Self {
-        Self { tree }
+        Self {
+            tree,
+            undecodable: None,
+        }
+    }
+
+    /// Returns a view that counts in `rows` the undecodable rows that deprecated methods skip.
+    #[must_use]
+    pub fn reporting_to(self, rows: &'a UndecodableRows) -> Self {
+        Self {
+            undecodable: Some(rows),
+            ..self
+        }
+    }
+
+    /// Reports an undecodable row of the table or sequence with this number.
+    pub(crate) fn report_undecodable(&self, number: u8) {
+        if let Some(rows) = self.undecodable {
+            rows.record(number);
+        }
     }
 
     /// Returns the value of `key`; O(log n).
@@ -194,6 +215,7 @@ pub struct ApplyContext<'a> {
     /// Where changes are reported, if anybody watches.
     feed: Option<&'a mut Vec<Change>>,
     unheard: bool,
+    undecodable: UndecodableRows,
 }
 
 impl<'a> ApplyContext<'a> {
@@ -212,6 +234,7 @@ impl<'a> ApplyContext<'a> {
             version,
             feed,
             unheard: false,
+            undecodable: UndecodableRows::default(),
         }
     }
 
@@ -253,7 +276,12 @@ impl<'a> ApplyContext<'a> {
 
     /// Returns the machine's items as this command has left them so far.
     pub fn view(&self) -> View<'_> {
-        View::new(self.tree)
+        View::new(self.tree).reporting_to(&self.undecodable)
+    }
+
+    /// Returns the undecodable rows that deprecated methods have skipped during this command.
+    pub fn undecodable_rows(&self) -> &UndecodableRows {
+        &self.undecodable
     }
 
     /// Puts `value` in the place of `key`'s; returns what was there.

@@ -7,19 +7,19 @@
 //! number  key      (within the machine's own keys)
 //! ```
 //!
-//! An item that does not decode is taken for absent: `apply` must go on, and do the same on every
-//! peer. It comes about only when a table's types were changed under its number, so a table of
-//! other types gets another number.
+//! A row does not decode if the table's types changed after it was written. The `try_` methods
+//! return an error for such a row and leave it in place, on every peer alike.
 
 use std::{fmt, marker::PhantomData};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    collections::{Key, Lookup, decode_key, decode_value, encode_lookup_after, encode_value},
+    collections::{Key, Lookup, decode_key, encode_lookup_after},
     machine::{ApplyContext, View},
     space::MACHINE,
-    tree::InsertError,
+    tree::{InsertError, ValueRef},
+    value::{decode_value, encode_checked},
 };
 
 /// Bytes that most keys fit into with what stands before them: growing costs more than they do.
@@ -28,7 +28,8 @@ const KEY_ROOM: usize = 32;
 /// A map from `K` to `V` within a machine's items.
 ///
 /// Each peer encodes the values by itself, so equal ones need equal bytes: in `V`, use `BTreeMap`
-/// and never `HashMap`.
+/// and never `HashMap`. Values are postcard; wrap `V` in `Cbor` if it will gain fields or needs a
+/// self-describing format.
 ///
 /// ```
 /// use quorate_state::{ApplyContext, ItemError, Table};
@@ -36,17 +37,17 @@ const KEY_ROOM: usize = 32;
 /// const SEATS: Table<String, u32> = Table::new(1);
 ///
 /// fn take(cx: &mut ApplyContext<'_>, hall: &str) -> Result<u32, ItemError> {
-///     let taken = SEATS.get(cx.view(), hall).unwrap_or(0) + 1;
-///     SEATS.insert(cx, hall, &taken)?;
+///     let taken = SEATS.try_get(cx.view(), hall)?.unwrap_or(0) + 1;
+///     SEATS.try_insert(cx, hall, &taken)?;
 ///     Ok(taken)
 /// }
 /// ```
 pub struct Table<K, V> {
-    number: u8,
+    pub(crate) number: u8,
     types: PhantomData<fn() -> (K, V)>,
 }
 
-/// An item cannot be stored; every peer refuses the same, and nothing was changed.
+/// An item cannot be stored or read; every peer refuses the same, and nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum ItemError {
@@ -59,6 +60,16 @@ pub enum ItemError {
     /// The value cannot be encoded: it does not know its length.
     #[error("the value cannot be encoded")]
     Encoding,
+    /// The stored row does not decode as the table's types.
+    #[error("the stored row does not decode: read it as the type that wrote it")]
+    Undecodable,
+    /// The value cannot be encoded so that it reads back unchanged. [`encode_checked`] names the
+    /// cause; this error carries no text because it may become part of a replicated outcome.
+    #[error(
+        "the value cannot be read back (usual causes: `serde_json::Value`, `skip_serializing_if`, \
+         `tag`, `untagged`, `flatten`): wrap its type in `quorate::Cbor`"
+    )]
+    NoRoundTrip,
 }
 
 impl<K, V> Table<K, V> {
@@ -80,8 +91,14 @@ impl<K, V> Table<K, V> {
         self.len(state) == 0
     }
 
+    /// Removes `key` without decoding its value, so it also removes an undecodable row. Returns
+    /// true if there was a row. O(log n).
+    pub fn delete(&self, cx: &mut ApplyContext<'_>, key: &(impl Lookup<K> + ?Sized)) -> bool {
+        cx.remove_own(self.own(key)).is_some()
+    }
+
     /// The tree's own key of an item.
-    fn own(&self, key: &(impl Lookup<K> + ?Sized)) -> Vec<u8> {
+    pub(crate) fn own(&self, key: &(impl Lookup<K> + ?Sized)) -> Vec<u8> {
         let mut own = Vec::with_capacity(KEY_ROOM);
         own.extend_from_slice(&[MACHINE, self.number]);
         encode_lookup_after(own, key)
@@ -89,71 +106,122 @@ impl<K, V> Table<K, V> {
 }
 
 impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
-    /// Returns the value of `key`; O(log n).
-    pub fn get(&self, state: View<'_>, key: &(impl Lookup<K> + ?Sized)) -> Option<V> {
-        let value = state.get_own(&self.own(key))?;
-        decode_value(&value.in_one_piece()).ok()
-    }
-
-    /// Puts `value` in the place of `key`'s; O(log n).
+    /// Returns the value of `key`, or `None` if there is no row; O(log n).
     ///
     /// # Errors
-    /// See [`ItemError`].
-    pub fn insert(
+    /// [`ItemError::Undecodable`] if the row is not a `V`.
+    pub fn try_get(
+        &self,
+        state: View<'_>,
+        key: &(impl Lookup<K> + ?Sized),
+    ) -> Result<Option<V>, ItemError> {
+        state.get_own(&self.own(key)).map(decode).transpose()
+    }
+
+    /// Stores `value` under `key` and replaces any row there, without reading that row. Costs
+    /// O(log n) and one [`encode_checked`].
+    ///
+    /// # Errors
+    /// [`ItemError::NoRoundTrip`], [`ItemError::Key`] or [`ItemError::Value`].
+    pub fn try_insert(
         &self,
         cx: &mut ApplyContext<'_>,
         key: &(impl Lookup<K> + ?Sized),
         value: &V,
     ) -> Result<(), ItemError> {
-        let value = encode_value(value).map_err(|_| ItemError::Encoding)?;
-        cx.put_own(self.own(key), &value).map_err(refusal)
+        self.put(cx, key, &encode(value)?)
     }
 
-    /// Puts what `change` makes of `key`'s value in its place, and returns it; O(log n), and
-    /// cheaper than a look and an insert.
+    /// Replaces the value of `key` by the result of `change`, and returns that result. Costs
+    /// O(log n), less than a [`Self::try_get`] and a [`Self::try_insert`].
     ///
     /// ```
     /// # use quorate_state::{ApplyContext, ItemError, Table};
     /// const SEATS: Table<String, u32> = Table::new(1);
     ///
     /// fn take(cx: &mut ApplyContext<'_>, hall: &str) -> Result<u32, ItemError> {
-    ///     SEATS.update(cx, hall, |taken| taken.unwrap_or(0) + 1)
+    ///     SEATS.try_update(cx, hall, |taken| taken.unwrap_or(0) + 1)
     /// }
     /// ```
     ///
     /// # Errors
-    /// See [`ItemError`].
-    pub fn update(
+    /// The errors of both methods. `change` is not called for an undecodable row.
+    pub fn try_update(
         &self,
         cx: &mut ApplyContext<'_>,
         key: &(impl Lookup<K> + ?Sized),
         change: impl FnOnce(Option<V>) -> V,
     ) -> Result<V, ItemError> {
-        let mut made = Err(ItemError::Encoding);
-        let updated = cx.update_own(self.own(key), |before| {
-            let before = before.and_then(|value| decode_value(&value.in_one_piece()).ok());
-            let after = change(before);
-            let value = encode_value(&after).ok()?;
-            made = Ok(after);
-            Some(value)
-        });
-        updated.map_err(refusal)?;
-        made
-    }
-
-    /// Removes `key`; returns its value. O(log n).
-    pub fn remove(&self, cx: &mut ApplyContext<'_>, key: &(impl Lookup<K> + ?Sized)) -> Option<V> {
-        let value = cx.remove_own(self.own(key))?;
-        decode_value(&value.into_bytes()).ok()
-    }
-
-    /// Iterates over all items in the order of their keys.
-    pub fn iter<'a>(&self, state: View<'a>) -> impl Iterator<Item = (K, V)> + use<'a, K, V> {
-        state.prefix(&[self.number]).filter_map(|(key, value)| {
-            let key = decode_key(key.get(1..)?)?;
-            Some((key, decode_value(&value.in_one_piece()).ok()?))
+        self.replace(cx, key, |before| {
+            let after = change(before?);
+            Ok((encode(&after)?, after))
         })
     }
+
+    /// Removes `key` and returns its value; O(log n).
+    ///
+    /// # Errors
+    /// [`ItemError::Undecodable`] if the row is not a `V`. The row stays; see [`Self::delete`].
+    pub fn try_remove(
+        &self,
+        cx: &mut ApplyContext<'_>,
+        key: &(impl Lookup<K> + ?Sized),
+    ) -> Result<Option<V>, ItemError> {
+        let value = self.try_get(cx.view(), key)?;
+        self.delete(cx, key);
+        Ok(value)
+    }
+
+    /// Iterates over all rows in the order of their keys. A row whose key or value does not decode
+    /// yields [`ItemError::Undecodable`], and the iteration continues after it.
+    pub fn try_iter<'a>(
+        &self,
+        state: View<'a>,
+    ) -> impl Iterator<Item = Result<(K, V), ItemError>> + use<'a, K, V> {
+        state.prefix(&[self.number]).strip(1).map(|(key, value)| {
+            let key = decode_key(key).ok_or(ItemError::Undecodable)?;
+            Ok((key, decode(value)?))
+        })
+    }
+
+    pub(crate) fn put(
+        &self,
+        cx: &mut ApplyContext<'_>,
+        key: &(impl Lookup<K> + ?Sized),
+        encoded: &[u8],
+    ) -> Result<(), ItemError> {
+        cx.put_own(self.own(key), encoded).map_err(refusal)
+    }
+
+    /// Reads and replaces a row in one descent of the tree. `change` returns the new value with its
+    /// encoding.
+    pub(crate) fn replace(
+        &self,
+        cx: &mut ApplyContext<'_>,
+        key: &(impl Lookup<K> + ?Sized),
+        change: impl FnOnce(Result<Option<V>, ItemError>) -> Result<(Vec<u8>, V), ItemError>,
+    ) -> Result<V, ItemError> {
+        // The tree skips the closure only for a key that is too long.
+        let mut result = Err(ItemError::Key);
+        let updated = cx.update_own(self.own(key), |before| {
+            let mut encoded = None;
+            result = change(before.map(decode).transpose()).map(|(bytes, after)| {
+                encoded = Some(bytes);
+                after
+            });
+            encoded
+        });
+        updated.map_err(refusal)?;
+        result
+    }
+}
+
+pub(crate) fn encode<V: Serialize + DeserializeOwned>(value: &V) -> Result<Vec<u8>, ItemError> {
+    encode_checked(value).map_err(|_| ItemError::NoRoundTrip)
+}
+
+fn decode<V: DeserializeOwned>(value: ValueRef<'_>) -> Result<V, ItemError> {
+    decode_value(&value.in_one_piece()).map_err(|_| ItemError::Undecodable)
 }
 
 pub(crate) fn refusal(error: InsertError) -> ItemError {
@@ -213,53 +281,92 @@ mod tests {
                 for (name, count) in steps {
                     match count {
                         Some(count) => {
-                            NAMES.insert(cx, &name, &count).unwrap();
-                            COUNTS.insert(cx, &count, &name).unwrap();
+                            NAMES.try_insert(cx, &name, &count).unwrap();
+                            COUNTS.try_insert(cx, &count, &name).unwrap();
                             counts.insert(count, name.clone());
                             names.insert(name.clone(), count);
                             // On one way down, the same.
-                            let seen = NAMES.update(cx, &name, |seen| seen.unwrap_or(0) ^ 1);
+                            let seen = NAMES.try_update(cx, &name, |seen| seen.unwrap_or(0) ^ 1);
                             assert_eq!(seen, Ok(count ^ 1));
                             names.insert(name, count ^ 1);
                         }
                         None => {
-                            assert_eq!(NAMES.remove(cx, &name), names.remove(&name));
-                            assert_eq!(NAMES.update(cx, &name, |none| none.unwrap_or(7)), Ok(7));
+                            assert_eq!(NAMES.try_remove(cx, &name), Ok(names.remove(&name)));
+                            let made = NAMES.try_update(cx, &name, |none| none.unwrap_or(7));
+                            assert_eq!(made, Ok(7));
                             names.insert(name, 7);
                         }
                     }
                 }
                 for name in names.keys() {
-                    assert_eq!(NAMES.get(cx.view(), name.as_str()), names.get(name).copied());
+                    let found = NAMES.try_get(cx.view(), name.as_str());
+                    assert_eq!(found, Ok(names.get(name).copied()));
                 }
             });
             let state = View::new(&tree);
             prop_assert_eq!(NAMES.len(state), names.len() as u64);
             prop_assert_eq!(NAMES.is_empty(state), names.is_empty());
-            prop_assert!(NAMES.iter(state).eq(names));
-            prop_assert!(COUNTS.iter(state).eq(counts));
+            prop_assert!(NAMES.try_iter(state).map(Result::unwrap).eq(names));
+            prop_assert!(COUNTS.try_iter(state).map(Result::unwrap).eq(counts));
         }
     }
 
     #[test]
-    fn what_cannot_be_stored_is_refused_and_what_does_not_decode_is_absent() {
+    fn what_cannot_be_stored_is_refused() {
         let mut tree = Tree::new(Salt([3; 32]));
         with(&mut tree, |cx| {
             let long = "k".repeat(limits::KEY);
-            assert_eq!(NAMES.insert(cx, &long, &1), Err(ItemError::Key));
-            assert_eq!(NAMES.update(cx, &long, |_| 1), Err(ItemError::Key));
+            assert_eq!(NAMES.try_insert(cx, &long, &1), Err(ItemError::Key));
+            assert_eq!(NAMES.try_update(cx, &long, |_| 1), Err(ItemError::Key));
             let too_much = |_| "v".repeat(limits::VALUE as usize);
-            assert_eq!(COUNTS.update(cx, &1, too_much), Err(ItemError::Value));
+            assert_eq!(COUNTS.try_update(cx, &1, too_much), Err(ItemError::Value));
             assert_eq!(
-                COUNTS.update(cx, &1, |absent| absent.unwrap_or_default()),
+                COUNTS.try_update(cx, &1, |absent| absent.unwrap_or_default()),
                 Ok(String::new())
             );
-            NAMES.insert(cx, "apple", &300).unwrap();
         });
-        let other: Table<String, bool> = Table::new(1);
-        let state = View::new(&tree);
-        assert_eq!(other.get(state, "apple"), None);
-        assert_eq!(other.iter(state).count(), 0);
-        assert_eq!(other.len(state), 1);
+    }
+
+    #[test]
+    fn an_undecodable_row_is_an_error_and_stays() {
+        let mut tree = Tree::new(Salt([3; 32]));
+        with(&mut tree, |cx| NAMES.try_insert(cx, "apple", &300)).unwrap();
+        let before = tree.digest();
+        // The row type has gained a field.
+        let grown: Table<String, (u16, bool)> = Table::new(1);
+        with(&mut tree, |cx| {
+            let error = ItemError::Undecodable;
+            assert_eq!(grown.try_get(cx.view(), "apple"), Err(error));
+            assert_eq!(grown.try_get(cx.view(), "pear"), Ok(None));
+            assert_eq!(grown.try_update(cx, "apple", |_| (0, true)), Err(error));
+            assert_eq!(grown.try_remove(cx, "apple"), Err(error));
+            assert!(grown.try_iter(cx.view()).eq([Err(error)]));
+            assert!(
+                Table::<u8, u16>::new(1)
+                    .try_iter(cx.view())
+                    .eq([Err(error)])
+            );
+            assert_eq!(cx.undecodable_rows().count(), 0);
+        });
+        assert_eq!(tree.digest(), before);
+        assert!(with(&mut tree, |cx| grown.delete(cx, "apple")));
+        assert!(tree.is_empty());
+    }
+
+    #[test]
+    fn a_value_that_cannot_be_read_back_is_not_stored() {
+        let mut tree = Tree::new(Salt([3; 32]));
+        let (table, value) = (Table::<u8, _>::new(1), serde_json::json!({"a": 1}));
+        with(&mut tree, |cx| {
+            assert_eq!(
+                table.try_insert(cx, &1, &value),
+                Err(ItemError::NoRoundTrip)
+            );
+            assert_eq!(
+                table.try_update(cx, &1, |_| value),
+                Err(ItemError::NoRoundTrip)
+            );
+        });
+        assert!(tree.is_empty());
     }
 }

@@ -20,9 +20,9 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    collections::{ValueError, decode_value, encode_value, encode_value_after},
     machine::{ApplyContext, Machine, View},
     tree::OpaqueKind,
+    value::{ValueError, decode_value, encode_checked, encode_value, encode_value_after},
 };
 
 /// An application's own state machine: what its commands do and what its queries answer.
@@ -54,7 +54,7 @@ use crate::{
 ///     type Command = Transfer;
 ///     type Outcome = Result<(), Refused>;
 ///     type Query = String;
-///     type Answer = u64;
+///     type Answer = Result<u64, ItemError>;
 ///
 ///     fn name(&self) -> &str {
 ///         "example.bank"
@@ -62,22 +62,19 @@ use crate::{
 ///
 ///     fn apply(&self, cx: &mut ApplyContext<'_>, transfer: Transfer) -> Result<(), Refused> {
 ///         let Transfer { from, to, amount } = transfer;
-///         let balance = |cx: &ApplyContext<'_>, of: &str| {
-///             BALANCES.get(cx.view(), of).unwrap_or(0)
-///         };
-///         let had = balance(cx, &from);
+///         let had = self.query(cx.view(), from.clone()).map_err(Refused::Item)?;
 ///         let left = had.checked_sub(amount).ok_or(Refused::Balance(had))?;
 ///         // All of it or nothing: an error undoes what was changed.
 ///         cx.transaction(|cx| {
-///             BALANCES.insert(cx, &from, &left)?;
-///             let sum = balance(cx, &to).saturating_add(amount);
-///             BALANCES.insert(cx, &to, &sum)
+///             BALANCES.try_insert(cx, &from, &left)?;
+///             BALANCES.try_update(cx, &to, |has| has.unwrap_or(0).saturating_add(amount))?;
+///             Ok(())
 ///         })
 ///         .map_err(Refused::Item)
 ///     }
 ///
-///     fn query(&self, state: View<'_>, account: String) -> u64 {
-///         BALANCES.get(state, &account).unwrap_or(0)
+///     fn query(&self, state: View<'_>, account: String) -> Result<u64, ItemError> {
+///         Ok(BALANCES.try_get(state, &account)?.unwrap_or(0))
 ///     }
 /// }
 /// ```
@@ -153,7 +150,7 @@ const DONE: u8 = 0;
 const MALFORMED: u8 = 1;
 const UNENCODABLE: u8 = 2;
 
-/// Encodes a command.
+/// Encodes a command, without the check of [`encode_checked`].
 ///
 /// # Errors
 /// The command does not know its length.
@@ -178,6 +175,32 @@ pub fn decode_outcome<O: DeserializeOwned>(outcome: &[u8]) -> Result<O, TypedErr
     }
 }
 
+impl<M: StateMachine> Typed<M> {
+    /// Applies a command as [`Machine::apply`] does, and checks that the outcome can be read back.
+    ///
+    /// This method is for tests and simulations. Peers cannot refuse an outcome, because the
+    /// command has already taken effect.
+    ///
+    /// # Errors
+    /// The command was applied, and its outcome fails [`encode_checked`].
+    pub fn apply_checked(
+        &self,
+        cx: &mut ApplyContext<'_>,
+        command: &[u8],
+    ) -> Result<Bytes, ValueError> {
+        Ok(match self.run(cx, command) {
+            Some(outcome) => [&[DONE], &encode_checked(&outcome)?[..]].concat().into(),
+            None => Bytes::from_static(&[MALFORMED]),
+        })
+    }
+
+    /// Applies a command; `None` if the machine's current version does not know it.
+    fn run(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Option<M::Outcome> {
+        let command = decode_value(command).ok()?;
+        (self.0.since(&command) <= cx.version()).then(|| self.0.apply(cx, command))
+    }
+}
+
 impl<M: StateMachine> Machine for Typed<M> {
     fn name(&self) -> &str {
         self.0.name()
@@ -192,13 +215,9 @@ impl<M: StateMachine> Machine for Typed<M> {
     }
 
     fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes {
-        let Ok(command) = decode_value(command) else {
+        let Some(outcome) = self.run(cx, command) else {
             return Bytes::from_static(&[MALFORMED]);
         };
-        if self.0.since(&command) > cx.version() {
-            return Bytes::from_static(&[MALFORMED]);
-        }
-        let outcome = self.0.apply(cx, command);
         if !cx.is_heard() {
             return Bytes::new();
         }
@@ -253,12 +272,12 @@ mod tests {
 
         fn apply(&self, cx: &mut ApplyContext<'_>, more: u64) -> Option<u64> {
             let sum = self.query(cx.view(), ()).checked_add(more)?;
-            SUM.insert(cx, &(0, 0), &sum).ok()?;
+            SUM.try_insert(cx, &(0, 0), &sum).ok()?;
             Some(sum)
         }
 
         fn query(&self, state: View<'_>, (): ()) -> u64 {
-            SUM.get(state, &(0, 0)).unwrap_or(0)
+            SUM.try_get(state, &(0, 0)).unwrap().unwrap_or(0)
         }
     }
 

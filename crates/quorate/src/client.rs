@@ -287,6 +287,12 @@ impl<I, O> Future for ClientWrite<I, O> {
             }
             // Closes the number: nobody repeats it from now on.
             this.course = None;
+            if this.write.retries_after(answer.as_ref()) {
+                // The exchange is known to have changed nothing. Its retry takes a new number.
+                this.in_doubt = false;
+                this.begin();
+                continue;
+            }
             let done = this.write.judge(answer);
             return Poll::Ready(match done {
                 Err(error) if this.in_doubt && !is_about_it(&error) => Err(WriteError::Unknown),

@@ -48,6 +48,10 @@
 //! [`Map::page`] lists the keys of a [`KeyRange`], and [`Map::insert_many`] writes a batch
 //! atomically.
 //!
+//! Values are encoded with postcard, and a write is refused if its value could not be read back.
+//! The wrapper `Cbor` (feature `cbor`, on by default) stores JSON values and structs that will gain
+//! fields.
+//!
 //! A write whose answer was lost is [`WriteError::Unknown`]. A [`Client`] spares its user that
 //! doubt: its writes are applied once, whatever happens to leaders and links on the way.
 //!
@@ -83,20 +87,18 @@
 //!     type Command = Draw;
 //!     type Outcome = Result<u64, ItemError>;
 //!     type Query = String;
-//!     type Answer = u64;
+//!     type Answer = Result<u64, ItemError>;
 //!
 //!     fn name(&self) -> &str {
 //!         "example.numbers"
 //!     }
 //!
 //!     fn apply(&self, cx: &mut ApplyContext<'_>, draw: Draw) -> Result<u64, ItemError> {
-//!         let number = self.query(cx.view(), draw.series.clone()) + 1;
-//!         NEXT.insert(cx, &draw.series, &number)?;
-//!         Ok(number)
+//!         NEXT.try_update(cx, &draw.series, |last| last.unwrap_or(0) + 1)
 //!     }
 //!
-//!     fn query(&self, state: View<'_>, series: String) -> u64 {
-//!         NEXT.get(state, &series).unwrap_or(0)
+//!     fn query(&self, state: View<'_>, series: String) -> Result<u64, ItemError> {
+//!         Ok(NEXT.try_get(state, &series)?.unwrap_or(0))
 //!     }
 //! }
 //!
@@ -104,7 +106,7 @@
 //! let group = net.group(GroupKey::named("numbers")).machine(Numbers).open().await?;
 //! let series = || "invoices".to_owned();
 //! let drawn = group.execute(Draw { series: series() }).await?.outcome?;
-//! let last = group.query(series(), Read::Linearizable).await?;
+//! let last = group.query(series(), Read::Linearizable).await??;
 //! assert!(last >= drawn);
 //! # Ok(())
 //! # }
@@ -134,6 +136,7 @@
 
 #![forbid(unsafe_code)]
 
+mod alarm;
 mod ask;
 mod changes;
 pub mod checkpoints;
@@ -141,6 +144,7 @@ mod client;
 pub mod data_dir;
 mod driver;
 mod event;
+mod exchange;
 mod feed;
 mod group;
 mod hall;
@@ -189,6 +193,8 @@ pub use quorate_core::{
     Refusal, Role, SessionId, SessionView, Term, Versions, WhyLearner,
 };
 pub use quorate_net::{ALPN, Address, Switchboard, Transport, Tuning, iroh, presets, with_causes};
+#[cfg(feature = "cbor")]
+pub use quorate_state::Cbor;
 pub use quorate_state::collections::{Key, KeyReader, KeyWriter, Lookup, Refusal as WriteRefusal};
 pub use quorate_state::{
     ApplyContext, Collections, ItemError, ItemId, OpaqueMachine, Sequence, SequenceError,

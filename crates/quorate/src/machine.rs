@@ -12,17 +12,19 @@ use std::{
 use bytes::Bytes;
 use quorate_core::{GroupId, Reply, Time};
 use quorate_state::{
-    StateMachine, View,
+    StateMachine, UndecodableRows, View,
     collections::Refusal,
-    typed::{TypedError, decode_outcome, encode_command},
+    typed::{TypedError, decode_outcome},
+    value::encode_checked,
 };
-use serde::de::DeserializeOwned;
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     time::{Instant, sleep_until, timeout_at},
 };
 
 use crate::{
+    alarm::RowAlarm,
     ask::{Ask, Draft, Unasked},
     client::FAR,
     driver::request::{FeedRequest, Request},
@@ -38,9 +40,10 @@ impl<M: StateMachine> Group<M> {
     ///
     /// Costs a round trip between the leader and a quorum, and one more to the leader if this peer
     /// does not lead. Errors: see [`WriteError`]; they give the command back where it may be tried
-    /// again.
+    /// again. A command that peers could not decode, or would decode as another command, is not
+    /// proposed: [`WriteError::Encoding`].
     pub fn execute(&self, command: M::Command) -> Write<M::Command, M::Outcome> {
-        let encoded = encode_command(&command).map_err(Rejected::encoding);
+        let encoded = encode(&command);
         Write::new(&self.hall, self.seat.group, encoded, command, outcome)
     }
 
@@ -63,13 +66,7 @@ impl<M: StateMachine> Group<M> {
         let (hall, group) = (Arc::clone(&self.hall), self.seat.group);
         let line = Arc::clone(&self.seat.feeding);
         async move {
-            let encoded = match encode_command(&command) {
-                Ok(encoded) => encoded,
-                Err(error) => {
-                    let reason = error.to_string();
-                    return Err(WriteError::Encoding { reason });
-                }
-            };
+            let encoded = encode(&command)?;
             let now = Instant::now();
             let until = now.checked_add(hall.timeout).unwrap_or(now + FAR);
             loop {
@@ -102,7 +99,7 @@ impl<M: StateMachine> Group<M> {
     pub fn query(&self, query: M::Query, read: Read) -> Querying<M> {
         Querying {
             reading: Reading::snapshot(&self.hall, &self.seat, read),
-            machine: Arc::clone(&self.machine),
+            group: self.clone(),
             query: Some(query),
         }
     }
@@ -120,6 +117,10 @@ fn untaken<C>(refused: Reply, value: C) -> WriteError<C> {
         Reply::Closed => WriteError::Closed { value },
         _ => WriteError::Unknown,
     }
+}
+
+fn encode<C: Serialize + DeserializeOwned>(command: &C) -> Result<Bytes, Rejected> {
+    Ok(encode_checked(command).map_err(Rejected::encoding)?.into())
 }
 
 fn outcome<O: DeserializeOwned>(outcome: &Bytes) -> Result<O, Undecoded> {
@@ -157,7 +158,7 @@ impl Draft for FeedDraft {
 #[must_use = "a query does nothing unless it is awaited"]
 pub struct Querying<M: StateMachine> {
     reading: Reading<Snapshot>,
-    machine: Arc<M>,
+    group: Group<M>,
     query: Option<M::Query>,
 }
 
@@ -177,8 +178,13 @@ impl<M: StateMachine> Future for Querying<M> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let snapshot = ready!(Pin::new(&mut self.reading).poll(cx))?;
         let query = self.query.take().expect("an operation is over once");
-        let state = View::new(snapshot.tree());
-        Poll::Ready(Ok(self.machine.query(state, query)))
+        let (group, rows) = (&self.group, UndecodableRows::default());
+        let state = View::new(snapshot.tree()).reporting_to(&rows);
+        let answer = group.machine.query(state, query);
+        if rows.count() > 0 {
+            RowAlarm::new(&group.hall.meters, group.label()).raise(&rows);
+        }
+        Poll::Ready(Ok(answer))
     }
 }
 

@@ -8,6 +8,7 @@ use quorate_state::collections::{
     self, Command, Key, Kind, Lookup, MapOp, MapOutcome, Op, OpOutcome, Outcome, Raw, Refusal,
     decode_value, encode_key, encode_lookup, encode_value,
 };
+use quorate_state::value::{Comparison, compare, encode_checked};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::oneshot;
 
@@ -26,8 +27,12 @@ use crate::{
 /// A handle to one of a group's maps, from `K` to `V`; clones are handles to the same map.
 ///
 /// Keys are ordered as their type orders them, for all types that this crate makes [`Key`]s.
-/// Values are encoded with postcard. A handle knows only the map's name: whether others use the
-/// same types is up to the application, and shows as [`ReadError::Decoding`] if not.
+/// A handle knows only the map's name: whether others use the same types is up to the application,
+/// and shows as [`ReadError::Decoding`] if not.
+///
+/// Values are encoded with postcard. Each write first decodes its value once, and fails with
+/// [`crate::WriteError::Encoding`] unless the value comes back unchanged. Wrap `V` in `Cbor` for
+/// JSON values, for serde attributes that need field names, and for structs that will gain fields.
 pub struct Map<K, V> {
     hall: Arc<Hall>,
     seat: Arc<Seat>,
@@ -120,14 +125,19 @@ where
     /// Replaces the value of `key` by `value` if it is `expect`; nothing stands for no value on
     /// either side. Costs and errors as of [`Self::insert`].
     ///
-    /// Values are compared by their encodings.
+    /// Peers compare encodings. If the stored value equals `expect` but has other bytes, as a
+    /// `HashMap` or an older version of a `Cbor` struct may, the exchange is proposed again with
+    /// those bytes, which costs a second round trip. A [`Write::named`] exchange cannot be proposed
+    /// twice and fails with [`crate::WriteError::Incomparable`] in that case.
     pub fn compare_exchange(
         &self,
         key: K,
         expect: Option<V>,
         value: Option<V>,
     ) -> Write<(K, Option<V>, Option<V>), Exchange<V>> {
-        let encoded = expect.as_ref().map(encode).transpose().and_then(|expect| {
+        // The expected value is not stored, so it does not have to be readable.
+        let expected = expect.as_ref().map(encode_value).transpose();
+        let encoded = expected.map_err(Rejected::encoding).and_then(|expect| {
             let value = value.as_ref().map(encode).transpose()?;
             Ok(self.command(MapOp::CompareExchange {
                 key: Raw(&encode_key(&key)),
@@ -136,6 +146,10 @@ where
             }))
         });
         self.write(encoded, (key, expect, value), exchanged)
+            .comparing(&self.hall, |(_, expect, _), stored| match expect {
+                Some(expect) => compare(expect, stored),
+                None => Comparison::Different,
+            })
     }
 
     /// Returns the value of `key`, as fresh as `read` asks for.
@@ -219,8 +233,9 @@ where
     /// Subscribes to the map's changes as this peer applies them.
     ///
     /// Begins at once, whether the stream is polled or not. A group remembers the last
-    /// [`crate::limits::REMEMBERED_CHANGES`] changes for those who resume from a cursor. What may
-    /// come in the place of changes: see [`crate::ChangesError`].
+    /// [`crate::limits::REMEMBERED_CHANGES`] changes for those who resume from a cursor. A peer
+    /// with a data directory also replays older changes from its checkpoints and its log. For the
+    /// errors in the stream, see [`crate::ChangesError`].
     pub fn changes(&self, since: Since) -> Changes<K, V> {
         self.subscribe(&[], since)
     }
@@ -317,8 +332,8 @@ pub(crate) fn undecodable(reason: impl fmt::Display) -> ReadError {
     }
 }
 
-fn encode<V: Serialize>(value: &V) -> Result<Vec<u8>, Rejected> {
-    encode_value(value).map_err(Rejected::encoding)
+fn encode<V: Serialize + DeserializeOwned>(value: &V) -> Result<Vec<u8>, Rejected> {
+    encode_checked(value).map_err(Rejected::encoding)
 }
 
 fn previous<V: DeserializeOwned>(outcome: &Bytes) -> Result<Option<V>, Undecoded> {

@@ -34,6 +34,7 @@ use crate::{
 /// | `quorate_group_commit_seconds` | group | from a write's arrival here to its outcome |
 /// | `quorate_group_apply_seconds` | group | what applying one batch of entries took |
 /// | `quorate_group_uncommitted_bytes`, `_waiting_requests` | group | what waits in the core |
+/// | `quorate_group_undecodable_rows_total` | group | rows that deprecated methods skipped |
 /// | `quorate_sync_sessions_total`, `_session_active` | group | catch-ups of this peer |
 /// | `quorate_sync_fetched_bytes_total` | group, provider | bytes that it brought |
 /// | `quorate_sync_fetched_items_total` | group, provider | items that it brought |
@@ -143,6 +144,8 @@ pub(crate) struct GroupMetrics {
     pub(crate) uncommitted_bytes: Family<OfGroup, Gauge>,
     /// Requests that wait for a leader or a commit
     pub(crate) waiting_requests: Family<OfGroup, Gauge>,
+    /// Undecodable rows that a deprecated method of a table or sequence treated as absent
+    pub(crate) undecodable_rows: Family<OfGroup, Counter>,
 }
 
 /// What state sync does here.

@@ -11,12 +11,13 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::{Cursor, GroupId, Reply, Time};
-use quorate_state::collections::Refusal;
+use quorate_state::{collections::Refusal, value::Comparison};
 use tokio::sync::oneshot;
 
 use crate::{
     ask::{Ask, Draft, Unasked},
     driver::request::{Request, WriteRequest},
+    exchange::Retry,
     hall::Hall,
     limits::COMMAND,
     name::RequestName,
@@ -104,11 +105,19 @@ pub enum WriteError<I> {
         /// Why.
         reason: String,
     },
-    /// The key or the value could not be encoded. Surely not applied.
+    /// The value or command cannot be encoded, or would not be read back unchanged. Surely not
+    /// applied.
     #[error("the key or value could not be encoded: {reason}")]
     Encoding {
         /// Why.
         reason: String,
+    },
+    /// A [`crate::Map::compare_exchange`] could not decide by comparing bytes. Surely not applied.
+    #[error("the stored value could not be compared: {reason}")]
+    #[non_exhaustive]
+    Incomparable {
+        /// The cause and the fix.
+        reason: &'static str,
     },
 }
 
@@ -144,6 +153,8 @@ pub(crate) enum Rejected {
     Encoding(String),
     /// Every peer would refuse the command.
     Refused(Refusal),
+    /// An exchange cannot be retried.
+    Incomparable(&'static str),
 }
 
 impl Rejected {
@@ -157,6 +168,7 @@ impl<I> From<Rejected> for WriteError<I> {
         match rejected {
             Rejected::Encoding(reason) => Self::Encoding { reason },
             Rejected::Refused(refusal) => Self::Refused(refusal),
+            Rejected::Incomparable(reason) => Self::Incomparable { reason },
         }
     }
 }
@@ -171,6 +183,8 @@ pub struct Write<I, O> {
     ask: Result<Ask<WriteDraft>, Rejected>,
     input: Option<I>,
     decode: fn(&Bytes) -> Result<O, Undecoded>,
+    /// Present for a compare-and-exchange.
+    retry: Option<Box<Retry<I>>>,
 }
 
 /// A command for a group.
@@ -220,7 +234,20 @@ impl<I, O> Write<I, O> {
             ask: command.map(|command| Ask::new(hall, draft(command))),
             input: Some(input),
             decode,
+            retry: None,
         }
+    }
+
+    /// Makes this exchange retry if `compare` finds its expected value in other stored bytes.
+    pub(crate) fn comparing(
+        mut self,
+        hall: &Arc<Hall>,
+        compare: fn(&I, &[u8]) -> Comparison,
+    ) -> Self {
+        self.retry = self
+            .plan()
+            .map(|(draft, _)| Box::new(Retry::new(hall, draft.group, draft.command, compare)));
+        self
     }
 
     /// Sets how long the write may take; see [`crate::NetworkBuilder::timeout`] for the default.
@@ -243,6 +270,9 @@ impl<I, O> Write<I, O> {
             && let Some(draft) = ask.draft_mut()
         {
             draft.name(name);
+            if let Some(retry) = &mut self.retry {
+                retry.named = true;
+            }
         }
         self
     }
@@ -266,10 +296,37 @@ impl<I, O> Write<I, O> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Reply, Unasked>>> {
-        match &mut self.ask {
-            Ok(ask) => Pin::new(ask).poll(cx).map(Some),
-            Err(_) => Poll::Ready(None),
+        let Ok(ask) = &mut self.ask else {
+            return Poll::Ready(None);
+        };
+        if let Some(retry) = &mut self.retry {
+            retry.start(ask.timeout());
         }
+        Pin::new(ask).poll(cx).map(Some)
+    }
+
+    /// Returns true if `answer` is a failed exchange that is not final. The write then holds a new
+    /// unnamed request, or the reason why there can be none, and must be polled again.
+    pub(crate) fn retries_after(&mut self, answer: Option<&Result<Reply, Unasked>>) -> bool {
+        let (Some(retry), Some(input), Some(Ok(Reply::Committed { outcome, .. }))) =
+            (&mut self.retry, &self.input, answer)
+        else {
+            return false;
+        };
+        let Some(next) = retry.after(input, outcome).transpose() else {
+            return false;
+        };
+        self.ask = next.map(|command| {
+            let draft = WriteDraft {
+                group: retry.group,
+                command,
+                name: None,
+            };
+            let mut ask = Ask::new(&retry.hall, draft);
+            ask.set_timeout(retry.remaining());
+            ask
+        });
+        true
     }
 
     /// Says what an answer means to whoever waits for the write, and ends it.
@@ -310,8 +367,12 @@ impl<I, O> Future for Write<I, O> {
     type Output = Result<Committed<O>, WriteError<I>>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let answer = ready!(self.poll_answer(cx));
-        Poll::Ready(self.judge(answer))
+        loop {
+            let answer = ready!(self.poll_answer(cx));
+            if !self.retries_after(answer.as_ref()) {
+                return Poll::Ready(self.judge(answer));
+            }
+        }
     }
 }
 

@@ -25,13 +25,19 @@ pub(crate) struct Transfer {
 pub(crate) enum Refusal {
     /// There is only so much in the account.
     Balance(u64),
-    /// The group's state cannot hold it.
+    /// An account cannot be read or stored.
     Item(ItemError),
 }
 
+impl From<ItemError> for Refusal {
+    fn from(error: ItemError) -> Self {
+        Self::Item(error)
+    }
+}
+
 /// Returns how much is in an account.
-pub(crate) fn balance(state: View<'_>, account: u64) -> u64 {
-    BALANCES.get(state, &account).unwrap_or(START)
+pub(crate) fn balance(state: View<'_>, account: u64) -> Result<u64, ItemError> {
+    Ok(BALANCES.try_get(state, &account)?.unwrap_or(START))
 }
 
 /// Accounts, between which money is moved but never made.
@@ -42,7 +48,7 @@ impl StateMachine for Bank {
     /// What is left in the account that paid.
     type Outcome = Result<u64, Refusal>;
     type Query = u64;
-    type Answer = u64;
+    type Answer = Result<u64, ItemError>;
 
     fn name(&self) -> &str {
         "example.tested-bank"
@@ -50,18 +56,17 @@ impl StateMachine for Bank {
 
     fn apply(&self, cx: &mut ApplyContext<'_>, command: Transfer) -> Result<u64, Refusal> {
         let Transfer { from, to, amount } = command;
-        let had = balance(cx.view(), from);
-        let has = balance(cx.view(), to);
+        let had = balance(cx.view(), from)?;
+        let has = balance(cx.view(), to)?;
         let left = had.checked_sub(amount).ok_or(Refusal::Balance(had))?;
         cx.transaction(|cx| {
-            BALANCES.insert(cx, &from, &left)?;
-            BALANCES.insert(cx, &to, &(has + amount))
-        })
-        .map_err(Refusal::Item)?;
+            BALANCES.try_insert(cx, &from, &left)?;
+            BALANCES.try_insert(cx, &to, &(has + amount))
+        })?;
         Ok(left)
     }
 
-    fn query(&self, state: View<'_>, account: u64) -> u64 {
+    fn query(&self, state: View<'_>, account: u64) -> Self::Answer {
         balance(state, account)
     }
 }

@@ -51,7 +51,8 @@ where
 }
 
 fn money_is_kept(state: View<'_>) -> Result<(), String> {
-    let sum: u64 = (0..ACCOUNTS).map(|account| balance(state, account)).sum();
+    let sum: Result<u64, _> = (0..ACCOUNTS).map(|account| balance(state, account)).sum();
+    let sum = sum.map_err(|error| error.to_string())?;
     let wanted = ACCOUNTS * START;
     if sum == wanted {
         return Ok(());

@@ -1,6 +1,6 @@
 //! The bank, mended: it looks at the second account when the first has been changed.
 
-use quorate_state::{ApplyContext, StateMachine, View};
+use quorate_state::{ApplyContext, ItemError, StateMachine, View};
 
 use crate::bank::{BALANCES, Bank, Refusal, Transfer, balance};
 
@@ -11,7 +11,7 @@ impl StateMachine for Mended {
     type Command = Transfer;
     type Outcome = Result<u64, Refusal>;
     type Query = u64;
-    type Answer = u64;
+    type Answer = Result<u64, ItemError>;
 
     fn name(&self) -> &str {
         Bank.name()
@@ -19,18 +19,17 @@ impl StateMachine for Mended {
 
     fn apply(&self, cx: &mut ApplyContext<'_>, command: Transfer) -> Result<u64, Refusal> {
         let Transfer { from, to, amount } = command;
-        let had = balance(cx.view(), from);
+        let had = balance(cx.view(), from)?;
         let left = had.checked_sub(amount).ok_or(Refusal::Balance(had))?;
         cx.transaction(|cx| {
-            BALANCES.insert(cx, &from, &left)?;
-            let has = balance(cx.view(), to);
-            BALANCES.insert(cx, &to, &(has + amount))
-        })
-        .map_err(Refusal::Item)?;
+            BALANCES.try_insert(cx, &from, &left)?;
+            let has = balance(cx.view(), to)?;
+            BALANCES.try_insert(cx, &to, &(has + amount))
+        })?;
         Ok(left)
     }
 
-    fn query(&self, state: View<'_>, account: u64) -> u64 {
+    fn query(&self, state: View<'_>, account: u64) -> Self::Answer {
         balance(state, account)
     }
 }

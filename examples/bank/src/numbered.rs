@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_state::{ApplyContext, StateMachine, View};
+use quorate_state::{ApplyContext, ItemError, StateMachine, View};
 
 use crate::{
     bank::{Bank, Refusal, Transfer, balance},
@@ -20,7 +20,7 @@ impl StateMachine for Numbered {
     /// The number of the receipt.
     type Outcome = Result<u64, Refusal>;
     type Query = u64;
-    type Answer = u64;
+    type Answer = Result<u64, ItemError>;
 
     fn name(&self) -> &str {
         Bank.name()
@@ -31,7 +31,7 @@ impl StateMachine for Numbered {
         Ok(self.receipts.fetch_add(1, Ordering::Relaxed))
     }
 
-    fn query(&self, state: View<'_>, account: u64) -> u64 {
+    fn query(&self, state: View<'_>, account: u64) -> Self::Answer {
         balance(state, account)
     }
 }

@@ -38,13 +38,13 @@ pub enum Ask {
 const BALANCES: Table<String, u64> = Table::new(1);
 
 fn balance(state: View<'_>, of: &str) -> u64 {
-    BALANCES.get(state, of).unwrap_or(0)
+    BALANCES.try_get(state, of).unwrap().unwrap_or(0)
 }
 
 fn deposit(cx: &mut ApplyContext<'_>, to: &str, amount: u64) -> Result<u64, Refused> {
     let sum = balance(cx.view(), to).checked_add(amount);
     let sum = sum.ok_or(Refused::Overflow)?;
-    BALANCES.insert(cx, to, &sum).map_err(Refused::Item)?;
+    BALANCES.try_insert(cx, to, &sum).map_err(Refused::Item)?;
     Ok(sum)
 }
 
@@ -65,7 +65,9 @@ impl StateMachine for Bank {
             Order::Transfer { from, to, amount } => cx.transaction(|cx| {
                 let had = balance(cx.view(), &from);
                 let left = had.checked_sub(amount).ok_or(Refused::Balance(had))?;
-                BALANCES.insert(cx, &from, &left).map_err(Refused::Item)?;
+                BALANCES
+                    .try_insert(cx, &from, &left)
+                    .map_err(Refused::Item)?;
                 deposit(cx, &to, amount)
             }),
         }
@@ -74,7 +76,7 @@ impl StateMachine for Bank {
     fn query(&self, state: View<'_>, ask: Ask) -> u64 {
         match ask {
             Ask::Balance(of) => balance(state, &of),
-            Ask::Total => BALANCES.iter(state).map(|(_, balance)| balance).sum(),
+            Ask::Total => BALANCES.try_iter(state).map(|row| row.unwrap().1).sum(),
         }
     }
 }

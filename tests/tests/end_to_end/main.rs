@@ -31,3 +31,4 @@ mod shared_endpoint;
 mod standstill;
 mod tickets;
 mod troubled_catch_up;
+mod values;

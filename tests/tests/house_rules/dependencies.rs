@@ -45,11 +45,14 @@ const LAYERS: [(&str, &[&str]); 9] = [
 ];
 
 /// Everything that may stand anywhere in the lower crates' dependency trees, and what for.
-const ALLOWED_BELOW: [(&str, &str); 25] = [
+const ALLOWED_BELOW: [(&str, &str); 32] = [
     ("arrayvec", "blake3 keeps its stack of subtrees in one"),
     ("blake3", "digests, and random numbers as a keyed hash"),
     ("bytes", "frames and commands are shared, not copied"),
     ("cfg-if", "blake3 picks its code by target"),
+    ("ciborium", "the CBOR encoding of `Cbor` values"),
+    ("ciborium-io", "ciborium's traits for reading and writing"),
+    ("ciborium-ll", "ciborium's low-level codec"),
     ("cobs", "a framing that postcard brings along"),
     (
         "constant_time_eq",
@@ -57,10 +60,12 @@ const ALLOWED_BELOW: [(&str, &str); 25] = [
     ),
     ("cpufeatures", "blake3 picks its code by processor"),
     ("crc32c", "checksums of log records"),
+    ("crunchy", "half unrolls loops with it on some targets"),
     (
         "embedded-io",
         "traits, through a feature of postcard that iroh turns on",
     ),
+    ("half", "ciborium writes floats in their shortest form"),
     ("itoa", "serde_json writes integers with it"),
     ("libc", "cpufeatures asks the kernel on some targets"),
     ("memchr", "serde_json finds the end of strings with it"),
@@ -76,6 +81,8 @@ const ALLOWED_BELOW: [(&str, &str); 25] = [
     ("thiserror", "error enums"),
     ("thiserror-impl", "derive macros, at build time"),
     ("unicode-ident", "derive macros, at build time"),
+    ("zerocopy", "half converts slices with it"),
+    ("zerocopy-derive", "derive macros, at build time"),
     ("zmij", "serde_json writes floats with it; we write none"),
 ];
 
@@ -161,7 +168,9 @@ fn only_net_depends_on_the_transport() {
                 && ["iroh", "noq"]
                     .iter()
                     .any(|stem| dependency.starts_with(stem));
-            if transport && name != "quorate-net" {
+            // One test runs another protocol on an endpoint that it shares with Quorate.
+            let shared = name == "quorate-tests" && dependency == "iroh-gossip";
+            if transport && !shared && name != "quorate-net" {
                 violations.push(format!("{name} depends on {dependency}"));
             }
         }

@@ -26,7 +26,7 @@ pub(crate) struct Transfer {
 }
 
 pub(crate) fn balance(state: View<'_>, of: u64) -> u64 {
-    BALANCES.get(state, &of).unwrap_or(100)
+    BALANCES.try_get(state, &of).unwrap().unwrap_or(100)
 }
 
 impl StateMachine for Bank {
@@ -45,8 +45,8 @@ impl StateMachine for Bank {
         if had < amount || (self.mended && from == to) {
             return false;
         }
-        BALANCES.insert(cx, &from, &(had - amount)).is_ok()
-            && BALANCES.insert(cx, &to, &(has + amount)).is_ok()
+        BALANCES.try_insert(cx, &from, &(had - amount)).is_ok()
+            && BALANCES.try_insert(cx, &to, &(has + amount)).is_ok()
     }
 
     fn query(&self, state: View<'_>, of: u64) -> u64 {

@@ -42,7 +42,7 @@ impl StateMachine for Counter {
             Mistake::StoresFromItself => count,
             _ => command,
         };
-        LAST.insert(cx, &0, &stored).unwrap();
+        LAST.try_insert(cx, &0, &stored).unwrap();
         match self.mistake {
             Mistake::AnswersFromItself => count,
             Mistake::Panics => {
@@ -108,7 +108,7 @@ fn an_invariant_may_panic_and_is_broken_then() {
         Subject::new(make)
             .commands(|dice| dice.below(5))
             .invariant("below-four", |state| {
-                let last = LAST.get(state, &0).unwrap_or_default();
+                let last = LAST.try_get(state, &0).unwrap().unwrap_or_default();
                 assert!(last < 4, "{last} was stored");
                 Ok(())
             });

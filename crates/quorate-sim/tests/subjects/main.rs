@@ -5,3 +5,4 @@ mod bank;
 mod careless;
 mod opaque;
 mod refused;
+mod unreadable;

@@ -1,16 +1,13 @@
-//! Keys and values of typed collections as bytes.
+//! Keys of typed collections as bytes.
 //!
 //! Keys are ordered by their encodings, so encodings keep the order of what they encode: integers
 //! are big-endian with the sign turned around, texts and byte strings are as they are, and where
 //! more follows they end in `0 1`, a zero within them being `0 255`. A general serialization would
 //! order texts by length, and would take types (hash maps, floats) of which equal values may have
 //! different bytes; a key must have exactly one encoding on every peer. So keys have a trait of
-//! their own, and values are postcard. Those that a client encodes only ever come back; what a
-//! machine encodes must have one encoding, too.
+//! their own. For values, see [`crate::value`].
 
 use bytes::Bytes;
-use postcard::ser_flavors::Size;
-use serde::{Serialize, de::DeserializeOwned};
 
 /// A type whose values can be keys.
 ///
@@ -105,46 +102,6 @@ pub fn decode_key<K: Key>(bytes: &[u8]) -> Option<K> {
     };
     let key = K::decode(&mut reader)?;
     reader.rest.is_empty().then_some(key)
-}
-
-/// A value that cannot be encoded, or bytes that are no value of the type.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the value does not fit its encoding: {0}")]
-pub struct ValueError(#[from] postcard::Error);
-
-/// Returns the encoding of a value.
-///
-/// # Errors
-///
-/// Refuses what postcard refuses: values that do not know their length.
-pub fn encode_value(value: &impl Serialize) -> Result<Vec<u8>, ValueError> {
-    encode_value_after(&[], value)
-}
-
-/// As [`encode_value`], behind what is there `before`.
-///
-/// Goes through the value twice, for its size first: counting costs less than a buffer that grows,
-/// and the result has no room left over, which would cost its [`Bytes`] one allocation more.
-pub(crate) fn encode_value_after(
-    before: &[u8],
-    value: &impl Serialize,
-) -> Result<Vec<u8>, ValueError> {
-    let size = postcard::serialize_with_flavor(value, Size::default())?;
-    let mut bytes = Vec::with_capacity(before.len() + size);
-    bytes.extend_from_slice(before);
-    Ok(postcard::to_extend(value, bytes)?)
-}
-
-/// Returns the value that `bytes` encode.
-///
-/// # Errors
-///
-/// Refuses bytes that encode no value of this type.
-pub fn decode_value<V: DeserializeOwned>(bytes: &[u8]) -> Result<V, ValueError> {
-    match postcard::take_from_bytes(bytes)? {
-        (value, []) => Ok(value),
-        _ => Err(ValueError(postcard::Error::DeserializeUnexpectedEnd)),
-    }
 }
 
 /// Where keys are written.
@@ -406,14 +363,5 @@ mod tests {
     fn plain_texts_are_themselves() {
         assert_eq!(encode_key(&"apple".to_owned()), b"apple");
         assert_eq!(encode_key(&Bytes::from_static(b"pear")), b"pear");
-    }
-
-    #[test]
-    fn values_come_back_whole_or_not_at_all() {
-        let value = (7_u64, "seven".to_owned());
-        let encoded = encode_value(&value).unwrap();
-        assert_eq!(decode_value::<(u64, String)>(&encoded), Ok(value));
-        assert!(decode_value::<(u64, String)>(&encoded[1..]).is_err());
-        assert!(decode_value::<u64>(&encoded).is_err());
     }
 }

@@ -22,13 +22,11 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 
 pub use command::{Command, MapOp, MapOutcome, Op, OpOutcome, Outcome, OutcomeError, Raw, Refusal};
-pub use key::{
-    Key, KeyReader, KeyWriter, Lookup, ValueError, decode_key, decode_value, encode_key,
-    encode_lookup, encode_value,
-};
-pub(crate) use key::{encode_lookup_after, encode_value_after};
+pub(crate) use key::encode_lookup_after;
+pub use key::{Key, KeyReader, KeyWriter, Lookup, decode_key, encode_key, encode_lookup};
 pub use map::MapView;
 
+pub use crate::value::{ValueError, decode_value, encode_value};
 use crate::{
     limits,
     machine::{ApplyContext, Machine},

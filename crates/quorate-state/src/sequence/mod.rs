@@ -37,16 +37,16 @@ use quorate_core::Index;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    collections::{decode_value, encode_value},
     machine::{ApplyContext, View},
-    table::{ItemError, refusal},
+    table::{ItemError, encode, refusal},
+    value::decode_value,
 };
 use order::{Order, value_key};
 
 /// A list of `T` within a machine's items; an item's *rank* is how many stand before it.
 ///
 /// What is done by rank costs O(log n) looks into the tree, at the ends as in the middle. As in a
-/// [`crate::Table`], equal values need equal bytes, and one that does not decode reads as absent.
+/// [`crate::Table`], equal values need equal bytes, and an undecodable item is an error.
 ///
 /// ```
 /// use quorate_state::{ApplyContext, Sequence, SequenceError};
@@ -55,12 +55,12 @@ use order::{Order, value_key};
 ///
 /// fn play_next(cx: &mut ApplyContext<'_>, rank: u64) -> Result<(), SequenceError> {
 ///     let song = SONGS.remove(cx, rank)?;
-///     SONGS.push_front(cx, &song)?;
+///     SONGS.try_push_front(cx, &song)?;
 ///     Ok(())
 /// }
 /// ```
 pub struct Sequence<T> {
-    number: u8,
+    pub(crate) number: u8,
     types: PhantomData<fn() -> T>,
 }
 
@@ -73,7 +73,7 @@ pub struct ItemId {
     pub ordinal: u64,
 }
 
-/// Why a sequence was not changed; every peer refuses the same, and would again.
+/// Why a sequence was not read or changed; every peer refuses the same, and would again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum SequenceError {
@@ -88,8 +88,8 @@ pub enum SequenceError {
     /// The value cannot be stored.
     #[error(transparent)]
     Item(#[from] ItemError),
-    /// The sequence's number was also given to a table, or to a sequence of another type.
-    #[error("what is under this number is no such sequence")]
+    /// An item does not decode as the sequence's type, or a table has the same number.
+    #[error("the stored sequence does not decode: read it as the type that wrote it")]
     Unreadable,
 }
 
@@ -102,106 +102,158 @@ impl<T> Sequence<T> {
         }
     }
 
-    /// Returns how many items there are.
-    pub fn len(&self, state: View<'_>) -> u64 {
-        Order::read(state, self.number).map_or(0, |order| order.len())
+    /// Returns the number of items.
+    ///
+    /// # Errors
+    /// Only [`SequenceError::Unreadable`].
+    pub fn try_len(&self, state: View<'_>) -> Result<u64, SequenceError> {
+        Ok(Order::read(state, self.number)?.len())
     }
 
-    /// Tells whether there is no item.
-    pub fn is_empty(&self, state: View<'_>) -> bool {
-        self.len(state) == 0
+    /// Returns the id of the item at `rank`, or `None` beyond the end.
+    ///
+    /// # Errors
+    /// Only [`SequenceError::Unreadable`].
+    pub fn try_id(&self, state: View<'_>, rank: u64) -> Result<Option<ItemId>, SequenceError> {
+        match Order::read(state, self.number)?.id(rank) {
+            Err(SequenceError::OutOfRange { .. }) => Ok(None),
+            other => other.map(Some),
+        }
     }
 
-    /// Returns the id of the item at `rank`.
-    pub fn id(&self, state: View<'_>, rank: u64) -> Option<ItemId> {
-        Order::read(state, self.number).ok()?.id(rank).ok()
+    // The next two methods take the result of encoding, because a bad rank takes precedence over a
+    // bad value, and the error may be part of a replicated outcome.
+
+    pub(crate) fn insert_encoded(
+        &self,
+        cx: &mut ApplyContext<'_>,
+        rank: u64,
+        encoded: Result<Vec<u8>, ItemError>,
+    ) -> Result<ItemId, SequenceError> {
+        let (id, writes) = Order::read(cx.view(), self.number)?.insert(rank, cx.cursor().index)?;
+        self.put(cx, id, &encoded?)?;
+        writes.apply(cx);
+        Ok(id)
+    }
+
+    pub(crate) fn set_encoded(
+        &self,
+        cx: &mut ApplyContext<'_>,
+        rank: u64,
+        encoded: Result<Vec<u8>, ItemError>,
+    ) -> Result<(), SequenceError> {
+        let id = Order::read(cx.view(), self.number)?.id(rank)?;
+        Ok(self.put(cx, id, &encoded?)?)
+    }
+
+    fn put(&self, cx: &mut ApplyContext<'_>, id: ItemId, encoded: &[u8]) -> Result<(), ItemError> {
+        cx.put_own(value_key(self.number, id), encoded)
+            .map_err(refusal)
     }
 }
 
 impl<T: Serialize + DeserializeOwned> Sequence<T> {
-    /// Returns the value at `rank`.
-    pub fn get(&self, state: View<'_>, rank: u64) -> Option<T> {
-        self.get_by_id(state, self.id(state, rank)?)
+    /// Returns the value at `rank`, or `None` beyond the end.
+    ///
+    /// # Errors
+    /// Only [`SequenceError::Unreadable`].
+    pub fn try_get(&self, state: View<'_>, rank: u64) -> Result<Option<T>, SequenceError> {
+        let id = self.try_id(state, rank)?;
+        id.map(|id| self.listed(state, id)).transpose()
     }
 
-    /// Returns the value of an item, wherever it stands by now; one look into the tree.
-    pub fn get_by_id(&self, state: View<'_>, id: ItemId) -> Option<T> {
-        let value = state.get_own(&value_key(self.number, id))?;
-        decode_value(&value.in_one_piece()).ok()
+    /// Returns the value of an item at whatever rank, or `None` if it was removed; O(log n).
+    ///
+    /// # Errors
+    /// Only [`SequenceError::Unreadable`].
+    pub fn try_get_by_id(&self, state: View<'_>, id: ItemId) -> Result<Option<T>, SequenceError> {
+        let value = state.get_own(&value_key(self.number, id));
+        let value = value.map(|value| decode_value(&value.in_one_piece()));
+        value.transpose().map_err(|_| SequenceError::Unreadable)
     }
 
-    /// Iterates over all values, from the front.
-    pub fn iter<'a>(&self, state: View<'a>) -> impl Iterator<Item = T> + use<'a, T> {
-        self.range(state, ..)
+    /// Iterates over all values, from the front; see [`Self::try_range`].
+    pub fn try_iter<'a>(
+        &self,
+        state: View<'a>,
+    ) -> impl Iterator<Item = Result<T, SequenceError>> + use<'a, T> {
+        self.try_range(state, ..)
     }
 
-    /// Iterates over the values with these ranks, clamped to what there is; one look for each.
-    pub fn range<'a, R: RangeBounds<u64>>(
+    /// Iterates over the values with these ranks, clamped to the length; O(log n) for each.
+    ///
+    /// An undecodable item yields [`SequenceError::Unreadable`], and the iteration continues. If
+    /// the order of the items is undecodable, the same error ends the iteration.
+    pub fn try_range<'a, R: RangeBounds<u64>>(
         &self,
         state: View<'a>,
         ranks: R,
-    ) -> impl Iterator<Item = T> + use<'a, T, R> {
+    ) -> impl Iterator<Item = Result<T, SequenceError>> + use<'a, T, R> {
         let start = match ranks.start_bound() {
             Bound::Included(&rank) => rank,
             Bound::Excluded(rank) => rank.saturating_add(1),
             Bound::Unbounded => 0,
         };
         let sequence = *self;
-        let order = Order::read(state, self.number).into_iter();
-        (start..u64::MAX)
+        let order = Order::read(state, self.number);
+        let end = order.as_ref().map_or(u64::MAX, Order::len);
+        let ids = order.into_iter().flat_map(move |it| it.ids_from(start));
+        // The ids run out before `end` only if the head or a page is undecodable.
+        let ids = ids.map(Ok).chain([Err(SequenceError::Unreadable)]);
+        (start..end)
             .take_while(move |rank| ranks.contains(rank))
-            .zip(order.flat_map(move |order| order.ids_from(start)))
-            .filter_map(move |(_, id)| sequence.get_by_id(state, id))
+            .zip(ids)
+            .map(move |(_, id)| sequence.listed(state, id?))
     }
 
-    /// Puts `value` before the item at `rank`, or behind the last if that is their number.
+    /// Inserts `value` before the item at `rank`, or at the end if `rank` is the length.
     ///
     /// # Errors
-    /// See [`SequenceError`].
-    pub fn insert(
+    /// See [`SequenceError`]. A value that cannot be read back is [`ItemError::NoRoundTrip`].
+    pub fn try_insert(
         &self,
         cx: &mut ApplyContext<'_>,
         rank: u64,
         value: &T,
     ) -> Result<ItemId, SequenceError> {
-        let (id, writes) = Order::read(cx.view(), self.number)?.insert(rank, cx.cursor().index)?;
-        self.put(cx, id, value)?;
-        writes.apply(cx);
-        Ok(id)
+        self.insert_encoded(cx, rank, encode(value))
     }
 
-    /// Puts `value` before all others.
+    /// Inserts `value` at the front.
     ///
     /// # Errors
-    /// See [`SequenceError`].
-    pub fn push_front(
+    /// As [`Self::try_insert`].
+    pub fn try_push_front(
         &self,
         cx: &mut ApplyContext<'_>,
         value: &T,
     ) -> Result<ItemId, SequenceError> {
-        self.insert(cx, 0, value)
+        self.try_insert(cx, 0, value)
     }
 
-    /// Puts `value` behind all others.
+    /// Appends `value`.
     ///
     /// # Errors
-    /// See [`SequenceError`].
-    pub fn push_back(&self, cx: &mut ApplyContext<'_>, value: &T) -> Result<ItemId, SequenceError> {
-        self.insert(cx, self.len(cx.view()), value)
+    /// As [`Self::try_insert`].
+    pub fn try_push_back(
+        &self,
+        cx: &mut ApplyContext<'_>,
+        value: &T,
+    ) -> Result<ItemId, SequenceError> {
+        self.try_insert(cx, self.try_len(cx.view())?, value)
     }
 
-    /// Gives the item at `rank` another value; it keeps its id.
+    /// Replaces the value at `rank` without reading it. The item keeps its id.
     ///
     /// # Errors
-    /// See [`SequenceError`].
-    pub fn set(
+    /// As [`Self::try_insert`].
+    pub fn try_set(
         &self,
         cx: &mut ApplyContext<'_>,
         rank: u64,
         value: &T,
     ) -> Result<(), SequenceError> {
-        let id = Order::read(cx.view(), self.number)?.id(rank)?;
-        Ok(self.put(cx, id, value)?)
+        self.set_encoded(cx, rank, encode(value))
     }
 
     /// Removes the item at `rank`; returns its value.
@@ -210,8 +262,7 @@ impl<T: Serialize + DeserializeOwned> Sequence<T> {
     /// See [`SequenceError`].
     pub fn remove(&self, cx: &mut ApplyContext<'_>, rank: u64) -> Result<T, SequenceError> {
         let (id, writes) = Order::read(cx.view(), self.number)?.remove(rank)?;
-        let value = self.get_by_id(cx.view(), id);
-        let value = value.ok_or(SequenceError::Unreadable)?;
+        let value = self.listed(cx.view(), id)?;
         cx.remove_own(value_key(self.number, id));
         writes.apply(cx);
         Ok(value)
@@ -230,7 +281,7 @@ impl<T: Serialize + DeserializeOwned> Sequence<T> {
     /// # Errors
     /// Only [`SequenceError::Unreadable`].
     pub fn pop_back(&self, cx: &mut ApplyContext<'_>) -> Result<Option<T>, SequenceError> {
-        self.pop(cx, self.len(cx.view()).saturating_sub(1))
+        self.pop(cx, self.try_len(cx.view())?.saturating_sub(1))
     }
 
     fn pop(&self, cx: &mut ApplyContext<'_>, rank: u64) -> Result<Option<T>, SequenceError> {
@@ -240,10 +291,10 @@ impl<T: Serialize + DeserializeOwned> Sequence<T> {
         }
     }
 
-    fn put(&self, cx: &mut ApplyContext<'_>, id: ItemId, value: &T) -> Result<(), ItemError> {
-        let value = encode_value(value).map_err(|_| ItemError::Encoding)?;
-        cx.put_own(value_key(self.number, id), &value)
-            .map_err(refusal)
+    /// Returns the value of an item that the order lists, and that therefore must exist.
+    fn listed(&self, state: View<'_>, id: ItemId) -> Result<T, SequenceError> {
+        self.try_get_by_id(state, id)?
+            .ok_or(SequenceError::Unreadable)
     }
 }
 

@@ -11,6 +11,7 @@ use crate::{
     limits,
     space::MACHINE,
     tree::{Rebuild, Salt, Tree},
+    value::encode_value,
 };
 
 const SALT: Salt = Salt([3; 32]);
@@ -32,7 +33,7 @@ fn at(tree: &mut Tree, index: u64) -> ApplyContext<'_> {
 fn filled(len: u64) -> Tree {
     let mut tree = Tree::new(SALT);
     for value in 0..len {
-        LIST.push_back(&mut at(&mut tree, value / 3), &value)
+        LIST.try_push_back(&mut at(&mut tree, value / 3), &value)
             .unwrap();
     }
     tree
@@ -55,29 +56,30 @@ proptest! {
                 let len = model.len() as u64;
                 let beyond = SequenceError::OutOfRange { rank, len };
                 match kind {
-                    0 => model.insert(0, (LIST.push_front(cx, &value)?, value)),
-                    1 => model.push((LIST.push_back(cx, &value)?, value)),
-                    2 if rank > len => assert_eq!(LIST.insert(cx, rank, &value), Err(beyond)),
-                    2 => model.insert(place, (LIST.insert(cx, rank, &value)?, value)),
+                    0 => model.insert(0, (LIST.try_push_front(cx, &value)?, value)),
+                    1 => model.push((LIST.try_push_back(cx, &value)?, value)),
+                    2 if rank > len => assert_eq!(LIST.try_insert(cx, rank, &value), Err(beyond)),
+                    2 => model.insert(place, (LIST.try_insert(cx, rank, &value)?, value)),
                     3 => assert_eq!(LIST.pop_front(cx)?, (len > 0).then(|| model.remove(0).1)),
                     4 => assert_eq!(LIST.pop_back(cx)?, model.pop().map(|item| item.1)),
                     5 if rank >= len => assert_eq!(LIST.remove(cx, rank), Err(beyond)),
                     5 => assert_eq!(LIST.remove(cx, rank)?, model.remove(place).1),
-                    _ if rank >= len => assert_eq!(LIST.set(cx, rank, &value), Err(beyond)),
+                    _ if rank >= len => assert_eq!(LIST.try_set(cx, rank, &value), Err(beyond)),
                     _ => {
-                        LIST.set(cx, rank, &value)?;
+                        LIST.try_set(cx, rank, &value)?;
                         model[place].1 = value;
                     }
                 }
             }
             let (state, values) = (cx.view(), || model.iter().map(|item| item.1));
-            prop_assert_eq!(LIST.len(state), model.len() as u64);
-            let item = LIST.id(state, rank).zip(LIST.get(state, rank));
+            prop_assert_eq!(LIST.try_len(state)?, model.len() as u64);
+            let item = LIST.try_id(state, rank)?.zip(LIST.try_get(state, rank)?);
             prop_assert_eq!(item.as_ref(), model.get(place));
-            prop_assert!(LIST.iter(state).eq(values()));
-            prop_assert!(LIST.range(state, rank..rank + 70).eq(values().skip(place).take(70)));
+            prop_assert!(LIST.try_iter(state).map(Result::unwrap).eq(values()));
+            let range = LIST.try_range(state, rank..rank + 70);
+            prop_assert!(range.eq(values().skip(place).take(70).map(Ok)));
             let after = (Bound::Excluded(rank), Bound::Included(u64::MAX));
-            prop_assert!(LIST.range(state, after).eq(values().skip(place + 1)));
+            prop_assert!(LIST.try_range(state, after).eq(values().skip(place + 1).map(Ok)));
         }
     }
 
@@ -92,12 +94,12 @@ proptest! {
         let head = (Some((u64::MAX, u64::MAX)), u64::MAX, height, &lines);
         let value = if which == 0 { encode_value(&head) } else { encode_value(&lines) };
         tree.insert(&key, &value.unwrap()).unwrap();
-        prop_assert!(LIST.iter(View::new(&tree)).count() as u64 <= tree.len());
+        prop_assert!(LIST.try_iter(View::new(&tree)).flatten().count() as u64 <= tree.len());
         for step in 0..120 {
             let before = tree.clone();
             let cx = &mut at(&mut tree, 50);
             let refused = match step % 4 {
-                0 => LIST.insert(cx, step, &0).is_err(),
+                0 => LIST.try_insert(cx, step, &0).is_err(),
                 _ => LIST.remove(cx, step / 2).is_err(),
             };
             prop_assert_eq!(before.differences(&tree).next().is_none(), refused);
@@ -116,7 +118,7 @@ fn wherever_it_grows_and_shrinks_each_change_is_small_and_nothing_is_left() {
             let cx = &mut ApplyContext::new(&mut tree, cursor, 1, Some(&mut feed));
             if step < LEN {
                 let rank = grow(step + 1);
-                LIST.insert(cx, rank, &step).unwrap();
+                LIST.try_insert(cx, rank, &step).unwrap();
                 model.insert(rank as usize, step);
             } else {
                 let rank = shrink(model.len() as u64);
@@ -138,7 +140,11 @@ fn a_page_that_runs_low_shares_with_a_full_neighbour() {
     let pages = tree.prefix(&[MACHINE, 1, PAGE]);
     let lines = pages.map(|(_, page)| decode_value::<Vec<Line>>(&page.to_bytes()).unwrap().len());
     assert!(lines.eq([39, 40]));
-    assert!(LIST.iter(View::new(&tree)).eq(17..96));
+    assert!(
+        LIST.try_iter(View::new(&tree))
+            .map(Result::unwrap)
+            .eq(17..96)
+    );
 }
 
 #[test]
@@ -146,9 +152,9 @@ fn no_id_comes_twice() {
     let mut tree = Tree::new(SALT);
     let ids = [5, 5, 7, 2].map(|index| {
         let cx = &mut at(&mut tree, index);
-        let id = LIST.push_back(cx, &0).unwrap();
+        let id = LIST.try_push_back(cx, &0).unwrap();
         LIST.pop_back(cx).unwrap();
-        assert_eq!(LIST.get_by_id(cx.view(), id), None);
+        assert_eq!(LIST.try_get_by_id(cx.view(), id), Ok(None));
         (id.index.0, id.ordinal)
     });
     assert_eq!(ids, [(5, 0), (5, 1), (7, 0), (7, 1)]);
@@ -160,11 +166,45 @@ fn what_cannot_be_stored_or_read_changes_nothing() {
     let before = tree.digest();
     let (texts, cx) = (Sequence::<String>::new(1), &mut at(&mut tree, 9));
     let long = "v".repeat(limits::VALUE as usize);
-    assert_eq!(texts.push_back(cx, &long), Err(ItemError::Value.into()));
+    assert_eq!(texts.try_push_back(cx, &long), Err(ItemError::Value.into()));
     assert_eq!(texts.pop_back(cx), Err(SequenceError::Unreadable));
     assert_eq!(Sequence::<u64>::new(2).pop_back(cx), Ok(None));
-    assert!(LIST.insert(cx, u64::MAX, &0).is_err());
+    assert!(LIST.try_insert(cx, u64::MAX, &0).is_err());
     assert_eq!(tree.digest(), before);
+}
+
+#[test]
+fn strict_methods_report_undecodable_items_and_refuse_unreadable_values() {
+    let mut tree = filled(3);
+    let before = tree.digest();
+    let cx = &mut at(&mut tree, 9);
+    let (flags, unreadable) = (Sequence::<bool>::new(1), SequenceError::Unreadable);
+    assert_eq!(flags.try_get(cx.view(), 2), Err(unreadable));
+    assert_eq!(flags.try_get(cx.view(), 3), Ok(None));
+    assert!(
+        flags
+            .try_iter(cx.view())
+            .eq([Ok(false), Ok(true), Err(unreadable)])
+    );
+
+    let (values, value) = (Sequence::new(1), serde_json::json!(1));
+    let refused = SequenceError::Item(ItemError::NoRoundTrip);
+    assert_eq!(values.try_push_back(cx, &value), Err(refused));
+    assert_eq!(values.try_push_front(cx, &value), Err(refused));
+    assert_eq!(values.try_set(cx, 0, &value), Err(refused));
+    assert_eq!(tree.digest(), before);
+}
+
+#[test]
+fn an_undecodable_page_ends_an_iteration_with_an_error() {
+    let mut tree = filled(200);
+    let (page, _) = tree.prefix(&[MACHINE, 1, PAGE]).last().unwrap();
+    let page = page.to_vec();
+    tree.insert(&page, &[0xff]).unwrap();
+    let items: Vec<_> = LIST.try_iter(View::new(&tree)).collect();
+    let (last, rest) = items.split_last().unwrap();
+    assert_eq!(*last, Err(SequenceError::Unreadable));
+    assert!(rest.iter().all(Result::is_ok));
 }
 
 /// The digest must never change: peers of different versions compare it.
@@ -179,7 +219,7 @@ fn a_restored_sequence_goes_on_to_the_same_golden_digest() {
         let cx = &mut at(&mut tree, 5_000);
         for value in 0..1_000 {
             LIST.remove(cx, value * 7 % 900).unwrap();
-            LIST.insert(cx, 2_000, &value).unwrap();
+            LIST.try_insert(cx, 2_000, &value).unwrap();
         }
         assert_eq!(
             tree.digest().to_string(),

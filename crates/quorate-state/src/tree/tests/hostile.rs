@@ -102,7 +102,7 @@ fn differences_in_a_wide_leaf_have_the_right_large_values() {
 fn equal_items_of_a_sequence_make_a_usual_tree_of_which_an_insert_changes_little() {
     let insert = |tree: &mut Tree, rank| {
         let cx = &mut ApplyContext::new(tree, Cursor::new(Term(1), Index(1)), 1, None);
-        Sequence::new(1).insert(cx, rank, &0_u8).unwrap();
+        Sequence::new(1).try_insert(cx, rank, &0_u8).unwrap();
     };
     let mut tree = Tree::new(SALT);
     (0..10_000).for_each(|len| insert(&mut tree, len / 2));

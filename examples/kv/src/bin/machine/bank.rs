@@ -40,8 +40,14 @@ pub(crate) enum Refusal {
     Balance(u64),
     /// There would be too much in it.
     Overflow,
-    /// The group's state cannot hold it: the owner's name is too long.
+    /// The owner's name is too long, or the stored account does not decode.
     Item(ItemError),
+}
+
+impl From<ItemError> for Refusal {
+    fn from(error: ItemError) -> Self {
+        Self::Item(error)
+    }
 }
 
 /// What can be asked.
@@ -56,7 +62,7 @@ impl StateMachine for Bank {
     type Command = Command;
     type Outcome = Outcome;
     type Query = Query;
-    type Answer = Option<u64>;
+    type Answer = Result<Option<u64>, ItemError>;
 
     /// Part of the group's identity: peers with another machine are in another group.
     fn name(&self) -> &str {
@@ -66,40 +72,39 @@ impl StateMachine for Bank {
     fn apply(&self, cx: &mut ApplyContext<'_>, command: Command) -> Outcome {
         match command {
             Command::Open { owner, amount } => {
-                if BALANCES.get(cx.view(), &owner).is_some() {
+                if BALANCES.try_get(cx.view(), &owner)?.is_some() {
                     return Err(Refusal::Exists);
                 }
-                BALANCES
-                    .insert(cx, &owner, &amount)
-                    .map_err(Refusal::Item)?;
+                BALANCES.try_insert(cx, &owner, &amount)?;
                 Ok(amount)
             }
             // All of it or nothing: what was changed before an error is undone.
             Command::Move { from, to, amount } => cx.transaction(|cx| {
                 let had = balance(cx, &from)?;
                 let left = had.checked_sub(amount).ok_or(Refusal::Balance(had))?;
-                BALANCES.insert(cx, &from, &left).map_err(Refusal::Item)?;
+                BALANCES.try_insert(cx, &from, &left)?;
                 let sum = balance(cx, &to)?.checked_add(amount);
                 let sum = sum.ok_or(Refusal::Overflow)?;
-                BALANCES.insert(cx, &to, &sum).map_err(Refusal::Item)?;
+                BALANCES.try_insert(cx, &to, &sum)?;
                 Ok(left)
             }),
         }
     }
 
-    fn query(&self, state: View<'_>, query: Query) -> Option<u64> {
+    fn query(&self, state: View<'_>, query: Query) -> Self::Answer {
         match query {
-            Query::Balance(owner) => BALANCES.get(state, &owner),
-            Query::Sum => BALANCES
-                .iter(state)
-                .try_fold(0_u64, |sum, (_, balance)| sum.checked_add(balance)),
+            Query::Balance(owner) => BALANCES.try_get(state, &owner),
+            Query::Sum => BALANCES.try_iter(state).try_fold(Some(0_u64), |sum, row| {
+                let (_, balance) = row?;
+                Ok(sum.and_then(|sum| sum.checked_add(balance)))
+            }),
         }
     }
 }
 
 fn balance(cx: &ApplyContext<'_>, owner: &str) -> Result<u64, Refusal> {
     BALANCES
-        .get(cx.view(), owner)
+        .try_get(cx.view(), owner)?
         .ok_or_else(|| Refusal::NoAccount(owner.to_owned()))
 }
 
@@ -137,7 +142,8 @@ mod tests {
         assert_eq!(refused.outcome, Err(Refusal::Overflow));
         for (owner, owns) in [("ada", 10), ("grace", 90)] {
             let query = Query::Balance(owner.to_owned());
-            assert_eq!(bank.query(query, Read::Linearizable).await, Ok(Some(owns)));
+            let answer = bank.query(query, Read::Linearizable).await.unwrap();
+            assert_eq!(answer, Ok(Some(owns)));
         }
         net.close().await;
     }

@@ -46,9 +46,9 @@ async fn answer(bank: &Group<Bank>, line: &str) -> anyhow::Result<()> {
         }
         ["balance", owner] => {
             let query = Query::Balance(owner.to_owned());
-            println!("{:?}", bank.query(query, Read::Linearizable).await?);
+            println!("{:?}", bank.query(query, Read::Linearizable).await??);
         }
-        ["sum"] => println!("{:?}", bank.query(Query::Sum, Read::Linearizable).await?),
+        ["sum"] => println!("{:?}", bank.query(Query::Sum, Read::Linearizable).await??),
         _ => println!("open OWNER AMOUNT, move FROM TO AMOUNT, balance OWNER, sum"),
     }
     Ok(())
