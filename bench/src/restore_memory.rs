@@ -137,7 +137,7 @@ impl StateMachine for Filling {
             let rest = bytes.saturating_sub(1 + number.len());
             number + &".".repeat(rest)
         };
-        (first..first + count).try_for_each(|nth| ITEMS.insert(cx, &nth, &value(nth)))
+        (first..first + count).try_for_each(|nth| ITEMS.try_insert(cx, &nth, &value(nth)))
     }
 
     fn query(&self, _: View<'_>, (): ()) {}

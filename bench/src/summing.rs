@@ -30,7 +30,7 @@ impl StateMachine for Summing {
 
     fn apply(&self, cx: &mut ApplyContext<'_>, command: [u8; COMMAND]) -> Result<u64, ItemError> {
         let (which, added) = read_command(command);
-        SUMS.update(cx, &which, |sum| added_to(sum.unwrap_or(0), added))
+        SUMS.try_update(cx, &which, |sum| added_to(sum.unwrap_or(0), added))
     }
 
     fn query(&self, _: View<'_>, (): ()) {}
