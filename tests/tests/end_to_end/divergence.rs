@@ -25,12 +25,12 @@ impl StateMachine for Biased {
     }
 
     fn apply(&self, cx: &mut ApplyContext<'_>, (): ()) {
-        let sum = SUM.get(cx.view(), &0).unwrap_or(self.0) + 1;
-        SUM.insert(cx, &0, &sum).unwrap();
+        let sum = SUM.try_get(cx.view(), &0).unwrap().unwrap_or(self.0) + 1;
+        SUM.try_insert(cx, &0, &sum).unwrap();
     }
 
     fn query(&self, view: View<'_>, (): ()) -> Option<u64> {
-        SUM.get(view, &0)
+        SUM.try_get(view, &0).unwrap()
     }
 }
 

@@ -154,9 +154,9 @@ async fn hung_peer_restores(cluster: ClusterBuilder) {
     assert_eq!(cluster.awake().len(), 2);
     fill(&map, 100..3_000).await;
     // More than the leader sends without an answer: the rest of the log goes on without the peer.
-    let large = cluster.peer(leader).group.map::<u64, Vec<u8>>("large");
+    let large = cluster.peer(leader).group.map::<u64, String>("large");
     for key in 0..384 {
-        let written = large.insert(key, vec![0; 64 << 10]);
+        let written = large.insert(key, "v".repeat(64 << 10));
         soon(written.timeout(Duration::from_secs(60)))
             .await
             .unwrap();

@@ -34,16 +34,16 @@ impl StateMachine for Fragile {
     }
 
     fn apply(&self, cx: &mut ApplyContext<'_>, more: u64) -> u64 {
-        let before = COUNT.get(cx.view(), &0).unwrap_or(0);
+        let before = COUNT.try_get(cx.view(), &0).unwrap().unwrap_or(0);
         let now = before.saturating_add(more);
-        COUNT.insert(cx, &0, &now).unwrap();
+        COUNT.try_insert(cx, &0, &now).unwrap();
         assert!(!self.panics_once.swap(false, Ordering::Relaxed), "once");
         assert!(more != POISON, "always at this command");
         now
     }
 
     fn query(&self, view: View<'_>, (): ()) -> u64 {
-        COUNT.get(view, &0).unwrap_or(0)
+        COUNT.try_get(view, &0).unwrap().unwrap_or(0)
     }
 }
 

@@ -342,9 +342,9 @@ async fn who_reads_nothing_in_mid_catch_up_disturbs_no_group() {
     });
     // More than may be on the way to it, and for longer than any timeout.
     let writers = Writers::start(&cluster, &[0, 1, 2]);
-    let large = cluster.peer(0).group.map::<u64, Vec<u8>>("large");
+    let large = cluster.peer(0).group.map::<u64, String>("large");
     for key in 0..40 {
-        soon(large.insert(key, vec![0; 256 << 10]).timeout(LONG))
+        soon(large.insert(key, "v".repeat(256 << 10)).timeout(LONG))
             .await
             .unwrap();
         soon(others[0].map("n").insert(key, key).timeout(LONG))

@@ -29,11 +29,23 @@ const OUTSIDE_WORLD: [&str; 19] = [
 ];
 
 /// Where one of these words may stand, and why.
-const ADMITTED: [(&str, &str, &str); 1] = [(
-    "crates/quorate-sim/src/panics.rs",
-    "thread_local!",
-    "whose panics are not printed, which no run can see",
-)];
+const ADMITTED: [(&str, &str, &str); 3] = [
+    (
+        "crates/quorate-sim/src/panics.rs",
+        "thread_local!",
+        "whose panics are not printed, which no run can see",
+    ),
+    (
+        "crates/quorate-state/src/value/trace.rs",
+        "f32",
+        "a serializer must accept floats; it only copies their bits",
+    ),
+    (
+        "crates/quorate-state/src/value/trace.rs",
+        "f64",
+        "a serializer must accept floats; it only copies their bits",
+    ),
+];
 
 #[test]
 fn the_lower_crates_know_no_outside_world() {

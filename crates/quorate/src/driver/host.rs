@@ -135,6 +135,7 @@ impl Host {
             checkpoints,
             feeding: Arc::new(Semaphore::new(FED_COMMANDS)),
         };
+        let machine = crate::alarm::RowAlarm::new(&hall.meters, label).watching(machine);
         let mut replica = Replica::new(machine).with_errands();
         replica.watch(true);
         Self {
