@@ -127,7 +127,10 @@ fn join_and_leave(world: &World, program: &Path) {
     let join = ["up", "--memory", "--form", "join"];
     let mut late = Up::start(command(world, program, &join));
     late.wait_ready();
-    assert!(late.status()["base"].as_u64().unwrap() > 1);
+    // A peer publishes its status after it has answered the reads of the same turn.
+    eventually("the peer has restored a snapshot", || {
+        (late.status()["base"].as_u64().unwrap() > 1).then_some(())
+    });
     assert_value(&late, &key(0, 0));
     assert!(late.stop("TERM").0.success());
 }
