@@ -64,7 +64,15 @@ impl Default for Catalog {
 impl Catalog {
     pub(crate) fn encode(&self) -> Bytes {
         // Numbers, texts and lists: there is nothing in it that JSON does not know.
-        let mut bytes = serde_json::to_vec_pretty(self).unwrap_or_default();
+        Self::with_hash(serde_json::to_vec_pretty(self).unwrap_or_default())
+    }
+
+    /// Encodes without indentation, for a full volume: two checkpoints then fit in one 1 KiB block.
+    pub(crate) fn encode_compact(&self) -> Bytes {
+        Self::with_hash(serde_json::to_vec(self).unwrap_or_default())
+    }
+
+    fn with_hash(mut bytes: Vec<u8>) -> Bytes {
         bytes.push(b'\n');
         let hash = Digest::of(&bytes).to_string();
         bytes.extend_from_slice(hash.as_bytes());

@@ -18,12 +18,13 @@
 
 use std::{collections::BTreeMap, mem, path::Path};
 
+use bytes::Bytes;
 use object_store::{Error, PutMode};
 
 use crate::{
     catalog::{Catalog, Newest},
     checkpoint::{CheckpointId, ListedCheckpoint, check_identifier},
-    error::{ChangeError, Unusable, VaultError},
+    error::{ChangeError, Unusable, VaultError, is_out_of_space},
     flight::Flight,
     limits,
     local::{self, DirLock},
@@ -282,22 +283,29 @@ impl Checkpointer {
     /// could ever be collected there.
     pub(crate) async fn commit(&mut self, next: Catalog) -> Result<(), VaultError> {
         let before = self.catalogs.len();
-        match self.try_commit(next.clone()).await {
+        match self.try_commit(next.clone(), Catalog::encode).await {
             Err(error @ VaultError::Unwritten { .. }) => {
                 self.forget_catalogs(self.catalog.generation).await;
+                if is_out_of_space(&error) {
+                    return self.try_commit(next, Catalog::encode_compact).await;
+                }
                 if self.catalogs.len() >= before {
                     return Err(error);
                 }
-                self.try_commit(next).await
+                self.try_commit(next, Catalog::encode).await
             }
             done => done,
         }
     }
 
-    async fn try_commit(&mut self, mut next: Catalog) -> Result<(), VaultError> {
+    async fn try_commit(
+        &mut self,
+        mut next: Catalog,
+        encode: fn(&Catalog) -> Bytes,
+    ) -> Result<(), VaultError> {
         next.generation = Newest::next_generation(&self.catalogs);
         let name = Name::Catalog(next.generation);
-        let bytes = next.encode();
+        let bytes = encode(&next);
         self.doubt = true;
         let objects = self.vault.objects.clone();
         let put = objects.put(name, bytes.clone(), PutMode::Create);
