@@ -346,7 +346,10 @@ fn what_is_damaged_is_named_and_the_peer_starts_from_the_one_before() {
     settles("no checkpoint is damaged", || {
         ground.checkpoint(&["verify", "--deep"]).well()
     });
-    assert_eq!(ground.ids().last(), Some(&(ids[1] + 1)));
+    // The new parts heal the old checkpoint before the new one is listed.
+    eventually("the new checkpoint is listed", || {
+        (ground.ids().last() == Some(&(ids[1] + 1))).then_some(())
+    });
 }
 
 #[test]
@@ -539,26 +542,53 @@ fn size_of(directory: &Path) -> u64 {
     sizes.sum()
 }
 
-#[test]
-fn deletes_give_space_back_without_further_writes() {
-    let ground = Ground::new();
-    let mut up = ground.start();
-    put(&up, "stays", b"here".to_vec());
-    fill(&up, 1);
-    let (log, vault) = (ground.world.path("data/log"), ground.vault());
-    assert!(size_of(&log) > 12_000_000 && size_of(&vault) > 1_000_000);
+/// Writes 12 MB and one small item, and deletes the 12 MB.
+fn fill_and_delete(ground: &Ground, up: &Up) {
+    put(up, "stays", b"here".to_vec());
+    fill(up, 1);
+    assert!(size_of(&ground.world.path("data/log")) > 12_000_000);
+    assert!(size_of(&ground.vault()) > 5 << 20);
     for n in 0..12 {
         let deleted = Request::delete(format!("/v1/kv/{n}")).send(up.http);
         assert_eq!(deleted.unwrap().status, 200);
     }
+}
+
+#[track_caller]
+fn wait_for_space(ground: &Ground) {
+    let (log, vault) = (ground.world.path("data/log"), ground.vault());
     settles("the space comes back", || {
         // The last segment stays, and a remainder under 4 MiB is not worth a compaction.
         let sizes = (size_of(&log), size_of(&vault));
         let small = sizes.0 < 5 << 20 && sizes.1 < 5 << 20;
         small.then_some(()).ok_or_else(|| format!("{sizes:?}"))
     });
+}
+
+#[test]
+fn deletes_give_space_back_without_further_writes() {
+    let ground = Ground::new();
+    let mut up = ground.start();
+    fill_and_delete(&ground, &up);
+    wait_for_space(&ground);
+    up.kill();
+    let up = ground.start();
+    let read = Request::get("/v1/kv/stays").send(up.http).unwrap();
+    assert_eq!(read.body, b"here");
+}
+
+#[test]
+fn a_requested_compaction_leaves_two_checkpoints_that_share_no_file() {
+    let ground = Ground::new();
+    let manual = ["--data-dir", &ground.data, "--checkpoint", "manual"];
+    let mut up = ground
+        .world
+        .up(&[&["--form", "alone"], &manual[..]].concat());
+    up.wait_ready();
+    fill_and_delete(&ground, &up);
+    ground.world.run(&["checkpoint", "create"]).code(0);
+    wait_for_space(&ground);
     up.stop("TERM");
-    // The two checkpoints that replace the log share no file, so either survives the other.
     for chunk in ground.chunks() {
         let copy = Ground::new();
         let mut cp = std::process::Command::new("cp");

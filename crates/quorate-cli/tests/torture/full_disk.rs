@@ -42,18 +42,18 @@ fn a_peer_whose_disk_is_full_serves_reads_and_goes_on_when_there_is_space() {
     let full = &peers[0];
     // The log has room of its own for some more.
     let mut large = 0;
-    eventually("it says so", || {
+    eventually("it says so, and goes on saying so", || {
         large += 1;
         let put = Request::put(format!("/v1/kv/large-{}", large % 4), vec![b'x'; LARGE]);
         put.send(peers[1].http);
-        full.status()["disk"].as_str().map(drop)
+        // The first shortage ends when the ballast is deleted. The second outlasts the retries,
+        // which come ten times a second.
+        let until = Instant::now() + TRIES;
+        while Instant::now() < until {
+            full.status()["disk"].as_str()?;
+        }
+        Some(())
     });
-    // And goes on saying so while it tries again, ten times a second.
-    let until = Instant::now() + TRIES;
-    while Instant::now() < until {
-        let status = full.status();
-        assert!(status["disk"].is_string(), "{status:#}");
-    }
     // The others decide, and it serves what they decided.
     load.wait(SOME);
     let read = Request::get("/v1/kv/again-0?consistency=local").send(full.http);

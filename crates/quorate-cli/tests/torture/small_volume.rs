@@ -92,6 +92,19 @@ fn a_peer_goes_on_after_another_program_has_filled_its_volume() {
 }
 
 #[test]
+fn a_running_peer_keeps_its_ballast_until_it_needs_the_room() {
+    let world = World::new();
+    let Some(volume) = Volume::mount(&world, 64) else {
+        return;
+    };
+    let up = start(&world, &volume.data_dir(), &[]);
+    volume.fill();
+    assert!(Path::new(&volume.data_dir()).join("ballast").exists());
+    overwrite(&up, 0..64);
+    assert_holds(&up, 63);
+}
+
+#[test]
 fn a_volume_that_an_older_version_has_filled_to_the_last_block_is_compacted() {
     let world = World::new();
     let Some(volume) = Volume::mount(&world, 24) else {

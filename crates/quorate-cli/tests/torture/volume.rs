@@ -26,7 +26,7 @@ impl Volume {
         }
         // Written past the harness, which hides the output of a test that passes.
         let skipped = "skipped: no file system can be mounted here, so no disk can be filled";
-        writeln!(io::stderr(), "{skipped}").unwrap();
+        writeln!(io::stderr(), "{skipped}").unwrap_or_default();
         None
     }
 

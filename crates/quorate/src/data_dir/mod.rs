@@ -278,7 +278,7 @@ impl DataDir {
         let files = RealFiles::new(path.clone());
         let mut files = files.map_err(|error| DataDirError::io(&path, "open", error))?;
         options.lived_in = self.lived_in;
-        let mut volume = Volume::new(&self.path);
+        let mut volume = Volume::open(&self.path);
         if let Some(free) = volume.check() {
             options.segment_bytes = quorate_store::limits::segment_bytes(free);
         }

@@ -1,8 +1,11 @@
 //! The free space of a data directory's volume, and the ballast file.
 //!
 //! Compaction frees space, but must first write a checkpoint and a log record. `DIR/ballast` holds
-//! room for that where no other program can take it. The ballast is deleted when the volume is
-//! almost full, and created again when there is plenty of room. It holds no data.
+//! room for that where no other program can take it. The ballast is deleted when a write finds no
+//! space, and created again when there is plenty of room. It holds no data.
+//!
+//! Deleting the ballast as soon as space is low would hand it to the program that is still filling
+//! the volume.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -45,33 +48,42 @@ pub(crate) struct Space {
     pub(crate) free: u64,
 }
 
+impl Space {
+    fn ballast_bytes(self) -> u64 {
+        BALLAST_BYTES.min(self.total / 16)
+    }
+}
+
 impl Volume {
-    /// Manages the ballast of a data directory that this process has locked.
-    pub(crate) fn new(directory: &Path) -> Self {
-        Self {
+    /// Manages the ballast of a data directory that this process has locked. Deletes the ballast
+    /// if the volume is almost full, because recovery cannot retry a write.
+    pub(crate) fn open(directory: &Path) -> Self {
+        let mut volume = Self {
             directory: directory.to_owned(),
             released_at: None,
+        };
+        if space(directory).is_some_and(|space| space.free < space.ballast_bytes()) {
+            volume.release();
         }
+        volume
     }
 
-    /// Deletes or creates the ballast as the free space requires, then returns the free bytes.
+    /// Creates the ballast if it is missing and there is room, then returns the free bytes.
     /// Returns `None` if the file system does not report its size. Blocks briefly.
     pub(crate) fn check(&mut self) -> Option<u64> {
-        let Space { total, free } = space(&self.directory)?;
-        let size = BALLAST_BYTES.min(total / 16);
+        let found = space(&self.directory)?;
+        let size = found.ballast_bytes();
         let path = self.directory.join(BALLAST);
         let waits = self
             .released_at
             .is_some_and(|at| at.elapsed() < RELEASED_FOR);
-        if free < size {
-            self.release();
-        } else if free >= PLENTY * size && !waits && !has_length(&path, size) {
-            if let Err(error) = create(&path, size) {
-                tracing::debug!(target: "quorate::disk", %error, "cannot create the ballast");
-                self.release();
-            }
-        } else {
-            return Some(free);
+        if found.free < PLENTY * size || waits || has_length(&path, size) {
+            return Some(found.free);
+        }
+        if let Err(error) = create(&path, size) {
+            tracing::debug!(target: "quorate::disk", %error, "cannot create the ballast");
+            fs::remove_file(path).unwrap_or_default();
+            self.released_at = Some(Instant::now());
         }
         space(&self.directory).map(|space| space.free)
     }
@@ -79,13 +91,7 @@ impl Volume {
     /// Gives up the room that was kept for compaction.
     pub(crate) fn release(&mut self) {
         self.released_at = Some(Instant::now());
-        if fs::remove_file(self.directory.join(BALLAST)).is_ok() {
-            let path = self.directory.display();
-            tracing::warn!(
-                target: "quorate::disk", %path,
-                "the volume is almost full: the ballast file is deleted to make room for compaction"
-            );
-        }
+        delete_ballast(&self.directory);
         // A directory that an older version has filled has no ballast. The lock file's text is only
         // a process id for error messages, and its block is enough for the next log record.
         if is_exhausted(&self.directory) {
@@ -95,6 +101,18 @@ impl Volume {
             lock.and_then(|lock| lock.set_len(0)).unwrap_or_default();
         }
     }
+}
+
+/// Deletes the ballast of a data directory. Returns true if there was one.
+pub(crate) fn delete_ballast(directory: &Path) -> bool {
+    let deleted = fs::remove_file(directory.join(BALLAST)).is_ok();
+    if deleted {
+        tracing::warn!(
+            target: "quorate::disk", path = %directory.display(),
+            "the volume is full: the ballast file is deleted to make room for compaction"
+        );
+    }
+    deleted
 }
 
 /// Returns the space of the file system that holds `path`. Some FUSE file systems report a size of

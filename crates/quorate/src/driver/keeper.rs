@@ -421,6 +421,7 @@ impl Work {
     /// Keeps a state; tells whether it is kept.
     async fn keep(&mut self, state: &Counted, must: bool) -> bool {
         let since = clock::today();
+        let mut may_use_ballast = true;
         loop {
             self.show(Activity::InProgress {
                 since: clock::today(),
@@ -439,8 +440,11 @@ impl Work {
                     return false;
                 }
                 Err(error) => {
-                    let full = !must && is_out_of_space(&*error);
-                    if full && self.make_room(state.fork.anchor).await {
+                    let full = is_out_of_space(&*error);
+                    if full && std::mem::take(&mut may_use_ballast) && self.delete_ballast() {
+                        continue;
+                    }
+                    if full && !must && self.make_room(state.fork.anchor).await {
                         self.show(Activity::Idle);
                         return true;
                     }

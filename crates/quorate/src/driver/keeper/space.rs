@@ -36,6 +36,11 @@ pub(super) fn halves(mut section: Bytes) -> [Part<'static>; 2] {
 }
 
 impl Work {
+    /// Deletes the ballast of the data directory. Returns true if there was one.
+    pub(super) fn delete_ballast(&self) -> bool {
+        self.directory.parent().is_some_and(volume::delete_ballast)
+    }
+
     /// Frees what can be freed after the checkpoint at `anchor` has found no space. Returns true if
     /// a duplicate of the latest checkpoint stands in for it.
     pub(super) async fn make_room(&mut self, anchor: Cursor) -> bool {
