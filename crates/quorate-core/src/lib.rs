@@ -23,10 +23,11 @@ pub mod entries;
 pub mod entry;
 pub mod event;
 pub mod fate;
+mod group;
 pub mod id;
 pub mod input;
 pub mod limits;
-mod out;
+mod outbox;
 pub mod peer;
 pub mod profile;
 mod raft;
@@ -55,8 +56,9 @@ pub use id::{
     Digest, GenesisId, GroupId, GroupKey, Incarnation, LinkId, Member, NetworkId, PeerId, SessionId,
 };
 pub use input::{Form, Input, OpenGroup};
-pub use peer::{FollowerView, GroupView, MemberView, Peer, PeerConfig, SessionView, WhyLearner};
+pub use peer::{GroupView, MemberView, Peer, PeerConfig, SessionView};
 pub use profile::{CheckpointPolicy, GroupProfile};
+pub use raft::status::{FollowerView, WhyLearner};
 pub use random::{Purpose, Random};
 pub use state_op::{
     Applied, FetchId, Part, Recalled, Remembered, Restored, StateDone, StateOp, Verdict,

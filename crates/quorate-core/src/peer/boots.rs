@@ -32,6 +32,7 @@
 
 use std::collections::BTreeMap;
 
+use super::Peer;
 use crate::{
     boot::{Boot, Lineage},
     canary::Canary,
@@ -45,8 +46,6 @@ use crate::{
     time::Now,
     wire::Control,
 };
-
-use super::{Peer, group::Group};
 
 /// The boots of this peer and of others.
 #[derive(Clone, Hash, Debug)]
@@ -262,17 +261,5 @@ impl Peer {
             self.boots.remembered = next;
             effects.push(Effect::Remember(list));
         }
-    }
-}
-
-impl Group {
-    /// Tells whether the members have changed since this was last asked.
-    pub(super) fn has_new_members(&mut self) -> bool {
-        let seen = self.raft.as_ref().map(|raft| raft.configuration().0);
-        let news = seen.is_some() && seen != self.seen;
-        if news {
-            self.seen = seen;
-        }
-        news
     }
 }

@@ -1,6 +1,6 @@
 //! Turns what groups ask for into effects.
 //!
-//! A call into a group leaves its wishes in [`crate::out::Out`]; they become effects at once, in a
+//! A call into a group leaves its wishes in [`crate::outbox::Out`]; they become effects at once, in a
 //! fixed order of kinds. Small messages wait on their link for the end of the turn instead, so that
 //! those of all groups share frames.
 

@@ -15,9 +15,15 @@
 //! one life of a peer the loser is *superseded*: nothing more is sent on it, what comes is read,
 //! and it is closed when all that was sent before has had the time to arrive.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
+use super::{
+    keys::{Identity, Keys, TlsSession, Verdict},
+    round_trip::RoundTrip,
+};
 use crate::{
     boot::{Boot, Lineage},
     canary::Canary,
@@ -27,11 +33,6 @@ use crate::{
     random::{Purpose, Random},
     time::Time,
     wire::{Capabilities, Control, Hello, PROTOCOL_VERSION, Proof},
-};
-
-use super::{
-    keys::{Identity, Keys, TlsSession, Verdict},
-    round_trip::RoundTrip,
 };
 
 /// How long the peer with the higher key waits for the other one to dial.

@@ -22,15 +22,14 @@
 
 use std::time::Duration;
 
+use super::{Raft, RoleState, compaction::Retention, role::Cause};
 use crate::{
     canary::Canary,
     cursor::{Cursor, Index},
     disk_op::{DiskId, DiskWrite},
-    out::Out,
+    outbox::Out,
     time::Time,
 };
-
-use super::{Raft, RoleState, reserve::Retention, role::Cause};
 
 /// Election timeouts for which a leader that has handed over for its disk's sake does not do so
 /// again: half a minute on a LAN.

@@ -22,21 +22,20 @@
 
 use std::collections::BTreeSet;
 
+use super::{
+    Raft,
+    role::{Cause, RoleState},
+};
 use crate::{
     canary::Canary,
     cursor::{Cursor, Term},
     disk_op::{Ballot, DiskId},
     event::GroupEvent,
     id::Member,
-    out::Out,
+    outbox::Out,
     random::Purpose,
     time::Time,
     wire::Message,
-};
-
-use super::{
-    Raft,
-    role::{Cause, RoleState},
 };
 
 /// A campaign under way.

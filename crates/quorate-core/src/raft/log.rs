@@ -13,7 +13,7 @@ use crate::{
     disk_op::{DiskId, DiskWrite},
     entries::{Entries, LogEntries},
     entry::{Body, Entry},
-    out::Out,
+    outbox::Out,
     wire::entry_size,
 };
 

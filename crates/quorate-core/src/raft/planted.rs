@@ -4,16 +4,15 @@
 
 use std::collections::BTreeMap;
 
+use super::{Raft, membership::change::joint, role::RoleState};
 use crate::{
     canary::{Canary, Planted},
     configuration::Configuration,
     cursor::Index,
     id::Member,
-    out::Out,
+    outbox::Out,
     time::Time,
 };
-
-use super::{Raft, membership::joint, role::RoleState};
 
 /// Match indexes kept in an order of their own, as a planted bug does.
 #[derive(Clone, Hash, Debug, Default)]

@@ -32,22 +32,21 @@
 //! the table of the future: what is in the log and not yet applied decides too. So copies are
 //! appended without a look, and the one place that decides is where entries are applied.
 
+pub(crate) mod outcome;
+pub(crate) mod queue;
+
+use self::queue::{Origin, Queued};
+use super::{Raft, role::RoleState};
 use crate::{
     client::{Reply, RequestId},
     cursor::{Cursor, Index},
     entry::{Body, ClientSequence, Entry, Named},
     id::Member,
     limits,
-    out::Out,
+    outbox::Out,
     state_op::{Applied, Recalled, StateOp},
     time::Time,
     wire::{Forward, ForwardOutcome, Outcomes, Proposal},
-};
-
-use super::{
-    Raft,
-    proposals::{Origin, Queued},
-    role::RoleState,
 };
 
 impl Raft {

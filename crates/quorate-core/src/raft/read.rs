@@ -6,21 +6,19 @@
 //! then: a confirmation that left before the read arrived proves nothing about it
 //! (<https://github.com/etcd-io/etcd/issues/20418>). No leases.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
+use super::{Raft, planted::Contexts, role::RoleState};
 use crate::{
     canary::{Canary, Planted},
     client::{Freshness, Reply, RequestId},
     cursor::{Cursor, Index},
     id::Member,
     limits,
-    out::Out,
+    outbox::Out,
     time::Time,
     wire::Message,
 };
-
-use super::{Raft, planted::Contexts, role::RoleState};
 
 /// The reads that wait on one peer for one group.
 #[derive(Clone, Hash, Debug, Default)]

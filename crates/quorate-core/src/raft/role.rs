@@ -45,16 +45,15 @@
 //! ([`super::election`]); and a peer that takes no part any more is a follower of nobody. A joiner,
 //! and whoever has an empty log, is a follower to which no election timeout happens.
 
+use super::{Raft, election::Campaign, replication::leader::Leader};
 use crate::{
     cursor::{Index, Term},
     disk_op::Ballot,
     event::{GroupEvent, Role},
     id::Member,
-    out::Out,
+    outbox::Out,
     time::Time,
 };
-
-use super::{Raft, election::Campaign, leader::Leader};
 
 /// A role, and what a peer keeps while it is in it.
 #[derive(Clone, Hash, Debug)]

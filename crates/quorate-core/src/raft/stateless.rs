@@ -20,12 +20,11 @@
 //! *Alternative, rejected:* not to campaign. The others may have shorter logs, and then nobody
 //! could be elected.
 
-use crate::{cursor::Index, out::Out, time::Time};
-
 use super::{
     Raft,
     role::{Cause, RoleState},
 };
+use crate::{cursor::Index, outbox::Out, time::Time};
 
 impl Raft {
     /// Leads no more: the state here is lost and begins anew.

@@ -21,15 +21,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use super::Raft;
 use crate::{
     cursor::Term,
     id::{Member, PeerId},
-    out::Out,
+    outbox::Out,
     profile::GroupProfile,
     time::Time,
 };
-
-use super::Raft;
 
 /// Round trips in the shortest election timeout. A lost heartbeat blocks its stream for two to
 /// three round trips.

@@ -29,7 +29,7 @@
 //! | a member comes back with an older binary | it stops before the first command it cannot run |
 //! | a peer joins that cannot run it | it stays a learner, stops, and is told why |
 //! | a leader cannot run it | it orders no command, and hands over to a voter that can |
-//! | no voter can | a learner that can takes the leader's seat ([`super::leave`]) |
+//! | no voter can | a learner that can takes the leader's seat ([`super::membership::leave`]) |
 //! | the last voter that can wants to go | it stays until another one can |
 //!
 //! A peer that is *too old* keeps its log, acknowledges and votes: the group counts on that. It
@@ -45,17 +45,16 @@
 //! What stands in a log must be read by whoever starts from it: a binary that no longer runs a
 //! version cannot replay commands of that version, and needs a snapshot of a peer that could.
 
+use super::{Raft, replication::progress::Conversation, role::RoleState};
 use crate::{
     canary::Canary,
     client::{Reply, RequestId},
     cursor::{Cursor, Index},
     entry::Body,
-    out::Out,
+    outbox::Out,
     time::Time,
     versions::Versions,
 };
-
-use super::{Raft, conversation::Conversation, role::RoleState};
 
 /// What a peer knows of the version in effect.
 #[derive(Clone, Copy, Hash, Debug)]

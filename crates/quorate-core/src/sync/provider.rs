@@ -15,7 +15,7 @@ use std::{
 };
 
 use self::{fetches::refuse, pinned::Weighing};
-use super::{Leading, SyncOut, pace::Paces};
+use super::{Leading, SyncOut, rate_limiter::Paces};
 use crate::{
     cursor::{Cursor, Index},
     entry::{Marker, Requester},

@@ -13,11 +13,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::{
     SyncOut,
-    fellows::Fellows,
     missing::{Kept, Missing, Outline},
     offers::Terms,
     ranges::Ranges,
     sources::{Source, Sources},
+    swarm::Fellows,
 };
 use crate::{
     cursor::Cursor,

@@ -16,8 +16,8 @@
 //! is there, or when the leader no longer has what follows. It never gives up, and it sets no
 //! deadline on anything but its own questions: elections go on beside it.
 
-mod answers;
-mod course;
+mod responses;
+mod schedule;
 
 use std::time::Duration;
 

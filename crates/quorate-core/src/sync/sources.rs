@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::pace::Pace;
+use super::rate_limiter::Pace;
 use crate::{event::Refusal, id::Member, limits, profile::GroupProfile, time::Time};
 
 /// How long a provider whose chunk was wrong is set aside at first, and at most.

@@ -1,0 +1,500 @@
+//! One group on one peer: formation, consensus, state and state sync, put together.
+//!
+//! This file routes: what comes in goes to the part it belongs to, and after each input the parts
+//! are looked at once for what follows from it (entries to apply, a catch-up to start, peers to be
+//! told where this one stands). The decisions are in the parts.
+
+pub(crate) mod applier;
+pub(crate) mod bootstrap;
+pub(crate) mod catch_up;
+pub(crate) mod checkpoints;
+pub(crate) mod compaction;
+mod dispatch;
+pub(crate) mod divergence;
+pub(crate) mod presence;
+pub(crate) mod state;
+pub(crate) mod state_sync;
+pub(crate) mod view;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use self::{
+    applier::Applier,
+    bootstrap::{
+        formation::{Formation, Step},
+        pending::Early,
+        split_brain::Meeting,
+    },
+    checkpoints::Checkpoints,
+    state_sync::Syncing,
+};
+use crate::{
+    canary::{Canary, Planted},
+    client::{ClientOp, Reply, RequestId},
+    configuration::Configuration,
+    cursor::{Cursor, Index},
+    disk_op::{Ballot, DiskError, DiskId, RecoveredGroup},
+    entry::{Body, Entry, Genesis},
+    event::{GroupEvent, Role},
+    fate::Fate,
+    id::{GenesisId, GroupId, Member, PeerId},
+    input::OpenGroup,
+    outbox::Out,
+    profile::GroupProfile,
+    raft::{Raft, RaftStart},
+    random::{Purpose, Random},
+    state_op::StateOp,
+    time::{Now, Time},
+    wire::{Proposal, Standing},
+};
+
+/// One group.
+#[derive(Clone, Hash, Debug)]
+pub(crate) struct Group {
+    me: Member,
+    profile: GroupProfile,
+    seed: u64,
+    planted: Planted,
+    random: Random,
+    /// The ballot in a history that was dropped, should this peer come back to it.
+    given_up: Ballot,
+    formation: Formation,
+    pub(crate) genesis: Option<GenesisId>,
+    pub(crate) raft: Option<Raft>,
+    /// Other histories of the group, and those that are no more.
+    meeting: Meeting,
+    /// What has become of the history here, as its state says.
+    fate: Fate,
+    /// After which entry the machine failed last, in this history.
+    state_lost: Option<Cursor>,
+    /// Whether the state answers for the history here: before, its answers are for another one.
+    begun: bool,
+    applier: Applier,
+    syncing: Syncing,
+    checkpoints: Checkpoints,
+    /// The free bytes on the volume, if the driver reports them.
+    pub(crate) free_space: Option<u64>,
+    /// When markers in the log were appended here, by index.
+    markers: BTreeMap<Index, Time>,
+    /// Who has proven the group's key, and is reachable.
+    peers: Vec<Member>,
+    told: Option<Standing>,
+    /// When the group is asked next to let this peer in, or out.
+    ask_at: Time,
+    /// Whether nobody in sight had a history when this peer last wanted to ask for a seat.
+    found_nobody: bool,
+    /// Whether the group was asked for a seat, in this life: true also where that may have been.
+    pub(crate) has_asked: bool,
+    /// How often it was asked, through somebody who does not lead, to let this peer go.
+    asked: usize,
+    early: Early,
+    /// Since when each peer has a link, or has none any more.
+    links: BTreeMap<PeerId, Time>,
+    /// Those of them that may learn here, and not vote.
+    strangers: BTreeSet<PeerId>,
+    /// The round-trip times of linked peers that are not negligible.
+    round_trips: BTreeMap<PeerId, Duration>,
+    /// Whether this peer has left before there was a history to leave.
+    left: bool,
+    /// When its peer knows it to be due.
+    pub(crate) due: Time,
+    /// Whether its peer knows that it is to settle.
+    pub(crate) touched: bool,
+    /// The configuration that was looked through for members whose boots are to be remembered.
+    seen: Option<Index>,
+}
+
+impl Group {
+    /// Opens a group with what the durable log held of it.
+    pub(crate) fn open(
+        open: &OpenGroup,
+        id: GroupId,
+        me: Member,
+        (seed, planted): (u64, Planted),
+        recovered: Option<RecoveredGroup>,
+        now: Time,
+        out: &mut Out,
+    ) -> Self {
+        let refused = recovered
+            .iter()
+            .flat_map(|group| group.refused.iter().copied());
+        let tombstones = recovered
+            .iter()
+            .flat_map(|group| group.tombstones.iter().copied())
+            .filter(|_| !planted.has(Canary::TombstoneForgotten));
+        let meeting = Meeting::new(tombstones);
+        // Each group of a peer has a stream of its own.
+        let seed = seed ^ u64::from_le_bytes(id.0[..8].try_into().expect("eight bytes"));
+        let mut group = Self {
+            me,
+            profile: open.profile.clone(),
+            seed,
+            planted,
+            random: Random::new(seed, me.peer),
+            formation: Formation::new(id, me, (open.form, planted), refused),
+            given_up: Ballot::default(),
+            genesis: None,
+            raft: None,
+            meeting,
+            fate: Fate::Empty,
+            begun: false,
+            state_lost: None,
+            applier: Applier::new(open.versions, planted),
+            syncing: Syncing::new(&open.profile),
+            checkpoints: Checkpoints::default(),
+            free_space: None,
+            markers: BTreeMap::new(),
+            peers: Vec::new(),
+            told: None,
+            ask_at: Time(0),
+            found_nobody: false,
+            has_asked: false,
+            asked: 0,
+            early: Early::default(),
+            links: BTreeMap::new(),
+            strangers: BTreeSet::new(),
+            round_trips: BTreeMap::new(),
+            left: false,
+            due: Time::NEVER,
+            touched: false,
+            seen: None,
+        };
+        if group.meeting.has_buried() {
+            group.formation.retire();
+        }
+        if let Some(recovered) = recovered {
+            group.recover(recovered, now, out);
+        }
+        group
+    }
+
+    fn recover(&mut self, recovered: RecoveredGroup, now: Time, out: &mut Out) {
+        let Some(genesis) = recovered.genesis else {
+            self.given_up = recovered.ballot;
+            return;
+        };
+        // A log that damage cut back to its genesis may have held much more.
+        let bare = recovered.founding.filter(|_| recovered.floor.is_none());
+        if let Some(founding) = bare {
+            self.formation.resume(founding);
+        }
+        self.start(now, genesis, out, |start| RaftStart {
+            ballot: recovered.ballot,
+            base: recovered.base,
+            configuration: recovered.configuration,
+            entries: recovered.entries,
+            floor: recovered.floor,
+            ..start
+        });
+        self.syncing
+            .started_at(self.raft.as_ref().map_or(Index(0), Raft::commit));
+    }
+
+    /// Starts the consensus of a history.
+    fn start(
+        &mut self,
+        now: Time,
+        genesis: GenesisId,
+        out: &mut Out,
+        with: impl FnOnce(RaftStart) -> RaftStart,
+    ) {
+        // Numbers of forwards and questions begin by chance. In a history that is entered once more
+        // the old ones would be taken for copies, and answered as those were.
+        let seed = self.seed.rotate_left(17) ^ self.random.draw(Purpose::Run);
+        let start = RaftStart {
+            me: self.me,
+            planted: self.planted,
+            genesis,
+            profile: self.profile.clone(),
+            versions: self.applier.versions(),
+            random: Random::new(seed, self.me.peer),
+            ballot: Ballot::default(),
+            base: Cursor::ZERO,
+            configuration: Configuration::default(),
+            entries: Vec::new(),
+            floor: None,
+        };
+        self.genesis = Some(genesis);
+        let mut raft = Raft::new(with(start), now);
+        raft.is_among(&self.peers, &self.strangers);
+        raft.set_round_trips(&self.round_trips);
+        self.raft = Some(raft);
+        self.forget_history();
+        out.state.push(StateOp::Begin { genesis });
+        out.event(GroupEvent::Formed { genesis });
+    }
+
+    /// Starts the consensus of a genesis that is durable here.
+    fn start_genesis(&mut self, now: Time, genesis: &Genesis, first: bool, out: &mut Out) {
+        let entry = Entry {
+            term: Genesis::CURSOR.term,
+            body: Body::Configuration(Box::new(genesis.configuration())),
+        };
+        let me = self.me;
+        let mut ballot = Ballot {
+            term: Genesis::CURSOR.term,
+            voted_for: genesis.voters.first().copied(),
+        };
+        if self.given_up.term > ballot.term {
+            // Ballots never go back, whatever they were for: a history that was given up may still
+            // turn out to be established, and a vote in it be asked for once more.
+            ballot = self.given_up;
+        }
+        self.start(now, genesis.id(), out, |start| RaftStart {
+            ballot,
+            entries: vec![entry],
+            ..start
+        });
+        if let Some(raft) = self.raft.as_mut().filter(|_| first) {
+            // The proposer's log is ready first: it campaigns as soon as others may hold it too.
+            let soon = if genesis.voters == [me] {
+                Duration::ZERO
+            } else {
+                self.profile.heartbeat
+            };
+            raft.campaign_at(now.after(soon));
+        }
+    }
+
+    /// Takes the completion of a disk operation.
+    pub(crate) fn on_disk(
+        &mut self,
+        now: Now,
+        id: DiskId,
+        result: Result<(), DiskError>,
+        out: &mut Out,
+    ) {
+        if result.is_ok()
+            && let Some(step) = self.formation.on_disk(id, out)
+        {
+            self.take_step(now.time, step, out);
+        }
+        if result.is_ok() {
+            self.on_buried(id, out);
+        }
+        if let Some(raft) = &mut self.raft {
+            raft.on_disk(now.time, id, result.is_err(), out);
+            // The log is dropped in slices, and an idle follower has no tick for the next one.
+            if raft.log().base().index < self.checkpoints.compaction.target {
+                self.prune(out);
+            }
+        }
+        self.follow_up(now, out);
+    }
+
+    /// Takes note of whether there is space for what is to be written.
+    pub(crate) fn on_space(&mut self, now: Now, enough: bool, out: &mut Out) {
+        if let Some(raft) = &mut self.raft {
+            raft.on_space(now.time, enough, out);
+        }
+        self.follow_up(now, out);
+    }
+
+    fn take_step(&mut self, now: Time, step: Step, out: &mut Out) {
+        match step {
+            Step::Start { genesis, first } => self.start_genesis(now, &genesis, first, out),
+            Step::Drop(genesis) => {
+                if self.genesis == Some(genesis) {
+                    out.belongs_to(genesis);
+                    self.genesis = None;
+                    if let Some(mut raft) = self.raft.take() {
+                        self.given_up = raft.ballot();
+                        raft.disband(out);
+                    }
+                    self.forget_history();
+                }
+            }
+        }
+    }
+
+    /// Takes the news that this peer, and no other of the machine, may found the group.
+    pub(crate) fn on_founder(&mut self, now: Now, out: &mut Out) {
+        self.formation.on_founder();
+        self.follow_up(now, out);
+    }
+
+    /// Tells whether this peer waits until it may found the group unasked.
+    pub(crate) fn looks_around(&self) -> bool {
+        self.raft.is_none() && self.formation.looks_around()
+    }
+
+    /// Takes note of whether a peer with a known address has neither answered nor failed to.
+    pub(crate) fn note_unanswered(&mut self, unanswered: bool) {
+        self.formation.note_unanswered(unanswered);
+    }
+
+    /// Takes a request of a client.
+    pub(crate) fn on_client(&mut self, request: RequestId, op: ClientOp, out: &mut Out) {
+        // Until its history has begun, the state may still be that of the one before.
+        let applied = self.begun.then_some(self.applier.applied);
+        match (&mut self.raft, op) {
+            (Some(raft), ClientOp::Write { command, deadline }) => {
+                raft.submit(request, Proposal::Command(command), deadline, out);
+            }
+            (Some(raft), ClientOp::Register { deadline }) => {
+                raft.submit(request, Proposal::Register, deadline, out);
+            }
+            (
+                Some(raft),
+                ClientOp::Read {
+                    freshness,
+                    deadline,
+                },
+            ) => {
+                raft.read(request, freshness, deadline, applied, out);
+            }
+            (Some(raft), ClientOp::Transfer { to, deadline }) => {
+                raft.transfer(request, to, deadline, out);
+            }
+            (Some(raft), ClientOp::Leave { dissolve, deadline }) => {
+                raft.leave(request, dissolve, deadline, out);
+            }
+            (None, ClientOp::Leave { .. }) if self.formation.is_unbound() && !self.has_asked => {
+                // There is no seat to give up and will be none. Whoever may have one, or has asked
+                // for one, waits until it knows of it and then gives it up.
+                self.left = true;
+                self.formation.retire();
+                out.reply(request, Reply::Done);
+                out.event(GroupEvent::Left);
+            }
+            (Some(_), ClientOp::Checkpoint { deadline }) => {
+                self.ask_for_checkpoint(request, deadline, out);
+            }
+            (None, op) => self.early.push(request, op, out),
+        }
+    }
+
+    /// Does what is due.
+    pub(crate) fn tick(&mut self, now: Now, out: &mut Out) {
+        let log = (self.is_bare(), self.has_voted());
+        let step = self
+            .formation
+            .tick(now.time, self.genesis, log, &mut self.random, out);
+        if let Some(step) = step {
+            self.take_step(now.time, step, out);
+        }
+        if let Some(raft) = &mut self.raft {
+            raft.tick(now.time, out);
+        }
+        self.early.expire(now.time, out);
+        self.tick_sync(now, out);
+        self.tick_checkpoints(now.time, out);
+        self.tick_compaction(now.time, out);
+        // What was needed when the last entry was applied may be so no more: a follower has it
+        // now, or a snapshot has just expired.
+        self.prune(out);
+        self.tick_meeting(now.time, out);
+        self.ask_the_group(now.time, out);
+        self.follow_up(now, out);
+    }
+
+    /// Sends what the inputs since the last call have in common.
+    pub(crate) fn settle(&mut self, now: Now, out: &mut Out) {
+        self.throttle_appends();
+        if let Some(raft) = &mut self.raft {
+            let peers = &self.peers;
+            raft.settle(now, |member| peers.contains(&member), out);
+            if self.begun {
+                raft.answer_reads(self.applier.applied, out);
+            }
+        }
+        self.plan_compaction(now.time, out);
+        self.keep_state(now, out);
+        // A follower is throttled by the checkpoint that may have just begun.
+        self.throttle_appends();
+        self.tell_standing(out);
+    }
+
+    /// Returns when [`Group::tick`] is due.
+    pub(crate) fn deadline(&self) -> Time {
+        let raft = self.raft.as_ref().map_or(Time::NEVER, Raft::deadline);
+        let leads = self.raft.as_ref().is_some_and(Raft::is_leader);
+        let ask = if self.wants_in() || self.wants_out() {
+            self.ask_at
+        } else {
+            Time::NEVER
+        };
+        raft.min(ask)
+            .min(self.formation.deadline())
+            .min(self.syncing.deadline(leads))
+            .min(self.early.deadline())
+            .min(self.checkpoint_deadline())
+            .min(self.meeting.deadline())
+    }
+
+    /// Looks once at what follows from an input.
+    pub(crate) fn follow_up(&mut self, now: Now, out: &mut Out) {
+        if self.raft.is_some() && !self.early.is_empty() {
+            for (request, op) in self.early.take() {
+                self.on_client(request, op, out);
+            }
+        }
+        if !out.markers.is_empty() {
+            let markers = out.markers.drain(..).map(|index| (index, now.time));
+            self.markers.extend(markers);
+        }
+        let bare = self.is_bare();
+        let followed = !bare && !self.planted.has(Canary::FollowedGenesisDropped);
+        if followed && self.raft.is_some() {
+            self.formation.established();
+        }
+        if self.raft.is_none() || bare {
+            let log = (bare, self.has_voted());
+            let step = self
+                .formation
+                .tick(now.time, self.genesis, log, &mut self.random, out);
+            if let Some(step) = step {
+                self.take_step(now.time, step, out);
+            }
+        }
+        if self.is_poisoned() {
+            self.syncing.divergence.ask_at = None;
+            return;
+        }
+        self.judge_digests(now.time, out);
+        self.follow_sync(now, out);
+        self.feed_state(now, out);
+    }
+
+    /// Tells whether the log holds nothing but a genesis.
+    fn is_bare(&self) -> bool {
+        self.raft.as_ref().is_some_and(|raft| {
+            raft.log().base() == Cursor::ZERO && raft.log().last().index <= Genesis::CURSOR.index
+        })
+    }
+
+    /// Tells whether a vote was given, or may have been, after that which founders begin with.
+    fn has_voted(&self) -> bool {
+        let raft = self.raft.as_ref();
+        raft.is_some_and(|raft| raft.ballot().term > Genesis::CURSOR.term)
+    }
+
+    /// Answers everybody who waits: this peer takes no part any more.
+    pub(crate) fn close(&mut self, out: &mut Out) {
+        self.early.close(out);
+        self.checkpoints.close(out);
+        if let Some(raft) = &mut self.raft {
+            raft.close(out);
+        }
+    }
+
+    /// Returns what this peer is in the group.
+    pub(crate) fn role(&self) -> Role {
+        self.raft.as_ref().map_or(Role::Follower, Raft::role)
+    }
+}
+
+impl Group {
+    /// Tells whether the members have changed since this was last asked.
+    pub(crate) fn has_new_members(&mut self) -> bool {
+        let seen = self.raft.as_ref().map(|raft| raft.configuration().0);
+        let news = seen.is_some() && seen != self.seen;
+        if news {
+            self.seen = seen;
+        }
+        news
+    }
+}

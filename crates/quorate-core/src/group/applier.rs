@@ -1,0 +1,264 @@
+//! Hands committed entries to the state, in order, cut at markers.
+//!
+//! Invariant: a batch never crosses a marker, so that a snapshot is cut exactly at the marker's
+//! index on every peer, however each of them batches; and entries are handed over once, from the
+//! last applied one on. A command that the machine here cannot run is not handed over, nor anything
+//! after it ([`Body::Upgrade`]).
+
+use super::Group;
+use crate::{
+    canary::{Canary, Planted},
+    cursor::{Cursor, Index},
+    entries::Entries,
+    entry::{Body, Entry, Marker},
+    event::GroupEvent,
+    limits,
+    outbox::Out,
+    raft::Raft,
+    state_op::StateOp,
+    sync::one_batch,
+    time::Now,
+    versions::Versions,
+};
+
+/// How far the state is.
+#[derive(Clone, Hash, Debug)]
+pub(crate) struct Applier {
+    /// The last cursor the state has applied.
+    pub(crate) applied: Cursor,
+    /// The last cursor that was handed to it.
+    handed: Cursor,
+    /// How many bytes of entries were handed over.
+    bytes_handed: u64,
+    /// Batches handed over and not answered.
+    under_way: usize,
+    /// The version of the state machine after what was handed over.
+    version: u32,
+    /// The versions that can be run here.
+    versions: Versions,
+    /// Whether the next entry is a command of a version that cannot be run here.
+    stuck: bool,
+    /// Up to where the log was searched for an upgrade that leads on from there.
+    searched: Index,
+    /// Whether there is one: what comes after it can be run here, if another state leads there.
+    passed_over: bool,
+    /// Items in the state.
+    pub(crate) items: u64,
+    /// Bytes of keys and values in the state.
+    pub(crate) bytes: u64,
+    planted: Planted,
+}
+
+/// Batches the state may have before it has answered one: one to work on, one to go on with.
+const AHEAD: usize = 2;
+
+impl Applier {
+    /// Starts at the beginning of a history.
+    pub(crate) fn new(versions: Versions, planted: Planted) -> Self {
+        Self {
+            applied: Cursor::ZERO,
+            handed: Cursor::ZERO,
+            bytes_handed: 0,
+            under_way: 0,
+            version: Versions::BEGINNING,
+            versions,
+            stuck: false,
+            searched: Index(0),
+            passed_over: false,
+            items: 0,
+            bytes: 0,
+            planted,
+        }
+    }
+
+    /// Hands over the next batch; returns false if there is none, or the state is busy.
+    ///
+    /// A marker at the end of the batch is returned with its cursor.
+    pub(crate) fn hand_over(
+        &mut self,
+        raft: &Raft,
+        out: &mut Out,
+    ) -> Option<Option<(Cursor, Marker)>> {
+        if self.stuck
+            || self.under_way >= AHEAD
+            || self.handed.index >= raft.commit()
+            || self.handed.index < raft.log().base().index
+        {
+            return None;
+        }
+        let first = self.handed.index.next();
+        let committed = usize::try_from(raft.commit().since(self.handed.index)).ok()?;
+        let mut entries = raft.log().slice_of_batch(
+            first,
+            committed.min(limits::APPLY_ENTRIES),
+            limits::APPLY_BYTES,
+        );
+        if entries.is_empty() {
+            return None;
+        }
+        // Mostly there is no marker, nor anything else that a batch would be cut at.
+        let marked = if entries.are_plain() {
+            0
+        } else {
+            one_batch(&entries)
+        };
+        if marked > 0 && !self.planted.has(Canary::CutPastTheMarker) {
+            entries.truncate(marked);
+        }
+        entries.truncate(self.runnable(&entries));
+        let Some(last) = entries.last() else {
+            self.get_stuck(out);
+            return None;
+        };
+        let last_index = Index(self.handed.index.0 + entries.len() as u64);
+        let cursor = Cursor::new(last.term, last_index);
+        let marker = marked.checked_sub(1).and_then(|place| {
+            let Entry { term, body } = entries.get(place)?;
+            let at = Index(self.handed.index.0 + marked as u64);
+            match body {
+                Body::Marker(marker) => Some((Cursor::new(*term, at), (**marker).clone())),
+                _ => None,
+            }
+        });
+        let first = Cursor::new(entries.first()?.term, first);
+        let outcomes = raft.awaits(last_index);
+        self.handed = cursor;
+        self.bytes_handed += entries.bytes() as u64;
+        self.under_way += 1;
+        self.note_upgrades(&entries, out);
+        out.state.push(StateOp::Apply {
+            first,
+            entries,
+            outcomes,
+        });
+        Some(marker)
+    }
+
+    /// Returns how many of `entries` come before the first command that cannot be run here.
+    fn runnable(&self, entries: &Entries) -> usize {
+        if entries.are_plain() && self.versions.contains(self.version) {
+            return entries.len();
+        }
+        let mut version = self.version;
+        let cannot = |entry: &Entry| {
+            version = entry.body.version_after(version);
+            entry.body.is_command() && !self.versions.contains(version)
+        };
+        entries.iter().position(cannot).unwrap_or(entries.len())
+    }
+
+    fn note_upgrades(&mut self, entries: &Entries, out: &mut Out) {
+        if entries.are_plain() {
+            return;
+        }
+        for entry in entries {
+            let version = entry.body.version_after(self.version);
+            if version != self.version {
+                self.version = version;
+                out.mark("upgrade.in_effect");
+                out.event(GroupEvent::Upgraded { version });
+            }
+        }
+    }
+
+    fn get_stuck(&mut self, out: &mut Out) {
+        let (version, runs) = (self.version, self.versions);
+        self.stuck = true;
+        if version > runs.last() {
+            out.mark("upgrade.too_old");
+        }
+        out.event(GroupEvent::CannotRun { version, runs });
+    }
+
+    /// Looks in what was committed since for an upgrade to a version that can be run here, if the
+    /// state has got stuck before it.
+    pub(crate) fn look_ahead(&mut self, raft: &Raft) {
+        if !self.stuck || self.passed_over || self.searched >= raft.commit() {
+            return;
+        }
+        let (log, commit) = (raft.log(), raft.commit());
+        let base = log.base().index;
+        let after = self.searched.max(self.handed.index).max(base);
+        let count = |from: Index, to: Index| usize::try_from(to.since(from)).unwrap_or(usize::MAX);
+        let news = log.entries().iter_from(count(base, after));
+        let leads_on = |entry: &Entry| match entry.body {
+            Body::Upgrade { version } => self.versions.contains(version),
+            _ => false,
+        };
+        self.passed_over = news.take(count(after, commit)).any(leads_on);
+        self.searched = commit;
+    }
+
+    /// Tells whether the log goes on with commands that can be run here, behind some that cannot.
+    pub(crate) fn is_passed_over(&self) -> bool {
+        self.passed_over
+    }
+
+    /// Takes note of an applied batch.
+    pub(crate) fn applied(&mut self, last: Cursor, items: u64, bytes: u64) {
+        self.under_way = self.under_way.saturating_sub(1);
+        self.applied = last;
+        self.items = items;
+        self.bytes = bytes;
+    }
+
+    /// Takes note of a snapshot that replaced the state.
+    pub(crate) fn installed(&mut self, anchor: Cursor, version: u32, (items, bytes): (u64, u64)) {
+        *self = Self {
+            applied: anchor,
+            handed: anchor,
+            bytes_handed: self.bytes_handed,
+            version,
+            items,
+            bytes,
+            ..Self::new(self.versions, self.planted)
+        };
+    }
+
+    /// Returns the version of the state machine after what was handed over.
+    pub(crate) fn version(&self) -> u32 {
+        self.version
+    }
+
+    /// Returns the versions that can be run here.
+    pub(crate) fn versions(&self) -> Versions {
+        self.versions
+    }
+
+    /// Tells whether the next entry is a command that cannot be run here.
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.stuck
+    }
+
+    /// Returns how many bytes of entries were handed over, since the state began.
+    pub(crate) fn bytes_handed(&self) -> u64 {
+        self.bytes_handed
+    }
+
+    /// Returns the last cursor that was handed over.
+    pub(crate) fn handed(&self) -> Cursor {
+        self.handed
+    }
+}
+
+impl Group {
+    /// Hands over what the state has room for.
+    pub(super) fn feed_state(&mut self, now: Now, out: &mut Out) {
+        while let Some(raft) = &self.raft {
+            if self.syncing.is_installing() || self.awaits_checkpoint() || self.is_in_doubt() {
+                break;
+            }
+            let Some(marker) = self.applier.hand_over(raft, out) else {
+                break;
+            };
+            if let Some((anchor, marker)) = marker {
+                self.on_marker(now, anchor, &marker, out);
+                self.judge_digests(now.time, out);
+            }
+        }
+        if let Some(raft) = &mut self.raft {
+            let (upto, version) = (self.applier.handed.index, self.applier.version);
+            raft.note_version(upto, version, out);
+        }
+    }
+}

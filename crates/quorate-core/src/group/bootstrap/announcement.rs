@@ -1,0 +1,104 @@
+//! Where this peer stands in the group, as it tells everybody who has proven the key.
+
+use crate::{
+    group::Group,
+    id::{GenesisId, Member},
+    outbox::Out,
+    raft::Raft,
+    time::Time,
+    wire::{Founding, Message, Standing},
+};
+
+impl Group {
+    /// Returns where this peer stands.
+    pub(in crate::group) fn standing(&self) -> Standing {
+        Standing {
+            genesis: self.lasting_genesis(),
+            established: self.is_established(),
+            used: self.fate.is_used(),
+            leader: self.raft.as_ref().and_then(Raft::leader),
+            founding: self.founding(),
+        }
+    }
+
+    /// Tells whether the history here exists: the log holds anything after its genesis.
+    fn is_established(&self) -> bool {
+        let held = self
+            .raft
+            .as_ref()
+            .is_some_and(|raft| !raft.log().is_empty());
+        held && !self.is_bare() && self.lasting_genesis().is_some()
+    }
+
+    /// Returns whether and how this peer founds; never again after a group that it has ended.
+    fn founding(&self) -> Founding {
+        if self.has_ended() {
+            Founding::Never
+        } else {
+            self.formation.founding()
+        }
+    }
+
+    /// Returns the history here, unless this peer was its last voter and has ended it: then nobody
+    /// is to look for it, or to wait on its account.
+    pub(in crate::group) fn lasting_genesis(&self) -> Option<GenesisId> {
+        self.genesis.filter(|_| !self.has_ended())
+    }
+
+    fn has_ended(&self) -> bool {
+        self.raft.as_ref().is_some_and(Raft::has_ended)
+    }
+
+    /// Tells whether everybody was told where this peer stands: asked at the end of every turn, so
+    /// that it is compared where it is kept and not put together for that.
+    fn is_told(&self) -> bool {
+        self.told.as_ref().is_some_and(|told| {
+            told.used == self.fate.is_used()
+                && told.established == self.is_established()
+                && told.founding == self.founding()
+                && told.genesis == self.lasting_genesis()
+                && told.leader == self.raft.as_ref().and_then(Raft::leader)
+        })
+    }
+
+    /// Tells everybody where this peer stands, when that has changed.
+    pub(in crate::group) fn tell_standing(&mut self, out: &mut Out) {
+        if self.is_told() {
+            return;
+        }
+        let standing = self.standing();
+        self.told = Some(standing);
+        for peer in &self.peers {
+            out.send(*peer, Message::Standing(standing));
+        }
+    }
+
+    /// Takes note of where a peer stands; one that looks for the history is told where it is.
+    pub(in crate::group) fn on_standing(
+        &mut self,
+        now: Time,
+        from: Member,
+        standing: Standing,
+        out: &mut Out,
+    ) {
+        // From a link that another one has replaced: nobody would take note of that peer's going.
+        if !self.peers.contains(&from) {
+            return out.mark("formation.word_of_one_who_has_gone");
+        }
+        self.formation.on_standing(from, standing);
+        if standing.established && std::mem::take(&mut self.found_nobody) {
+            self.ask_at = now;
+        }
+        let other = standing.genesis.filter(|_| standing.established);
+        if let Some(other) = other.filter(|_| standing.genesis != self.genesis) {
+            self.formation.on_met(other, out);
+        }
+        self.meet(now, from, standing, out);
+        let mine = self.standing();
+        // Only to whoever knows less: two that know the same would answer each other for ever.
+        let news = !standing.established || (standing.leader.is_none() && mine.leader.is_some());
+        if mine.established && news {
+            out.send(from, Message::Standing(mine));
+        }
+    }
+}

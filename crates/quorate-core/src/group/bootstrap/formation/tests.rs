@@ -1,0 +1,289 @@
+//! When a genesis that was accepted is given up, and when not.
+
+use super::*;
+use crate::{
+    cursor::{Cursor, Index, Term},
+    disk_op::{Ballot, RecoveredGroup},
+    entry::{Body, Entry},
+    group::Group,
+    id::{GroupKey, Incarnation, SessionId},
+    input::OpenGroup,
+    profile::GroupProfile,
+    state_op::Part,
+    time::{Now, Wall},
+    versions::Versions,
+    wire::Address,
+};
+
+fn member(peer: u8, life: u64) -> Member {
+    Member {
+        peer: PeerId([peer; 32]),
+        incarnation: Incarnation(life),
+    }
+}
+
+fn standing(genesis: Option<GenesisId>, founding: Founding) -> Standing {
+    Standing {
+        genesis,
+        established: false,
+        used: false,
+        leader: None,
+        founding,
+    }
+}
+
+/// Peer 3 of three founders, which holds their genesis.
+struct Holder {
+    formation: Formation,
+    genesis: Genesis,
+    /// Whether nothing follows the genesis in the log, and whether it has voted.
+    log: (bool, bool),
+}
+
+impl Holder {
+    fn new(voted: bool) -> Self {
+        let me = member(3, 1);
+        let genesis = Genesis {
+            group: GroupId([9; 16]),
+            nonce: 7,
+            voters: vec![member(1, 1), member(2, 1), me],
+        };
+        let form = (Form::Expect(3), Planted::default());
+        let mut formation = Formation::new(genesis.group, me, form, []);
+        formation.resume(genesis.clone());
+        Self {
+            formation,
+            genesis,
+            log: (true, voted),
+        }
+    }
+
+    fn sees(&mut self, peer: u8, life: u64, takes_part: bool) {
+        let genesis = takes_part.then(|| self.genesis.id());
+        let standing = standing(genesis, Founding::Never);
+        self.formation.on_standing(member(peer, life), standing);
+    }
+
+    /// Sees a peer of another history that is established.
+    fn sees_another_history(&mut self, peer: u8, leader: Option<Member>) {
+        let standing = Standing {
+            established: true,
+            leader,
+            ..standing(Some(GenesisId([5; 16])), Founding::Never)
+        };
+        self.formation.on_standing(member(peer, 1), standing);
+    }
+
+    fn is_refused_by(&mut self, peer: u8) {
+        self.formation.on_refuse(member(peer, 1), self.genesis.id());
+    }
+
+    /// Tells whether the genesis is dropped now.
+    fn drops(&self) -> bool {
+        let (mut formation, mut out) = (self.formation.clone(), Out::default());
+        let mut random = Random::new(1, PeerId([3; 32]));
+        let holds = Some(self.genesis.id());
+        let step = formation.tick(Time(1), holds, self.log, &mut random, &mut out);
+        matches!(step, Some(Step::Drop(_)))
+    }
+}
+
+#[test]
+fn it_is_dropped_once_refusals_and_newer_lives_leave_no_quorum() {
+    let mut holder = Holder::new(false);
+    holder.is_refused_by(1);
+    assert!(!holder.drops(), "two of three may still take part");
+    holder.sees(2, 8, false);
+    assert!(holder.drops());
+    holder.log.0 = false;
+    assert!(!holder.drops(), "something follows it");
+}
+
+#[test]
+fn an_older_life_that_is_heard_of_late_is_no_refusal() {
+    let mut holder = Holder::new(false);
+    holder.is_refused_by(1);
+    holder.sees(2, 8, false);
+    holder.sees(2, 1, true);
+    assert!(!holder.drops(), "the life that the genesis names is there");
+}
+
+#[test]
+fn whoever_has_joined_after_all_refuses_no_more() {
+    let mut holder = Holder::new(false);
+    holder.is_refused_by(1);
+    holder.sees(2, 8, false);
+    holder.sees(1, 1, true);
+    assert!(!holder.drops());
+}
+
+#[test]
+fn who_has_voted_drops_it_only_while_it_sees_those_outside() {
+    let mut holder = Holder::new(true);
+    holder.is_refused_by(1);
+    holder.sees(2, 8, false);
+    assert!(
+        !holder.drops(),
+        "a leader that was voted for may have had the one that refused join"
+    );
+    holder.sees(1, 1, false);
+    assert!(holder.drops());
+    holder.formation.on_gone(PeerId([1; 32]));
+    assert!(!holder.drops());
+}
+
+#[test]
+fn it_is_given_up_for_another_history_once_nobody_can_have_led_without_this_peer() {
+    let mut holder = Holder::new(false);
+    let leader = Some(member(7, 1));
+    holder.sees_another_history(7, leader);
+    assert!(!holder.drops(), "the two others may have a leader");
+    holder.is_refused_by(1);
+    assert!(holder.drops(), "peer 2 may never come back");
+    holder.sees_another_history(7, None);
+    assert!(!holder.drops(), "the other history decides nothing");
+    holder.sees_another_history(7, leader);
+    holder.formation.on_gone(PeerId([7; 32]));
+    assert!(!holder.drops(), "there is nothing to join");
+    let mut voter = Holder::new(true);
+    voter.is_refused_by(1);
+    voter.sees_another_history(7, leader);
+    assert!(!voter.drops(), "it may have made peer 2 the leader");
+}
+
+#[test]
+fn who_has_dropped_what_it_accepted_is_asked_once_more() {
+    let mut holder = Holder::new(true);
+    holder
+        .formation
+        .on_accept(member(1, 1), holder.genesis.id());
+    holder
+        .formation
+        .on_accept(member(2, 1), holder.genesis.id());
+    let asked = |holder: &Holder| {
+        let (mut formation, mut out) = (holder.formation.clone(), Out::default());
+        let mut random = Random::new(1, PeerId([3; 32]));
+        let holds = Some(holder.genesis.id());
+        formation.tick(Time(1), holds, holder.log, &mut random, &mut out);
+        out.messages.len()
+    };
+    assert_eq!(asked(&holder), 0);
+    holder.sees(2, 1, false);
+    assert_eq!(asked(&holder), 1);
+}
+
+/// When peer `me` of those that expect three founders proposes, if it sees these; in seconds.
+fn proposes(me: u8, others: &[u8]) -> Option<u64> {
+    let form = (Form::Expect(3), Planted::default());
+    let mut formation = Formation::new(GroupId([9; 16]), member(me, 1), form, []);
+    for peer in others {
+        let expects = standing(None, Founding::Together(3));
+        formation.on_standing(member(*peer, 1), expects);
+    }
+    let (mut out, mut random) = (Out::default(), Random::new(1, PeerId([me; 32])));
+    let mut now = Time(1);
+    loop {
+        formation.tick(now, None, (false, false), &mut random, &mut out);
+        if let Some(held) = &formation.held {
+            assert_eq!(held.genesis.voters.len(), 3);
+            assert!(held.genesis.voters.contains(&formation.me));
+            return Some(now.since(Time(1)).as_secs());
+        }
+        now = Some(formation.deadline()).filter(|at| *at != Time::NEVER)?;
+    }
+}
+
+#[test]
+fn the_next_founder_proposes_if_the_lowest_does_not() {
+    assert_eq!(proposes(1, &[2, 3]), Some(0));
+    assert_eq!(proposes(1, &[2]), None, "too few");
+    assert_eq!(proposes(2, &[1, 3]), Some(3));
+    assert_eq!(proposes(3, &[1, 2, 4]), Some(6));
+    assert_eq!(proposes(4, &[1, 2, 3]), None, "not among the lowest three");
+}
+
+/// Opens the group of a holder whose log ends with the genesis.
+fn opened(holder: &Holder, floor: Option<Cursor>, out: &mut Out) -> Group {
+    let genesis = &holder.genesis;
+    let open = OpenGroup {
+        key: GroupKey::named("founders"),
+        machine: "test".to_owned(),
+        versions: Versions::ONLY_THE_FIRST,
+        form: Form::Expect(3),
+        profile: GroupProfile::lan(),
+    };
+    let recovered = RecoveredGroup {
+        group: genesis.group,
+        genesis: Some(genesis.id()),
+        founding: Some(genesis.clone()),
+        refused: Vec::new(),
+        tombstones: Vec::new(),
+        ballot: Ballot::default(),
+        base: Cursor::ZERO,
+        configuration: genesis.configuration(),
+        entries: vec![Entry {
+            term: Genesis::CURSOR.term,
+            body: Body::Configuration(Box::new(genesis.configuration())),
+        }],
+        floor,
+    };
+    let (me, random) = (member(3, 1), (1, Planted::default()));
+    Group::open(
+        &open,
+        genesis.group,
+        me,
+        random,
+        Some(recovered),
+        Time(1),
+        out,
+    )
+}
+
+#[test]
+fn a_log_that_damage_cut_back_to_its_genesis_is_never_dropped() {
+    let holder = Holder::new(false);
+    let mut out = Out::default();
+    assert!(opened(&holder, None, &mut out).formation.holds_one());
+    let floor = Cursor::new(Term(4), Index(9));
+    let damaged = opened(&holder, Some(floor), &mut out);
+    assert!(!damaged.formation.holds_one());
+    assert_eq!(damaged.genesis, Some(holder.genesis.id()));
+}
+
+#[test]
+fn who_is_poisoned_serves_nobody() {
+    let holder = Holder::new(false);
+    let now = Now {
+        time: Time(2),
+        wall: Wall(2),
+    };
+    let asked = |poisoned: bool| {
+        let mut out = Out::default();
+        let mut group = opened(&holder, None, &mut out);
+        if poisoned {
+            group.on_disk_lost(&mut out);
+        }
+        let mut out = Out::default();
+        let address = Address {
+            group: holder.genesis.group,
+            genesis: holder.genesis.id(),
+            to: Incarnation(1),
+        };
+        let fetch = Message::Fetch {
+            session: SessionId(1),
+            fetch: 1,
+            anchor: Genesis::CURSOR,
+            part: Part::Items {
+                start: 0,
+                end: 1,
+                offset: 0,
+            },
+            max_items: 1,
+            max_bytes: 1,
+        };
+        group.on_message(now, member(1, 1), address, fetch, &mut out);
+        out
+    };
+    assert!(!asked(false).messages.is_empty(), "it refuses: no snapshot");
+    assert!(asked(true).messages.is_empty());
+}

@@ -1,0 +1,384 @@
+//! The catch-up of one group here: when it starts, how it is told what happens, when it is over.
+//!
+//! It starts when the leader says that it no longer has what is needed here, or when the log here
+//! starts after what the state has applied, or goes on with commands that cannot be run here and
+//! then with some that can. It ends when the state follows the log again: after an install, or
+//! because entries came after all. Install is one critical section: while the state puts a restored
+//! snapshot in place nothing is applied, and the log, the configuration and the commit index follow
+//! in the step that takes the state's answer.
+
+use std::time::Duration;
+
+use super::{Group, applier::Applier, state_sync::Syncing, view::SessionView};
+use crate::{
+    cursor::{Cursor, Index},
+    event::GroupEvent,
+    id::{Member, SessionId},
+    outbox::Out,
+    raft::Raft,
+    random::Purpose,
+    state_op::{Restored, StateOp},
+    sync::{Phase, Session, SessionStart, Terms},
+    time::{Now, Time},
+    wire::{BulkChunk, Message},
+};
+
+/// A catch-up.
+#[derive(Clone, Hash, Debug)]
+pub(super) struct Catching {
+    pub(super) session: Session,
+    /// How far the log matched the leader's when it began.
+    matched: Index,
+    /// Whether what follows the anchor cannot be had before the state is in place.
+    tail_gone: bool,
+}
+
+impl Group {
+    /// Takes a message for the session here; gives back any other.
+    pub(super) fn on_session_message(
+        &mut self,
+        now: Time,
+        from: Member,
+        message: Message,
+        out: &mut Out,
+    ) {
+        let Syncing {
+            session, wishes, ..
+        } = &mut self.syncing;
+        let Some(Catching {
+            session: catching, ..
+        }) = session
+        else {
+            out.mark("session.answer_without_session");
+            return;
+        };
+        match message {
+            Message::SnapshotRefused {
+                session,
+                retry_after_ms,
+                ..
+            } => {
+                let wait = Duration::from_millis(u64::from(retry_after_ms));
+                catching.on_refused(now, from, session, wait, wishes);
+            }
+            Message::Offer {
+                session,
+                anchor,
+                items,
+                bytes,
+                digest,
+            } => {
+                let terms = Terms {
+                    items,
+                    bytes,
+                    digest,
+                };
+                catching.on_offer(now, from, session, (anchor, terms), wishes);
+            }
+            Message::Authorized {
+                term,
+                session,
+                anchor,
+                good,
+                voters,
+            } => {
+                catching.on_authorized(now, from, session, anchor, (term, good, &voters), wishes);
+            }
+            Message::FetchRefused {
+                session,
+                fetch,
+                reason,
+            } => {
+                catching.on_fetch_refused(now, from, (session, fetch), reason, wishes);
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes a chunk for the session here.
+    pub(crate) fn on_chunk(&mut self, now: Now, from: Member, chunk: BulkChunk, out: &mut Out) {
+        let BulkChunk {
+            address,
+            session,
+            fetch,
+            anchor,
+            chunk,
+        } = chunk;
+        if self.is_poisoned() {
+            return;
+        }
+        let Syncing {
+            session: catching,
+            wishes,
+            ..
+        } = &mut self.syncing;
+        match catching
+            .as_mut()
+            .filter(|_| self.genesis == Some(address.genesis))
+        {
+            Some(Catching {
+                session: catching, ..
+            }) => {
+                catching.on_chunk(now.time, from, (session, fetch, anchor), chunk, wishes);
+            }
+            None => out.mark("session.answer_without_session"),
+        }
+        self.follow_up(now, out);
+    }
+
+    /// The second half of the install: the log, the configuration and the commit index follow the
+    /// state in one step.
+    pub(super) fn on_installed(
+        &mut self,
+        now: Now,
+        session: SessionId,
+        restored: Option<Box<Restored>>,
+        out: &mut Out,
+    ) {
+        let Syncing {
+            session: catching,
+            wishes,
+            ..
+        } = &mut self.syncing;
+        let (mut terms, mut fellows) = (None, Vec::new());
+        if let Some(catching) = catching.as_mut().filter(|c| c.session.id() == session) {
+            (terms, fellows) = (catching.session.terms(), catching.session.fellows());
+            catching
+                .session
+                .on_installed(now.time, restored.as_deref(), wishes);
+        }
+        let (Some(restored), Some(raft)) = (restored, &mut self.raft) else {
+            return;
+        };
+        raft.install(restored.anchor, restored.configuration.clone(), out);
+        self.state_is_kept(now, restored.anchor, out);
+        if let Some(terms) = terms {
+            self.on_restored_digest(restored.anchor, terms.digest, out);
+        }
+        let Syncing {
+            provider, wishes, ..
+        } = &mut self.syncing;
+        provider.keep_for(now.time, restored.anchor, fellows, wishes);
+        self.stand_at(now, *restored, out);
+    }
+
+    /// What follows when another state takes the place of the one here.
+    pub(super) fn stand_at(&mut self, now: Now, restored: Restored, out: &mut Out) {
+        let Some(raft) = &mut self.raft else { return };
+        let Restored {
+            anchor,
+            fate,
+            version,
+            items,
+            bytes,
+            ..
+        } = restored;
+        self.applier.installed(anchor, version, (items, bytes));
+        raft.note_version(anchor.index, version, out);
+        if anchor.index < raft.log().base().index {
+            // The log begins later: another state is needed, at a later anchor.
+            out.mark("install.below_the_log");
+            self.syncing.session = None;
+        }
+        raft.passed_over(anchor, out);
+        self.markers.retain(|index, _| *index > anchor.index);
+        self.on_fate(now, fate, out);
+    }
+
+    /// Starts, moves on and ends the catch-up as the consensus asks for it.
+    pub(super) fn follow_sync(&mut self, now: Now, out: &mut Out) {
+        let awaits_checkpoint = self.awaits_checkpoint();
+        let (in_doubt, outvoted) = (self.is_in_doubt(), self.is_outvoted());
+        let Some(raft) = &mut self.raft else { return };
+        raft.note_doubt(in_doubt);
+        let leads = raft.is_leader();
+        match (self.syncing.was_leader, leads) {
+            (true, false) => self.syncing.requests.on_leadership_lost(),
+            (false, true) => self.syncing.requests.on_leadership(now.time),
+            _ => {}
+        }
+        self.syncing.was_leader = leads;
+        self.applier.look_ahead(raft);
+        // The log cannot bring the state here on: it begins later, or with what cannot be run here,
+        // or the state is the wrong one.
+        let begins_late = outvoted
+            || self.applier.handed().index < raft.log().base().index
+            || self.applier.is_passed_over();
+        // Who waits for a checkpoint has no state either, and may wait for good: for one of a newer
+        // program, say.
+        let lacks = begins_late || awaits_checkpoint || self.syncing.divergence.contradicted;
+        raft.note_lack(now.time, (lacks, begins_late && !awaits_checkpoint));
+        if let Some(behind) = raft.take_behind() {
+            self.on_behind(now, behind.first, out);
+        } else if begins_late && !awaits_checkpoint && !leads {
+            // What was restored may be of before the upgrade that this program needs.
+            let ended = |one: &Catching| one.session.phase() == Phase::Following;
+            if self.syncing.session.as_ref().is_none_or(ended) {
+                self.start_session(now);
+            }
+        }
+        self.follow_session(now, out);
+        self.carry_out(out);
+    }
+
+    /// The leader no longer has what is needed here.
+    fn on_behind(&mut self, now: Now, first: Index, out: &mut Out) {
+        match &mut self.syncing.session {
+            None => self.start_session(now),
+            Some(Catching {
+                session, tail_gone, ..
+            }) => match (session.phase(), session.anchor()) {
+                (Phase::Following, _) => {
+                    self.syncing.session = None;
+                    self.start_session(now);
+                }
+                (Phase::Fetching, Some(anchor)) if first > anchor.index.next() => {
+                    if let Some(raft) = &mut self.raft {
+                        raft.stop_staging();
+                    }
+                    session.on_staging_lost(now.time, &mut self.syncing.wishes);
+                }
+                (Phase::Installing, Some(anchor)) if *tail_gone || first > anchor.index.next() => {
+                    // What follows is gone there, or more than can be staged here. Asking for it
+                    // would come to the same at once, and so on; what is missing then shows when
+                    // the state is in place.
+                    *tail_gone = true;
+                    out.mark("install.tail_gone");
+                }
+                (Phase::Fetching | Phase::Installing, Some(anchor)) => {
+                    if let Some(raft) = &mut self.raft {
+                        raft.stage_from(anchor, out);
+                    }
+                }
+                _ => {}
+            },
+        }
+    }
+
+    fn start_session(&mut self, now: Now) {
+        let (Some(raft), Some(genesis)) = (&self.raft, self.genesis) else {
+            return;
+        };
+        // A state from before the log's start would leave a gap: it is as good as none.
+        let (base, applied) = (raft.log().base(), self.applier.applied);
+        let have = if applied.index < base.index {
+            Cursor::new(base.term, base.index.previous())
+        } else {
+            applied
+        };
+        let start = SessionStart {
+            session: SessionId(self.random.draw(Purpose::Session)),
+            genesis,
+            me: self.me,
+            have,
+            leader: raft.leader(),
+            term: raft.ballot().term,
+        };
+        let wishes = &mut self.syncing.wishes;
+        let mut session = Session::new(now.time, start, raft.profile(), wishes);
+        session.plant(self.planted);
+        self.syncing.session = Some(Catching {
+            session,
+            matched: raft.matched(),
+            tail_gone: false,
+        });
+    }
+
+    /// Tells the session who leads, and ends it when there is nothing to catch up with any more.
+    fn follow_session(&mut self, now: Now, out: &mut Out) {
+        let (
+            Some(raft),
+            Some(Catching {
+                session, matched, ..
+            }),
+        ) = (&self.raft, &mut self.syncing.session)
+        else {
+            return;
+        };
+        session.on_leader(
+            now.time,
+            raft.leader(),
+            raft.ballot().term,
+            &mut self.syncing.wishes,
+        );
+        let followed = is_followed(raft, &self.applier) && self.syncing.divergence.doubt.is_none();
+        match session.phase() {
+            Phase::Following if followed => {
+                let session = session.id();
+                let applied = self.applier.applied;
+                out.event(GroupEvent::CaughtUp { session, applied });
+                self.syncing.session = None;
+            }
+            Phase::Asking | Phase::Choosing | Phase::Fetching
+                if followed && raft.matched() > *matched =>
+            {
+                out.mark("session.overtaken_by_replay");
+                if let Some(Catching { session, .. }) = self.syncing.session.take() {
+                    let (id, applied) = (session.id(), self.applier.applied);
+                    session.abandon(&mut self.syncing.wishes);
+                    out.event(GroupEvent::CaughtUp {
+                        session: id,
+                        applied,
+                    });
+                }
+                if let Some(raft) = &mut self.raft {
+                    raft.stop_staging();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Has the restored snapshot put in place, unless the state has passed its anchor meanwhile.
+    pub(super) fn install(&mut self, session: SessionId, out: &mut Out) {
+        let handed = self.applier.handed().index;
+        let Some(Catching {
+            session: catching, ..
+        }) = &self.syncing.session
+        else {
+            return;
+        };
+        if catching
+            .anchor()
+            .is_some_and(|anchor| anchor.index > handed)
+        {
+            out.state.push(StateOp::Install { session });
+            return;
+        }
+        out.mark("install.state_is_ahead");
+        if let Some(Catching { session, .. }) = self.syncing.session.take() {
+            session.abandon(&mut self.syncing.wishes);
+        }
+        if let Some(raft) = &mut self.raft {
+            raft.stop_staging();
+        }
+    }
+
+    /// Returns what a catch-up here looks like.
+    pub(super) fn session_view(&self) -> Option<SessionView> {
+        let Catching { session, .. } = self.syncing.session.as_ref()?;
+        let progress = session.progress();
+        Some(SessionView {
+            session: session.id(),
+            anchor: progress.anchor,
+            verified: progress.verified,
+            total: progress.total,
+            staged: self
+                .raft
+                .as_ref()
+                .and_then(Raft::staged)
+                .map_or(0, |(_, staged)| staged),
+        })
+    }
+}
+
+/// Tells whether the state here follows the log of the leader.
+///
+/// A state that cannot follow is as far as it will ever be, unless another one leads further.
+fn is_followed(raft: &Raft, applier: &Applier) -> bool {
+    let stays = applier.is_stuck() && !applier.is_passed_over();
+    raft.leader().is_some()
+        && raft.matched() >= raft.commit()
+        && (applier.applied.index >= raft.commit() || stays)
+        && raft.commit() > Index(0)
+}

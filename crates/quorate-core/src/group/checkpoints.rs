@@ -1,0 +1,359 @@
+//! Checkpoints of one group: when the state is kept, and what that makes needless of the log.
+//!
+//! A peer with a disk makes its state anew at each start: from the latest checkpoint, and from the
+//! log behind it. So its log goes back to a checkpoint, or to the beginning, and what a policy asks
+//! for is in the end that the log, and with it a start, stays short.
+//!
+//! One checkpoint is written at a time: the state is forked at a cursor, goes on, and says later
+//! whether the fork is kept. Rules:
+//!
+//! - The log stays from the older of the two latest checkpoints on. If the latest turns out to be
+//!   damaged, the one before it and the log make the same state.
+//! - A checkpoint counts once the state has said that it is durable, and not before.
+//! - An install ends the one under way: what it is of is no longer the state here. The state that
+//!   is installed is kept itself, before the install is answered; for the log begins behind it.
+//!
+//! - A start that had to step over a damaged one has it replaced as soon as the state is as far as
+//!   that was, in a group without writes too: until then one checkpoint less is good than is said.
+//!
+//! What can go wrong: it cannot be written, for lack of space mostly. Then the log grows on, and it
+//! is tried again after a while. A crash while one is written leaves the ones before it. One that
+//! is further than the log of a peer that starts (the state applies what others hold durably,
+//! before it is durable here) stands for a committed part of it: the log begins behind it then.
+
+use std::time::Duration;
+
+use super::{Group, compaction::Compaction};
+use crate::{
+    canary::Canary,
+    client::{Reply, RequestId},
+    cursor::{Cursor, Index},
+    event::GroupEvent,
+    limits,
+    outbox::Out,
+    profile::CheckpointPolicy,
+    state_op::{Restored, StateOp},
+    time::{Now, Time},
+};
+
+/// How long a peer waits before it tries again to write a checkpoint; each time twice as long.
+///
+/// On a disk that is almost full each try takes the space that the log would have had.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// How often that wait doubles: up to a minute.
+const DOUBLINGS: u32 = 6;
+
+/// Why a group is poisoned whose log and checkpoint contradict each other.
+const CHECKPOINT: &str = "a checkpoint holds what the log of the leader here does not";
+
+/// The checkpoints of one group.
+#[derive(Clone, Hash, Debug, Default)]
+pub(crate) struct Checkpoints {
+    /// Where the two latest were cut, the older one first; zero where there is none.
+    kept: [Cursor; 2],
+    /// Where the one was cut that is being written.
+    writing: Option<Cursor>,
+    /// When the last one was cut, or the state began, and how many bytes it had been handed then.
+    since: (Time, u64),
+    /// When to try again, if one could not be written.
+    retry_at: Option<Time>,
+    /// How many in a row could not be written.
+    given_up: u32,
+    asked: Vec<Asked>,
+    /// From where on the next one is due whatever the policy's limits say: the log is in the way of
+    /// others on the disk, and too long to be written once more, or a checkpoint is damaged.
+    wanted: Option<Index>,
+    pub(super) compaction: Compaction,
+}
+
+/// A client that waits for a checkpoint.
+#[derive(Clone, Copy, Hash, Debug)]
+struct Asked {
+    request: RequestId,
+    deadline: Time,
+    /// What had been applied when it asked.
+    applied: Index,
+}
+
+impl Checkpoints {
+    /// Returns where the two latest were cut, the older one first.
+    pub(crate) fn kept(&self) -> [Cursor; 2] {
+        self.kept
+    }
+
+    /// Returns true while a checkpoint is being written.
+    pub(super) fn is_writing(&self) -> bool {
+        self.writing.is_some()
+    }
+
+    /// Returns true during the backoff after a failed checkpoint.
+    pub(super) fn awaits_retry(&self) -> bool {
+        self.retry_at.is_some()
+    }
+
+    /// Returns how many checkpoints in a row could not be written.
+    pub(super) fn failures(&self) -> u32 {
+        self.given_up
+    }
+
+    /// Forgets those of a history that is left or begins anew; clients go on waiting.
+    pub(super) fn forget(&mut self) {
+        *self = Self {
+            asked: std::mem::take(&mut self.asked),
+            ..Self::default()
+        };
+    }
+
+    /// Answers everybody who waits.
+    pub(super) fn close(&mut self, out: &mut Out) {
+        for asked in self.asked.drain(..) {
+            out.reply(asked.request, Reply::Closed);
+        }
+    }
+
+    fn is_due(&self, policy: CheckpointPolicy, now: Time, handed: (Index, u64)) -> bool {
+        let reached = |limit: Option<u64>, has: u64| limit.is_some_and(|limit| has >= limit);
+        let entries = handed.0.since(self.kept[1].index);
+        let bytes = handed.1.saturating_sub(self.since.1);
+        let late = |interval| now >= self.since.0.after(interval);
+        let reaches = self.wanted.is_some_and(|from| handed.0 >= from);
+        let wanted = reaches && !policy.only_restored;
+        !self.asked.is_empty()
+            || wanted
+            || reached(policy.entries, entries)
+            || reached(policy.bytes, bytes)
+            || policy.interval.is_some_and(late)
+    }
+
+    /// Takes note that a state is kept or being so, as it was at `index`.
+    fn reach(&mut self, index: Index) {
+        self.wanted = self.wanted.filter(|from| *from > index);
+    }
+
+    /// Tells those who waited for what is now kept.
+    fn answer(&mut self, kept: bool, anchor: Cursor, out: &mut Out) {
+        self.asked.retain(|asked| {
+            let answered = asked.applied <= anchor.index;
+            if answered {
+                let reply = match kept {
+                    true => Reply::Checkpointed { anchor },
+                    false => Reply::Unavailable,
+                };
+                out.reply(asked.request, reply);
+            }
+            !answered
+        });
+    }
+}
+
+impl Group {
+    /// Tells whether nobody knows yet from where the state here goes on.
+    pub(super) fn awaits_checkpoint(&self) -> bool {
+        self.profile.checkpoints.is_some() && !self.begun
+    }
+
+    /// Takes the wish of a client that the state here be kept.
+    pub(super) fn ask_for_checkpoint(&mut self, request: RequestId, deadline: Time, out: &mut Out) {
+        let applied = self.applier.applied.index.max(Index(1));
+        let anchor = self.checkpoints.kept[1];
+        let policy = self.profile.checkpoints;
+        if policy.is_none_or(|policy| policy.only_restored) {
+            return out.reply(request, Reply::Unavailable);
+        }
+        self.compact_on_request(out);
+        if anchor.index >= applied {
+            out.reply(request, Reply::Checkpointed { anchor });
+        } else if self.checkpoints.asked.len() >= limits::WISHES {
+            out.reply(request, Reply::Busy);
+        } else {
+            // Whoever asks may have made room.
+            self.checkpoints.retry_at = None;
+            self.checkpoints.asked.push(Asked {
+                request,
+                deadline,
+                applied,
+            });
+        }
+    }
+
+    /// Has the state kept as soon as it can be, so that the log need not go back so far.
+    pub(crate) fn want_checkpoint(&mut self, out: &mut Out) {
+        out.mark("checkpoint.wanted_for_a_long_log");
+        self.checkpoints.wanted = Some(Index(0));
+    }
+
+    /// Has the state kept once it is where a checkpoint was cut that could not be taken.
+    pub(super) fn replace_checkpoint(&mut self, stepped_over: Index, out: &mut Out) {
+        if stepped_over > Index(0) {
+            out.mark("checkpoint.wanted_for_a_damaged_one");
+            self.checkpoints.wanted = Some(stepped_over);
+        }
+    }
+
+    /// Has the state kept if that is due.
+    pub(super) fn keep_state(&mut self, now: Now, out: &mut Out) {
+        let Some(policy) = self.profile.checkpoints else {
+            return;
+        };
+        let (anchor, bytes) = (self.applier.handed(), self.applier.bytes_handed());
+        let handed = (anchor.index, bytes);
+        if !self.may_keep_state() {
+            return;
+        }
+        let over_budget = bytes.saturating_sub(self.checkpoints.since.1) >= self.log_budget();
+        let due = self.checkpoints.is_due(policy, now.time, handed)
+            || self.is_compacting()
+            || (over_budget && self.checkpoints_automatically());
+        if !due {
+            return;
+        }
+        self.checkpoints.writing = Some(anchor);
+        self.checkpoints.reach(anchor.index);
+        self.checkpoints.since = (now.time, bytes);
+        out.state.push(StateOp::Checkpoint { anchor });
+        if self.planted.has(Canary::PrunedBeforeKept) {
+            self.checkpoints.kept = [anchor; 2];
+        }
+    }
+
+    /// Tells whether there is a state that is not kept, and nothing against keeping it now.
+    fn may_keep_state(&self) -> bool {
+        let Checkpoints {
+            kept,
+            writing,
+            retry_at,
+            ..
+        } = &self.checkpoints;
+        let handed = self.applier.handed();
+        self.begun
+            && writing.is_none()
+            && retry_at.is_none()
+            && (handed.index > kept[1].index || (handed == kept[1] && self.is_compacting()))
+            && !self.syncing.is_installing()
+            && !self.is_in_doubt()
+            && !self.is_poisoned()
+    }
+
+    /// Returns when [`Self::tick_checkpoints`] is due.
+    pub(super) fn checkpoint_deadline(&self) -> Time {
+        let Some(policy) = self.profile.checkpoints else {
+            return Time::NEVER;
+        };
+        let checkpoints = &self.checkpoints;
+        let interval = policy.interval.filter(|_| self.may_keep_state());
+        let due = interval.map(|interval| checkpoints.since.0.after(interval));
+        let deadlines = checkpoints.asked.iter().map(|asked| asked.deadline);
+        let timers = [due, checkpoints.retry_at, checkpoints.compaction.shrink_at];
+        let first = deadlines.chain(timers.into_iter().flatten()).min();
+        first.unwrap_or(Time::NEVER)
+    }
+
+    /// Does what is due; whether a checkpoint is, is looked at when the group settles.
+    pub(super) fn tick_checkpoints(&mut self, now: Time, out: &mut Out) {
+        let checkpoints = &mut self.checkpoints;
+        checkpoints.retry_at = checkpoints.retry_at.filter(|at| *at > now);
+        checkpoints.asked.retain(|asked| {
+            let waits = asked.deadline > now;
+            if !waits {
+                out.reply(asked.request, Reply::Unavailable);
+            }
+            waits
+        });
+    }
+
+    /// Takes the news that a checkpoint is kept, or that it was given up.
+    pub(super) fn on_checkpointed(&mut self, now: Now, anchor: Cursor, kept: bool, out: &mut Out) {
+        let checkpoints = &mut self.checkpoints;
+        if kept && anchor == checkpoints.kept[1] && checkpoints.writing != Some(anchor) {
+            // The driver found no space for a new checkpoint and has duplicated the latest one.
+            out.mark("checkpoint.duplicated");
+            checkpoints.kept[0] = anchor;
+            checkpoints.given_up = 0;
+            checkpoints.compaction.target = checkpoints.compaction.target.max(anchor.index);
+            return self.prune(out);
+        }
+        if checkpoints.writing != Some(anchor) {
+            out.mark("checkpoint.passed_over");
+            return;
+        }
+        checkpoints.writing = None;
+        if kept {
+            out.mark("checkpoint.kept");
+            checkpoints.kept = [checkpoints.kept[1], anchor];
+            checkpoints.given_up = 0;
+            out.event(GroupEvent::Checkpointed { anchor });
+            if let Some(raft) = &mut self.raft {
+                raft.look_what_to_drop();
+            }
+        } else {
+            out.mark("checkpoint.given_up");
+            let wait = RETRY * 2_u32.pow(checkpoints.given_up.min(DOUBLINGS));
+            checkpoints.given_up = checkpoints.given_up.saturating_add(1);
+            checkpoints.retry_at = Some(now.time.after(wait));
+        }
+        checkpoints.answer(kept, anchor, out);
+        self.prune(out);
+    }
+
+    /// Takes note that the state is one that is kept itself, where checkpoints are.
+    pub(super) fn state_is_kept(&mut self, now: Now, anchor: Cursor, out: &mut Out) {
+        if self.profile.checkpoints.is_some() {
+            let checkpoints = &mut self.checkpoints;
+            checkpoints.writing = None;
+            checkpoints.kept = [Cursor::ZERO, anchor];
+            checkpoints.compaction = Compaction::default();
+            checkpoints.reach(anchor.index);
+            checkpoints.since = (now.time, self.applier.bytes_handed());
+            checkpoints.answer(true, anchor, out);
+        }
+    }
+
+    /// Takes the news that the state of the history stands, as a checkpoint held it or empty.
+    pub(super) fn on_begun(&mut self, now: Now, restored: Option<Box<Restored>>, out: &mut Out) {
+        self.begun = true;
+        self.checkpoints.since.0 = now.time;
+        let (Some(restored), Some(raft)) = (restored, &mut self.raft) else {
+            return;
+        };
+        let anchor = restored.anchor;
+        if !raft.resume(now.time, anchor, &restored.configuration, out) {
+            raft.poison(CHECKPOINT, out);
+            return;
+        }
+        out.mark("checkpoint.taken_up");
+        // Markers up to there are nobody's any more.
+        let commit = raft.commit();
+        self.syncing.started_at(commit);
+        self.state_is_kept(now, anchor, out);
+        self.stand_at(now, *restored, out);
+    }
+
+    /// Drops what the log need not hold any more: all but a reserve of what the state has applied,
+    /// and what checkpoints, live snapshots, sessions elsewhere and slow followers still need.
+    pub(crate) fn prune(&mut self, out: &mut Out) {
+        if self.is_poisoned() || self.profile.needs_whole_log() {
+            return;
+        }
+        let applied = self.applier.applied;
+        let pins = !self.planted.has(Canary::TailPruned);
+        let oldest_anchor = self.syncing.oldest_anchor().filter(|_| pins);
+        let most = if self.profile.keep_log {
+            let trusted = self.planted.has(Canary::LatestCheckpointTrusted);
+            self.checkpoints.kept[usize::from(trusted)].index
+        } else {
+            applied.index
+        };
+        let (retained, pinned) = (self.log_budget(), self.pinned_log_budget());
+        let Some(raft) = &mut self.raft else {
+            return;
+        };
+        raft.limit_retention(retained, pinned, self.checkpoints.compaction.target);
+        raft.prune(applied, oldest_anchor, most, out);
+        let base = raft.log().base().index;
+        let first = self.markers.first_key_value();
+        if first.is_some_and(|(first, _)| *first <= base) {
+            self.markers.retain(|index, _| *index > base);
+        }
+    }
+}

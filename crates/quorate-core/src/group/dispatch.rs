@@ -1,0 +1,143 @@
+//! Dispatch of a group's messages: each goes directly to bootstrap, state sync or Raft.
+
+use super::Group;
+use crate::{
+    cursor::Cursor,
+    disk_op::{Ballot, DiskWrite},
+    entry::Genesis,
+    id::{GenesisId, Member},
+    outbox::Out,
+    raft::RaftStart,
+    time::{Now, Time},
+    wire::{Address, Message, Replication},
+};
+
+impl Group {
+    /// Takes a control message of `from` that is for this life.
+    pub(crate) fn on_message(
+        &mut self,
+        now: Now,
+        from: Member,
+        address: Address,
+        message: Message,
+        out: &mut Out,
+    ) {
+        if self.is_poisoned() {
+            return;
+        }
+        match message {
+            Message::Standing(standing) => self.on_standing(now.time, from, standing, out),
+            Message::Met { genesis, used } => self.on_met(now.time, from, genesis, used),
+            Message::Dissolved { genesis, into } => {
+                self.on_dissolved(now.time, from, (genesis, into), out);
+            }
+            Message::Propose(genesis) if self.tell_of_tombstone(from, genesis.id(), out) => {}
+            Message::Propose(genesis) => {
+                let durable = self.raft.as_ref().map(|raft| raft.log().durable().index());
+                let holds = self
+                    .genesis
+                    .map(|id| (id, durable >= Some(Genesis::CURSOR.index)));
+                self.formation.on_propose(from, genesis, holds, out);
+            }
+            Message::Accept(id) => self.formation.on_accept(from, id),
+            Message::Refuse(id) => self.formation.on_refuse(from, id),
+            message => {
+                let leads = match message {
+                    Message::Heartbeat { .. }
+                    | Message::Committed { .. }
+                    | Message::Behind { .. } => true,
+                    // A founder that the genesis never reached is still asked for its vote, and
+                    // may be the one that makes the majority.
+                    Message::PreVote { .. } | Message::Vote { .. } => {
+                        self.formation.sees_established_at(from, address.genesis)
+                    }
+                    _ => false,
+                };
+                if !self.takes_part_in(now.time, address.genesis, leads, out) {
+                    self.tell_of_tombstone(from, address.genesis, out);
+                    out.mark("group.other_history");
+                    return;
+                }
+                self.dispatch(now, from, message, out);
+            }
+        }
+        self.follow_up(now, out);
+    }
+
+    /// Passes a message of this peer's own history to its owner.
+    fn dispatch(&mut self, now: Now, from: Member, message: Message, out: &mut Out) {
+        match message {
+            Message::SnapshotRequest { .. }
+            | Message::Authorize { .. }
+            | Message::Digests { .. }
+            | Message::Holds { .. }
+            | Message::Fetch { .. } => self.on_sync_message(now, from, message, out),
+            Message::SnapshotRefused { .. }
+            | Message::Offer { .. }
+            | Message::Authorized { .. }
+            | Message::FetchRefused { .. } => self.on_session_message(now.time, from, message, out),
+            _ => {
+                if let Some(raft) = &mut self.raft {
+                    raft.on_message(now.time, from, message, out);
+                }
+            }
+        }
+    }
+
+    /// Takes a frame of the entries lane of `from` that is for this life.
+    pub(crate) fn on_replication(
+        &mut self,
+        now: Now,
+        from: Member,
+        address: Address,
+        message: Replication,
+        out: &mut Out,
+    ) {
+        let leads = matches!(message, Replication::Append(_));
+        if self.is_poisoned() {
+            return;
+        }
+        if !self.takes_part_in(now.time, address.genesis, leads, out) {
+            self.tell_of_tombstone(from, address.genesis, out);
+            out.mark("group.other_history");
+            return;
+        }
+        if let Some(raft) = &mut self.raft {
+            raft.on_replication(now.time, from, message, out);
+        }
+        self.follow_up(now, out);
+    }
+
+    /// Tells whether a message of `genesis` is for this peer; a joiner follows the first leader
+    /// that talks to it, and votes for the first candidate of an established history.
+    ///
+    /// That it has refused the genesis does not matter then: a leader proves that a quorum of its
+    /// members took part without this one, so that nobody gives it up on the refusal's account.
+    fn takes_part_in(&mut self, now: Time, genesis: GenesisId, leads: bool, out: &mut Out) -> bool {
+        let none = genesis == GenesisId([0; 16]) || self.meeting.is_dissolved(genesis);
+        if self.genesis.is_some() || !leads || self.left || none {
+            return self.genesis == Some(genesis);
+        }
+        if self.formation.holds_one() {
+            // A genesis of one's own is on its way to the disk.
+            return false;
+        }
+        if self.formation.has_refused(genesis) {
+            out.mark("group.joined_though_refused");
+        }
+        out.mark("group.joined");
+        out.write(DiskWrite::Base {
+            base: Cursor::ZERO,
+            configuration: Box::default(),
+            genesis,
+            keep: false,
+        });
+        let ballot = if self.formation.has_refused(genesis) {
+            self.given_up
+        } else {
+            Ballot::default()
+        };
+        self.start(now, genesis, out, |start| RaftStart { ballot, ..start });
+        true
+    }
+}

@@ -1,0 +1,296 @@
+//! Divergence: states that differ although their logs do not.
+//!
+//! **The problem.** A machine that reads a clock, or a bit that flips in memory, makes a state that
+//! is not what the log gives. Consensus cannot see that. At a marker, though, every peer hashes its
+//! state at one cursor, so that comparing costs one small message.
+//!
+//! **Messages.** Whoever has its digest at an anchor sends [`Message::Digests`], a voter to all and
+//! a learner to the voters, and is answered by voters that know more. Voters pass on what they have
+//! heard of voters; that may stop a peer or let it go on, and never costs it its state.
+//!
+//! | the voters at the anchor | this peer |
+//! |---|---|
+//! | agree with it, as far as they have spoken | goes on |
+//! | have a majority for its digest | goes on, and names those who differ |
+//! | have a majority for another | is *outvoted*: leads, serves and applies no more, and restores |
+//! | have one by hearsay only | is *disputed*, and lets another lead as one without a state does |
+//! | differ, from it or each other, without a majority | applies nothing: it is *disputed* |
+//!
+//! Log, ballot and votes are never touched: they are not in doubt. A state that is outvoted stays
+//! until the restored one takes its place, so only what differs is fetched.
+//!
+//! **The end of a dispute.** More voters speak. Or one that was started again has made its state
+//! anew from the log, and states another digest. Or one side is no more: its members have left,
+//! were replaced, or are back as other incarnations. Or a majority agrees at a later anchor: who
+//! has its digest there is borne out, and who has stopped before it restores. No time ends it.
+//!
+//! **Recount.** A peer may be alone in its dispute, for want of a word that others have heard. So
+//! while the voters that it reaches could decide without it, it asks for a marker now and then.
+//! Where all dispute none is applied, and a leader proposes no second one behind it.
+//!
+//! **What can go wrong.** A message is lost: who is in a dispute asks again every election timeout.
+//! A peer is started again and has forgotten: it is told over each new link, its own digest too if
+//! it votes. All are started again at once, from checkpoints behind the anchor: the difference
+//! shows at the next marker. A voter's digest is forgotten by all who knew it: it is missing for
+//! good, and a dispute that it would have decided is left to an operator.
+//!
+//! *Alternative, rejected:* digests as entries of the log. They would outlive every process, and
+//! could not be committed in the very case in which the late peer is needed for a quorum.
+
+use std::collections::BTreeMap;
+
+use super::Group;
+use crate::{
+    cursor::Cursor,
+    entry::Requester,
+    event::GroupEvent,
+    id::{Digest, Member, SessionId},
+    limits,
+    outbox::Out,
+    random::Purpose,
+    sync::{Doubt, Tally},
+    time::Time,
+    wire::Message,
+};
+
+/// Questions to the voters for each recount, which costs all a snapshot: eight seconds on a LAN.
+const ASKS_PER_RECOUNT: u8 = 16;
+
+/// What is known here of the digests of a group.
+#[derive(Clone, Hash, Debug, Default)]
+pub(super) struct Divergence {
+    tallies: BTreeMap<Cursor, Tally>,
+    /// The latest anchor at which the state here was that of a majority: earlier ones are moot.
+    borne_out: Cursor,
+    /// Whether there is anything to judge: hardly ever.
+    suspect: bool,
+    /// What speaks against the state here, and since which anchor.
+    pub(super) doubt: Option<(Doubt, Cursor)>,
+    /// When the voters are asked again.
+    pub(super) ask_at: Option<Time>,
+    /// How often they were since the last recount.
+    asked: u8,
+    /// Whether a majority is said to have another state.
+    pub(super) contradicted: bool,
+}
+
+impl Group {
+    /// Tells whether the state here is not the one that most voters have.
+    pub(super) fn is_outvoted(&self) -> bool {
+        matches!(self.syncing.divergence.doubt, Some((Doubt::Outvoted, _)))
+    }
+
+    /// Tells whether the state here is to stay as it is, and nobody is to build on it.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.syncing.divergence.doubt.is_some()
+    }
+
+    /// Takes the digest of a snapshot that was cut here.
+    pub(super) fn on_own_digest(&mut self, anchor: Cursor, digest: Digest, out: &mut Out) {
+        let tally = self.tally(anchor);
+        if tally.is_some_and(|tally| tally.note_own(digest, false)) {
+            self.state_digests(anchor, out);
+        }
+    }
+
+    /// Takes the digest of a state that has replaced the one here, and all doubt of that.
+    pub(super) fn on_restored_digest(&mut self, anchor: Cursor, digest: Digest, out: &mut Out) {
+        self.syncing
+            .divergence
+            .tallies
+            .retain(|at, _| *at >= anchor);
+        self.set_doubt(None, out);
+        if let Some(tally) = self.tally(anchor) {
+            tally.note_own(digest, true);
+            self.state_digests(anchor, out);
+        }
+    }
+
+    /// Takes what another peer knows of the digests at an anchor.
+    pub(super) fn on_digests(
+        &mut self,
+        from: Member,
+        anchor: Cursor,
+        (mut stated, asks): (Vec<(Member, Digest)>, bool),
+        out: &mut Out,
+    ) {
+        let (me, raft) = (self.me, self.raft.as_ref());
+        let then = raft.and_then(|raft| raft.configuration_at(anchor));
+        let votes = raft.is_some_and(|raft| raft.configuration().1.is_voter(from));
+        stated.retain(|(member, _)| votes || *member == from);
+        let Divergence {
+            tallies, borne_out, ..
+        } = &self.syncing.divergence;
+        let moot = anchor < *borne_out;
+        let differ = stated.windows(2).any(|two| two[0].1 != two[1].1);
+        let withheld = tallies
+            .get(&anchor)
+            .is_none_or(|it| it.stops_bystander(from));
+        let wants_later = asks && moot && (differ || withheld);
+        if let Some(later) = tallies.get(borne_out).filter(|_| wants_later) {
+            tell(from, *borne_out, later, false, out);
+        }
+        if !tallies.contains_key(&anchor) {
+            if moot {
+                return;
+            }
+            // Nobody else may push out what voters have said.
+            if !votes || !then.is_some_and(|then| then.is_voter(from)) {
+                return;
+            }
+        }
+        let Some(tally) = self.tally(anchor) else {
+            return;
+        };
+        tally.hear(from, &stated);
+        let knows_more = || tally.is_split() || tally.stated_for(from) != stated;
+        if asks && tally.weighs(me) && knows_more() && !(moot && tally.stops_bystander(from)) {
+            tell(from, anchor, tally, false, out);
+        }
+    }
+
+    /// Tells a peer with a new link where states differ, or could not be compared.
+    pub(super) fn tell_of_divergence(&self, member: Member, out: &mut Out) {
+        for (anchor, tally) in &self.syncing.divergence.tallies {
+            let moot = *anchor < self.syncing.divergence.borne_out;
+            if tally.is_open() && !(moot && tally.stops_bystander(member)) {
+                tell(member, *anchor, tally, true, out);
+            }
+        }
+    }
+
+    /// Looks what follows from the digests for the state here.
+    #[inline]
+    pub(super) fn judge_digests(&mut self, now: Time, out: &mut Out) {
+        if self.syncing.divergence.suspect {
+            self.judge_tallies(now, out);
+        }
+    }
+
+    fn judge_tallies(&mut self, now: Time, out: &mut Out) {
+        let Some(raft) = &self.raft else { return };
+        let is_gone = |member: Member| {
+            let succeeds = |other: &Member| other.peer == member.peer && *other != member;
+            let mut all = self.peers.iter().chain([&self.me]);
+            !raft.configuration().1.contains(member) || all.any(succeeds)
+        };
+        let (divergence, mut gravest) = (&mut self.syncing.divergence, None);
+        divergence.suspect = false;
+        for (&anchor, tally) in &mut divergence.tallies {
+            for Member { peer, .. } in tally.name() {
+                out.event(GroupEvent::Diverged { anchor, peer });
+            }
+            tally.note_gone(is_gone);
+            let mut doubt = tally.doubt().map(|doubt| (doubt, anchor));
+            divergence.suspect |= doubt.is_some();
+            if tally.bears_out() {
+                (gravest, divergence.borne_out) = (None, anchor.max(divergence.borne_out));
+            }
+            // Up to the anchor it goes on, unless it has stopped: its digest may be missing.
+            if anchor.index > self.applier.handed().index {
+                let passed = gravest.filter(|_| tally.is_decided());
+                doubt = passed.map(|(_, since)| (Doubt::Outvoted, since));
+            }
+            gravest = gravest.max(doubt);
+        }
+        if self.is_outvoted() {
+            return;
+        }
+        self.set_doubt(gravest, out);
+        match gravest {
+            Some((Doubt::Outvoted, _)) => {
+                self.syncing.forget_snapshots();
+                if let Some(raft) = &mut self.raft {
+                    raft.lose_state(now, out);
+                }
+            }
+            Some((Doubt::Disputed, anchor)) => {
+                let next = now.after(self.profile.election_max);
+                let ask_at = self.syncing.divergence.ask_at.get_or_insert(next);
+                if *ask_at <= now {
+                    *ask_at = next;
+                    self.state_digests(anchor, out);
+                    self.ask_for_recount();
+                }
+            }
+            None => {}
+        }
+    }
+
+    fn ask_for_recount(&mut self) {
+        let Some(raft) = &self.raft else { return };
+        let asked = &mut self.syncing.divergence.asked;
+        *asked = (*asked + 1) % ASKS_PER_RECOUNT;
+        let could_decide = raft.configuration().1.quorum(|it| self.peers.contains(&it));
+        // An install ends the doubt anyway.
+        if *asked == 0 && could_decide && !self.syncing.is_restoring() {
+            let requester = Requester {
+                member: self.me,
+                session: SessionId(self.random.draw(Purpose::Session)),
+                have: self.applier.applied,
+            };
+            self.on_snapshot_request(self.me, requester);
+        }
+    }
+
+    fn set_doubt(&mut self, doubt: Option<(Doubt, Cursor)>, out: &mut Out) {
+        let divergence = &mut self.syncing.divergence;
+        let tally = doubt.and_then(|(_, anchor)| divergence.tallies.get(&anchor));
+        divergence.contradicted = tally.is_some_and(Tally::contradicts);
+        if divergence.doubt != doubt {
+            (divergence.doubt, divergence.ask_at) = (doubt, None);
+            out.event(match doubt {
+                Some((doubt, anchor)) => GroupEvent::InDoubt { anchor, doubt },
+                None => GroupEvent::DoubtLifted,
+            });
+        }
+    }
+
+    /// Says what is known here of an anchor to those whom it concerns, and asks what they know.
+    fn state_digests(&self, anchor: Cursor, out: &mut Out) {
+        let Some(tally) = self.syncing.divergence.tallies.get(&anchor) else {
+            return;
+        };
+        for peer in &self.peers {
+            if tally.weighs(self.me) || tally.weighs(*peer) {
+                tell(*peer, anchor, tally, true, out);
+            }
+        }
+    }
+
+    /// Finds the tally of an anchor, or begins it if the log says who voted there.
+    fn tally(&mut self, anchor: Cursor) -> Option<&mut Tally> {
+        let raft = self.raft.as_ref().filter(|_| !self.profile.one_source)?;
+        let Divergence {
+            tallies,
+            suspect,
+            borne_out,
+            ..
+        } = &mut self.syncing.divergence;
+        if !tallies.contains_key(&anchor) {
+            let configuration = raft.configuration_at(anchor)?.clone();
+            if tallies.len() >= limits::TALLIES {
+                let may_go = |(at, tally): &(&Cursor, &Tally)| {
+                    **at < *borne_out || (**at > *borne_out && tally.doubt().is_none())
+                };
+                let oldest = *tallies.iter().find(may_go)?.0;
+                tallies.remove(&oldest);
+            }
+            tallies.insert(anchor, Tally::new(self.me, configuration));
+        }
+        *suspect = true;
+        tallies.get_mut(&anchor)
+    }
+}
+
+fn tell(to: Member, anchor: Cursor, tally: &Tally, asks: bool, out: &mut Out) {
+    let stated = tally.stated_for(to);
+    out.send(
+        to,
+        Message::Digests {
+            anchor,
+            stated,
+            asks,
+        },
+    );
+}

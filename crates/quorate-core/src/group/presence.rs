@@ -1,0 +1,83 @@
+//! Who has proven the group's key and is reachable.
+//!
+//! Where the key follows from a public name, proof of it says little: anybody who reaches this peer
+//! over a network can make it. So those who come from beyond the machine, and whom nobody here has
+//! named, are *strangers*. They learn, and the leader never makes them voters.
+
+use std::time::Duration;
+
+use super::Group;
+use crate::{
+    id::{Member, PeerId},
+    limits,
+    outbox::Out,
+    time::{Now, Time},
+    wire::Message,
+};
+
+impl Group {
+    /// Takes note of a new route to a peer, or of one more group proven on it.
+    ///
+    /// One that is not `trusted` may learn here, and not vote.
+    pub(crate) fn on_peer(&mut self, now: Now, member: Member, trusted: bool, out: &mut Out) {
+        self.peers.retain(|other| other.peer != member.peer);
+        self.peers.push(member);
+        self.peers.sort_unstable();
+        self.note_link(now.time, member.peer);
+        self.strangers.remove(&member.peer);
+        self.strangers.extend((!trusted).then_some(member.peer));
+        out.send(member, Message::Standing(self.standing()));
+        if let Some(raft) = &mut self.raft {
+            raft.is_among(&self.peers, &self.strangers);
+            raft.on_link(now.time, member);
+        }
+        self.on_source_up(now, member, out);
+        self.tell_of_divergence(member, out);
+        self.follow_up(now, out);
+    }
+
+    /// Sets the round-trip time of the link to `peer`.
+    pub(crate) fn set_round_trip(&mut self, peer: PeerId, time: Duration) {
+        if time.is_zero() {
+            self.round_trips.remove(&peer);
+        } else {
+            self.round_trips.insert(peer, time);
+        }
+        if let Some(raft) = &mut self.raft {
+            raft.set_round_trips(&self.round_trips);
+        }
+    }
+
+    /// Notes, for people, when a link came or went.
+    fn note_link(&mut self, now: Time, peer: PeerId) {
+        self.links.insert(peer, now);
+        if self.links.len() > limits::PEERS {
+            let configuration = self.raft.as_ref().map(|raft| raft.configuration().1);
+            let peers = &self.peers;
+            self.links.retain(|peer, _| {
+                peers.iter().any(|other| other.peer == *peer)
+                    || configuration.is_some_and(|members| members.life_of(*peer).is_some())
+            });
+        }
+    }
+
+    /// Takes note that a peer has no route any more, and whether it said goodbye.
+    pub(crate) fn on_peer_gone(&mut self, now: Now, peer: PeerId, goodbye: bool, out: &mut Out) {
+        let Some(place) = self.peers.iter().position(|other| other.peer == peer) else {
+            return;
+        };
+        let member = self.peers.remove(place);
+        self.note_link(now.time, peer);
+        self.strangers.remove(&peer);
+        self.set_round_trip(peer, Duration::ZERO);
+        self.formation.on_gone(peer);
+        if let Some(raft) = &mut self.raft {
+            raft.is_among(&self.peers, &self.strangers);
+            if goodbye {
+                raft.on_goodbye(now.time, member, out);
+            }
+        }
+        self.on_source_gone(now, member, out);
+        self.follow_up(now, out);
+    }
+}

@@ -1,0 +1,88 @@
+//! Logs of cold groups that the durable log wants once more; see [`Input::Cold`].
+//!
+//! One that has grown too long for that is cut back instead: the state is kept, and what is before
+//! the older of two checkpoints goes. A group that is not open here has a log all the same, for the
+//! time when it is opened again; if that log is too long, it stays where it is until then.
+//!
+//! [`Input::Cold`]: crate::Input::Cold
+
+use super::Peer;
+use crate::{
+    disk_op::{LogBase, RecoveredGroup},
+    effect::Effects,
+    group::Group,
+    id::GroupId,
+    limits,
+    outbox::Out,
+    time::Now,
+    wire::entry_size,
+};
+
+impl Peer {
+    pub(super) fn copy_forward(&mut self, now: Now, id: GroupId, effects: &mut Effects) {
+        // A copy that does not fit would block every later record, so it may take only a part of
+        // the free space. The store asks for several copies at once, which share that space.
+        let room = self.free_space.map_or(u64::MAX, |free| free / 4);
+        let closed = self.recovered.get(&id);
+        let open = self.groups.get(&id).map(Group::log_bytes);
+        let bytes = closed.map(log_bytes).or(open).unwrap_or(0);
+        let fits = bytes <= room.min(limits::COPIED_LOG);
+        if fits {
+            self.free_space = self.free_space.map(|free| free - bytes);
+        }
+        if let Some(closed) = closed {
+            if fits {
+                copy(closed, &mut self.out);
+            }
+            self.flush(id, None, effects);
+            return;
+        }
+        self.with_group(now, id, effects, |group, out| {
+            let copied = group
+                .raft
+                .as_ref()
+                .map(|raft| fits && raft.copy_forward(out));
+            if copied == Some(false) {
+                group.want_checkpoint(out);
+            }
+        });
+    }
+}
+
+fn log_bytes(closed: &RecoveredGroup) -> u64 {
+    let bytes = closed.entries.iter().map(|entry| entry_size(entry) as u64);
+    bytes.sum()
+}
+
+fn copy(closed: &RecoveredGroup, out: &mut Out) {
+    let Some(genesis) = closed.genesis.filter(|_| closed.founding.is_none()) else {
+        return;
+    };
+    let base = LogBase {
+        cursor: closed.base,
+        configuration: closed.configuration.clone(),
+        genesis,
+    };
+    out.mark("disk.closed_log_copied");
+    out.copy_forward(base, closed.entries.clone().into());
+}
+
+impl Peer {
+    /// Reports how many bytes are free on the volume that holds the log and the checkpoints.
+    ///
+    /// A driver calls this like [`Peer::step`], before it opens groups and whenever the value has
+    /// changed noticeably. A peer that is never told assumes unlimited space and follows its
+    /// checkpoint policy alone. Cost: O(groups).
+    pub fn set_free_space(&mut self, now: Now, bytes: u64, effects: &mut Effects) {
+        if self.boots.ended {
+            return;
+        }
+        self.free_space = Some(bytes);
+        for id in self.groups.keys().copied().collect::<Vec<_>>() {
+            self.with_group(now, id, effects, |group, out| {
+                group.free_space = Some(bytes);
+                group.prune(out);
+            });
+        }
+    }
+}

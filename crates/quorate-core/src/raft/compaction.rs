@@ -1,0 +1,170 @@
+//! How much of the log is kept (Raft, section 7).
+//!
+//! Applied entries stay as a reserve, so that a peer that lags a little is sent entries and not
+//! the state; beyond it, whatever live snapshots and followers that keep up still need, up to a
+//! cap on bytes. A follower that needs what is gone restores.
+
+use super::{Raft, role::RoleState};
+use crate::{
+    cursor::{Cursor, Index},
+    disk_op::{DiskWrite, LogBase},
+    entry::Genesis,
+    limits,
+    outbox::Out,
+    wire::entry_size,
+};
+
+/// The limits that the free disk space puts on the log.
+#[derive(Clone, Copy, Hash, Debug)]
+pub(super) struct Retention {
+    /// Bytes of applied entries that are retained at most.
+    retained_bytes: u64,
+    /// Bytes of entries that followers and snapshots may pin at most.
+    pinned_bytes: u64,
+    /// Entries up to this index are retained only while they are pinned.
+    drop_upto: Index,
+}
+
+impl Retention {
+    pub(super) const UNLIMITED: Self = Self {
+        retained_bytes: u64::MAX,
+        pinned_bytes: u64::MAX,
+        drop_upto: Index(0),
+    };
+}
+
+impl Raft {
+    /// Sets the limits for the next [`Raft::prune`]; see [`Retention`].
+    pub(crate) fn limit_retention(
+        &mut self,
+        retained_bytes: u64,
+        pinned_bytes: u64,
+        drop_upto: Index,
+    ) {
+        self.disk.retention = Retention {
+            retained_bytes,
+            pinned_bytes,
+            drop_upto,
+        };
+    }
+
+    /// Drops the entries up to `applied`, and not beyond `most`, that nothing needs any more.
+    pub(crate) fn prune(
+        &mut self,
+        applied: Cursor,
+        oldest_anchor: Option<Index>,
+        most: Index,
+        out: &mut Out,
+    ) {
+        let base = self.log.base().index;
+        if most <= base {
+            return;
+        }
+        // A slice at a time: to free a million entries takes longer than anybody should wait.
+        let reserve = self.profile.reserve_entries;
+        let most = most.min(Index(
+            base.0.saturating_add(limits::PRUNED_ENTRIES.max(reserve)),
+        ));
+        let over_entries = applied.index.since(base) > reserve.saturating_add(reserve / 4);
+        let retention = self.disk.retention;
+        let reserve_bytes = self.profile.reserve_bytes.min(retention.retained_bytes);
+        let slack = reserve_bytes / 4;
+        let over_bytes =
+            self.log.bytes() > reserve_bytes.saturating_add(slack).max(self.prune_above);
+        let forced = retention.drop_upto > base;
+        if !over_entries && !over_bytes && !forced {
+            return;
+        }
+        // Looking for the place costs a walk over the log: what cannot go now is not looked at
+        // again before the log has grown by as much as would be worth dropping.
+        self.prune_above = self.log.bytes().saturating_add(slack);
+        let mut keep_after =
+            Index(applied.index.0.saturating_sub(reserve)).max(retention.drop_upto);
+        if over_bytes {
+            keep_after = keep_after.max(self.within_bytes(reserve_bytes, most));
+        }
+        let needed = oldest_anchor
+            .into_iter()
+            .chain(self.needed_by_followers())
+            .min();
+        if let Some(needed) = needed {
+            let pinned = self.within_bytes(limits::PINNED_BYTES.min(retention.pinned_bytes), most);
+            keep_after = keep_after.min(needed.max(pinned));
+        }
+        // Never more than what is committed and applied, never what only the log has of the state,
+        // and never what is not durable here.
+        let keep_after = keep_after
+            .min(applied.index)
+            .min(most)
+            .min(self.log.durable().index());
+        let Some(term) = self.log.term_at(keep_after) else {
+            return;
+        };
+        let too_few = keep_after.since(base) < (reserve / 4).max(1) && !over_bytes && !forced;
+        if too_few || keep_after <= base {
+            return;
+        }
+        let base = Cursor::new(term, keep_after);
+        out.write(DiskWrite::Base {
+            base,
+            configuration: Box::new(self.configurations.at(keep_after).clone()),
+            genesis: self.genesis,
+            keep: true,
+        });
+        self.log.prune(base);
+        self.configurations.prune(keep_after);
+        self.prune_above = 0;
+    }
+
+    /// Writes the log once more, so that what was written of it before may go; false if it has
+    /// grown too long for that. A genesis and nothing else is a record of its own.
+    pub(crate) fn copy_forward(&self, out: &mut Out) -> bool {
+        if self.log.last().index <= Genesis::CURSOR.index {
+            return true;
+        }
+        if self.log.bytes() > limits::COPIED_LOG {
+            return false;
+        }
+        let cursor = self.log.base();
+        let base = LogBase {
+            cursor,
+            configuration: self.configurations.at(cursor.index).clone(),
+            genesis: self.genesis,
+        };
+        let entries = self.log.slice(self.log.first(), usize::MAX, usize::MAX);
+        out.copy_forward(base, entries);
+        true
+    }
+
+    /// Has the next look at what may go be a thorough one: more may than the last time.
+    pub(crate) fn look_what_to_drop(&mut self) {
+        self.prune_above = 0;
+    }
+
+    /// Returns the index after which at most `bytes` of the log lie, at most `most`.
+    fn within_bytes(&self, bytes: u64, most: Index) -> Index {
+        let mut excess = self.log.bytes().saturating_sub(bytes);
+        let mut index = self.log.base().index;
+        for entry in self.log.entries().iter() {
+            if excess == 0 || index >= most {
+                break;
+            }
+            excess = excess.saturating_sub(entry_size(entry) as u64);
+            index = index.next();
+        }
+        index
+    }
+
+    /// Returns the index before what the slowest follower that is heard still needs.
+    fn needed_by_followers(&self) -> Option<Index> {
+        let RoleState::Leader(leader) = &self.role else {
+            return None;
+        };
+        leader
+            .conversations
+            .values()
+            .filter_map(|conversation| conversation.needs())
+            .map(Index::previous)
+            .min()
+    }
+}

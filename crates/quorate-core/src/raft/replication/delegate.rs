@@ -1,0 +1,268 @@
+//! Replay from any peer: the leader says which entries, and others send them.
+//!
+//! **The problem.** A follower that was away needs megabytes that every other member has, and the
+//! leader's link is the one that all writes wait for.
+//!
+//! **The rule.** Where more than a batch of *committed* entries is missing, the leader sends
+//! *referrals* in the place of appends: two cursors, the hash of the first one and of all entries
+//! up to the second, and a member that has them, each member in turn. The follower asks that
+//! member, and takes what has the hash as if the leader had appended it. So the provider is trusted
+//! with nothing, and says nothing that puts off an election.
+//!
+//! ```text
+//! leader                        follower                        provider
+//!   Refer {cursors, hash, who} -->  FetchEntries {cursors} ------->  committed, and still here?
+//!                                   compares the hash  <-----------  Replayed {entries}
+//!   <---------------------- Ack --  appends them, in order
+//! ```
+//!
+//! A referral takes the place of its entries in the conversation's window, and has no timer but
+//! that one's. What follows the gap is appended as ever, once the gap is acknowledged.
+//!
+//! | what goes wrong | what follows |
+//! |---|---|
+//! | the provider has no link, has dropped the entries, or is busy | the follower rejects |
+//! | it sends others | the same, and it is named |
+//! | it is silent, or a message is lost | the window's time runs out |
+//! | another leader, or another link to this one | what was referred to is forgotten |
+//!
+//! After a reject or a timeout the leader sends all the rest of the gap itself: a bad provider
+//! costs one timeout.
+//!
+//! *Alternative, rejected:* one hash that runs through the whole log. With it a leader could vouch
+//! for entries that it has dropped, and every write would pay for a hash on every peer. What the
+//! leader has dropped is restored, which costs what has changed.
+
+use std::collections::BTreeMap;
+
+use super::progress::{Conversation, Mode};
+use crate::{
+    canary::Canary,
+    cursor::{Cursor, Index},
+    entries::Entries,
+    event::{GroupEvent, Refusal},
+    id::{Digest, Member},
+    limits,
+    outbox::Out,
+    raft::{Raft, role::RoleState},
+    time::Time,
+    wire::{Message, Referral, Replayed, Replication, encode_entry, put_varint},
+};
+
+/// What a peer was referred to, and what it has sent to others who were.
+#[derive(Clone, Hash, Debug, Default)]
+pub(in crate::raft) struct Referrals {
+    /// By the index before them; with the entries, once they have come.
+    open: BTreeMap<Index, (Referral, Option<Entries>)>,
+    /// Since when bytes sent to others are counted, and how many they are.
+    served: (Time, usize),
+}
+
+impl Referrals {
+    /// Forgets what is open: the leader sends entries itself, or is another one.
+    #[inline]
+    pub(in crate::raft) fn forget(&mut self) {
+        if !self.open.is_empty() {
+            self.open.clear();
+        }
+    }
+}
+
+impl Raft {
+    /// On the leader: has others fill the gap of a follower whose log was just compared, if that is
+    /// worth a round trip more.
+    pub(in crate::raft) fn weigh_referring(&mut self, member: Member) {
+        let RoleState::Leader(leader) = &mut self.role else {
+            return;
+        };
+        let Some(conversation) = leader.conversations.get_mut(&member) else {
+            return;
+        };
+        let gap = self.log.bytes_between(conversation.matched, self.commit);
+        if gap as u64 > self.profile.batch_bytes {
+            leader.refers |= conversation.refer(self.commit);
+        }
+    }
+
+    /// On the leader: sends the referrals that the windows have room for.
+    pub(in crate::raft) fn refer_all(&mut self, now: Time, out: &mut Out) {
+        let RoleState::Leader(leader) = &mut self.role else {
+            return;
+        };
+        if !leader.refers {
+            return;
+        }
+        let (mut late, mut providers) = (Vec::new(), Vec::new());
+        for (member, one) in &leader.conversations {
+            match one.mode {
+                Mode::Refer(_) => late.push(*member),
+                Mode::Replicate if now.since(one.heard) < self.profile.election_min => {
+                    providers.push((*member, one.matched.min(one.told_commit)));
+                }
+                _ => {}
+            }
+        }
+        leader.refers = !late.is_empty();
+        for member in late {
+            while let Some(referral) = self.next_referral(now, member, &providers) {
+                out.mark("referral.sent");
+                out.send(member, Message::Refer(Box::new(referral)));
+            }
+        }
+    }
+
+    /// Returns the next referral for `member`, to one of those who have committed so much.
+    fn next_referral(
+        &mut self,
+        now: Time,
+        member: Member,
+        providers: &[(Member, Index)],
+    ) -> Option<Referral> {
+        // There is twice the way to go.
+        let patience = self.patience() * 2;
+        let RoleState::Leader(leader) = &mut self.role else {
+            return None;
+        };
+        let conversation: &mut Conversation = leader.conversations.get_mut(&member)?;
+        let (before, upto) = (conversation.next.previous(), conversation.to_refer()?);
+        let able = providers.iter().filter(|(_, has)| *has > before);
+        let turn = conversation.provider;
+        let next = able.clone().find(|(other, _)| Some(*other) > turn);
+        let found = next.or(able.clone().next()).zip(self.log.term_at(before));
+        let Some((&(provider, has), term)) = found else {
+            conversation.refer_no_more();
+            return None;
+        };
+        let count = upto.min(has).since(before);
+        let count = count.min(limits::APPEND_ENTRIES as u64) as usize;
+        let bytes = self.profile.batch_bytes.min(conversation.append() as u64) as usize;
+        let entries = self.log.slice(before.next(), count, bytes);
+        let previous = Cursor::new(term, before);
+        let last = Index(before.0 + entries.len() as u64);
+        let last = Cursor::new(entries.last()?.term, last);
+        conversation.provider = Some(provider);
+        conversation.sent(last.index, entries.bytes(), now, patience);
+        Some(Referral {
+            term: self.ballot.term,
+            run: conversation.run,
+            previous,
+            last,
+            hash: hash(previous, &entries),
+            provider,
+        })
+    }
+
+    /// Takes a referral: asks for its entries.
+    pub(in crate::raft) fn on_refer(
+        &mut self,
+        now: Time,
+        from: Member,
+        referral: Referral,
+        out: &mut Out,
+    ) {
+        if !self.hear_leader(now, from, referral.term, referral.run, out) {
+            return;
+        }
+        let Referral { previous, last, .. } = referral;
+        let open = &mut self.referrals.open;
+        if last.index <= self.matched || open.contains_key(&previous.index) {
+            return;
+        }
+        if last.term > referral.term {
+            return out.misbehaved.push(from.peer);
+        }
+        if open.len() >= limits::REFERRALS || !self.linked.contains(&referral.provider) {
+            out.mark("referral.provider_out_of_reach");
+            return self.give_up_referrals(last, out);
+        }
+        open.insert(previous.index, (referral, None));
+        out.send(referral.provider, Message::FetchEntries { previous, last });
+    }
+
+    /// Sends a member committed entries, or none if they are not here or too much was sent of late.
+    pub(in crate::raft) fn on_fetch_entries(
+        &mut self,
+        now: Time,
+        from: Member,
+        (previous, last): (Cursor, Cursor),
+        out: &mut Out,
+    ) {
+        let served = &mut self.referrals.served;
+        if now.since(served.0) >= self.profile.heartbeat {
+            *served = (now, 0);
+        }
+        let count = last.index.since(previous.index);
+        let held =
+            last.index <= self.commit && self.log.matches(previous) && self.log.matches(last);
+        let fits = (1..=limits::APPEND_ENTRIES as u64).contains(&count);
+        let mut entries = Entries::default();
+        if held && fits && served.1 < limits::REPLAYED_BYTES {
+            let first = previous.index.next();
+            entries = self.log.slice(first, count as usize, limits::APPEND_BYTES);
+            served.1 += entries.bytes();
+        }
+        let replayed = Replayed {
+            previous,
+            last,
+            entries,
+        };
+        out.frame(from, Replication::Replayed(replayed));
+    }
+
+    /// Takes entries from whom this peer was referred to, and appends those whose turn it is.
+    pub(in crate::raft) fn on_replayed(&mut self, from: Member, replayed: Replayed, out: &mut Out) {
+        let Replayed {
+            previous,
+            last,
+            entries,
+        } = replayed;
+        let open = self.referrals.open.get_mut(&previous.index);
+        let asked = (self.ballot.term, from, last);
+        let open = open.filter(|(it, _)| (it.term, it.provider, it.last) == asked);
+        let (Some((referral, place @ None)), Some(leader)) = (open, self.leader) else {
+            return out.mark("referral.late_answer");
+        };
+        if entries.is_empty() {
+            out.mark("referral.refused");
+            return self.give_up_referrals(last, out);
+        }
+        if hash(previous, &entries) != referral.hash && !self.planted.has(Canary::ReplayUnchecked) {
+            let (peer, reason) = (from.peer, Refusal::WrongChunk);
+            out.event(GroupEvent::ProviderSetAside { peer, reason });
+            return self.give_up_referrals(last, out);
+        }
+        out.event(GroupEvent::Replayed {
+            from: from.peer,
+            entries: entries.len() as u64,
+            bytes: entries.bytes() as u64,
+        });
+        *place = Some(entries);
+        while let Some(mut first) = self.referrals.open.first_entry()
+            && *first.key() <= self.matched
+            && let Some(entries) = first.get_mut().1.take()
+        {
+            let (Referral { previous, last, .. }, _) = first.remove();
+            out.mark("referral.appended");
+            self.take_entries(leader, previous, entries, last.index, out);
+        }
+    }
+
+    /// Has the leader send the entries itself: those up to `last` are not to be had from others.
+    fn give_up_referrals(&mut self, last: Cursor, out: &mut Out) {
+        self.referrals.forget();
+        if let Some(leader) = self.leader {
+            self.reject(leader, last, out);
+        }
+    }
+}
+
+/// Returns what stands for these entries at this place of a log.
+fn hash(previous: Cursor, entries: &Entries) -> Digest {
+    let mut encoded = Vec::with_capacity(entries.bytes());
+    put_varint(&mut encoded, previous.term.0);
+    put_varint(&mut encoded, previous.index.0);
+    for entry in entries {
+        encode_entry(&mut encoded, entry);
+    }
+    Digest(blake3::derive_key("quorate referred entries", &encoded))
+}
