@@ -13,87 +13,46 @@
 
 #![forbid(unsafe_code)]
 
-mod apart;
-mod atlas;
-mod beside;
-mod broken;
-mod canaries;
-mod checkers;
-mod clock;
-mod copied;
-mod dice;
-mod disk;
-mod duration_text;
+mod check;
+mod env;
 mod explorer;
-mod families;
-mod fault;
-mod findings;
-mod gate;
-mod hash;
-mod heal;
-mod heard;
-mod hex;
-pub mod history;
-mod hostile;
-mod inject;
 pub mod limits;
-mod liveness;
-mod lock;
-mod machine;
-mod named;
-mod narrate;
-mod network;
-mod node;
-mod opaque;
-mod operation;
-mod operator;
-mod panics;
-mod power;
-mod queue;
-mod rot;
-mod run;
+mod runner;
 mod scenario;
-mod scenario_file;
-mod shrink;
-mod simulation;
-mod staging;
-mod start;
-mod stranger;
-mod subject;
-mod survivable;
-mod swarm;
 mod trace;
-mod turn;
-mod vault;
-mod weather;
+mod util;
+mod workload;
 mod world;
 
-pub use beside::GroupBeside;
-pub use broken::{Ailment, StaysBroken};
-pub use canaries::{BUDGET, Hunt, SHORT, family_of, hunt, planted};
-pub use checkers::{Told, Violation};
-pub use dice::{Dice, Span};
+pub use check::Told;
 pub use explorer::{
     Bounds, Explored, Lapse, Planting, bounds, explorations, explore, other_bounds, plantings,
 };
-pub use families::Family;
-pub use fault::{Fault, FaultKind};
-pub use findings::{Finding, Findings};
-pub use heard::Heard;
-pub use network::NetworkPlan;
-pub use operation::{Action, Operation};
-pub use run::{
+pub use runner::canaries::{BUDGET, Hunt, SHORT, hunt};
+pub use runner::findings::{Finding, Findings};
+pub use runner::run::{
     Batch, Operations, Report, run_batch, run_drawn, run_once, run_scenario, run_seed, run_told,
     run_world,
 };
+pub use runner::shrink::{Shrunk, TRIALS, shrink};
+pub use runner::simulation::{Simulation, SimulationError};
+pub use scenario::extra_groups::GroupBeside;
+pub use scenario::fault::{Fault, FaultKind};
+pub use scenario::file::{ScenarioError, ScenarioFile};
+pub use scenario::generate::families::Family;
+pub use scenario::generate::planted::{family_of, planted};
+pub use scenario::generate::swarm::{Drawing, Kinds};
+pub use scenario::network_plan::NetworkPlan;
+pub use scenario::operation::{Action, Operation};
+pub use scenario::packet_faults::Weather;
+pub use scenario::permanent::{Ailment, StaysBroken};
 pub use scenario::{PeerPlan, Scenario, Storage};
-pub use scenario_file::{ScenarioError, ScenarioFile};
-pub use shrink::{Shrunk, TRIALS, shrink};
-pub use simulation::{Simulation, SimulationError};
-pub use subject::{Subject, Transition};
-pub use swarm::{Drawing, Kinds};
 pub use trace::{Keep, first_difference};
-pub use weather::Weather;
+pub use util::rng::{Dice, Span};
+pub use util::violation::Violation;
+pub use workload::subject::{Subject, Transition};
 pub use world::World;
+pub use world::events::Heard;
 
 pub use quorate_core::Canary;
+pub use workload::history;

@@ -1,7 +1,17 @@
 //! A scenario: everything that will be done to a cluster, as plain data drawn before the run.
 //!
-//! The run adds nothing of its own but the draws of [`crate::dice`], so a scenario can be changed
-//! by hand (fewer peers, one fault less) and is still a scenario. [`crate::swarm`] draws them.
+//! The run adds nothing of its own but the draws of [`crate::util::rng`], so a scenario can be changed
+//! by hand (fewer peers, one fault less) and is still a scenario. [`crate::scenario::generate::swarm`] draws them.
+
+pub(crate) mod extra_groups;
+pub(crate) mod fault;
+pub(crate) mod file;
+pub(crate) mod generate;
+pub(crate) mod network_plan;
+pub(crate) mod operation;
+pub(crate) mod packet_faults;
+pub(crate) mod permanent;
+pub(crate) mod survivable;
 
 use std::time::Duration;
 
@@ -9,10 +19,11 @@ use quorate_core::{Canary, Form, GroupProfile, Versions};
 use quorate_state::ClientLimits;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    beside::GroupBeside, broken::StaysBroken, dice::Span, fault::Fault, network::NetworkPlan,
-    operation::Operation, weather::Weather,
+use self::{
+    extra_groups::GroupBeside, fault::Fault, network_plan::NetworkPlan, operation::Operation,
+    permanent::StaysBroken,
 };
+use crate::util::rng::Span;
 
 /// What the peers of a cluster keep across a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -198,20 +209,6 @@ impl PeerPlan {
     }
 }
 
-impl NetworkPlan {
-    /// A network in which nothing goes wrong.
-    pub fn calm() -> Self {
-        Self {
-            delay: Span::micros(50, 500),
-            rate: 100 << 20,
-            idle: Span::micros(1_000_000, 2_000_000),
-            dial_timeout: Span::micros(100_000, 500_000),
-            discovery: Span::micros(1_000, 50_000),
-            weather: Weather::FAIR,
-        }
-    }
-}
-
 /// The profile for one machine, with the waits of state sync cut down: simulated time is not free.
 fn quick_profile() -> GroupProfile {
     GroupProfile {
@@ -222,3 +219,6 @@ fn quick_profile() -> GroupProfile {
         ..GroupProfile::lan()
     }
 }
+
+/// How long a client waits in this phase.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(3);

@@ -6,6 +6,8 @@
 //! peer) is written only when a run is told to narrate: text for millions of events would cost more
 //! than the run, and a failing run can simply be run again.
 
+pub(crate) mod narrate;
+
 use std::fmt::Write as _;
 
 use quorate_core::{
@@ -13,7 +15,8 @@ use quorate_core::{
     Reply, StateDone, StateOp, wire,
 };
 
-use crate::{hash::Rolling, narrate::Narration};
+use self::narrate::Narration;
+use crate::util::hash::Rolling;
 
 /// What a run keeps of its events, besides their hash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

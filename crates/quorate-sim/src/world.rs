@@ -4,33 +4,56 @@
 //! from the seed. Nothing in here decides anything for a peer: inputs go in, effects come out, and
 //! what they ask for is done as badly as the scenario says.
 
+pub(crate) mod checkpoints;
+pub(crate) mod clients;
+pub(crate) mod events;
+pub(crate) mod faults;
+pub(crate) mod liveness;
+pub(crate) mod lock;
+pub(crate) mod node;
+pub(crate) mod queue;
+pub(crate) mod staging;
+pub(crate) mod start;
+pub(crate) mod turn;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
 use quorate_core::{
-    Configuration, GroupId, GroupKey, GroupView, Input, LinkId, Member, PeerId, Reply,
+    Configuration, GroupId, GroupKey, GroupView, Input, LinkId, Member, PeerId, Reply, Versions,
 };
+use quorate_state::View;
 
-use crate::{
-    beside::Beside,
-    checkers::{Amplification, Checkers, Told, Violation},
-    copied::{AtLarge, Image},
-    dice::Dice,
-    disk::Disk,
-    heard::Heard,
-    inject::Lift,
+use self::{
+    clients::{
+        extra_groups::Beside,
+        operator::Errand,
+        sessions::{NamedClients, Plan},
+    },
+    events::Heard,
+    faults::{
+        copied::{AtLarge, Image},
+        inject::Lift,
+    },
     lock::Lock,
-    named::{NamedClients, Plan},
-    network::{Later, Network, NetworkEvent, nanos},
     node::Node,
-    operation::{Action, Operation},
-    operator::Errand,
     queue::Queue,
-    scenario::Scenario,
-    subject::Tested,
+};
+use crate::{
+    check::{Amplification, Checkers, Told},
+    env::{
+        disk::Disk,
+        network::{Later, Network, NetworkEvent},
+    },
+    scenario::{
+        Scenario,
+        operation::{Action, Operation},
+    },
     trace::{Keep, Trace},
+    util::{clock::nanos, rng::Dice, violation::Violation},
+    workload::subject::{Subject, Tested},
 };
 
 /// The machine name of the group that simulated peers share.
@@ -576,6 +599,43 @@ impl Happening {
             | Self::Beside { .. }
             | Self::Named(_)
             | Self::Lock => None,
+        }
+    }
+}
+
+impl World {
+    /// Returns a peer's items, if it runs: what its machine has made of the entries applied so far.
+    pub fn items(&self, peer: usize) -> Option<View<'_>> {
+        let life = self.nodes.get(peer)?.life.as_ref()?;
+        Some(life.replica().view())
+    }
+
+    /// Builds the world of a scenario whose peers run a user's machine; nothing has happened yet.
+    ///
+    /// A scenario that names another subject is a violation from the start.
+    pub fn of<M>(subject: &Subject<M>, scenario: Scenario, keep: Keep) -> Self {
+        Self::of_tested(subject.tested(), scenario, keep)
+    }
+
+    /// Builds the world of a scenario whose peers run a user's machine.
+    pub(crate) fn of_tested(tested: Tested, mut scenario: Scenario, keep: Keep) -> Self {
+        let name = || tested.name().to_owned();
+        scenario.subject.get_or_insert_with(name);
+        // The machine runs what it says, at every start.
+        let runs = Versions::new(tested.machine().versions());
+        for plan in &mut scenario.peers {
+            plan.reads = runs.into_iter().collect();
+        }
+        Self::build(scenario, Some(tested), keep)
+    }
+
+    /// Says so if the peers do not run what the scenario is of.
+    pub(crate) fn check_subject(&mut self) {
+        let here = self.tested.as_ref().map(Tested::name);
+        let wanted = self.scenario.subject.as_deref();
+        if here != wanted {
+            let detail = format!("the scenario is of {wanted:?}, and the peers run {here:?}");
+            self.found("subject-is-there", detail);
         }
     }
 }

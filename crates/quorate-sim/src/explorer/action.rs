@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::shelf::Place;
+use super::model_disk::Place;
 
 /// How many peers an exploration has.
 pub(super) const HOSTS: usize = 3;

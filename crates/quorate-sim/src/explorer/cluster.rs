@@ -13,12 +13,12 @@ use quorate_core::Lane;
 
 use super::{
     action::{Action, Bounds, HOSTS, PAIRS, Queue, Way},
-    books::{Books, Facts, Models},
+    ghost_state::{Books, Facts, Models},
     host::{Ground, Happening, Host, Sent, Told},
-    shelf::Place,
+    model_disk::Place,
     stable::Stable,
 };
-use crate::checkers::Found;
+use crate::util::violation::Found;
 
 /// A frame on its way.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

@@ -6,12 +6,12 @@ use quorate_core::{Form, GroupProfile, GroupView, Role, canary::Planted};
 
 use super::{
     action::{Bounds, HOSTS},
-    apart,
-    calm::{self, Ended},
     cluster::{Cluster, State},
+    fault_free::{self, Ended},
     host::{Ground, Happening},
+    split_bootstrap,
 };
-use crate::checkers::Found;
+use crate::util::violation::Found;
 
 /// One part of the protocols, and what is tried on it.
 #[derive(Clone, Copy, Debug)]
@@ -133,8 +133,8 @@ pub(super) const ALL: [Exploration; 11] = [
         from: "a history of two meets that of another one, for which it is to be given up",
         bounds: one_crash([1, 1, 0]),
         small: wakes([1, 1, 0]),
-        goal: apart::have_met,
-        start: apart::two_go_to_one,
+        goal: split_bootstrap::have_met,
+        start: split_bootstrap::two_go_to_one,
     },
     Exploration {
         name: "race",
@@ -148,8 +148,8 @@ pub(super) const ALL: [Exploration; 11] = [
             writes: 1,
             ..wakes([1, 0, 0])
         },
-        goal: apart::have_met,
-        start: apart::two_go_to_one,
+        goal: split_bootstrap::have_met,
+        start: split_bootstrap::two_go_to_one,
     },
     Exploration {
         name: "refuge",
@@ -160,8 +160,8 @@ pub(super) const ALL: [Exploration; 11] = [
             ..wakes([0, 0, 1])
         },
         small: one_crash([0, 0, 1]),
-        goal: apart::have_met,
-        start: apart::one_goes_to_two,
+        goal: split_bootstrap::have_met,
+        start: split_bootstrap::one_goes_to_two,
     },
     Exploration {
         name: "conflict",
@@ -175,8 +175,8 @@ pub(super) const ALL: [Exploration; 11] = [
             writes: 1,
             ..wakes([1, 1, 0])
         },
-        goal: apart::have_met,
-        start: apart::two_meet_a_used_one,
+        goal: split_bootstrap::have_met,
+        start: split_bootstrap::two_meet_a_used_one,
     },
 ];
 
@@ -260,7 +260,7 @@ pub(super) fn go(
     state: State,
     wanted: impl FnMut(&Cluster, &State) -> bool,
 ) -> Result<State, Found> {
-    match calm::run(cluster, state, 20_000, wanted) {
+    match fault_free::run(cluster, state, 20_000, wanted) {
         Ended::Reached(state) => Ok(state),
         Ended::TimeOut(state) => {
             let detail = format!("the start is not reached:\n{}", cluster.describe(&state));

@@ -21,12 +21,13 @@ use quorate_core::{
 use quorate_state::{ClientLimits, Replica};
 
 use super::{
-    shelf::{Place, Shelf},
+    model_disk::{Place, Shelf},
     stable::Stable,
 };
 use crate::{
-    checkers::{Cursors, Found, bounds, dissolved, promises, synced::DurableLog},
-    machine,
+    check::{Cursors, bounds, dissolved, promises, synced::DurableLog},
+    util::violation::Found,
+    workload::machine,
     world::MACHINE,
 };
 

@@ -10,13 +10,13 @@ use quorate_core::canary::Planted;
 
 use super::{
     action::{Action, Bounds},
-    calm::{self, Ended},
     cluster::{Cluster, State},
     explorations::Exploration,
+    fault_free::{self, Ended},
     stable::Stable,
     visited::Visited,
 };
-use crate::checkers::Found;
+use crate::util::violation::Found;
 
 /// What became of an exploration.
 #[derive(Clone, Debug)]
@@ -188,7 +188,7 @@ impl Search {
         }
         let goal = exploration.goal;
         let (mut aside, state) = self.cluster.aside(state);
-        match calm::run(&mut aside, state, CALM, |cluster, state| {
+        match fault_free::run(&mut aside, state, CALM, |cluster, state| {
             goal(cluster, state)
         }) {
             Ended::Reached(_) => {

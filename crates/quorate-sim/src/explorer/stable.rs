@@ -2,7 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::hash::Rolling;
+use crate::util::hash::Rolling;
 
 /// Feeds what hashes itself into the 128 bits of [`Rolling`].
 #[derive(Clone, Debug)]

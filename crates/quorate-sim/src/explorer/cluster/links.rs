@@ -2,8 +2,8 @@
 
 use super::{Cluster, Flight, State};
 use crate::{
-    checkers::Found,
     explorer::{action::PAIRS, host::Happening},
+    util::violation::Found,
 };
 
 impl Cluster {

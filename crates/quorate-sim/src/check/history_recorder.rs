@@ -1,0 +1,100 @@
+//! Writes what clients do and are told into a history, for checkers that know nothing of the log.
+//!
+//! An answer is written down as it came, before it is judged here: so a wrong one is in the history
+//! too, and whoever judges that owes nothing to our books.
+
+use bytes::Bytes;
+use quorate_core::GenesisId;
+use quorate_state::Replica;
+
+use super::clients::{Clients, Told, key_of};
+use crate::{
+    scenario::operation::Action,
+    workload::{
+        history::{self, Function, History, Kind, Value},
+        machine::{self, Answer},
+    },
+};
+
+impl Clients {
+    /// Begins to write a history down.
+    pub(crate) fn keep_history(&mut self) {
+        self.history.get_or_insert_default();
+    }
+
+    /// Returns the history, if one was kept.
+    pub(crate) fn history(&self) -> Vec<history::Event> {
+        self.history.as_ref().map(History::told).unwrap_or_default()
+    }
+
+    /// Ends the history.
+    pub(crate) fn finish_history(&mut self) {
+        let at = self.at;
+        if let Some(history) = &mut self.history {
+            history.finish(at);
+        }
+    }
+
+    /// Tells the beginning of an operation.
+    pub(super) fn tell_begin(&mut self, number: usize) {
+        let text = |writer: usize| Some(writer.to_string());
+        let record = &self.records[number];
+        let (f, key, value) = match record.action {
+            Action::Insert { key, .. } => (Function::Write, key, Value::One(text(number))),
+            Action::Remove { key } => (Function::Write, key, Value::One(None)),
+            Action::Exchange { key, .. } => {
+                let pair = [record.expect.and_then(text), text(number)];
+                (Function::Cas, key, Value::Pair(pair))
+            }
+            Action::Read { linearizable, .. } if !linearizable => return,
+            // A user's machine has no keys to tell of.
+            Action::Command { .. } => return,
+            Action::Read { key, .. } => (Function::Read, key, Value::One(None)),
+        };
+        let at = self.at;
+        if let Some(history) = &mut self.history {
+            history.begin(at, number, f, key, value);
+        }
+    }
+
+    /// Tells that a write was acknowledged in the history `genesis`.
+    pub(super) fn tell_outcome(&mut self, number: usize, genesis: GenesisId, outcome: &[u8]) {
+        if let Some(history) = &mut self.history {
+            let kind = match machine::answer(outcome) {
+                Some(Answer::Exchanged(false, _)) => Kind::Fail,
+                _ => Kind::Ok,
+            };
+            history.end(self.at, number, (kind, Some(genesis)), None);
+        }
+    }
+
+    /// Tells what a read finds in the state that answers it.
+    pub(super) fn tell_read(&mut self, number: usize, genesis: GenesisId, replica: &Replica) {
+        if let Some(history) = &mut self.history
+            && let Action::Read { key, .. } = self.records[number].action
+        {
+            let found = Value::One(machine::read(replica, &key_of(key)).map(name_of));
+            history.end(self.at, number, (Kind::Ok, Some(genesis)), Some(found));
+        }
+    }
+
+    /// Tells the end of an operation that has got neither.
+    pub(super) fn tell_end(&mut self, number: usize, told: Told) {
+        let kind = match told {
+            Told::Written(_) | Told::Read(_) => return,
+            Told::Superseded | Told::Refused => Kind::Fail,
+            Told::Unknown | Told::Forgotten | Told::Lost => Kind::Info,
+        };
+        if let Some(history) = &mut self.history {
+            history.end(self.at, number, (kind, None), None);
+        }
+    }
+}
+
+/// Names a value by the number that it begins with, which is its writer's.
+fn name_of(value: Bytes) -> String {
+    match value.first_chunk() {
+        Some(number) => u64::from_be_bytes(*number).to_string(),
+        None => format!("{value:?}"),
+    }
+}

@@ -1,0 +1,71 @@
+//! Extra groups in a scenario: groups that share the peers, links and log of the main group.
+
+use super::{
+    Scenario, Storage,
+    fault::FaultKind,
+    generate::swarm::Features,
+    operation::{Operation, OperationPlan},
+};
+use crate::util::rng::{Dice, Span};
+use serde::{Deserialize, Serialize};
+
+/// How many operations in one group have numbers of their own, as a power of two.
+pub(crate) const OPERATIONS: u32 = 40;
+
+/// Of how many runs with disks one has such groups.
+const RARITY: u64 = 3;
+
+/// Faults that may take what was synced.
+const LOSSES: [&str; 10] = [
+    "bit-rot",
+    "misdirected-write",
+    "truncated-file",
+    "missing-file",
+    "lost-name",
+    "bad-superblocks",
+    "wiped-disk",
+    "copied-directory",
+    "restored-directory",
+    "bad-checkpoint",
+];
+
+/// A group that every peer has beside the one that the scenario is about.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GroupBeside {
+    /// How long after its start a peer opens it.
+    pub opened: Span,
+    /// What its clients do, in order of time; none of them has a name.
+    pub operations: Vec<Operation>,
+}
+
+/// Draws these groups, if the run is one of those, and leaves out what they would not survive.
+pub(crate) fn draw(scenario: &mut Scenario, on: &Features) {
+    let mut dice = Dice::new(scenario.seed, "groups beside", u64::MAX);
+    if scenario.storage != Storage::Disk || dice.below(RARITY) != 0 {
+        return;
+    }
+    let late = dice.scaled(1, 30_000_000);
+    for place in 0..dice.between(1, 2) {
+        let mut operations = OperationPlan::draw(on, &mut dice).operations(
+            scenario.peers.len(),
+            scenario.safety,
+            scenario.seed ^ (place + 1) << 32,
+        );
+        let every = dice.scaled(1, 200);
+        operations.retain(|_| dice.below(every) == 0);
+        for operation in &mut operations {
+            operation.client = None;
+        }
+        scenario.beside.push(GroupBeside {
+            opened: Span::micros(0, late),
+            operations,
+        });
+    }
+    scenario.faults.retain(|fault| !takes_synced(&fault.kind));
+}
+
+/// Tells whether a fault may take what was synced.
+pub(crate) fn takes_synced(kind: &FaultKind) -> bool {
+    LOSSES.contains(&kind.name())
+}

@@ -1,0 +1,88 @@
+//! Clusters that cannot serve even without a fault.
+//!
+//! To run one would blame the protocols for what the file asks. Only what is hopeless is refused:
+//! a cluster that is merely slow is run, and may miss the bounds of the liveness phase.
+
+use std::time::Duration;
+
+use quorate_core::Form;
+
+use super::ScenarioError;
+use crate::{
+    scenario::{PATIENCE, PeerPlan, Scenario},
+    util::rng::MILLION,
+};
+
+/// Bytes that a way must carry in an election timeout: a greeting, or a vote and a heartbeat.
+const LEAST_BYTES: u128 = 256;
+
+/// Refuses a cluster that can never be one group that answers.
+pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
+    check_founders(&scenario.peers)?;
+    let alone = scenario.peers.iter().filter(|it| it.form == Form::Alone);
+    if alone.count() > 1 && !scenario.apart {
+        let what = "several peers found \"alone\": let all but one \"join\", or set \"apart\"";
+        return Err(ScenarioError::Unfit(what.to_owned()));
+    }
+    for (number, plan) in scenario.peers.iter().enumerate() {
+        check_peer(number, plan)?;
+    }
+    let (network, timeout) = (&scenario.network, scenario.profile.election_max);
+    let what = if scenario.peers.len() == 1 && network.rate > 0 {
+        return Ok(());
+    } else if network.weather.loss == MILLION {
+        "the network loses every frame; \"loss\" must be below 1000000"
+    } else if Duration::from_nanos(network.delay.low) * 2 > timeout.max(PATIENCE) {
+        "a round trip takes longer than clients wait; lower the network's \"delay\""
+    } else if u128::from(network.rate) * timeout.as_millis() < LEAST_BYTES * 1_000 {
+        "no frame gets through within an election timeout; raise the network's \"rate\""
+    } else {
+        return Ok(());
+    };
+    Err(ScenarioError::NoQuorum(what.to_owned()))
+}
+
+fn check_peer(number: usize, plan: &PeerPlan) -> Result<(), ScenarioError> {
+    let unfit = |what: &str| Err(ScenarioError::Unfit(format!("peers[{number}]: {what}")));
+    if plan.reader && plan.form != Form::Join {
+        return unfit("whoever founds votes; a \"reader\" has the form \"join\"");
+    }
+    for (name, delay) in [
+        ("step_delay", plan.step_delay),
+        ("disk_delay", plan.disk_delay),
+        ("state_delay", plan.state_delay),
+    ] {
+        if Duration::from_nanos(delay.low) >= PATIENCE {
+            return unfit(&format!(
+                "\"{name}\" must be below the {PATIENCE:?} that clients wait"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a cluster in which the group can never have a quorum.
+fn check_founders(peers: &[PeerPlan]) -> Result<(), ScenarioError> {
+    let expecting = |plan: &&PeerPlan| matches!(plan.form, Form::Expect(_));
+    let together = peers.iter().filter(expecting).count();
+    let founds = peers.iter().any(|plan| match plan.form {
+        Form::Alone | Form::Auto { .. } => true,
+        Form::Expect(count) => (1..=together).contains(&count),
+        Form::Join => false,
+    });
+    if founds {
+        return Ok(());
+    }
+    Err(ScenarioError::NoQuorum(if together == 0 {
+        "every peer waits to join, and nobody founds the group; give one the form \"alone\""
+            .to_owned()
+    } else {
+        format!(
+            "{} for more founders than there are; write {{\"expect\": {together}}}",
+            match together {
+                1 => "one peer waits".to_owned(),
+                more => format!("{more} peers wait"),
+            }
+        )
+    }))
+}

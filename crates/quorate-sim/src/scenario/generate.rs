@@ -1,0 +1,6 @@
+//! Generators that draw a scenario from a seed.
+
+pub(crate) mod families;
+pub(crate) mod planted;
+pub(crate) mod split_bootstrap;
+pub(crate) mod swarm;

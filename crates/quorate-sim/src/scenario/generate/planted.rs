@@ -1,0 +1,28 @@
+//! Scenarios for planted bugs, each drawn from the family that exposes the bug.
+
+use super::families::Family;
+use crate::scenario::Scenario;
+use quorate_core::Canary;
+
+/// Returns the family of scenarios that leads to a canary.
+pub fn family_of(canary: Canary) -> Family {
+    match canary {
+        Canary::RaftRs571 => Family::Rejoin,
+        Canary::Etcd20418 => Family::PauseReads,
+        Canary::RaftSingleServer2015 => Family::Churn,
+        Canary::RemovedIsSilent => Family::OneSeat,
+        Canary::Cockroach87581 | Canary::MixedAnchors => Family::Lagging,
+        Canary::Openraft1960 => Family::LossyDisk,
+        Canary::UsedDissolves => Family::Meeting,
+        Canary::ReplayUnchecked => Family::Replaying,
+        _ => Family::General,
+    }
+}
+
+/// Draws the scenario of `seed` for a canary, with the canary planted in every peer.
+pub fn planted(canary: Canary, family: Family, seed: u64, size: (usize, u64)) -> Scenario {
+    Scenario {
+        bug: Some(canary),
+        ..family.draw(seed, size.0, size.1)
+    }
+}

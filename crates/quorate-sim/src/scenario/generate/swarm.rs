@@ -1,0 +1,568 @@
+//! Draws scenarios from seeds, in the swarm style.
+//!
+//! Each seed switches about half of the kinds of faults and half of the features off and draws
+//! magnitudes on a log scale: a run with a little of everything reaches less than many runs with a
+//! lot of something (Groce and others, *Swarm Testing*, 2012), because one kind hides what another
+//! would show. One seed in ten has everything on, one in ten no faults, so that what is slow or
+//! stuck by itself shows; one in ten is *lite*: links as QUIC's are, real limits, and a single kind
+//! of fault.
+//!
+//! Every draw has its own dice, by what it is for, and is made whether it is used or not: a switch
+//! that goes off does not re-roll anything else.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use quorate_core::{Canary, CheckpointPolicy, Form, GroupProfile, Versions};
+use quorate_state::ClientLimits;
+
+use super::{
+    planted::{family_of, planted},
+    split_bootstrap::Apart,
+};
+use crate::{
+    scenario::{
+        PeerPlan, Scenario, Storage, extra_groups,
+        fault::{Fault, FaultKind},
+        network_plan::NetworkPlan,
+        operation::OperationPlan,
+        packet_faults::Weather,
+        permanent::{self, StaysBroken},
+        survivable,
+    },
+    util::rng::{Dice, Span},
+};
+
+/// What seeds are drawn for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Drawing {
+    /// How many peers there are.
+    pub nodes: usize,
+    /// How many simulated seconds the safety phase lasts.
+    pub seconds: u64,
+    /// Which kinds of faults there are.
+    pub faults: Kinds,
+    /// The bug that is planted; it selects the family of scenarios that leads to it.
+    pub bug: Option<Canary>,
+}
+
+/// Which kinds of faults a scenario has.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum Kinds {
+    /// Those that the seed switches on, of all.
+    #[default]
+    Swarm,
+    /// These, by name, whatever the seed says; they do what they would do among all.
+    Only(BTreeSet<&'static str>),
+}
+
+impl Drawing {
+    /// Draws from all kinds of faults.
+    pub fn new(nodes: usize, seconds: u64) -> Self {
+        Self {
+            nodes,
+            seconds,
+            faults: Kinds::Swarm,
+            bug: None,
+        }
+    }
+}
+
+impl Kinds {
+    /// Leaves out what the weather does to frames, unless storms are asked for.
+    fn weathered(&self, mut plan: NetworkPlan) -> NetworkPlan {
+        if matches!(self, Self::Only(names) if !names.contains("storm")) {
+            plan.weather = Weather::FAIR;
+        }
+        plan
+    }
+
+    /// No kind of fault.
+    pub fn none() -> Self {
+        Self::Only(BTreeSet::new())
+    }
+
+    /// The kinds of these names, of [`FaultKind::NAMES`].
+    pub fn only(names: impl IntoIterator<Item = &'static str>) -> Self {
+        Self::Only(names.into_iter().collect())
+    }
+}
+
+/// What a seed is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Mood {
+    Everything,
+    NoFaults,
+    Lite,
+    Swarm,
+}
+
+impl Mood {
+    fn draw(dice: &mut Dice) -> Self {
+        match dice.below(10) {
+            0 => Self::Everything,
+            1 => Self::NoFaults,
+            2 => Self::Lite,
+            _ => Self::Swarm,
+        }
+    }
+}
+
+/// Everything beside faults that a seed switches on or off.
+pub(crate) const FEATURES: [&str; 19] = [
+    "named-clients",
+    "linearizable-reads",
+    "local-reads",
+    "exchanges",
+    "removes",
+    "large-values",
+    "bursts",
+    "short-logs",
+    "small-batches",
+    "small-client-table",
+    "weather",
+    "clock-drift",
+    "slow-disks",
+    "late-joiners",
+    "upgrades",
+    "checkpoints",
+    "far-apart",
+    "slow-states",
+    "readers",
+];
+
+/// What a lite run still has: something to read, and clients that repeat.
+const LITE: [&str; 3] = ["named-clients", "linearizable-reads", "local-reads"];
+
+/// When a joiner starts at the latest, where none comes late.
+const EARLY: Duration = Duration::from_secs(1);
+
+/// The features that are on.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Features(BTreeSet<&'static str>);
+
+impl Features {
+    fn draw(mood: Mood, seed: u64) -> Self {
+        let on = |(number, name): (usize, &&'static str)| {
+            let coin = Dice::new(seed, "features", number as u64).coin();
+            match mood {
+                Mood::Everything => true,
+                Mood::Lite => LITE.contains(name),
+                Mood::NoFaults => coin && *name != "weather",
+                Mood::Swarm => coin,
+            }
+        };
+        let names = FEATURES.iter().enumerate().filter(|one| on(*one));
+        Self(names.map(|(_, name)| *name).collect())
+    }
+
+    /// Turns everything on.
+    pub(crate) fn all() -> Self {
+        Self(FEATURES.into_iter().collect())
+    }
+
+    /// Tells whether one is on.
+    pub(crate) fn has(&self, name: &'static str) -> bool {
+        self.0.contains(name)
+    }
+}
+
+impl Scenario {
+    /// Draws the scenario of `seed` for `nodes` peers and `seconds` simulated seconds.
+    pub fn draw(seed: u64, nodes: usize, seconds: u64) -> Self {
+        Self::draw_for(seed, &Drawing::new(nodes, seconds))
+    }
+
+    /// Draws the scenario of `seed` for a drawing.
+    pub fn draw_for(seed: u64, drawing: &Drawing) -> Self {
+        if let Some(bug) = drawing.bug {
+            let size = (drawing.nodes, drawing.seconds);
+            let mut scenario = planted(bug, family_of(bug), seed, size);
+            if let Kinds::Only(names) = &drawing.faults {
+                let listed = |fault: &Fault| names.contains(fault.kind.name());
+                scenario.faults.retain(listed);
+            }
+            return scenario;
+        }
+        let mut dice = Dice::new(seed, "scenario", 0);
+        let nodes = drawing.nodes.max(1);
+        let safety = Duration::from_secs(drawing.seconds);
+        let storage = if dice.coin() {
+            Storage::Memory
+        } else {
+            Storage::Disk
+        };
+        let mood = Mood::draw(&mut dice);
+        let on = Features::draw(mood, seed);
+        let (forms, again) = draw_forms(nodes, storage, &mut Dice::new(seed, "forms", 0));
+        let parted = match &drawing.faults {
+            Kinds::Only(names) => names.contains("partition"),
+            Kinds::Swarm => matches!(mood, Mood::Everything | Mood::Swarm),
+        };
+        let apart = Apart::draw(nodes, storage, safety, &mut Dice::new(seed, "apart", 0));
+        let apart = apart.filter(|_| parted);
+        let (forms, again) = match &apart {
+            Some(apart) => (apart.forms.clone(), apart.again.clone()),
+            None => (forms, again),
+        };
+        let peers = forms
+            .into_iter()
+            .zip(again)
+            .zip(0..)
+            .map(|(forms, number)| {
+                let mut dice = Dice::new(seed, "peer", number);
+                PeerPlan {
+                    reader: draw_reader(forms, seed, number, &on),
+                    reads: draw_reads(seed, number, &on),
+                    load_delay: draw_load_delay(seed, number, &on),
+                    ..draw_peer(forms, safety, &on, &mut dice)
+                }
+            })
+            .collect();
+        let mut scenario = Self {
+            seed,
+            storage,
+            safety,
+            peers,
+            apart: apart.is_some(),
+            profile: draw_profile(storage, nodes, &on, seed),
+            client_limits: draw_client_limits(&on, &mut Dice::new(seed, "client limits", 0)),
+            network: drawing.faults.weathered(draw_network(&on, seed)),
+            faults: draw_faults(drawing, mood, safety, seed),
+            operations: OperationPlan::draw(&on, &mut Dice::new(seed, "load", 0))
+                .operations(nodes, safety, seed),
+            beside: Vec::new(),
+            broken: draw_broken(drawing, mood, seed),
+            subject: None,
+            bug: None,
+        };
+        if let Some(apart) = apart {
+            apart.change(&mut scenario);
+        } else if mood != Mood::Lite {
+            extra_groups::draw(&mut scenario, &on);
+        }
+        survivable::spare(&mut scenario);
+        scenario
+    }
+}
+
+fn draw_profile(storage: Storage, nodes: usize, on: &Features, seed: u64) -> GroupProfile {
+    let dice = &mut Dice::new(seed, "profile", 0);
+    let millis = |dice: &mut Dice, low, high| Duration::from_millis(dice.scaled(low, high));
+    let voters = [1, 3, 5, 5];
+    let mut profile = GroupProfile {
+        voters: voters[dice.index(voters.len())],
+        replace_after: millis(dice, 1_000, 10_000),
+        reserve_entries: dice.scaled(8, 8_192),
+        reserve_bytes: dice.scaled(4 << 10, 8 << 20),
+        snapshot_ttl: millis(dice, 300, 10_000),
+        batch_items: dice.scaled(4, 2_000),
+        batch_bytes: dice.scaled(1 << 10, 1 << 20),
+        request_timeout: millis(dice, 1_000, 5_000),
+        fetch_timeout: millis(dice, 200, 2_000),
+        keep_log: storage == Storage::Disk,
+        checkpoints: draw_checkpoints(storage, on, &mut Dice::new(seed, "checkpoints", 0)),
+        ..GroupProfile::lan()
+    };
+    if are_far_apart(on, seed) {
+        // Over a satellite link the peers keep the default timeouts and must adapt them.
+        let timing = match has_satellite_links(on, seed) {
+            true => GroupProfile::lan(),
+            false => GroupProfile::wan(),
+        };
+        let GroupProfile {
+            heartbeat,
+            election_min,
+            election_max,
+            ..
+        } = timing;
+        profile = GroupProfile {
+            heartbeat,
+            election_min,
+            election_max,
+            replace_after: profile.replace_after * FAR,
+            snapshot_ttl: profile.snapshot_ttl * FAR,
+            request_timeout: profile.request_timeout * FAR,
+            fetch_timeout: profile.fetch_timeout * FAR,
+            ..profile
+        };
+    }
+    let calm = GroupProfile::lan();
+    if !on.has("short-logs") {
+        profile.reserve_entries = calm.reserve_entries;
+        profile.reserve_bytes = calm.reserve_bytes;
+    }
+    if !on.has("small-batches") {
+        profile.batch_items = calm.batch_items;
+        profile.batch_bytes = calm.batch_bytes;
+    }
+    if nodes > 2 && profile.voters == 1 && dice.coin() {
+        profile.voters = 3;
+    }
+    let dice = &mut Dice::new(seed, "pinned", 0);
+    if dice.below(4) == 0 {
+        profile.pinned_bytes = dice.scaled(1 << 10, 1 << 20);
+    }
+    let dice = &mut Dice::new(seed, "pace", 0);
+    for (rate, wait) in [
+        (&mut profile.catch_up_rate, profile.snapshot_ttl),
+        (&mut profile.serve_rate, profile.fetch_timeout),
+    ] {
+        let (limited, slowest) = (dice.below(4) == 0, GroupProfile::slowest_rate(wait));
+        *rate = limited.then(|| dice.scaled(256 << 10, 64 << 20).max(slowest));
+    }
+    profile
+}
+
+/// How much longer everything takes for peers across the Internet.
+const FAR: u32 = 12;
+
+/// Tells whether the peers of a seed are at the ends of the Internet; few are, since less happens
+/// there.
+fn are_far_apart(on: &Features, seed: u64) -> bool {
+    on.has("far-apart") && Dice::new(seed, "far apart", 0).below(4) == 0
+}
+
+/// Returns true if a round trip between the peers of a seed takes 150 to 900 ms.
+fn has_satellite_links(on: &Features, seed: u64) -> bool {
+    are_far_apart(on, seed) && Dice::new(seed, "satellite", 0).coin()
+}
+
+/// Draws when peers with disks keep their states.
+fn draw_checkpoints(storage: Storage, on: &Features, dice: &mut Dice) -> Option<CheckpointPolicy> {
+    let policy = CheckpointPolicy {
+        entries: dice.coin().then(|| dice.scaled(4, 4_000)),
+        bytes: dice.coin().then(|| dice.scaled(1 << 10, 1 << 20)),
+        interval: dice
+            .coin()
+            .then(|| dice.span(Span::micros(20_000, 20_000_000))),
+        only_restored: false,
+    };
+    let policy = match on.has("checkpoints") {
+        true => policy,
+        false => CheckpointPolicy::ONLY_RESTORED,
+    };
+    (storage == Storage::Disk).then_some(policy)
+}
+
+/// Draws the limits of the client table: small ones, or those of real groups, which a short run
+/// hardly reaches.
+fn draw_client_limits(on: &Features, dice: &mut Dice) -> ClientLimits {
+    if !on.has("small-client-table") {
+        return ClientLimits::default();
+    }
+    let window = dice.scaled(1, 64);
+    let bytes = dice.scaled(32, 16 << 10);
+    let idle_time = dice.scaled(50, 5_000);
+    ClientLimits {
+        clients: dice.scaled(1, 8),
+        window,
+        numbers: window * dice.between(1, 4),
+        bytes,
+        client_bytes: bytes / dice.between(1, 3),
+        idle_entries: dice.scaled(4, 400),
+        idle_time,
+        step: (idle_time / dice.between(2, 16)).max(1),
+        sweep: dice.scaled(1, 64),
+    }
+}
+
+fn draw_network(on: &Features, seed: u64) -> NetworkPlan {
+    let dice = &mut Dice::new(seed, "network", 0);
+    let quickest = dice.scaled(20, 5_000) * if are_far_apart(on, seed) { 8 } else { 1 };
+    let idle = dice.scaled(300_000, 3_000_000);
+    let dial = dice.scaled(50_000, 2_000_000);
+    let found = dice.scaled(1_000, 1_000_000);
+    // Links do what QUIC's do, or they lose single frames all the time.
+    let weather = if !on.has("weather") {
+        Weather::FAIR
+    } else {
+        let mild = Weather::draw(dice);
+        Weather {
+            loss: mild.loss / 4,
+            duplication: mild.duplication / 4,
+            reordering: mild.reordering / 4,
+            lateness: Span {
+                low: mild.lateness.low,
+                high: mild.lateness.high.min(500_000_000),
+            },
+        }
+    };
+    let mut delay = Span::micros(quickest, quickest * dice.between(1, 5));
+    let mut rate = dice.scaled(1 << 20, 1 << 30);
+    let links = &mut Dice::new(seed, "slow links", 0);
+    if has_satellite_links(on, seed) {
+        let one_way = links.between(75_000, 400_000);
+        delay = Span::micros(one_way, one_way + one_way / 8);
+    }
+    if links.below(8) == 0 {
+        // 4 to 10 Mbit/s.
+        rate = links.between(500_000, 1_250_000);
+    }
+    NetworkPlan {
+        delay,
+        rate,
+        idle: Span::micros(idle, idle + idle / 2),
+        dial_timeout: Span::micros(dial / 2, dial),
+        discovery: Span::micros(found / 10, found),
+        weather,
+    }
+}
+
+/// Draws who founds the group, and how each peer opens it at later starts.
+fn draw_forms(nodes: usize, storage: Storage, dice: &mut Dice) -> (Vec<Form>, Vec<Form>) {
+    let founders = [1, 2, 3, 5][dice.index(4)].min(nodes);
+    let alone = founders == 1 || dice.below(4) == 0;
+    if dice.below(5) == 0 {
+        // Nobody says anything: a lock picks the founder, at the first start and at every other.
+        let forms = vec![Form::Auto { locked: true }; nodes];
+        return (forms.clone(), forms);
+    }
+    let first: Vec<Form> = (0..nodes)
+        .map(|number| match number {
+            0 if alone => Form::Alone,
+            number if !alone && number < founders => Form::Expect(founders),
+            _ => Form::Join,
+        })
+        .collect();
+    // A memory peer that is started again has forgotten that it founded the group; told to found
+    // it alone once more, it would.
+    let again = first
+        .iter()
+        .map(|form| match form {
+            Form::Alone if storage == Storage::Memory => Form::Join,
+            form => *form,
+        })
+        .collect();
+    (first, again)
+}
+
+fn draw_peer(
+    (form, again): (Form, Form),
+    safety: Duration,
+    on: &Features,
+    dice: &mut Dice,
+) -> PeerPlan {
+    let latest = match form {
+        // Founders at any time and in any order; joiners also in the middle of the run.
+        Form::Alone => 0,
+        Form::Expect(_) | Form::Auto { .. } => 2_000,
+        Form::Join => u64::try_from(safety.as_millis() / 2).unwrap_or(u64::MAX),
+    };
+    let slowest = dice.scaled(10, 500);
+    let sync = dice.scaled(20, 20_000);
+    let mut plan = PeerPlan {
+        machine: None,
+        start: Duration::from_millis(dice.below(latest + 1)),
+        form,
+        again,
+        reader: false,
+        reads: Vec::new(),
+        drift: dice.scaled(0, 50_000) as i32 * if dice.coin() { 1 } else { -1 },
+        skew: dice.scaled(0, 100_000_000) as i64 * if dice.coin() { 1 } else { -1 },
+        step_delay: Span::micros(1, slowest),
+        disk_delay: Span::micros(sync / 4, sync),
+        state_delay: Span::micros(1, dice.scaled(2, 2_000)),
+        load_delay: Duration::ZERO,
+        segment_bytes: dice.scaled(4 << 10, 1 << 20),
+    };
+    if !on.has("clock-drift") {
+        (plan.drift, plan.skew) = (0, 0);
+    }
+    if !on.has("slow-disks") {
+        plan.disk_delay = PeerPlan::calm(form).disk_delay;
+    }
+    if !on.has("late-joiners") && form == Form::Join {
+        plan.start = plan.start.min(EARLY);
+    }
+    plan
+}
+
+/// Draws whether a peer that joins never wants to vote: one in four of them.
+fn draw_reader(forms: (Form, Form), seed: u64, peer: u64, on: &Features) -> bool {
+    let joins = forms == (Form::Join, Form::Join);
+    joins && on.has("readers") && Dice::new(seed, "readers", peer).below(4) == 0
+}
+
+/// Draws how long a peer takes to load a state: half of them no time, as if it were small.
+fn draw_load_delay(seed: u64, peer: u64, on: &Features) -> Duration {
+    let mut dice = Dice::new(seed, "slow states", peer);
+    let slow = on.has("slow-states") && dice.coin();
+    Duration::from_millis(if slow { dice.scaled(10, 8_000) } else { 0 })
+}
+
+/// Draws what the binary of a peer reads at each of its first starts: all begin with the same, most
+/// starts bring a newer one, and now and then somebody takes an older one.
+///
+/// Most read the first version too, with whose commands a log begins. Whoever does not needs the
+/// state of somebody who did. But all read the second one then: binaries that have no version in
+/// common are more than an upgrade apart, and a group of them can order nothing.
+fn draw_reads(seed: u64, peer: u64, on: &Features) -> Vec<Versions> {
+    let mut dice = Dice::new(seed, "first binary", 0);
+    let least = if dice.below(3) == 0 { 2 } else { 1 };
+    let mut last = dice.between(least, 2);
+    let mut dice = Dice::new(seed, "binaries", peer);
+    let mut forgets = Dice::new(seed, "versions no longer read", peer);
+    let mut reads = Vec::new();
+    for _ in 0..6 {
+        let first = if forgets.coin() { least } else { 1 };
+        let range = Versions::new(first as u32..=last as u32);
+        reads.extend(range.filter(|_| on.has("upgrades")));
+        last = match dice.below(6) {
+            0 => last.saturating_sub(1).max(least),
+            1 | 2 => last,
+            _ => (last + 1).min(4),
+        };
+    }
+    reads
+}
+
+/// Draws who stays broken at the end, where anything may be.
+fn draw_broken(drawing: &Drawing, mood: Mood, seed: u64) -> Vec<StaysBroken> {
+    match &drawing.faults {
+        Kinds::Swarm if mood != Mood::NoFaults => permanent::draw(seed, drawing.nodes.max(1)),
+        _ => Vec::new(),
+    }
+}
+
+/// Draws what goes wrong.
+///
+/// Each kind has its own dice, so which kinds are on does not re-roll what another one does.
+fn draw_faults(drawing: &Drawing, mood: Mood, safety: Duration, seed: u64) -> Vec<Fault> {
+    let mut which = Dice::new(seed, "fault kinds", 0);
+    let mut lite = Dice::new(seed, "lite", 0);
+    let only = lite.index(FaultKind::NAMES.len());
+    let mut faults = Vec::new();
+    for (number, name) in FaultKind::NAMES.into_iter().enumerate() {
+        // Drawn whether used or not, so that the kinds do not depend on each other.
+        let coin = which.coin();
+        let mut dice = Dice::new(seed, "faults", number as u64);
+        // On average one of a kind in 0.7 to 60 seconds.
+        let every = dice.scaled(700, 60_000);
+        let on = match &drawing.faults {
+            Kinds::Only(names) => names.contains(name),
+            Kinds::Swarm => match mood {
+                Mood::Everything => true,
+                Mood::NoFaults => false,
+                Mood::Lite => number == only,
+                Mood::Swarm => coin,
+            },
+        };
+        if !on {
+            continue;
+        }
+        let whole = u64::try_from(safety.as_millis()).unwrap_or(u64::MAX);
+        let mut at = dice.below(2 * every);
+        while at < whole {
+            faults.push(Fault {
+                at: Duration::from_millis(at),
+                kind: FaultKind::draw(name, drawing.nodes.max(1), &mut dice),
+            });
+            at += dice.between(1, 2 * every);
+        }
+    }
+    faults.sort_by_key(|fault| fault.at);
+    faults
+}
+
+#[cfg(test)]
+mod tests;

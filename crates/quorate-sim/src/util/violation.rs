@@ -1,0 +1,56 @@
+//! What did not hold, where and when.
+
+use std::time::Duration;
+
+/// What a checker found, before it is known where.
+#[derive(Clone, Debug)]
+pub(crate) struct Found {
+    invariant: &'static str,
+    detail: String,
+}
+
+impl Found {
+    /// Returns the invariant's name and what was seen.
+    pub(crate) fn parts(&self) -> (&'static str, String) {
+        (self.invariant, self.detail.clone())
+    }
+
+    /// Says that `invariant` does not hold.
+    pub(crate) fn new(invariant: &'static str, detail: String) -> Self {
+        Self { invariant, detail }
+    }
+
+    /// Says where and when it was found, in a run of so many peers.
+    pub(crate) fn at(self, spot: Spot, peers: usize) -> Violation {
+        Violation {
+            invariant: self.invariant,
+            detail: self.detail,
+            peer: (spot.peer < peers).then_some(spot.peer),
+            at: Duration::from_nanos(spot.at),
+            event: spot.event,
+        }
+    }
+}
+
+/// An invariant that did not hold.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Violation {
+    /// The invariant's name.
+    pub invariant: &'static str,
+    /// What was seen.
+    pub detail: String,
+    /// At which peer, if at one.
+    pub peer: Option<usize>,
+    /// When, since the start of the run.
+    pub at: Duration,
+    /// After how many events.
+    pub event: u64,
+}
+
+/// Where and when a checker looks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Spot {
+    pub(crate) at: u64,
+    pub(crate) event: u64,
+    pub(crate) peer: usize,
+}

@@ -1,0 +1,6 @@
+//! The state machines under test, and the history of clients' operations.
+
+pub mod history;
+pub(crate) mod machine;
+pub(crate) mod opaque;
+pub(crate) mod subject;

@@ -1,0 +1,5 @@
+//! Simulated clients and operators.
+
+pub(crate) mod extra_groups;
+pub(crate) mod operator;
+pub(crate) mod sessions;

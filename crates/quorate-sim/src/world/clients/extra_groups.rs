@@ -1,0 +1,262 @@
+//! Other groups of the same peers: in the same processes, over the same links, on the same disks.
+//!
+//! What groups share is where one can harm another: a frame with the heartbeats of all, a sync that
+//! all wait for, segments that the last entries of a quiet group keep from being freed, the logs of
+//! groups that are not open. So some runs have one or two groups more. Every checker looks at them
+//! as at the first one, and once all is mended they must have come back, too. Little happens in
+//! them, for what is quiet is in the way, and peers open them some time after each start.
+//!
+//! Which losses a cluster survives is judged for the first group only ([`crate::world::faults::atlas`]); others
+//! have other voters. So in these runs no fault takes anything that was synced.
+
+use std::time::Duration;
+
+use quorate_core::{
+    Form, GroupId, GroupKey, GroupView, Input, OpenGroup, Reply, RequestId, Role, Versions,
+};
+
+use crate::{
+    check::{Checkers, Told},
+    scenario::{PATIENCE, Scenario, extra_groups::OPERATIONS, operation::Action},
+    util::{
+        clock::nanos,
+        violation::{Spot, Violation},
+    },
+    world::{
+        Happening, MACHINE, World,
+        liveness::{differs, fresh},
+    },
+};
+
+/// The first number of a request in one of these groups.
+pub(crate) const BESIDE: u64 = 1 << 63;
+
+/// One of these groups in a world.
+#[derive(Debug)]
+pub(crate) struct Beside {
+    key: GroupKey,
+    group: GroupId,
+    pub(crate) checkers: Checkers,
+}
+
+impl Beside {
+    /// Makes those of a scenario.
+    pub(crate) fn of(scenario: &Scenario) -> Vec<Self> {
+        let groups = 0..scenario.beside.len();
+        let made = groups.map(|number| {
+            let key = GroupKey::named(&format!("simulated, beside {number}"));
+            let group = key.group_id(MACHINE);
+            let (peers, limits) = (scenario.peers.len() + 1, scenario.client_limits);
+            let checkers = Checkers::new(group, peers, limits, false, None);
+            Self {
+                key,
+                group,
+                checkers,
+            }
+        });
+        made.collect()
+    }
+
+    /// Returns the first thing that did not hold.
+    pub(crate) fn violation(&self) -> Option<&Violation> {
+        self.checkers.violation.as_ref()
+    }
+}
+
+impl World {
+    /// Returns the place of a group: 0 of the one that the scenario is about, then the others.
+    pub(crate) fn place_of(&self, group: GroupId) -> usize {
+        let beside = self.beside.iter().position(|one| one.group == group);
+        beside.map_or(0, |number| number + 1)
+    }
+
+    /// Returns the group at a place.
+    pub(crate) fn group_at(&self, place: usize) -> GroupId {
+        let beside = place.checked_sub(1).and_then(|one| self.beside.get(one));
+        beside.map_or(self.group, |one| one.group)
+    }
+
+    /// Tells the checkers of these groups what those of the first one are told.
+    pub(crate) fn each_beside(&mut self, mut tell: impl FnMut(&mut Checkers)) {
+        for one in &mut self.beside {
+            tell(&mut one.checkers);
+        }
+    }
+
+    /// Looks at what has become of a peer in these groups.
+    pub(crate) fn observe_beside(&mut self, spot: Spot) {
+        let Some(living) = self.nodes[spot.peer].life.as_ref() else {
+            return;
+        };
+        for one in &mut self.beside {
+            if let Some(view) = living.peer.view(one.group)
+                && one.checkers.has_changed(spot.peer, &view)
+            {
+                one.checkers.observe(spot, &view);
+            }
+        }
+    }
+
+    /// Has a peer that was just started open these groups, each in its time.
+    pub(crate) fn open_beside(&mut self, number: usize, life: u64) {
+        for which in 0..self.beside.len() {
+            let opened = self.scenario.beside[which].opened;
+            let delay = nanos(self.nodes[number].dice.beside.span(opened));
+            let open = OpenGroup {
+                key: self.beside[which].key.clone(),
+                machine: MACHINE.to_owned(),
+                versions: Versions::ONLY_THE_FIRST,
+                form: if number == 0 { Form::Alone } else { Form::Join },
+                profile: self.scenario.profile.clone(),
+            };
+            let at = self.at + if self.calm { 0 } else { delay };
+            self.tell(at, number, life, Input::Open(Box::new(open)));
+        }
+    }
+
+    /// Schedules the first operation in each of these groups.
+    pub(crate) fn schedule_beside(&mut self) {
+        for which in 0..self.beside.len() {
+            self.schedule_next_beside(which, 0);
+        }
+    }
+
+    fn schedule_next_beside(&mut self, which: usize, number: usize) {
+        if let Some(operation) = self.scenario.beside[which].operations.get(number) {
+            let at = nanos(operation.at);
+            self.schedule(at, Happening::Beside { which, number });
+        }
+    }
+
+    /// Does an operation of the scenario in one of these groups.
+    pub(crate) fn operate_beside(&mut self, which: usize, number: usize) {
+        if !self.calm {
+            let operation = self.scenario.beside[which].operations[number].clone();
+            self.ask_beside(which, operation.peer, operation.action, operation.patience);
+            self.schedule_next_beside(which, number + 1);
+        }
+    }
+
+    /// Has a client of `peer` do something in one of these groups; returns the operation's number,
+    /// or nothing if the peer does not run.
+    fn ask_beside(
+        &mut self,
+        which: usize,
+        peer: usize,
+        action: Action,
+        patience: Duration,
+    ) -> Option<usize> {
+        let living = self.nodes.get(peer)?.life.as_ref()?;
+        let deadline = living.clock.now(self.at).time.after(patience);
+        let life = living.number;
+        let one = &mut self.beside[which];
+        let here = (peer, one.checkers.genesis(peer));
+        let (operation, asked) = one.checkers.clients.begin(here, action, false);
+        let request = BESIDE | (which as u64) << OPERATIONS | operation as u64;
+        let input = Input::Client {
+            group: one.group,
+            request: RequestId(request),
+            op: asked.by(deadline),
+        };
+        self.give(peer, life, input);
+        Some(operation)
+    }
+
+    /// Takes what the client of such an operation is told.
+    pub(crate) fn answered_beside(&mut self, number: usize, request: RequestId, reply: &Reply) {
+        let spot = self.spot(number);
+        let asked = request.0 & !BESIDE;
+        let which = usize::try_from(asked >> OPERATIONS).unwrap_or(usize::MAX);
+        let operation = usize::try_from(asked & ((1 << OPERATIONS) - 1)).unwrap_or(usize::MAX);
+        if let Some(living) = self.nodes[number].life.as_ref()
+            && let Some(one) = self.beside.get_mut(which)
+        {
+            let replica = &living.seats[which + 1].replica;
+            one.checkers.replied(spot, operation, reply, replica);
+        }
+    }
+
+    /// Demands of each of these groups, once everything is mended, what is demanded of the first:
+    /// one leader, one state, and fresh writes and reads through every peer.
+    pub(crate) fn settle_beside(&mut self) {
+        let profile = &self.scenario.profile;
+        let limit = self.scenario.election_timeout() * 80 + profile.replace_after * 3 + PATIENCE;
+        for which in 0..self.beside.len() {
+            if !self.run_until(limit, |world| world.divided_beside(which).is_none()) {
+                let why = self.divided_beside(which).unwrap_or_default();
+                return self.missing_beside(which, &why);
+            }
+            for action in fresh() {
+                self.serve_beside(which, &action);
+            }
+            if !self.run_until(limit, |world| world.divided_beside(which).is_none()) {
+                let why = self.divided_beside(which).unwrap_or_default();
+                return self.missing_beside(which, &why);
+            }
+            self.verify_beside(which);
+            self.mark("groups: another one has come back");
+        }
+    }
+
+    /// Demands that one thing is done through every peer.
+    fn serve_beside(&mut self, which: usize, action: &Action) {
+        let timeout = self.scenario.client_timeout(PATIENCE);
+        let peers = 0..self.peers();
+        let ask = |peer| Some((peer, self.ask_beside(which, peer, action.clone(), timeout)?));
+        let asked: Vec<(usize, usize)> = peers.filter_map(ask).collect();
+        let told = |world: &Self, number| world.beside[which].checkers.clients.told(number);
+        self.run_until(timeout * 2, |world| {
+            asked
+                .iter()
+                .all(|(_, number)| told(world, *number).is_some())
+        });
+        let done = |told: Option<Told>| matches!(told, Some(Told::Written(_) | Told::Read(_)));
+        let refused = asked.iter().find(|(_, number)| !done(told(self, *number)));
+        if let Some((peer, number)) = refused {
+            let why = format!("{action:?} through peer {peer}: {:?}", told(self, *number));
+            self.missing_beside(which, &why);
+        }
+    }
+
+    /// Compares the whole log and state of every peer in one of these groups.
+    fn verify_beside(&mut self, which: usize) {
+        for peer in 0..self.peers() {
+            let spot = self.spot(peer);
+            let one = &mut self.beside[which];
+            if let Some(life) = self.nodes[peer].life.as_ref()
+                && let Some(view) = life.peer.view(one.group)
+            {
+                let replica = &life.seats[which + 1].replica;
+                one.checkers.verify(spot, &view, replica);
+            }
+        }
+    }
+
+    fn missing_beside(&mut self, which: usize, why: &str) {
+        if self.violation().is_none() {
+            let detail = format!("group {} has not come back: {why}", which + 1);
+            self.found("liveness", detail);
+        }
+    }
+
+    /// Returns what keeps the peers from being settled in one of these groups.
+    fn divided_beside(&self, which: usize) -> Option<String> {
+        let views = || (0..self.peers()).map(|peer| (peer, self.view_beside(which, peer)));
+        if let Some((peer, _)) = views().find(|(_, view)| view.is_none()) {
+            return Some(format!("peer {peer} has not opened it"));
+        }
+        let leads = |view: &GroupView<'_>| view.role == Role::Leader;
+        let Some(leader) = views().find_map(|(_, view)| view.filter(leads)) else {
+            return Some("nobody leads".to_owned());
+        };
+        views().find_map(|(peer, view)| {
+            let what = differs(&leader, &view?, false)?;
+            Some(format!("peer {peer} {what}"))
+        })
+    }
+
+    fn view_beside(&self, which: usize, peer: usize) -> Option<GroupView<'_>> {
+        let life = self.nodes[peer].life.as_ref()?;
+        life.peer.view(self.beside[which].group)
+    }
+}

@@ -1,0 +1,128 @@
+//! What peers tell their users, looked at, counted, and kept for whoever asks.
+
+use std::time::Duration;
+
+use quorate_core::{Event, GroupEvent};
+
+use super::World;
+use crate::workload::machine::DIVERGES;
+
+/// An event that a peer told its user.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Heard {
+    /// When, since the start of the run.
+    pub at: Duration,
+    /// Which peer told it.
+    pub peer: usize,
+    /// What.
+    pub event: Event,
+}
+
+impl World {
+    /// Begins to keep every event that a peer tells its user.
+    pub fn listen(&mut self) {
+        self.heard.get_or_insert_default();
+    }
+
+    /// Returns the events kept since [`World::listen`], in order.
+    pub fn heard(&self) -> &[Heard] {
+        self.heard.as_deref().unwrap_or_default()
+    }
+
+    /// Takes a situation that a peer has reached.
+    pub(crate) fn take_mark(&mut self, number: usize, name: &'static str) {
+        self.mark(name);
+        // A mark does not say of which group it is.
+        if name == "provider.marker_too_late"
+            && self.beside.is_empty()
+            && let Some(view) = self.view(number)
+        {
+            let ttl = self.scenario.profile.snapshot_ttl;
+            let result = self.checkers.snapshots.judge_skipped(self.at, &view, ttl);
+            self.checkers.note(self.spot(number), result);
+        }
+    }
+
+    /// Hears an event; a process that is poisoned is ended by whoever runs it.
+    pub(crate) fn take_event(&mut self, number: usize, event: Event) {
+        self.judge_blame(number, &event);
+        self.judge_digests(number, &event);
+        self.mark_event(&event);
+        if let Event::Group {
+            event: GroupEvent::Poisoned { .. },
+            ..
+        } = event
+        {
+            self.poisoned(number);
+        }
+        self.hear(number, event);
+    }
+
+    fn mark_event(&mut self, event: &Event) {
+        let name = match event {
+            Event::PeerUp { .. } => "event: peer up",
+            Event::PeerDown { .. } => "event: peer down",
+            Event::PeerRefused { .. } => "event: peer refused",
+            Event::IncarnationEnded => "event: incarnation ended",
+            Event::Group { event, .. } => match event {
+                GroupEvent::Formed { .. } => "event: formed",
+                GroupEvent::Dissolved { .. } => "event: dissolved",
+                GroupEvent::Conflict { .. } => "event: conflict",
+                GroupEvent::LeaderChanged { .. } => "event: leader changed",
+                GroupEvent::RoleChanged { .. } => "event: role changed",
+                GroupEvent::ConfigurationChanged { .. } => "event: configuration changed",
+                GroupEvent::SnapshotCut { .. } => "event: snapshot cut",
+                GroupEvent::SnapshotForgotten { .. } => "event: snapshot forgotten",
+                GroupEvent::FetchRefused { .. } => "event: fetch refused",
+                GroupEvent::SessionStarted { .. } => "event: session started",
+                GroupEvent::RestoreStarted { .. } => "event: restore started",
+                GroupEvent::RestoreProgress { .. } => "event: restore progress",
+                GroupEvent::ProviderSetAside { .. } => "event: provider set aside",
+                GroupEvent::Restored { .. } => "event: restored",
+                GroupEvent::CaughtUp { .. } => "event: caught up",
+                GroupEvent::Diverged { .. } => "event: diverged",
+                GroupEvent::CommittedTruncationRefused { .. } => "event: truncation refused",
+                GroupEvent::StateLost { .. } => "event: state lost",
+                GroupEvent::Upgraded { .. } => "event: upgraded",
+                GroupEvent::CannotRun { .. } => "event: cannot run",
+                GroupEvent::Poisoned { .. } => "event: poisoned",
+                _ => "event: other",
+            },
+            _ => "event: other",
+        };
+        self.mark(name);
+    }
+
+    /// Looks at what a peer makes of digests.
+    fn judge_digests(&mut self, number: usize, event: &Event) {
+        let Event::Group { group, event } = event else {
+            return;
+        };
+        match event {
+            GroupEvent::RestoreStarted {
+                session,
+                anchor,
+                confirmed: true,
+                ..
+            } if *group == self.group => {
+                let result = self.checkers.snapshots.judge_confirmed(*session, *anchor);
+                self.checkers.note(self.spot(number), result);
+            }
+            GroupEvent::InDoubt { .. } if !self.marks.contains_key(DIVERGES) => {
+                self.found_at(number, "no-false-alarm", format!("{event:?}"));
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes an event that a peer tells its user.
+    pub(crate) fn hear(&mut self, peer: usize, event: Event) {
+        if let Some(heard) = &mut self.heard {
+            heard.push(Heard {
+                at: Duration::from_nanos(self.at),
+                peer,
+                event,
+            });
+        }
+    }
+}

@@ -1,0 +1,417 @@
+//! Peers that send what no correct one does.
+//!
+//! Members that vote are trusted with the order of entries: a leader that lies about what is
+//! committed is outside of what any such group survives. But no peer may crash, block or corrupt
+//! another one with bytes: what cannot be read costs the link it came over, and what a provider
+//! says of a snapshot is believed only as far as it proves itself. So what a hostile peer sends is
+//! either unreadable, or a chunk that is not of the snapshot, or replayed entries that are not the
+//! log's. What an alteration happens to leave readable, and another message, does not arrive: a
+//! copy of the receiver takes it, and is thrown away. It has to survive it: to go on, within its
+//! bounds, with its groups and its other links.
+//!
+//! And nobody else pays: a link is closed for what was sent over it, and a provider set aside for a
+//! wrong chunk, only if that peer was hostile.
+
+use bytes::Bytes;
+use quorate_core::{
+    Body, CloseCode, Effect, Effects, Event, GroupEvent, Input, Lane, LinkId, Now, Peer, Refusal,
+    wire::{
+        BulkChunk, Replication, decode_bulk, decode_control, decode_replication, encode_bulk,
+        encode_replication,
+    },
+};
+
+use crate::{
+    check::bounds,
+    env::network::Sent,
+    util::rng::Dice,
+    world::{World, turn::IDLE_TURNS},
+};
+
+/// Bytes of nonsense in a frame, at most.
+const NONSENSE: u64 = 2_048;
+
+/// What a hostile peer makes of what it sends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Hostile {
+    /// How many frames of a million are garbled.
+    pub(crate) garbles: u32,
+    /// How many chunks of a million are others than were asked for.
+    pub(crate) lies: u32,
+    /// Whether it ever was.
+    pub(crate) was: bool,
+}
+
+impl Hostile {
+    /// Begins to garble this many frames of a million.
+    pub(crate) fn garble(&mut self, chance: u32) {
+        (self.garbles, self.was) = (chance, true);
+    }
+
+    /// Begins to make this many chunks of a million others.
+    pub(crate) fn lie(&mut self, chance: u32) {
+        (self.lies, self.was) = (chance, true);
+    }
+
+    /// Ends it; what is on its way still arrives.
+    pub(crate) fn end(&mut self) {
+        (self.garbles, self.lies) = (0, 0);
+    }
+
+    /// Returns what goes out instead of a frame.
+    fn alter(self, lane: Lane, frame: Bytes, dice: &mut Dice) -> Altered {
+        if lane == Lane::Bulk && dice.chance(self.lies) {
+            return Altered::Goes(lie(&frame, dice).unwrap_or(frame));
+        }
+        if matches!(lane, Lane::Entries(_))
+            && let Some(lie) = other_entries(&frame, self.lies, dice)
+        {
+            return Altered::Goes(lie);
+        }
+        if !dice.chance(self.garbles) {
+            return Altered::Goes(frame);
+        }
+        let garbled = garble(&frame, dice);
+        let readable = match lane {
+            Lane::Control => decode_control(&garbled).is_ok(),
+            Lane::Entries(_) => decode_replication(garbled.clone()).is_ok(),
+            // A chunk may say what it likes.
+            Lane::Bulk => false,
+        };
+        match readable {
+            true => Altered::Readable(garbled),
+            false => Altered::Goes(garbled),
+        }
+    }
+}
+
+/// What a hostile peer has made of a frame.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Altered {
+    /// This goes out.
+    Goes(Bytes),
+    /// Another message, which must not arrive.
+    Readable(Bytes),
+}
+
+/// Makes nonsense of a frame.
+fn garble(frame: &[u8], dice: &mut Dice) -> Bytes {
+    let mut bytes = frame.to_vec();
+    match dice.below(8) {
+        0 => bytes.truncate(dice.index(bytes.len().max(1))),
+        1 => bytes.extend(nonsense(dice)),
+        2 => bytes = nonsense(dice).collect(),
+        3 => bytes.clear(),
+        // A number that says that very much follows.
+        4 => {
+            let at = dice.index(bytes.len().max(1));
+            let most = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
+            bytes.splice(at..at, most);
+        }
+        5 => flip(&mut bytes, dice),
+        _ => exaggerate(&mut bytes, dice),
+    }
+    bytes.into()
+}
+
+/// Puts one of the greatest numbers in the place of a number.
+fn exaggerate(bytes: &mut Vec<u8>, dice: &mut Dice) {
+    let from = dice.index(bytes.len().max(1));
+    let length = bytes.iter().skip(from).position(|byte| *byte < 0x80);
+    let to = length.map_or(bytes.len(), |length| from + length + 1);
+    // A varint, as all numbers of messages are.
+    let mut most = [0xff; 10];
+    (most[0], most[9]) = (0xff - dice.below(4) as u8, 1);
+    bytes.splice(from..to, most);
+}
+
+/// Makes another chunk of a chunk's frame; nothing if it is none.
+fn lie(frame: &Bytes, dice: &mut Dice) -> Option<Bytes> {
+    let sent = decode_bulk(frame.clone()).ok()?;
+    let mut chunk = sent.chunk.to_vec();
+    match dice.below(4) {
+        0 => chunk.truncate(dice.index(chunk.len().max(1))),
+        1 => chunk.extend(nonsense(dice)),
+        2 => chunk = nonsense(dice).collect(),
+        _ => flip(&mut chunk, dice),
+    }
+    let chunk = chunk.into();
+    Some(encode_bulk(&BulkChunk { chunk, ..sent }))
+}
+
+/// Makes other entries of those that are replayed, by `chance`; nothing if it is another frame.
+fn other_entries(frame: &Bytes, chance: u32, dice: &mut Dice) -> Option<Bytes> {
+    let Ok((address, Replication::Replayed(mut sent))) = decode_replication(frame.clone()) else {
+        return None;
+    };
+    if sent.entries.is_empty() || !dice.chance(chance) {
+        return None;
+    }
+    let mut entries = sent.entries.to_vec();
+    let at = dice.index(entries.len());
+    match dice.coin() {
+        true => entries[at].body = Body::Command(nonsense(dice).collect()),
+        false => drop(entries.remove(at)),
+    }
+    sent.entries = entries.into();
+    Some(encode_replication(&address, &Replication::Replayed(sent)))
+}
+
+fn nonsense(dice: &mut Dice) -> impl Iterator<Item = u8> + '_ {
+    let length = dice.scaled(1, NONSENSE);
+    (0..length).map(|_| dice.below(256) as u8)
+}
+
+/// Turns one bit around.
+fn flip(bytes: &mut [u8], dice: &mut Dice) {
+    let at = dice.index(bytes.len().max(1));
+    if let Some(byte) = bytes.get_mut(at) {
+        *byte ^= 1 << dice.below(8);
+    }
+}
+
+/// Returns what harm a frame over a link has done to `after`, which was as `before`.
+fn harm(
+    before: &Peer,
+    (link, now): (LinkId, Now),
+    mut after: Peer,
+    effects: &[Effect],
+    is_anothers: impl Fn(LinkId) -> bool,
+) -> Option<(&'static str, String)> {
+    for effect in effects {
+        match effect {
+            Effect::Close { link: other, code } if is_anothers(*other) && code.blames() => {
+                let detail = format!("for a frame over {link:?} it closes {other:?}: {code:?}");
+                return Some(("blames-the-guilty", detail));
+            }
+            Effect::Event(Event::Group {
+                event: GroupEvent::Poisoned { .. },
+                ..
+            }) => {
+                let detail = format!("a frame over {link:?} has poisoned a group");
+                return Some(("bytes-poison-nothing", detail));
+            }
+            _ => {}
+        }
+    }
+    for group in before.groups() {
+        let held = before.view(group).map_or(0, |view| view.uncommitted_bytes);
+        let found = after.view(group).map(|view| bounds::judge(&view, held));
+        if let Some(Err(found)) = found {
+            return Some(found.parts());
+        }
+    }
+    // It goes on, and has not been given something that it is to do for ever.
+    for _ in 0..=IDLE_TURNS {
+        after.deadline().filter(|due| *due <= now.time)?;
+        let mut done = Effects::new();
+        after.step(now, Input::Wake, &mut done);
+        after.settle(now, &mut done);
+        if !done.is_empty() {
+            return None;
+        }
+    }
+    let detail = format!("after a frame over {link:?} it wants to be woken for ever");
+    Some(("a-wake-is-used", detail))
+}
+
+impl World {
+    /// Returns what a peer sends over a link instead of a frame; nothing if that must not arrive.
+    pub(crate) fn as_sent(
+        &mut self,
+        number: usize,
+        over: (u64, usize),
+        (lane, frame): (Lane, Bytes),
+    ) -> Option<Sent> {
+        let node = &mut self.nodes[number];
+        let hostile = node.hostile;
+        if hostile.garbles == 0 && hostile.lies == 0 {
+            let garbled = false;
+            return Some(Sent { frame, garbled });
+        }
+        if lane == Lane::Control {
+            self.eavesdrop(over, &frame);
+        }
+        let node = &mut self.nodes[number];
+        let sent = match hostile.alter(lane, frame.clone(), &mut node.dice.hostile) {
+            Altered::Goes(sent) => sent,
+            Altered::Readable(other) => {
+                self.try_out(over, lane, other);
+                return None;
+            }
+        };
+        let garbled = sent != frame;
+        match lane {
+            _ if !garbled => {}
+            Lane::Bulk => self.mark("hostile: a chunk is another"),
+            _ => self.mark("hostile: a frame is garbled"),
+        }
+        let frame = sent;
+        Some(Sent { frame, garbled })
+    }
+
+    /// Has a copy of who is at the other end of a link take a frame.
+    fn try_out(&mut self, (link, side): (u64, usize), lane: Lane, bytes: Bytes) {
+        let Some(end) = self.network.end(link, 1 - side) else {
+            return;
+        };
+        let at = self.at;
+        let from = self.network.far_end(link, 1 - side);
+        let (Some(link), Some(living)) = (end.id, self.nodes[end.node].living(end.life)) else {
+            return;
+        };
+        let now = living.clock.now(at);
+        let mut peer = living.peer.clone();
+        let mut effects = Effects::new();
+        peer.step(now, Input::Frame { link, lane, bytes }, &mut effects);
+        peer.settle(now, &mut effects);
+        // Two peers may have two links: who sends such a frame may lose both.
+        let (links, network) = (&living.links, &self.network);
+        let is_anothers = |other: LinkId| {
+            let end = links.get(&other).copied();
+            end.and_then(|(link, side)| network.far_end(link, side)) != from
+        };
+        let harm = harm(&living.peer, (link, now), peer, &effects, is_anothers);
+        self.mark("hostile: another message is survived");
+        if let Some((invariant, detail)) = harm {
+            self.found_at(end.node, invariant, detail);
+        }
+    }
+
+    /// Looks at a link that a peer closes.
+    pub(crate) fn judge_close(&mut self, number: usize, link: LinkId, code: CloseCode) {
+        let life = self.nodes[number].life.as_ref();
+        let end = life.and_then(|life| life.links.get(&link).copied());
+        let far = end.and_then(|(link, side)| self.network.far_end(link, side));
+        let (true, Some(far)) = (code.blames(), far) else {
+            return;
+        };
+        self.mark("hostile: a link is closed for it");
+        // Who loses a greeting, or brings it twice, is blamed, too: links of QUIC do neither.
+        let weather = code == CloseCode::Misbehaved && self.network.was_foul();
+        if !self.nodes[far].hostile.was && !weather {
+            let detail = format!("the link to peer {far}, which was not hostile: {code:?}");
+            self.found_at(number, "blames-the-guilty", detail);
+        }
+    }
+
+    /// Looks at a provider that a peer sets aside.
+    pub(crate) fn judge_blame(&mut self, number: usize, event: &Event) {
+        if let Event::Group {
+            event:
+                GroupEvent::ProviderSetAside {
+                    peer,
+                    reason: Refusal::WrongChunk,
+                },
+            ..
+        } = event
+            && let Some(far) = self.numbers.get(peer).copied()
+        {
+            self.mark("hostile: a provider is set aside for it");
+            if !self.nodes[far].hostile.was {
+                let detail = format!("provider {far} sent no chunk that was another");
+                self.found_at(number, "blames-the-guilty", detail);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::{
+        Cursor, GenesisId, GroupId, Incarnation, Lineage, NetworkId, PeerConfig, PeerId, Planted,
+        Recovered, SessionId, Time, Wall,
+        wire::{Address, Malformed},
+    };
+
+    use super::*;
+
+    fn chunk() -> Bytes {
+        encode_bulk(&BulkChunk {
+            address: Address {
+                group: GroupId([1; 16]),
+                genesis: GenesisId([2; 16]),
+                to: Incarnation(3),
+            },
+            session: SessionId(4),
+            fetch: 5,
+            anchor: Cursor::ZERO,
+            chunk: vec![6; 300].into(),
+        })
+    }
+
+    #[test]
+    fn a_lie_is_a_chunk_of_the_same_fetch_with_other_bytes() -> Result<(), Malformed> {
+        let mut dice = Dice::new(1, "hostile", 0);
+        let honest = decode_bulk(chunk())?;
+        for _ in 0..200 {
+            let lie = decode_bulk(lie(&chunk(), &mut dice).unwrap())?;
+            assert_eq!((lie.session, lie.fetch), (honest.session, honest.fetch));
+            assert_ne!(lie.chunk, honest.chunk);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn what_stays_readable_does_not_arrive_but_for_chunks() {
+        let mut dice = Dice::new(1, "hostile", 0);
+        let all = Hostile {
+            garbles: crate::util::rng::MILLION,
+            ..Hostile::default()
+        };
+        let mut arrived = 0;
+        for _ in 0..500 {
+            let sent = all.alter(Lane::Control, Bytes::from_static(b"\x01\x02"), &mut dice);
+            if let Altered::Goes(sent) = sent {
+                assert!(decode_control(&sent).is_err());
+                arrived += 1;
+            }
+        }
+        assert!(arrived > 300, "{arrived}");
+        let none = Hostile::default();
+        let same = none.alter(Lane::Bulk, chunk(), &mut dice);
+        assert_eq!(same, Altered::Goes(chunk()));
+    }
+
+    #[test]
+    fn harm_to_other_links_and_to_groups_is_seen() {
+        let config = PeerConfig {
+            peer: PeerId([1; 32]),
+            network: NetworkId::from_name("test"),
+            seed: 1,
+            planted: Planted::default(),
+        };
+        let recovered = Recovered {
+            incarnation: Incarnation(1),
+            lineage: Lineage::from_parts(1, vec![1], false).unwrap(),
+            restarted: false,
+            remembered: Vec::new(),
+            succeeds: false,
+            groups: Vec::new(),
+        };
+        let peer = Peer::new(config, recovered);
+        let now = Now {
+            time: Time(1),
+            wall: Wall(1),
+        };
+        let closes = |link, code| Effect::Close { link, code };
+        let poisons = Effect::Event(Event::Group {
+            group: GroupId([1; 16]),
+            event: GroupEvent::Poisoned { reason: "bytes" },
+        });
+        let found = |effect| {
+            let harm = harm(&peer, (LinkId(1), now), peer.clone(), &[effect], |link| {
+                link != LinkId(1)
+            });
+            harm.map(|(invariant, _)| invariant)
+        };
+        let (own, other) = (LinkId(1), LinkId(2));
+        assert_eq!(found(closes(own, CloseCode::BadFrame)), None);
+        assert_eq!(found(closes(other, CloseCode::Duplicate)), None);
+        assert_eq!(
+            found(closes(other, CloseCode::BadFrame)),
+            Some("blames-the-guilty")
+        );
+        assert_eq!(found(poisons), Some("bytes-poison-nothing"));
+    }
+}

@@ -1,0 +1,159 @@
+//! The queue of what is to happen, by time and, at one instant, by a drawn tie.
+//!
+//! What happens lies still in a slab while the heap orders small keys: a heap moves what it holds a
+//! handful of times for each thing that goes through it, and keys are a third of the size. Places
+//! in the slab are used again, so it is as large as the queue ever was. And much of what is put on
+//! the queue is what happens next (a peer's turn, right after something has arrived for it): it
+//! waits in front of the heap and never goes through it.
+
+use std::{
+    cmp::{Ordering, Reverse},
+    collections::BinaryHeap,
+};
+
+use super::Happening;
+
+/// When something happens, what goes first at one instant, and where it lies.
+///
+/// The number makes keys differ, so that the order never depends on the place.
+#[derive(PartialEq, Eq, Debug)]
+struct Key {
+    at: u64,
+    tie: u64,
+    number: u64,
+    place: u32,
+}
+
+impl Key {
+    /// Time and tie as one number: compared at once, and not one behind the other.
+    fn moment(&self) -> u128 {
+        (u128::from(self.at) << 64) | u128::from(self.tie)
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+
+    // What a heap asks, at each level of each push and pop: the number is hardly ever looked at.
+    fn lt(&self, other: &Self) -> bool {
+        let (mine, others) = (self.moment(), other.moment());
+        mine < others || (mine == others && self.number < other.number)
+    }
+
+    fn le(&self, other: &Self) -> bool {
+        !other.lt(self)
+    }
+
+    fn gt(&self, other: &Self) -> bool {
+        other.lt(self)
+    }
+
+    fn ge(&self, other: &Self) -> bool {
+        !self.lt(other)
+    }
+}
+
+impl Ord for Key {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let moments = self.moment().cmp(&other.moment());
+        moments.then(self.number.cmp(&other.number))
+    }
+}
+
+/// What is to happen.
+#[derive(Debug, Default)]
+pub(crate) struct Queue {
+    /// Comes before all others, if it is there.
+    front: Option<Key>,
+    keys: BinaryHeap<Reverse<Key>>,
+    slab: Vec<Option<Happening>>,
+    free: Vec<u32>,
+    pushed: u64,
+}
+
+impl Queue {
+    /// Puts something on the queue.
+    pub(crate) fn push(&mut self, at: u64, tie: u64, happening: Happening) {
+        let place = self.free.pop().unwrap_or_else(|| {
+            self.slab.push(None);
+            (self.slab.len() - 1) as u32
+        });
+        self.slab[place as usize] = Some(happening);
+        self.pushed += 1;
+        let key = Key {
+            at,
+            tie,
+            number: self.pushed,
+            place,
+        };
+        let first = self.front.as_ref();
+        let first = first.or_else(|| self.keys.peek().map(|Reverse(key)| key));
+        let later = if first.is_none_or(|first| key < *first) {
+            self.front.replace(key)
+        } else {
+            Some(key)
+        };
+        if let Some(key) = later {
+            self.keys.push(Reverse(key));
+        }
+    }
+
+    /// Takes what happens next, and when, unless that is after `end`.
+    pub(crate) fn pop_until(&mut self, end: u64) -> Option<(u64, Happening)> {
+        let first = self.front.as_ref();
+        let first = first.or_else(|| self.keys.peek().map(|Reverse(key)| key))?;
+        if first.at > end {
+            return None;
+        }
+        let next = self.front.take();
+        let Key { at, place, .. } = next.or_else(|| self.keys.pop().map(|Reverse(key)| key))?;
+        self.free.push(place);
+        Some((at, self.slab[place as usize].take()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::util::rng::Dice;
+
+    #[test]
+    fn what_is_due_comes_by_time_then_tie_then_age_and_not_before_its_time() {
+        let mut queue = Queue::default();
+        let keys = [(5, 1), (3, 9), (3, 2), (7, 0), (3, 2)];
+        for (number, (at, tie)) in keys.into_iter().enumerate() {
+            queue.push(at, tie, Happening::Start(number));
+        }
+        let mut taken = |end| match queue.pop_until(end) {
+            Some((at, Happening::Start(number))) => Some((at, number)),
+            _ => None,
+        };
+        assert_eq!(taken(2), None);
+        let first: Vec<_> = std::iter::from_fn(|| taken(5)).collect();
+        assert_eq!(first, [(3, 2), (3, 4), (3, 1), (5, 0)]);
+        assert_eq!(taken(7), Some((7, 3)));
+        assert_eq!(taken(u64::MAX), None);
+    }
+
+    #[test]
+    fn what_is_put_on_and_taken_in_turns_comes_in_order() {
+        let mut dice = Dice::new(1, "queue", 0);
+        let (mut queue, mut plain) = (Queue::default(), Vec::new());
+        for number in 0..2_000 {
+            let (at, tie) = (dice.below(20), dice.below(3));
+            queue.push(at, tie, Happening::Start(number));
+            plain.push((at, tie, number));
+            for _ in 0..dice.below(3) {
+                plain.sort_unstable();
+                let next = (!plain.is_empty()).then(|| plain.remove(0));
+                let taken = match queue.pop_until(u64::MAX) {
+                    Some((at, Happening::Start(number))) => Some((at, number)),
+                    _ => None,
+                };
+                assert_eq!(taken, next.map(|(at, _, number)| (at, number)));
+            }
+        }
+    }
+}
