@@ -136,57 +136,43 @@
 
 #![forbid(unsafe_code)]
 
-mod alarm;
-mod ask;
-mod changes;
-pub mod checkpoints;
-mod client;
+mod api;
+mod base;
 pub mod data_dir;
 mod driver;
-mod event;
-mod exchange;
-mod feed;
-mod group;
-mod hall;
 pub mod limits;
-mod machine;
-mod map;
-mod meter;
-mod metrics;
-mod name;
-mod network;
-mod open;
-mod position;
+mod mailbox;
+mod model;
 pub mod prelude;
-mod progress;
-mod range;
-mod read;
-mod recovery;
 pub mod rendezvous;
-mod replacement;
-mod sight;
-mod snapshot;
-mod standstill;
-mod status;
 pub mod testing;
-mod ticket;
-mod when;
-mod wish;
-mod write;
 
-pub use changes::{Change, Changes, ChangesError, Since};
-pub use checkpoints::{CheckpointError, Checkpoints};
-pub use client::{Client, ClientError, ClientWrite};
-pub use event::{Events, EventsClosed, EventsLagged};
-pub use group::{Group, StateDigest};
-pub use machine::Querying;
-pub use map::{Exchange, Map};
-pub use metrics::Metrics;
-pub use name::{ClientId, NameError, RequestName};
-pub use network::{BuildError, Network, NetworkBuilder};
-pub use open::{GroupBuilder, OpenError};
-pub use position::{Position, PositionError};
-pub use progress::{SessionPhase, SessionProgress, SourceProgress};
+pub use api::admin::{LeaveError, TransferError, Wish};
+pub use api::client::{Client, ClientError, ClientWrite};
+pub use api::group::{Group, StateDigest};
+pub use api::machine::Querying;
+pub use api::map::{Exchange, Map};
+pub use api::metrics::Metrics;
+pub use api::network::{BuildError, Network, NetworkBuilder};
+pub use api::open::{GroupBuilder, OpenError};
+pub use api::read::{Read, Reading};
+pub use api::when::{When, WhenClosed};
+pub use api::write::{Committed, Write, WriteError};
+pub use base::name::{ClientId, NameError, RequestName};
+pub use base::position::{Position, PositionError};
+pub use base::ticket::{Ticket, TicketError};
+pub use model::changes::{Change, Changes, ChangesError, Since};
+pub use model::checkpoints;
+pub use model::checkpoints::{CheckpointError, Checkpoints};
+pub use model::event::{Events, EventsClosed, EventsLagged};
+pub use model::peers::{LinkState, PeerStatus};
+pub use model::progress::{SessionPhase, SessionProgress, SourceProgress};
+pub use model::query::ReadError;
+pub use model::range::{KeyRange, Page};
+pub use model::recovery::RecoveryReport;
+pub use model::snapshot::{MapIter, Snapshot};
+pub use model::stall::{Standstill, StandstillCause};
+pub use model::status::GroupStatus;
 pub use quorate_core::{
     CheckpointPolicy, CloseCode, Configuration, Cursor, Digest, Doubt, Event, Form, GenesisId,
     GroupEvent, GroupId, GroupKey, GroupProfile, Incarnation, Index, Member, NetworkId, PeerId,
@@ -200,14 +186,3 @@ pub use quorate_state::{
     ApplyContext, Collections, ItemError, ItemId, OpaqueMachine, Sequence, SequenceError,
     StateMachine, Table, View,
 };
-pub use range::{KeyRange, Page};
-pub use read::{Read, ReadError, Reading};
-pub use recovery::RecoveryReport;
-pub use sight::{LinkState, PeerStatus};
-pub use snapshot::{MapIter, Snapshot};
-pub use standstill::{Standstill, StandstillCause};
-pub use status::GroupStatus;
-pub use ticket::{Ticket, TicketError};
-pub use when::{When, WhenClosed};
-pub use wish::{LeaveError, TransferError, Wish};
-pub use write::{Committed, Write, WriteError};

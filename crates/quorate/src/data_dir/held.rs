@@ -13,7 +13,7 @@ use std::{
 use quorate_core::GenesisId;
 
 use super::{CHECKPOINTS, DataDirError, DirLock, LOCK, identity::Identity, is_in_use, try_lock};
-use crate::position::parse_genesis;
+use crate::base::position::parse_genesis;
 
 /// What the lock of a held directory says behind the number of the process.
 const BY_HAND: &str = " by hand";

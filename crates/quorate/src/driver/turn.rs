@@ -16,21 +16,19 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     Driver, Waiter,
-    clock::Clock,
-    errands::Errands,
-    founder,
-    history::Pending,
-    host::Host,
-    keeper::{Keeper, Wishes},
-    request::{FeedRequest, ReadRequest, Request, WriteRequest, concerns},
+    checkpoint::task::{Keeper, Wishes},
+    discovery::bootstrap_lock,
+    group::{change_log::Pending, host::Host, jobs::Errands},
     take_kept, trace,
 };
 use crate::{
-    event::EventsTap,
-    group::Seat,
+    base::{clock::Clock, name::RequestName},
     limits::{TURN_ROUNDS, TURN_STATE},
-    meter::CheckpointMeter,
-    name::RequestName,
+    mailbox::{
+        group_shared::Seat,
+        request::{FeedRequest, ReadRequest, Request, WriteRequest, concerns},
+    },
+    model::{event::EventsTap, meter::CheckpointMeter},
 };
 
 impl Driver {
@@ -532,7 +530,7 @@ impl Driver {
         if let (Form::Auto { locked: true }, Some(finding)) = (open.form, &self.finding)
             && let Some((rendezvous, ..)) = &finding.place
         {
-            founder::seek(rendezvous, &self.hall, &seat);
+            bootstrap_lock::seek(rendezvous, &self.hall, &seat);
         }
         self.hosts.insert(group, host);
         self.step(now, Input::Open(open));

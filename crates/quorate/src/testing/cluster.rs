@@ -9,13 +9,17 @@ use tokio::sync::oneshot;
 
 use super::directory::Directory;
 use crate::{
-    event::{Events, EventsClosed},
-    group::{Group, StateDigest},
-    network::{BuildError, Network},
-    open::OpenError,
-    read::ReadError,
-    status::GroupStatus,
-    when::WhenClosed,
+    api::{
+        group::{Group, StateDigest},
+        network::{BuildError, Network},
+        open::OpenError,
+        when::WhenClosed,
+    },
+    model::{
+        event::{Events, EventsClosed},
+        query::ReadError,
+        status::GroupStatus,
+    },
 };
 
 /// Peers of one group in one process, each with its own endpoint on 127.0.0.1, or all of them at

@@ -1,0 +1,8 @@
+//! Value types and utilities that know nothing of groups or the driver.
+
+pub(crate) mod broadcast;
+pub(crate) mod clock;
+pub(crate) mod name;
+pub(crate) mod position;
+pub(crate) mod replacement;
+pub(crate) mod ticket;

@@ -1,0 +1,509 @@
+//! Data directories: where a peer keeps its log, and who it is, across its lives.
+//!
+//! ```text
+//! DIR/identity-a, identity-b   network and secret key (see `identity`)
+//! DIR/peers                    where peers of other machines were (see `address_book`)
+//! DIR/lock                     locked by the process that uses the directory
+//! DIR/ballast                  room for compaction on a full volume (see `volume`)
+//! DIR/log/                     the superblock's two copies, and the segments of the log
+//! DIR/checkpoints/             a vault for each history (see `quorate_vault`)
+//! DIR/staging/                 what has come of a catch-up that is under way
+//! ```
+//!
+//! One directory is one peer of one network. It is opened under an exclusive lock, and what is not
+//! what it should be (another network's, a newer version's, somebody else's files, both copies of
+//! the identity gone) is refused as it is: nothing is deleted, and nothing starts fresh where
+//! something was. Only a directory that is not there yet, or is empty, begins a new peer.
+//!
+//! While one begins, a crash may come between any two files. So the second copy of the identity is
+//! written last, when the log has begun: a directory with two of them, or with checkpoints, is
+//! *lived in*, and one that has no log, or a log without a superblock, has lost it.
+//!
+//! Copying the directory of a peer that runs, or that will run again, makes two peers of one
+//! memory: forbidden. It is noticed when the two boots meet (see `quorate_core`'s `boot`); then the
+//! one that did not come first ends its life, and starts the next time as a new member.
+
+mod address_book;
+mod files;
+mod gaps;
+mod held;
+mod identity;
+mod inspection;
+mod io;
+mod stray;
+pub(crate) mod volume;
+
+use std::{
+    fs::{self, File, OpenOptions, TryLockError},
+    io::{ErrorKind, Read, Seek, Write},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use quorate_core::{Cursor, GroupId, PeerId};
+use quorate_store::{LogGap, Opened, StoreOptions, recover_with_checkpoints, superblock};
+use tokio::{runtime::Handle, time::Instant};
+
+use crate::limits::IDENTITY_TIME;
+use identity::Identity;
+use volume::Volume;
+
+pub(crate) use address_book::AddressBook;
+pub(crate) use files::RealFiles;
+pub use held::{Held, hold, is_held, vaults};
+pub use quorate_store::RecoveryError;
+
+pub use quorate_store::{Inspection as LogInspection, Position as LogPosition};
+
+pub use inspection::{Damage, GroupFound, Inspection, SegmentFound, Torn, inspect};
+
+/// The log's directory within a data directory.
+const LOG: &str = "log";
+
+/// The directory of checkpoints within a data directory.
+pub(crate) const CHECKPOINTS: &str = "checkpoints";
+
+/// The directory of what comes of catch-ups within a data directory.
+pub(crate) const STAGING: &str = "staging";
+
+/// The file that is locked.
+const LOCK: &str = "lock";
+
+/// Between two looks whether another process has let go of a directory.
+const LOCK_LOOK: Duration = Duration::from_millis(20);
+
+/// A data directory cannot be used; nothing in it was changed, and nothing was deleted.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum DataDirError {
+    /// Another process uses it, or another peer of this one.
+    #[error("{} is in use{}", path.display(), by(*holder))]
+    Locked {
+        /// The directory.
+        path: PathBuf,
+        /// The process, by its own account.
+        holder: Option<u32>,
+    },
+    /// It belongs to a peer of another network.
+    #[error("{} belongs to network {found:?}, not to {wanted:?}", path.display())]
+    OtherNetwork {
+        /// The directory.
+        path: PathBuf,
+        /// The network that it is of.
+        found: String,
+        /// The network that was asked for.
+        wanted: String,
+    },
+    /// It belongs to a peer with another key than the one that was set.
+    #[error("{} belongs to peer {}, not to {}", path.display(), found.short(), wanted.short())]
+    OtherPeer {
+        /// The directory.
+        path: PathBuf,
+        /// Whose it is.
+        found: PeerId,
+        /// Whose it was to be.
+        wanted: PeerId,
+    },
+    /// It has none of a data directory's files, and is not empty where a new peer was to begin.
+    #[error("{} is no data directory of quorate", path.display())]
+    Foreign {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// It was written by a newer version.
+    #[error("{} has format {found}: this version knows {known}", path.display())]
+    Format {
+        /// The file.
+        path: PathBuf,
+        /// Its format.
+        found: u32,
+        /// The newest one that this version knows.
+        known: u32,
+    },
+    /// A file without which the peer is nobody is damaged or gone.
+    #[error("{} is damaged: {what}", path.display())]
+    Damaged {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        what: &'static str,
+    },
+    /// The operating system refused something.
+    #[error("cannot {doing} {}", path.display())]
+    Io {
+        /// The file or directory.
+        path: PathBuf,
+        /// What was to be done.
+        doing: &'static str,
+        /// Why not.
+        #[source]
+        source: std::io::Error,
+    },
+    /// The log in it cannot be read just now.
+    #[error("the log in {} cannot be used", path.display())]
+    Log {
+        /// The log's directory.
+        path: PathBuf,
+        /// Why not.
+        #[source]
+        source: RecoveryError,
+    },
+}
+
+fn by(holder: Option<u32>) -> String {
+    holder.map_or_else(String::new, |pid| format!(" by process {pid}"))
+}
+
+impl DataDirError {
+    pub(crate) fn io(path: &Path, doing: &'static str, source: std::io::Error) -> Self {
+        let path = path.to_owned();
+        Self::Io {
+            path,
+            doing,
+            source,
+        }
+    }
+}
+
+/// A data directory that this process uses alone.
+#[derive(Debug)]
+pub(crate) struct DataDir {
+    path: PathBuf,
+    identity: Identity,
+    /// Whether a peer has lived in it, and not only begun to.
+    lived_in: bool,
+    lock: DirLock,
+}
+
+/// A log that has been recovered, with everything that is needed to run it.
+#[derive(Debug)]
+pub(crate) struct RecoveredLog {
+    pub(crate) opened: Opened,
+    pub(crate) files: RealFiles,
+    pub(crate) volume: Volume,
+    pub(crate) lock: DirLock,
+    /// The groups whose damaged log now starts after a checkpoint, with its cursor.
+    pub(crate) repaired: Vec<(GroupId, Cursor)>,
+}
+
+/// Locked as long as it lives.
+#[derive(Debug)]
+pub(crate) struct DirLock {
+    _file: File,
+    log: Option<File>,
+}
+
+impl DataDir {
+    /// Opens the data directory of a peer of `network`, or makes one with `secret`.
+    ///
+    /// Waits a moment for a process that is about to let go of it.
+    pub(crate) async fn open(
+        path: &Path,
+        network: &str,
+        secret: impl FnOnce() -> [u8; 32],
+    ) -> Result<Self, DataDirError> {
+        refuse_foreign(path)?;
+        io::make_directory(path).map_err(|error| DataDirError::io(path, "make", error))?;
+        let lock = lock(path).await?;
+        let mut lived_in = false;
+        let identity = match Identity::read(path)? {
+            Some((identity, bad)) => {
+                if !identity.is_of(network) {
+                    return Err(DataDirError::OtherNetwork {
+                        path: path.to_owned(),
+                        found: identity.network().to_owned(),
+                        wanted: network.to_owned(),
+                    });
+                }
+                lived_in = is_lived_in(path, bad);
+                let log = path.join(LOG);
+                if !has_no_log(path)? {
+                    // What has only begun gets its second copy when the log is there.
+                    if let Some(copy) = bad.filter(|_| lived_in) {
+                        mend(path, &identity, copy);
+                    }
+                } else if lived_in {
+                    return Err(DataDirError::Damaged {
+                        path: log,
+                        what: "the log that was in it is gone",
+                    });
+                } else {
+                    io::make_directory(&log)
+                        .map_err(|error| DataDirError::io(&log, "make", error))?;
+                }
+                identity
+            }
+            None => begin(path, Identity::new(network, secret()))?,
+        };
+        let path = path.to_owned();
+        Ok(Self {
+            path,
+            identity,
+            lived_in,
+            lock,
+        })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the key of the peer whose directory it is.
+    pub(crate) fn secret(&self) -> [u8; 32] {
+        self.identity.secret()
+    }
+
+    /// Refuses a directory that is not of `wanted`.
+    pub(crate) fn check_peer(&self, wanted: PeerId) -> Result<(), DataDirError> {
+        let found = self.identity.peer();
+        if found == wanted {
+            return Ok(());
+        }
+        let path = self.path.clone();
+        Err(DataDirError::OtherPeer {
+            path,
+            found,
+            wanted,
+        })
+    }
+
+    /// Starts the log: reads and mends it. Blocks as long as that takes, so it must run on a
+    /// blocking thread of `runtime`.
+    pub(crate) fn recover(
+        mut self,
+        mut options: StoreOptions,
+        runtime: &Handle,
+    ) -> Result<RecoveredLog, DataDirError> {
+        self.lock.log = lock_log(&self.path)?;
+        let path = self.path.join(LOG);
+        let files = RealFiles::new(path.clone());
+        let mut files = files.map_err(|error| DataDirError::io(&path, "open", error))?;
+        options.lived_in = self.lived_in;
+        let mut volume = Volume::open(&self.path);
+        if let Some(free) = volume.check() {
+            options.segment_bytes = quorate_store::limits::segment_bytes(free);
+        }
+        let mut repaired = Vec::new();
+        let mut find = |gap: &LogGap<'_>| {
+            let checkpoint = runtime.block_on(gaps::find_checkpoint(&self.path, gap))?;
+            repaired.push((gap.group, checkpoint.cursor));
+            Some(checkpoint)
+        };
+        let opened = recover_with_checkpoints(options, |request| files.execute(request), &mut find);
+        let opened = opened.map_err(|source| unusable(path, source, &mut files))?;
+        if opened.report.fresh {
+            self.identity.write(&self.path, 1)?;
+        } else if !self.lived_in {
+            mend(&self.path, &self.identity, 1);
+        }
+        Ok(RecoveredLog {
+            opened,
+            files,
+            volume,
+            lock: self.lock,
+            repaired,
+        })
+    }
+}
+
+/// Says why a log could not be started: by the file and the system's own words, if it was a file.
+fn unusable(path: PathBuf, source: RecoveryError, files: &mut RealFiles) -> DataDirError {
+    let failure = match source {
+        RecoveryError::File(kind) => files.take_failure(kind),
+        _ => None,
+    };
+    match failure {
+        Some((file, error)) => DataDirError::io(&file, "use", error),
+        None => DataDirError::Log { path, source },
+    }
+}
+
+/// Tells whether some process uses the data directory; false if it is not there.
+///
+/// It may be used, or not any more, a moment later.
+pub fn is_in_use(path: &Path) -> bool {
+    let file = OpenOptions::new().read(true).open(path.join(LOCK));
+    file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
+/// Tells whether a peer's identity and log are still in its data directory. What cannot be looked
+/// at just now may be there.
+pub(crate) fn is_home_of(path: &Path, peer: PeerId) -> bool {
+    match fs::metadata(path) {
+        Ok(found) if found.is_dir() => {}
+        Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return true;
+        }
+        _ => return false,
+    }
+    let lives = match Identity::read(path) {
+        Ok(found) => found.is_some_and(|(identity, _)| identity.peer() == peer),
+        Err(_) => true,
+    };
+    lives && !matches!(has_no_log(path), Ok(true))
+}
+
+/// Tells whether no log has begun in a data directory.
+fn has_no_log(path: &Path) -> Result<bool, DataDirError> {
+    let log = path.join(LOG);
+    let failed = |error| DataDirError::io(&log, "read", error);
+    let entries = match fs::read_dir(&log) {
+        Ok(entries) => entries,
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Ok(true);
+        }
+        Err(error) => return Err(failed(error)),
+    };
+    for entry in entries {
+        let name = entry.map_err(failed)?.file_name();
+        // The root of a file system has something else in it.
+        let name = name.to_str().unwrap_or_default();
+        if name.starts_with("log-") || name.starts_with("superblock-") {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Writes a copy of the identity anew, since it was bad. Where that cannot be done just now, the
+/// next start tries again: the other copy has it all.
+fn mend(path: &Path, identity: &Identity, copy: usize) {
+    let file = path.join(identity::NAMES[copy]);
+    let written = identity.write(path, copy).err();
+    tracing::warn!(
+        target: "quorate::disk",
+        file = %file.display(),
+        error = written.as_ref().map(tracing::field::display),
+        "a copy of the identity was bad and is written anew"
+    );
+}
+
+/// Refuses a directory with something in it that is not ours, before anything is put there.
+fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
+    let entries = match fs::read_dir(path) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(error) => return Err(DataDirError::io(path, "read", error)),
+    };
+    let (mut known, mut foreign) = (false, false);
+    for entry in entries {
+        let entry = entry.map_err(|error| DataDirError::io(path, "read", error))?;
+        let name = entry.file_name();
+        if stray::is_stray(&name) {
+            continue;
+        }
+        let drafted = |name: &str| name.strip_suffix(io::DRAFT).unwrap_or(name).to_owned();
+        let name = name.to_str().map(drafted).unwrap_or_default();
+        let identifies = identity::NAMES.contains(&&*name);
+        known |= identifies;
+        foreign |=
+            !identifies && ![LOCK, LOG, CHECKPOINTS, STAGING, volume::BALLAST].contains(&&*name);
+    }
+    // Beside an identity, or a log that has lost it, there may be what people have put there.
+    let begun = || path.join(LOG).join(superblock::NAMES[0]).exists();
+    if foreign && !known && !begun() {
+        let path = path.to_owned();
+        return Err(DataDirError::Foreign { path });
+    }
+    Ok(())
+}
+
+/// Puts a new peer's identity into a directory, unless there was one before.
+fn begin(path: &Path, identity: Identity) -> Result<Identity, DataDirError> {
+    let log = path.join(LOG);
+    io::make_directory(&log).map_err(|error| DataDirError::io(&log, "make", error))?;
+    refuse_nameless(path)?;
+    identity.write(path, 0)?;
+    Ok(identity)
+}
+
+/// Refuses a directory without an identity that has what only a peer leaves there.
+fn refuse_nameless(path: &Path) -> Result<(), DataDirError> {
+    let what = if !has_no_log(path)? {
+        "it is gone, and there is a log"
+    } else if has_checkpoints(path) {
+        "it is gone, and there are checkpoints"
+    } else {
+        return Ok(());
+    };
+    let path = path.join(identity::NAMES[0]);
+    Err(DataDirError::Damaged { path, what })
+}
+
+/// Tells whether a peer has lived in a directory whose copy `bad` of the identity is bad or
+/// missing: one that was being made has the first copy, and neither the second nor checkpoints.
+fn is_lived_in(path: &Path, bad: Option<usize>) -> bool {
+    bad != Some(1) || has_checkpoints(path)
+}
+
+/// Tells whether there are checkpoints of a group in a data directory.
+fn has_checkpoints(path: &Path) -> bool {
+    vaults(path).is_ok_and(|kept| !kept.is_empty())
+}
+
+/// Locks a directory; waits a moment for whoever is about to let go of it.
+async fn lock(path: &Path) -> Result<DirLock, DataDirError> {
+    let until = Instant::now() + IDENTITY_TIME;
+    loop {
+        match try_lock(path, "") {
+            Err(DataDirError::Locked { .. }) if Instant::now() < until => {
+                tokio::time::sleep(LOCK_LOOK).await;
+            }
+            locked => return locked,
+        }
+    }
+}
+
+/// Locks the directory of the log as well, where the system can: people remove files that are
+/// called `lock` and seem to be stale, and two peers in one log would ruin it.
+fn lock_log(path: &Path) -> Result<Option<File>, DataDirError> {
+    let Ok(log) = File::open(path.join(LOG)) else {
+        return Ok(None);
+    };
+    match log.try_lock() {
+        Ok(()) => Ok(Some(log)),
+        Err(TryLockError::WouldBlock) => Err(DataDirError::Locked {
+            path: path.to_owned(),
+            holder: None,
+        }),
+        Err(TryLockError::Error(_)) => Ok(None),
+    }
+}
+
+/// Locks a directory, and leaves the number of this process in it with `how` behind that.
+fn try_lock(path: &Path, how: &str) -> Result<DirLock, DataDirError> {
+    let name = path.join(LOCK);
+    let failed = |doing: &'static str| {
+        let name = name.clone();
+        move |error| DataDirError::io(&name, doing, error)
+    };
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).create(true).truncate(false);
+    let mut file = io::private(&mut options)
+        .open(&name)
+        .map_err(failed("open"))?;
+    match file.try_lock() {
+        Ok(()) => {}
+        Err(TryLockError::WouldBlock) => {
+            let mut text = String::new();
+            // For people only: it may be just being written.
+            (&file).take(32).read_to_string(&mut text).unwrap_or(0);
+            return Err(DataDirError::Locked {
+                path: path.to_owned(),
+                holder: text
+                    .split_whitespace()
+                    .next()
+                    .and_then(|pid| pid.parse().ok()),
+            });
+        }
+        Err(TryLockError::Error(error)) => return Err(failed("lock")(error)),
+    }
+    // For people only, who can do without it on a disk that is full.
+    let told = file.set_len(0).and_then(|()| file.rewind());
+    let told = told.and_then(|()| writeln!(file, "{}{how}", std::process::id()));
+    told.unwrap_or_default();
+    Ok(DirLock {
+        _file: file,
+        log: None,
+    })
+}

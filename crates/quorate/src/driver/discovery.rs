@@ -1,0 +1,214 @@
+//! Finding others, and being found: the transport's events, and what is seen in the rendezvous
+//! directory.
+
+pub(crate) mod bootstrap_guard;
+pub(crate) mod bootstrap_lock;
+pub(crate) mod peer_exchange;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use quorate_core::{Input, LinkId, Member, Now, PeerId};
+use quorate_net::{
+    Address, Carrier, Transport,
+    rendezvous::{Card, Registration, Rendezvous, Sighting, Sightings},
+};
+
+use self::peer_exchange::Whereabouts;
+use super::{Driver, trace};
+use crate::{
+    base::clock::Clock,
+    limits::{KNOWN_ADDRESSES, TURN_EVENTS},
+    mailbox::{request::Request, shared::Hall},
+};
+
+/// How a peer finds others, and is found.
+#[derive(Debug)]
+pub(crate) struct Finding {
+    pub(crate) sightings: Sightings,
+    /// The directory where they meet, and what keeps this peer's card in it; none at a switchboard.
+    pub(crate) place: Option<(Rendezvous, Registration, Card)>,
+}
+
+impl Driver {
+    pub(super) fn take_events(&mut self, now: Now) {
+        let mut next = self.first.take().or_else(|| self.events.try_recv());
+        for _ in 0..TURN_EVENTS {
+            let Some(event) = next else {
+                return;
+            };
+            self.take_event(now, event);
+            next = self.events.try_recv();
+        }
+        self.first = next;
+    }
+
+    fn take_event(&mut self, now: Now, event: quorate_net::Event) {
+        match &event {
+            quorate_net::Event::LinkUp { link, peer, .. } => self.acquaintances.up(*link, *peer),
+            quorate_net::Event::LinkDown { link, .. } => {
+                if let Some(peer) = self.acquaintances.down(*link) {
+                    self.forget(now, peer);
+                }
+                self.renew_card();
+            }
+            quorate_net::Event::DialFailed { peer, error } => {
+                trace::dial_failed(*peer, error);
+                self.dial_failed(now, *peer);
+                self.renew_card();
+            }
+            _ => {}
+        }
+        match event {
+            quorate_net::Event::Introduced { link, peers } => self.hear(now, link, peers),
+            event => self.step(now, input_of(event, &self.named)),
+        }
+    }
+
+    /// Tells the others of this machine where this peer is, if that has changed: links end when a
+    /// machine goes to another network, and who dials needs the new address.
+    fn renew_card(&mut self) {
+        let finding = self.finding.as_mut();
+        let Some((_, registration, card)) = finding.and_then(|it| it.place.as_mut()) else {
+            return;
+        };
+        let addresses = self.carrier.addresses();
+        let same = addresses.len() == card.addresses.len()
+            && addresses.iter().all(|one| card.addresses.contains(one));
+        if same || addresses.is_empty() {
+            return;
+        }
+        let mut new = card.clone();
+        new.addresses = addresses;
+        match registration.update(&new) {
+            Ok(()) => *card = new,
+            Err(error) => {
+                tracing::warn!(target: "quorate::net", %error, "a new address is not told yet");
+            }
+        }
+    }
+
+    /// Takes note that a peer could not be reached, and may forget it.
+    fn dial_failed(&mut self, now: Now, peer: PeerId) {
+        let mut groups = self.hosts.keys().filter_map(|group| self.peer.view(*group));
+        let is_peer = |member: &Member| member.peer == peer;
+        let is_member = groups.any(|view| view.configuration.members().iter().any(is_peer));
+        if self.acquaintances.failed(peer, is_member) {
+            self.forget(now, peer);
+        }
+    }
+
+    /// Forgets where a peer can be reached.
+    fn forget(&mut self, now: Now, peer: PeerId) {
+        self.addresses.remove(&peer);
+        self.sight.lost(peer, Clock::date(now));
+        self.step(now, Input::Lost(peer));
+    }
+
+    /// Takes note of where peers can be reached, and passes on what is to be.
+    fn hear(&mut self, now: Now, link: LinkId, peers: Vec<Whereabouts>) {
+        let (me, addresses) = (self.hall.peer, &self.addresses);
+        let knows = |peer| addresses.contains_key(&peer);
+        let news = self.acquaintances.hear(link, me, peers, knows);
+        if let Some((peer, links)) = news.pass_on {
+            let list = [peer];
+            for link in links {
+                self.carrier.introduce(link, &list);
+            }
+        }
+        let found = news.found.map(|(peer, addresses)| {
+            self.addresses.insert(peer, addresses);
+            peer
+        });
+        let told = news.told.into_iter().map(|(peer, addresses)| {
+            add_addresses(&mut self.addresses, peer, addresses);
+            peer
+        });
+        for peer in found.into_iter().chain(told).collect::<Vec<_>>() {
+            self.sight.found(peer, Clock::date(now));
+            self.step(now, Input::Found(peer));
+        }
+    }
+
+    pub(super) fn take_sighting(&mut self, now: Now) {
+        match self.sighted.take() {
+            Some(Sighting::Found(found)) => {
+                self.acquaintances.sighted(found.peer);
+                self.addresses.insert(found.peer, found.card.addresses);
+                self.sight.found(found.peer, Clock::date(now));
+                self.step(now, Input::Found(found.peer));
+            }
+            Some(Sighting::Lost(peer)) if self.acquaintances.lost(peer) => self.forget(now, peer),
+            _ => {}
+        }
+    }
+}
+
+/// Adds to where a peer may be, the latest account first. What was known is still tried: whoever
+/// tells may err, or lie.
+pub(super) fn add_addresses(
+    known: &mut BTreeMap<PeerId, Vec<Address>>,
+    peer: PeerId,
+    mut latest: Vec<Address>,
+) {
+    let known = known.entry(peer).or_default();
+    latest.truncate(KNOWN_ADDRESSES / 2);
+    known.retain(|address| !latest.contains(address));
+    latest.append(known);
+    latest.truncate(KNOWN_ADDRESSES);
+    *known = latest;
+}
+
+/// Begins to wait for the end of the endpoint, if there is one, and tells the driver of it.
+///
+/// Without this a peer would stand still for good: nobody can reach it, and none of its dials comes
+/// through.
+pub(super) fn watch_endpoint(carrier: &Carrier, hall: &Arc<Hall>) {
+    let Some(closed) = carrier.transport().map(Transport::closed) else {
+        return;
+    };
+    let hall = Arc::clone(hall);
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            // It is never given a permit: it ends by being closed. What closes then was to.
+            _ = hall.finished.acquire() => {}
+            // A driver that is stopping does not want to know.
+            why = closed => drop(hall.door.enter(Request::EndpointClosed { why })),
+        }
+    });
+}
+
+/// Waits until a peer is seen, or is not any more.
+pub(super) async fn next_sighting(finding: Option<&mut Finding>) -> Sighting {
+    if let Some(finding) = finding
+        && let Some(sighting) = finding.sightings.recv().await
+    {
+        return sighting;
+    }
+    std::future::pending().await
+}
+
+fn input_of(event: quorate_net::Event, named: &BTreeSet<PeerId>) -> Input {
+    match event {
+        quorate_net::Event::LinkUp {
+            link,
+            peer,
+            dialed,
+            near,
+            exporter,
+        } => Input::LinkUp {
+            link,
+            peer,
+            dialed,
+            invited: near || named.contains(&peer),
+            exporter,
+        },
+        quorate_net::Event::Frame { link, lane, bytes } => Input::Frame { link, lane, bytes },
+        quorate_net::Event::LinkDown { link, code, .. } => Input::LinkDown { link, code },
+        quorate_net::Event::DialFailed { peer, .. } => Input::DialFailed(peer),
+        _ => Input::Wake,
+    }
+}

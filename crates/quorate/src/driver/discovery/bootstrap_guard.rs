@@ -1,0 +1,82 @@
+//! Reminding the peers of this machine of the histories in this peer's data directory.
+//!
+//! Only a history with commands is worth it: one without gives way to any other that it meets. The
+//! reminder comes before the first command is written. A peer that dies in between leaves one of a
+//! history without commands, and takes it back at its next start. It is one small file for each
+//! group that this peer opens, written by the driver itself, as cards are.
+
+use quorate_core::{Body, Cursor, DiskOp, DiskWrite, Entry, GenesisId, GroupId};
+
+use crate::driver::Driver;
+
+impl Driver {
+    /// Looks whether a write brings the first commands of a history to the data directory, or drops
+    /// a history from it.
+    pub(in crate::driver) fn note_history(&mut self, op: &DiskOp) {
+        // For peers in memory this would be looked at with each write.
+        if self.hall.data_dir().is_none() {
+            return;
+        }
+        let known = self.reminded.get(&op.group);
+        let history = match &op.write {
+            DiskWrite::Append { entries, .. }
+                if known.is_none() && entries.iter().any(is_command) =>
+            {
+                self.history_of(op.group)
+            }
+            DiskWrite::Base { base, genesis, .. } if *base != Cursor::ZERO => Some(*genesis),
+            // It has no user commands: should a crash bring it back, it dissolves once more.
+            DiskWrite::Refuse(genesis) | DiskWrite::Dissolve { genesis, .. }
+                if known == Some(genesis) =>
+            {
+                None
+            }
+            _ => return,
+        };
+        if history.as_ref() != known {
+            self.remind(op.group, history);
+        }
+    }
+
+    /// Reminds of the history that the data directory had of a group when that was opened, or
+    /// forgets it if it had none with commands.
+    pub(in crate::driver) fn note_found(&mut self, group: GroupId) {
+        let view = self.peer.view(group);
+        let used = view.is_some_and(|view| {
+            view.base != Cursor::ZERO || view.entries.iter_from(0).any(is_command)
+        });
+        let history = self.history_of(group).filter(|_| used);
+        if history.is_some() || !self.reminded.contains_key(&group) {
+            self.remind(group, history);
+        }
+    }
+
+    /// Reminds of a history here; nothing if there is none, or this peer has left it.
+    pub(in crate::driver) fn remind(&mut self, group: GroupId, history: Option<GenesisId>) {
+        let place = self.finding.as_ref().and_then(|it| it.place.as_ref());
+        let (Some(directory), Some((_, registration, _))) = (self.hall.data_dir(), place) else {
+            return;
+        };
+        let left = self.peer.view(group).is_some_and(|view| view.has_left());
+        let history = history.filter(|_| !left);
+        let done = match history {
+            Some(_) => registration.remind(group, directory),
+            None => registration.forget(group, directory),
+        };
+        if let Err(error) = done {
+            tracing::warn!(%error, "the others of this machine are not told what is kept here");
+        }
+        match history {
+            Some(history) => self.reminded.insert(group, history),
+            None => self.reminded.remove(&group),
+        };
+    }
+
+    fn history_of(&self, group: GroupId) -> Option<GenesisId> {
+        self.peer.view(group).and_then(|view| view.genesis)
+    }
+}
+
+fn is_command(entry: &Entry) -> bool {
+    matches!(entry.body, Body::Command(_) | Body::Named(_))
+}

@@ -1,0 +1,287 @@
+//! Who may found a group on this machine: waiting for the lock that picks one.
+//!
+//! Of all peers that open a group without saying how it comes to be, the holder of a lock in the
+//! rendezvous directory may found it. The lock goes with the process that holds it, however that
+//! ends, and the next one who looks gets it. Looking costs one attempt to lock a file, in a thread
+//! for work that blocks; waiting for the lock in such a thread would cost the thread, and would
+//! keep the runtime from ending.
+//!
+//! Whoever has a history does not look any more: it founds nothing.
+//!
+//! That nobody in sight has one is not enough. A peer that is stopped comes back with what its data
+//! directory has, and two histories with commands never become one. So such peers leave reminders
+//! (see `reminders`), and the holder reads them. If another directory is still there, it gives the
+//! lock back, says so, and looks again: its peer may come up, or the directory may go. The peer
+//! of that directory may need the lock meanwhile, if its history came to nothing.
+//!
+//! If the directory is removed, its locks go too, and the next one who looks gets a new one beside
+//! the old holder. But a holder looks around for half a second before it founds, and the living put
+//! their cards back a tenth of a second after there can be a directory again; half a second after
+//! it was removed, if that was only just now. What remains open: if none of them is found or
+//! answers in time, a second group is founded. The two meet later, and an empty one is given up.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use quorate_core::GroupId;
+use quorate_net::rendezvous::{FounderLock, Reminder, Rendezvous};
+use tokio::{sync::watch, task::spawn_blocking, time::timeout};
+
+use crate::{
+    data_dir,
+    mailbox::{group_shared::Seat, request::Request, shared::Hall},
+    model::{peers::PeerStatus, status::GroupStatus},
+};
+
+/// Between two looks whether the lock is free: as often as peers are looked for.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// Begins to look for the right to found a group; tells the driver when this peer has it.
+pub(in crate::driver) fn seek(rendezvous: &Rendezvous, hall: &Arc<Hall>, seat: &Seat) {
+    let (group, status) = (seat.group, seat.status.clone());
+    let (rendezvous, hall) = (rendezvous.clone(), Arc::clone(hall));
+    tokio::spawn(async move {
+        // If the driver has stopped, nobody wants to know.
+        let tell = |of| drop(hall.door.enter(Request::Reminded { group, of }));
+        let home = hall.data_dir().map(Path::to_owned);
+        if let Some(lock) = wait(rendezvous, (group, home), status, tell).await {
+            // If the driver has stopped, the lock is free again.
+            drop(hall.door.enter(Request::Founder { group, lock }));
+        }
+    });
+}
+
+/// Waits for the lock, and until no other data directory has a history of the group, of which it
+/// tells; nothing once the lock is not needed any more.
+async fn wait(
+    rendezvous: Rendezvous,
+    (group, home): (GroupId, Option<PathBuf>),
+    mut status: watch::Receiver<GroupStatus>,
+    tell: impl Fn(Option<Reminder>),
+) -> Option<FounderLock> {
+    let me = status.borrow().peer;
+    let mut told = None;
+    loop {
+        let looking = rendezvous.clone();
+        match spawn_blocking(move || looking.try_founder_lock(group)).await {
+            Ok(Ok(Some(lock))) => {
+                if !knows_all(&rendezvous, &mut status).await {
+                    return None;
+                }
+                let (reading, home) = (rendezvous.clone(), home.clone());
+                let own = home.map(|directory| Reminder {
+                    peer: me,
+                    directory,
+                });
+                let found = spawn_blocking(move || elsewhere(&reading, group, own.as_ref())).await;
+                let found = found.ok()?;
+                if found != told {
+                    tell(found.clone());
+                    told = found;
+                }
+                if told.is_none() {
+                    return Some(lock);
+                }
+            }
+            Ok(Ok(None)) => {}
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "the right to found a group cannot be asked for");
+            }
+            // The runtime is going down.
+            Err(_) => return None,
+        }
+        // An error is the end of the driver.
+        if timeout(LOOK, status.wait_for(over)).await.is_ok() {
+            return None;
+        }
+    }
+}
+
+/// Returns another data directory that has a history of the group; sweeps out reminders of those
+/// that are gone, or are somebody else's by now.
+fn elsewhere(rendezvous: &Rendezvous, group: GroupId, own: Option<&Reminder>) -> Option<Reminder> {
+    let found = rendezvous.reminders(group).unwrap_or_else(|error| {
+        tracing::warn!(%error, "what was founded on this machine cannot be looked up");
+        Vec::new()
+    });
+    // This peer's own history is in its own way nowhere. But one key may have had two directories.
+    let others = found.into_iter().filter(|it| Some(it) != own);
+    let mut others = others.filter(|it| {
+        let is_there = data_dir::is_home_of(&it.directory, it.peer);
+        if !is_there {
+            rendezvous.sweep_reminder(group, it);
+        }
+        is_there
+    });
+    others.next()
+}
+
+/// Tells whether the right to found a group is of no use any more.
+fn over(status: &GroupStatus) -> bool {
+    status.closed || status.left || status.genesis.is_some()
+}
+
+/// Waits until this peer knows of all that the directory lists; tells whether it may still found.
+///
+/// The lock is free as soon as its last holder has gone, and may be had before the directory was
+/// read for the first time. Whoever looked around then would see nobody, and found a second group.
+async fn knows_all(rendezvous: &Rendezvous, status: &mut watch::Receiver<GroupStatus>) -> bool {
+    loop {
+        let looking = rendezvous.clone();
+        let there = match spawn_blocking(move || looking.scan()).await {
+            Ok(Ok(there)) => there,
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "who is on this machine cannot be seen");
+                Vec::new()
+            }
+            Err(_) => return false,
+        };
+        let known = |status: &GroupStatus| {
+            there.iter().all(|found| {
+                let known = |other: &PeerStatus| other.peer == found.peer;
+                found.peer == status.peer || status.peers.iter().any(known)
+            })
+        };
+        if known(&status.borrow()) {
+            return true;
+        }
+        // Looked at anew: who was there may have gone before it was seen.
+        if timeout(LOOK, status.wait_for(over)).await.is_ok() {
+            return false;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, path::Path, time::Duration};
+
+    use quorate_core::{Form, GenesisId, NetworkId, PeerId};
+    use quorate_net::{iroh::SecretKey, rendezvous::Card};
+
+    use super::*;
+    use crate::data_dir::DataDir;
+
+    const GROUP: GroupId = GroupId([7; 16]);
+
+    fn status() -> watch::Sender<GroupStatus> {
+        let form = Form::Auto { locked: true };
+        watch::Sender::new(GroupStatus::new(PeerId([1; 32]), GROUP, form))
+    }
+
+    fn place() -> (tempfile::TempDir, Rendezvous) {
+        let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+        let place = tempfile::Builder::new().permissions(private).tempdir();
+        let place = place.unwrap();
+        let rendezvous = Rendezvous::open(Some(place.path()), NetworkId::from_name("shop"));
+        (place, rendezvous.unwrap())
+    }
+
+    #[tokio::test]
+    async fn the_lock_goes_on_when_its_holder_goes() {
+        let (_place, rendezvous) = place();
+        let status = status();
+        let wait = || {
+            wait(
+                rendezvous.clone(),
+                (GROUP, None),
+                status.subscribe(),
+                |_| {},
+            )
+        };
+        let held = wait().await.expect("nobody has it");
+        let mut next = Box::pin(wait());
+        // Several looks.
+        assert!(timeout(3 * LOOK, &mut next).await.is_err());
+        drop(held);
+        let passed = timeout(Duration::from_secs(60), next).await.unwrap();
+        assert!(passed.is_some());
+        let other = rendezvous.try_founder_lock(GROUP).unwrap();
+        assert!(other.is_none(), "one holder at a time");
+    }
+
+    #[tokio::test]
+    async fn whoever_has_a_history_or_is_closed_does_not_look_any_more() {
+        let (_place, rendezvous) = place();
+        let _held = rendezvous.try_founder_lock(GROUP).unwrap();
+        let ends: [fn(&mut GroupStatus); 2] = [
+            |status| status.genesis = Some(GenesisId([1; 16])),
+            |status| status.closed = true,
+        ];
+        for end in ends {
+            let status = status();
+            let waiting = wait(
+                rendezvous.clone(),
+                (GROUP, None),
+                status.subscribe(),
+                |_| {},
+            );
+            status.send_modify(end);
+            let waited = timeout(Duration::from_secs(60), waiting).await.unwrap();
+            assert!(waited.is_none());
+        }
+    }
+
+    /// Leaves a reminder of a history in a new data directory, whose peer is gone.
+    async fn reminded(rendezvous: &Rendezvous, directory: &Path) -> PeerId {
+        let made = DataDir::open(directory, "shop", || [5; 32]).await.unwrap();
+        fs::write(directory.join("log").join("log-0000000001"), "").unwrap();
+        let key = SecretKey::from_bytes(&made.secret());
+        let peer = PeerId(*key.public().as_bytes());
+        let card = rendezvous.register(peer, &Card::default()).unwrap();
+        card.remind(GROUP, directory).unwrap();
+        peer
+    }
+
+    #[tokio::test]
+    async fn nobody_founds_beside_a_data_directory_that_has_a_history_until_it_is_gone() {
+        let (place, rendezvous) = place();
+        let directory = place.path().join("data");
+        let peer = reminded(&rendezvous, &directory).await;
+        let (status, (tell, mut told)) = (status(), watch::channel(None));
+        let tell = |of| drop(tell.send_replace(of));
+        let waiting = wait(rendezvous.clone(), (GROUP, None), status.subscribe(), tell);
+        let removed = async {
+            let found = told.wait_for(Option::is_some).await.unwrap().clone();
+            let expected = Reminder {
+                peer,
+                directory: directory.clone(),
+            };
+            assert_eq!(found, Some(expected));
+            fs::remove_dir_all(&directory).unwrap();
+        };
+        let both = timeout(Duration::from_secs(60), async {
+            tokio::join!(waiting, removed)
+        });
+        let (lock, ()) = both.await.unwrap();
+        assert!(lock.is_some());
+        assert_eq!(*told.borrow(), None);
+        assert_eq!(rendezvous.reminders(GROUP).unwrap(), [], "swept out");
+    }
+
+    #[tokio::test]
+    async fn a_directory_is_in_the_way_of_others_and_only_while_it_is_its_peers() {
+        let (place, rendezvous) = place();
+        let directory = place.path().join("data");
+        let peer = reminded(&rendezvous, &directory).await;
+        let own = |directory: &Path| Reminder {
+            peer,
+            directory: directory.to_owned(),
+        };
+        let found = |own: &Reminder| elsewhere(&rendezvous, GROUP, Some(own));
+        assert_eq!(found(&own(&directory)), None);
+        // One key, with two directories.
+        assert!(found(&own(place.path())).is_some());
+        assert!(elsewhere(&rendezvous, GROUP, None).is_some());
+        assert_eq!(elsewhere(&rendezvous, GroupId([8; 16]), None), None);
+        // Another peer's by now.
+        let moved = place.path().join("moved");
+        fs::rename(&directory, &moved).unwrap();
+        drop(DataDir::open(&directory, "shop", || [6; 32]).await.unwrap());
+        fs::write(directory.join("log").join("log-0000000001"), "").unwrap();
+        assert_eq!(elsewhere(&rendezvous, GROUP, None), None);
+    }
+}

@@ -1,0 +1,380 @@
+//! Whom this peer tells where somebody else can be reached.
+//!
+//! Peers of one rendezvous directory see each other there, and nothing is told. Whoever came by a
+//! ticket or an address knows one peer, and only that one has a link to it: the rest of the group
+//! could not vote with it once that one is gone. So everybody says of itself where it can be
+//! reached, and passes on what others have said of themselves:
+//!
+//! | when | to whom | what |
+//! |---|---|---|
+//! | a peer has proven a group's key | that peer | where I am, and where my other peers are |
+//! | a peer says where it is itself | all my other peers | where it is |
+//!
+//! Nothing is passed on at second hand, so nothing circles; and nothing is told of one peer of this
+//! directory to another. What a peer says of itself replaces what was known. What it says of others
+//! is added, unless there is a link to them: who starts again elsewhere is found through those whom
+//! it has found. Somebody who was only told of and cannot be reached many times in a row is
+//! forgotten: memory peers come back under other keys, and would otherwise be dialed for ever. Not
+//! a member: two that were out of each other's reach for long may be the majority once they look
+//! again.
+//!
+//! What peers say of themselves is written into the address book, so that the next start knows it;
+//! whoever is in there is told of from the start.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::{LinkId, PeerId, limits::PEERS};
+use quorate_net::Address;
+
+use crate::{data_dir::AddressBook, limits::FORGET_DIALS};
+
+/// Where a peer can be reached.
+pub(in crate::driver) type Whereabouts = (PeerId, Vec<Address>);
+
+/// Who knows whom, as far as this peer is concerned.
+#[derive(Debug, Default)]
+pub(in crate::driver) struct Acquaintances {
+    /// Links that stand, and whether their peers have proven a group's key.
+    links: BTreeMap<LinkId, (PeerId, bool)>,
+    /// Where peers with a link say that they are.
+    said: BTreeMap<PeerId, Vec<Address>>,
+    /// Peers of this peer's directory.
+    sighted: BTreeSet<PeerId>,
+    /// Peers that are in it no more, and to which there is a link all the same.
+    missing: BTreeSet<PeerId>,
+    /// Peers that are known by being told of, and how often in a row they were not reached.
+    told: BTreeMap<PeerId, u32>,
+    book: AddressBook,
+}
+
+/// What follows from an introduction.
+#[derive(PartialEq, Eq, Debug, Default)]
+pub(in crate::driver) struct News {
+    /// Where a peer can be reached, in the place of what was known.
+    pub(in crate::driver) found: Option<Whereabouts>,
+    /// Where peers may be reached, too.
+    pub(in crate::driver) told: Vec<Whereabouts>,
+    /// What to pass on, and to whom.
+    pub(in crate::driver) pass_on: Option<(Whereabouts, Vec<LinkId>)>,
+}
+
+impl Acquaintances {
+    /// Begins with those whom the address book has, of whom the `named` ones are never forgotten.
+    pub(in crate::driver) fn new(book: AddressBook, named: &BTreeSet<PeerId>) -> Self {
+        let told = book.contacts().keys().filter(|peer| !named.contains(peer));
+        Self {
+            told: told.map(|peer| (*peer, 0)).collect(),
+            book,
+            ..Self::default()
+        }
+    }
+
+    /// Has the address book written if it has changed.
+    pub(in crate::driver) fn keep(&mut self) {
+        self.book.keep();
+    }
+
+    /// Waits until the address book is written.
+    pub(in crate::driver) async fn close(self) {
+        self.book.close().await;
+    }
+
+    /// A link to a peer stands.
+    pub(in crate::driver) fn up(&mut self, link: LinkId, peer: PeerId) {
+        self.links.insert(link, (peer, false));
+        if let Some(failed) = self.told.get_mut(&peer) {
+            *failed = 0;
+        }
+    }
+
+    /// A link is gone; returns its peer if that is to be forgotten now.
+    pub(in crate::driver) fn down(&mut self, link: LinkId) -> Option<PeerId> {
+        let (peer, _) = self.links.remove(&link)?;
+        if self.is_linked(peer) {
+            return None;
+        }
+        self.said.remove(&peer);
+        self.missing.take(&peer)
+    }
+
+    /// A peer is in the same directory.
+    pub(in crate::driver) fn sighted(&mut self, peer: PeerId) {
+        self.sighted.insert(peer);
+        self.missing.remove(&peer);
+        self.told.remove(&peer);
+        self.book.forget(peer);
+    }
+
+    /// A peer is not in the same directory any more; tells whether it is to be forgotten.
+    ///
+    /// Not while there is a link to it: then it lives, or did a moment ago, and it is the directory
+    /// that has lost its card.
+    pub(in crate::driver) fn lost(&mut self, peer: PeerId) -> bool {
+        self.sighted.remove(&peer);
+        let linked = self.is_linked(peer);
+        if linked {
+            self.missing.insert(peer);
+        }
+        !linked
+    }
+
+    /// The peer of a link has proven a group's key; returns what to tell it.
+    pub(in crate::driver) fn proven(&mut self, link: LinkId, me: Whereabouts) -> Vec<Whereabouts> {
+        let Some((peer, proven)) = self.links.get_mut(&link) else {
+            return Vec::new();
+        };
+        *proven = true;
+        let peer = *peer;
+        let sighted = self.sighted.contains(&peer);
+        let others = self
+            .said
+            .iter()
+            .filter(|(other, _)| **other != peer && !(sighted && self.sighted.contains(other)))
+            .map(|(other, addresses)| (*other, addresses.clone()));
+        let me = (!sighted).then_some(me);
+        me.into_iter().chain(others).collect()
+    }
+
+    /// The peer of a link says where peers can be reached; `knows` tells whose addresses this peer
+    /// has.
+    pub(in crate::driver) fn hear(
+        &mut self,
+        link: LinkId,
+        me: PeerId,
+        peers: Vec<Whereabouts>,
+        knows: impl Fn(PeerId) -> bool,
+    ) -> News {
+        let mut news = News::default();
+        let Some((by, true)) = self.links.get(&link).copied() else {
+            return news;
+        };
+        for (peer, addresses) in peers {
+            let first_hand = peer == by;
+            let sighted = self.sighted.contains(&peer);
+            if first_hand {
+                self.said.insert(peer, addresses.clone());
+                let to = self.to_be_told_of(peer);
+                news.pass_on = Some(((peer, addresses.clone()), to));
+            }
+            let needless = sighted || (self.is_linked(peer) && !first_hand);
+            let room = self.told.len() < PEERS || self.told.contains_key(&peer);
+            if peer == me || needless || addresses.is_empty() || !room {
+                continue;
+            }
+            let missing = first_hand && self.missing.remove(&peer);
+            if missing || !knows(peer) || self.told.contains_key(&peer) {
+                self.told.insert(peer, 0);
+            }
+            if first_hand {
+                self.book.note(peer, &addresses);
+                news.found = Some((peer, addresses));
+            } else {
+                news.told.push((peer, addresses));
+            }
+        }
+        news
+    }
+
+    /// A dial of a peer failed, which is a member of a group here or not; tells whether it is to be
+    /// forgotten.
+    pub(in crate::driver) fn failed(&mut self, peer: PeerId, is_member: bool) -> bool {
+        let Some(failed) = self.told.get_mut(&peer).filter(|_| !is_member) else {
+            return false;
+        };
+        *failed += 1;
+        let forget = *failed >= FORGET_DIALS;
+        if forget {
+            self.told.remove(&peer);
+            self.book.forget(peer);
+        }
+        forget
+    }
+
+    fn is_linked(&self, peer: PeerId) -> bool {
+        self.links.values().any(|(other, _)| *other == peer)
+    }
+
+    /// The links to those who should know where `peer` is.
+    fn to_be_told_of(&self, peer: PeerId) -> Vec<LinkId> {
+        let sighted = self.sighted.contains(&peer);
+        let wants = |other: &PeerId| *other != peer && !(sighted && self.sighted.contains(other));
+        let proven = self.links.iter().filter(|(_, (_, proven))| *proven);
+        proven
+            .filter(|(_, (other, _))| wants(other))
+            .map(|(link, _)| *link)
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ME: PeerId = PeerId([0; 32]);
+
+    fn peer(n: u8) -> PeerId {
+        PeerId([n; 32])
+    }
+
+    fn at(n: u8) -> Whereabouts {
+        (peer(n), vec![Address::Ip(([127, 0, 0, n], 9).into())])
+    }
+
+    /// Peers 1 to `n` on links of their numbers, all of them proven.
+    fn met(n: u8) -> Acquaintances {
+        let mut met = Acquaintances::default();
+        for i in 1..=n {
+            met.up(LinkId(i.into()), peer(i));
+            met.proven(LinkId(i.into()), at(0));
+        }
+        met
+    }
+
+    fn hear(met: &mut Acquaintances, link: u64, said: Vec<Whereabouts>) -> News {
+        met.hear(LinkId(link), ME, said, |_| false)
+    }
+
+    #[test]
+    fn whoever_comes_is_told_of_the_others_and_they_of_it() {
+        let mut met = met(2);
+        let news = hear(&mut met, 1, vec![at(1)]);
+        assert_eq!(news.found, Some(at(1)));
+        assert_eq!(news.pass_on, Some((at(1), vec![LinkId(2)])));
+        met.up(LinkId(3), peer(3));
+        assert_eq!(met.proven(LinkId(3), at(0)), [at(0), at(1)]);
+        let news = hear(&mut met, 3, vec![at(3)]);
+        assert_eq!(news.pass_on, Some((at(3), vec![LinkId(1), LinkId(2)])));
+        // What is said of others goes no further.
+        let news = hear(&mut met, 2, vec![at(7), at(0)]);
+        assert_eq!(
+            news,
+            News {
+                told: vec![at(7)],
+                ..News::default()
+            }
+        );
+    }
+
+    #[test]
+    fn peers_of_one_directory_are_told_nothing_of_each_other() {
+        let mut met = met(0);
+        for n in [1, 2] {
+            met.sighted(peer(n));
+            met.up(LinkId(n.into()), peer(n));
+            assert_eq!(met.proven(LinkId(n.into()), at(0)), []);
+        }
+        let news = hear(&mut met, 1, vec![at(1), at(2)]);
+        assert_eq!(
+            news,
+            News {
+                pass_on: Some((at(1), vec![])),
+                ..News::default()
+            }
+        );
+        // A stranger to the directory is told of all, and all of it.
+        met.up(LinkId(3), peer(3));
+        assert_eq!(met.proven(LinkId(3), at(0)), [at(0), at(1)]);
+        let news = hear(&mut met, 3, vec![at(3)]);
+        assert_eq!(news.pass_on, Some((at(3), vec![LinkId(1), LinkId(2)])));
+    }
+
+    #[test]
+    fn what_a_peer_says_of_itself_counts_and_what_it_says_of_others_helps_to_find_them() {
+        let mut met = met(1);
+        // Both are known; to one there is no link, so it may have moved.
+        let news = met.hear(LinkId(1), ME, vec![at(1), at(2)], |_| true);
+        assert_eq!((news.found, news.told), (Some(at(1)), vec![at(2)]));
+        met.up(LinkId(2), peer(2));
+        let news = met.hear(LinkId(1), ME, vec![at(1), at(2)], |_| true);
+        assert_eq!((news.found, news.told), (Some(at(1)), vec![]));
+        // From whom nothing was proven, nothing is heard.
+        met.up(LinkId(5), peer(5));
+        assert_eq!(hear(&mut met, 5, vec![at(5)]), News::default());
+        assert_eq!(hear(&mut met, 9, vec![at(9)]), News::default());
+    }
+
+    #[test]
+    fn whoever_cannot_be_reached_is_forgotten_unless_somebody_else_knows_it() {
+        let mut met = met(1);
+        hear(&mut met, 1, vec![at(2)]);
+        for _ in 1..FORGET_DIALS {
+            assert!(!met.failed(peer(2), false));
+        }
+        met.up(LinkId(2), peer(2));
+        met.down(LinkId(2));
+        for _ in 1..FORGET_DIALS {
+            assert!(!met.failed(peer(2), false));
+        }
+        for _ in 0..2 * FORGET_DIALS {
+            assert!(!met.failed(peer(2), true), "it is a member");
+        }
+        assert!(met.failed(peer(2), false));
+        assert!(!met.failed(peer(2), false), "once");
+        assert!(!met.failed(peer(8), false), "known by other means");
+    }
+
+    #[test]
+    fn whoever_is_missing_in_the_directory_is_forgotten_with_its_last_link() {
+        let mut met = met(0);
+        for n in [1, 2, 3, 4] {
+            met.sighted(peer(n));
+        }
+        assert!(met.lost(peer(1)), "there is no link to it");
+        for (link, n) in [(2, 2), (3, 3), (4, 4), (5, 4)] {
+            met.up(LinkId(link), peer(n));
+            met.proven(LinkId(link), at(0));
+        }
+        for n in [2, 3, 4] {
+            assert!(!met.lost(peer(n)));
+        }
+        // One puts its card back, one says itself where it is.
+        met.sighted(peer(2));
+        let news = met.hear(LinkId(3), ME, vec![at(3)], |_| true);
+        assert_eq!(news.found, Some(at(3)));
+        let gone: Vec<_> = [2, 3, 4, 5].map(|link| met.down(LinkId(link))).into();
+        assert_eq!(gone, [None, None, None, Some(peer(4))]);
+        for _ in 1..FORGET_DIALS {
+            assert!(!met.failed(peer(3), false));
+        }
+        assert!(met.failed(peer(3), false), "it is known by being told of");
+    }
+
+    #[test]
+    fn the_address_book_has_what_peers_elsewhere_say_of_themselves_until_they_are_forgotten() {
+        let mut book = AddressBook::default();
+        for n in [1, 2] {
+            book.note(peer(n), &at(n).1);
+        }
+        let mut met = Acquaintances::new(book, &[peer(1)].into());
+        for n in [3, 4, 5] {
+            met.up(LinkId(n.into()), peer(n));
+            met.proven(LinkId(n.into()), at(0));
+        }
+        met.sighted(peer(4));
+        hear(&mut met, 3, vec![at(3), at(8)]);
+        hear(&mut met, 4, vec![at(4)]);
+        hear(&mut met, 5, vec![at(5)]);
+        met.sighted(peer(5));
+        let known = |met: &Acquaintances| -> Vec<_> {
+            met.book.contacts().keys().map(|peer| peer.0[0]).collect()
+        };
+        assert_eq!(known(&met), [1, 2, 3], "the others are in the directory");
+        for n in 1..=3 {
+            for _ in 0..FORGET_DIALS {
+                met.failed(peer(n), false);
+            }
+        }
+        assert_eq!(known(&met), [1], "the application has named it");
+    }
+
+    #[test]
+    fn those_who_are_told_of_are_bounded() {
+        let mut met = met(1);
+        for n in 0..PEERS as u64 + 10 {
+            let mut id = [7; 32];
+            id[..8].copy_from_slice(&n.to_le_bytes());
+            hear(&mut met, 1, vec![(PeerId(id), at(1).1)]);
+        }
+        assert_eq!(met.told.len(), PEERS);
+    }
+}

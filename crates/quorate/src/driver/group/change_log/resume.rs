@@ -1,0 +1,239 @@
+//! Routing of subscriptions on a durable peer: to the live feed, to a replay, or to a wait.
+//!
+//! [`History`] buffers only recent changes, and none from before the checkpoint that the peer
+//! started from. An older cursor is reproducible if the log reaches back to a checkpoint at or
+//! before that cursor, or to the first entry. The driver only selects the starting point and
+//! shares its log; a [`Replay`] task does the work.
+//!
+//! A subscription waits while the peer recovers. Before the checkpoint is loaded the driver cannot
+//! tell what is reproducible, and re-applying the log could overflow a live subscriber's queue.
+
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+
+use bytes::Bytes;
+use quorate_core::{Cursor, GroupId, GroupView};
+use quorate_state::{Machine, tree::section};
+use quorate_vault::CheckpointId;
+use tokio::sync::{Semaphore, oneshot, watch};
+
+use super::{
+    History,
+    replay::{Replay, Shared},
+};
+use crate::{
+    base::position::Position,
+    limits::{QUEUED_REPLAYS, RUNNING_REPLAYS},
+    mailbox::{
+        replay::{Resume, Resumed, Start},
+        shared::Hall,
+    },
+    model::{
+        changes::{ChangesError, Since, Subscribed, Subscription},
+        checkpoints::Checkpoints,
+        log_segment::Segment,
+    },
+};
+
+/// A request for changes that the driver has not answered yet.
+#[derive(Debug)]
+pub(crate) enum Pending {
+    /// A new subscriber.
+    Subscribe {
+        prefix: Bytes,
+        since: Since,
+        reply: oneshot::Sender<Subscribed>,
+    },
+    /// A replay that is ready for its next step.
+    Resume(Box<Resume>),
+}
+
+/// How far the peer's recovery has come.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Recovery {
+    /// The latest checkpoint is still being loaded.
+    pub(crate) loading: bool,
+    /// The state has caught up with a leader since the peer started.
+    pub(crate) caught_up: bool,
+}
+
+enum Route {
+    /// [`History`] serves the request from memory, or refuses it.
+    Memory,
+    Wait,
+    Replay(Position, Start),
+    Refuse(ChangesError),
+}
+
+/// The replays of one group on a durable peer.
+#[derive(Debug)]
+pub(crate) struct Replays {
+    shared: Arc<Shared>,
+    checkpoints: watch::Receiver<Checkpoints>,
+    /// Identifies the checkpoints that this machine can load.
+    fingerprint: String,
+    /// Checkpoints that a replay could not load; no later replay tries them.
+    unusable: BTreeSet<CheckpointId>,
+    /// One permit for each replay that is queued or running.
+    admitted: Arc<Semaphore>,
+    waiting: Vec<Pending>,
+}
+
+impl Replays {
+    /// Prepares replays from the vaults under `vaults`, whose contents `checkpoints` lists.
+    pub(crate) fn new(
+        hall: &Arc<Hall>,
+        group: GroupId,
+        machine: Arc<dyn Machine>,
+        vaults: PathBuf,
+        checkpoints: watch::Receiver<Checkpoints>,
+    ) -> Self {
+        Self {
+            fingerprint: format!("{}, {}", machine.name(), section::FORMAT),
+            shared: Arc::new(Shared {
+                hall: Arc::clone(hall),
+                group,
+                machine,
+                vaults,
+                slots: Arc::new(Semaphore::new(RUNNING_REPLAYS)),
+            }),
+            checkpoints,
+            unusable: BTreeSet::new(),
+            admitted: Arc::new(Semaphore::new(QUEUED_REPLAYS)),
+            waiting: Vec::new(),
+        }
+    }
+
+    /// Answers the waiting requests that can be answered now.
+    pub(crate) fn retry(&mut self, history: &mut History, view: &GroupView<'_>, at: Recovery) {
+        for pending in std::mem::take(&mut self.waiting) {
+            self.serve(pending, history, view, at);
+        }
+    }
+
+    /// Answers a request, or keeps it for [`Self::retry`].
+    pub(crate) fn serve(
+        &mut self,
+        pending: Pending,
+        history: &mut History,
+        view: &GroupView<'_>,
+        at: Recovery,
+    ) {
+        match pending {
+            Pending::Subscribe { reply, .. } if reply.is_closed() => {}
+            Pending::Subscribe {
+                prefix,
+                since,
+                reply,
+            } => {
+                let answer = match self.route(since, false, history, view, at) {
+                    Route::Memory => history.subscribe(prefix, since).map(Subscription::Live),
+                    Route::Replay(after, _) => self.spawn(prefix, after),
+                    Route::Refuse(error) => Err(error),
+                    Route::Wait if self.waiting.len() >= QUEUED_REPLAYS => Err(TOO_MANY),
+                    Route::Wait => {
+                        return self.waiting.push(Pending::Subscribe {
+                            prefix,
+                            since,
+                            reply,
+                        });
+                    }
+                };
+                // A subscriber that has gone needs no answer.
+                drop(reply.send(answer));
+            }
+            Pending::Resume(resume) if resume.reply.is_closed() => {}
+            Pending::Resume(mut resume) => {
+                if let Some(id) = resume.unusable.take() {
+                    self.exclude(id);
+                }
+                let since = Since::Position(resume.after);
+                let answer = match self.route(since, resume.has_state, history, view, at) {
+                    Route::Memory => history.subscribe(resume.prefix, since).map(Resumed::Live),
+                    Route::Replay(_, start) => Ok(Resumed::Log(start, Segment::of(view))),
+                    Route::Refuse(error) => Err(error),
+                    // `admitted` bounds the number of these requests.
+                    Route::Wait => return self.waiting.push(Pending::Resume(resume)),
+                };
+                drop(resume.reply.send(answer));
+            }
+        }
+    }
+
+    fn route(
+        &self,
+        since: Since,
+        has_state: bool,
+        history: &History,
+        view: &GroupView<'_>,
+        at: Recovery,
+    ) -> Route {
+        if since == Since::Now || view.poisoned.is_some() {
+            return Route::Memory;
+        }
+        if at.loading {
+            return Route::Wait;
+        }
+        // A subscriber must be live before a snapshot is installed, to get the differences.
+        let reapplies =
+            !at.caught_up && view.applied.index < view.last.index && view.session().is_none();
+        match (history.begins(since), history.genesis) {
+            (Ok(_), _) if reapplies => Route::Wait,
+            (Err(ChangesError::Forgotten { asked, first }), Some(genesis)) => {
+                // The core has yet to learn how far the state is, so its log may not match.
+                if view.applied.index < first.index {
+                    return Route::Wait;
+                }
+                let after = Position::new(genesis, asked);
+                if has_state && view.base.index <= asked.index {
+                    return Route::Replay(after, Start::Held);
+                }
+                match self.start(asked, view.base) {
+                    Ok(start) => Route::Replay(after, start),
+                    Err(oldest) => {
+                        let first = oldest.map_or(first, |oldest| oldest.min(first));
+                        Route::Refuse(ChangesError::Forgotten { asked, first })
+                    }
+                }
+            }
+            _ => Route::Memory,
+        }
+    }
+
+    /// Returns the newest state at or before `asked` that a log starting after `base` continues.
+    /// If there is none, the error holds the oldest cursor that has such a state.
+    fn start(&self, asked: Cursor, base: Cursor) -> Result<Start, Option<Cursor>> {
+        let kept = Arc::clone(&self.checkpoints.borrow().kept);
+        let usable = kept.iter().filter(|checkpoint| {
+            checkpoint.about.cursor.index >= base.index
+                && checkpoint.about.fingerprint == self.fingerprint
+                && !self.unusable.contains(&checkpoint.id)
+        });
+        let earlier = usable
+            .clone()
+            .filter(|checkpoint| checkpoint.about.cursor.index <= asked.index);
+        match earlier.max_by_key(|checkpoint| checkpoint.about.cursor.index) {
+            Some(checkpoint) => Ok(Start::Checkpoint(Box::new(checkpoint.clone()))),
+            None if base == Cursor::ZERO => Ok(Start::Empty),
+            None => Err(usable.map(|checkpoint| checkpoint.about.cursor).min()),
+        }
+    }
+
+    /// Excludes a checkpoint from replays, and forgets excluded checkpoints that were deleted.
+    fn exclude(&mut self, id: CheckpointId) {
+        let kept = Arc::clone(&self.checkpoints.borrow().kept);
+        let is_listed = |id: &CheckpointId| kept.iter().any(|checkpoint| checkpoint.id == *id);
+        self.unusable.retain(is_listed);
+        self.unusable.insert(id);
+    }
+
+    fn spawn(&self, prefix: Bytes, after: Position) -> Subscribed {
+        let admitted = Arc::clone(&self.admitted).try_acquire_owned();
+        let admitted = admitted.map_err(|_| TOO_MANY)?;
+        let replayed = Replay::spawn(Arc::clone(&self.shared), prefix, after, admitted);
+        Ok(Subscription::Replay(replayed))
+    }
+}
+
+const TOO_MANY: ChangesError = ChangesError::TooManyReplays {
+    limit: QUEUED_REPLAYS,
+};

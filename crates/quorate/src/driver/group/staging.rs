@@ -1,0 +1,178 @@
+//! Chunks of a snapshot on their way to the disk: who dies in mid-catch-up does not begin anew.
+//!
+//! ```text
+//! DIR/staging/GENESIS-SESSION-NUMBER    what came for one snapshot: see `quorate_state::staged`
+//! ```
+//!
+//! A restore never waits for this. Chunks go to a thread that writes them; where it cannot keep up,
+//! or the disk is full, some are missing, and are fetched again if they are ever needed. The files
+//! go when the snapshot is in place and kept, or when the log has brought the state here instead.
+//!
+//! *Alternative, rejected:* parts of a checkpoint, which each need a name, a sync and a list that
+//! says so; what is verified when it is read needs none of that.
+
+use std::{
+    fs::{self, File},
+    io::{self, BufReader, BufWriter, Write},
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+        mpsc::{Receiver, SyncSender, sync_channel},
+    },
+};
+
+use bytes::Bytes;
+use quorate_core::{Digest, GenesisId, SessionId};
+use quorate_state::{staged, tree::Assembly};
+
+use crate::limits::{STAGED_CHUNKS, STAGED_SNAPSHOTS};
+
+/// Where the chunks of one group's catch-up go.
+#[derive(Debug)]
+pub(in crate::driver) struct Staging {
+    directory: PathBuf,
+    /// The files of the history here, those of earlier lives first.
+    files: Vec<PathBuf>,
+    /// How many files there have been: none is named like another.
+    count: u64,
+    /// The last of them, as long as it is written.
+    writing: Option<Writing>,
+}
+
+/// A file that is written.
+#[derive(Debug)]
+struct Writing {
+    chunks: SyncSender<Bytes>,
+    /// Whether it is needed no more: it may come to be after all others were removed.
+    over: Arc<AtomicBool>,
+}
+
+impl Staging {
+    /// Starts without any file; `directory` need not exist.
+    pub(in crate::driver) fn new(directory: PathBuf) -> Self {
+        Self {
+            directory,
+            files: Vec::new(),
+            count: 0,
+            writing: None,
+        }
+    }
+
+    /// Takes over what an earlier life has left of a history.
+    pub(in crate::driver) fn take_over(&mut self, files: Vec<PathBuf>) {
+        self.files = files;
+    }
+
+    /// Begins with another snapshot; what came of the last ones stays.
+    pub(in crate::driver) fn begin(
+        &mut self,
+        (genesis, SessionId(session)): (GenesisId, SessionId),
+        (items, digest): (u64, Digest),
+    ) {
+        self.count += 1;
+        let name = format!("{}{session:016x}-{}", prefix(genesis), self.count);
+        let path = self.directory.join(name);
+        let beyond = (self.files.len() + 1).saturating_sub(STAGED_SNAPSHOTS);
+        let old: Vec<PathBuf> = self.files.drain(..beyond).collect();
+        self.files.push(path.clone());
+        let (sender, chunks) = sync_channel(STAGED_CHUNKS);
+        let over = Arc::new(AtomicBool::new(false));
+        self.writing = Some(Writing {
+            chunks: sender,
+            over: Arc::clone(&over),
+        });
+        let header = staged::header(items, digest);
+        tokio::task::spawn_blocking(move || {
+            remove(&old);
+            if let Err(error) = write(&path, &header, &chunks) {
+                let path = path.display();
+                tracing::info!(
+                    target: "quorate::disk", %path, %error,
+                    "a restart in mid-catch-up would begin anew"
+                );
+            }
+            if over.load(Ordering::Acquire) {
+                remove(&[path]);
+            }
+        });
+    }
+
+    /// Has a chunk written that was new, if there is room.
+    pub(in crate::driver) fn keep(&mut self, chunk: Bytes) {
+        if let Some(writing) = &self.writing {
+            // What is left out is fetched again, if it is needed at all.
+            writing.chunks.try_send(chunk).unwrap_or_default();
+        }
+    }
+
+    /// Tells whether there may be any file.
+    pub(in crate::driver) fn is_used(&self) -> bool {
+        !self.files.is_empty()
+    }
+
+    /// Lets go of everything: the state is there.
+    pub(in crate::driver) fn clear(&mut self) {
+        if let Some(writing) = self.writing.take() {
+            writing.over.store(true, Ordering::Release);
+        }
+        let files = std::mem::take(&mut self.files);
+        if !files.is_empty() {
+            tokio::task::spawn_blocking(move || remove(&files));
+        }
+    }
+}
+
+/// Reads what is left of the catch-ups of a history, and removes files that have nothing of use.
+///
+/// Costs what its chunks cost when they came. Blocks.
+pub(in crate::driver) fn load(directory: &Path, genesis: GenesisId) -> Vec<(PathBuf, Assembly)> {
+    let Ok(entries) = fs::read_dir(directory) else {
+        return Vec::new();
+    };
+    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    paths.sort();
+    let prefix = prefix(genesis);
+    let ours = |path: &PathBuf| {
+        let name = path.file_name().and_then(|name| name.to_str());
+        name.is_some_and(|name| name.starts_with(&prefix))
+    };
+    let mut found = Vec::new();
+    for path in paths.into_iter().filter(ours) {
+        match File::open(&path).and_then(|file| staged::read(genesis, &mut BufReader::new(file))) {
+            Ok(Some(begun)) if begun.items().0 > 0 => found.push((path, begun)),
+            _ => remove(&[path]),
+        }
+    }
+    found
+}
+
+fn prefix(genesis: GenesisId) -> String {
+    format!("{genesis}-")
+}
+
+fn write(path: &Path, header: &[u8], chunks: &Receiver<Bytes>) -> io::Result<()> {
+    // The first chunk makes the file: a catch-up that finds everything here needs none.
+    let Ok(first) = chunks.recv() else {
+        return Ok(());
+    };
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory)?;
+    }
+    let mut file = BufWriter::new(File::create_new(path)?);
+    file.write_all(header)?;
+    for chunk in std::iter::once(first).chain(chunks) {
+        file.write_all(&staged::before(&chunk))?;
+        file.write_all(&chunk)?;
+        // A process that is killed leaves what the system has.
+        file.flush()?;
+    }
+    Ok(())
+}
+
+/// Removes files; one that cannot be is looked at by the next start.
+fn remove(files: &[PathBuf]) {
+    for path in files {
+        fs::remove_file(path).unwrap_or_default();
+    }
+}

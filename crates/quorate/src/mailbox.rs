@@ -1,0 +1,8 @@
+//! The path from handles to the driver: the bounded request queue and the state that both share.
+
+pub(crate) mod call;
+pub(crate) mod group_shared;
+pub(crate) mod queue;
+pub(crate) mod replay;
+pub(crate) mod request;
+pub(crate) mod shared;

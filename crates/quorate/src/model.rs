@@ -1,0 +1,18 @@
+//! The data that the driver publishes and applications read: status, snapshots, changes and
+//! metrics.
+
+pub(crate) mod alarm;
+pub(crate) mod changes;
+pub mod checkpoints;
+pub(crate) mod event;
+pub(crate) mod log_segment;
+pub(crate) mod meter;
+pub(crate) mod metrics;
+pub(crate) mod peers;
+pub(crate) mod progress;
+pub(crate) mod query;
+pub(crate) mod range;
+pub(crate) mod recovery;
+pub(crate) mod snapshot;
+pub(crate) mod stall;
+pub(crate) mod status;

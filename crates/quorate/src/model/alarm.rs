@@ -1,0 +1,73 @@
+//! The alarm for undecodable rows that a deprecated `Table` or `Sequence` method treated as absent.
+
+use std::{ops::RangeInclusive, sync::Arc};
+
+use bytes::Bytes;
+use iroh_metrics::Counter;
+use quorate_state::{ApplyContext, Machine, UndecodableRows, tree::OpaqueKind};
+use tracing::error;
+
+use super::metrics::{Meters, OfGroup};
+
+/// Reports the undecodable rows of one group to the log and the metrics.
+pub(crate) struct RowAlarm {
+    group: String,
+    total: Arc<Counter>,
+}
+
+impl RowAlarm {
+    pub(crate) fn new(meters: &Meters, label: &str) -> Self {
+        let of = OfGroup {
+            group: label.to_owned(),
+        };
+        Self {
+            total: meters.group.undecodable_rows.get_or_create(&of),
+            group: of.group,
+        }
+    }
+
+    /// Returns `machine`, wrapped so that each command raises this alarm if it needs to.
+    pub(crate) fn watching(self, machine: Arc<dyn Machine>) -> Arc<dyn Machine> {
+        Arc::new(Watched {
+            machine,
+            alarm: self,
+        })
+    }
+
+    /// Counts `rows`. Logs the first row and each doubling of the total, because every later
+    /// command may meet the same row.
+    pub(crate) fn raise(&self, rows: &UndecodableRows) {
+        let before = self.total.inc_by(rows.count());
+        let total = before.saturating_add(rows.count());
+        if total.checked_ilog2() > before.checked_ilog2() {
+            error!(target: "quorate::group", group = %self.group, total, "{rows}");
+        }
+    }
+}
+
+struct Watched {
+    machine: Arc<dyn Machine>,
+    alarm: RowAlarm,
+}
+
+impl Machine for Watched {
+    fn name(&self) -> &str {
+        self.machine.name()
+    }
+
+    fn versions(&self) -> RangeInclusive<u32> {
+        self.machine.versions()
+    }
+
+    fn opaque(&self) -> Option<OpaqueKind> {
+        self.machine.opaque()
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes {
+        let outcome = self.machine.apply(cx, command);
+        if cx.undecodable_rows().count() > 0 {
+            self.alarm.raise(cx.undecodable_rows());
+        }
+        outcome
+    }
+}

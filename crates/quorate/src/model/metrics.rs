@@ -1,0 +1,179 @@
+//! Metrics of one peer: numbers for graphs and alarms, in OpenMetrics.
+//!
+//! Each network has a registry of its own, so that several peers of one process stay apart. The
+//! driver updates what is its own once per turn, from what the turn has looked at anyway, and
+//! counts latencies in a plain array; what links and queues know is looked up when somebody asks.
+//! So a write costs a few additions and no lock. Counting per entry in shared atomics instead
+//! would put a cache line under every write that a scraper reads once in fifteen seconds.
+
+use std::sync::Arc;
+
+use iroh_metrics::{Counter, EncodeLabelSet, Family, Gauge, Histogram, MetricsGroup};
+
+use super::meter::{BUCKETS, CHECKPOINT_SECONDS};
+
+/// What is counted, by subject.
+#[derive(Debug, Default)]
+pub(crate) struct Meters {
+    pub(crate) group: Arc<GroupMetrics>,
+    pub(crate) sync: Arc<SyncMetrics>,
+    pub(crate) checkpoint: Arc<CheckpointMetrics>,
+    pub(crate) checkpoints: Arc<CheckpointsMetrics>,
+    pub(crate) driver: Arc<DriverMetrics>,
+    pub(crate) link: Arc<LinkMetrics>,
+}
+
+/// Of which group.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct OfGroup {
+    pub(crate) group: String,
+}
+
+/// Of which group, and as what.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct OfRole {
+    pub(crate) group: String,
+    pub(crate) role: &'static str,
+}
+
+/// Of which group, about which peer.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct OfPeer {
+    pub(crate) group: String,
+    pub(crate) peer: String,
+}
+
+/// Of which group, from which provider.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct OfProvider {
+    pub(crate) group: String,
+    pub(crate) provider: String,
+}
+
+/// Of the link to which peer.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct OfLink {
+    pub(crate) peer: String,
+}
+
+/// How groups stand here.
+#[derive(Debug, MetricsGroup)]
+#[metrics(default, name = "group")]
+pub(crate) struct GroupMetrics {
+    /// Whether the peer is in this role
+    pub(crate) role: Family<OfRole, Gauge>,
+    /// Whether the peer counts for quorums
+    pub(crate) voter: Family<OfGroup, Gauge>,
+    /// The latest term
+    pub(crate) term: Family<OfGroup, Gauge>,
+    /// The last index known to be committed
+    pub(crate) commit_index: Family<OfGroup, Gauge>,
+    /// The last index that the state has applied
+    pub(crate) applied_index: Family<OfGroup, Gauge>,
+    /// The last index of the log
+    pub(crate) last_index: Family<OfGroup, Gauge>,
+    /// The last index that the log does not hold any more
+    pub(crate) base_index: Family<OfGroup, Gauge>,
+    /// Items in the state
+    pub(crate) items: Family<OfGroup, Gauge>,
+    /// Bytes of keys and values in the state
+    pub(crate) state_bytes: Family<OfGroup, Gauge>,
+    /// How often the leader changed or was lost
+    pub(crate) leader_changes: Family<OfGroup, Counter>,
+    /// On the leader, entries that a member lacks
+    pub(crate) follower_lag_entries: Family<OfPeer, Gauge>,
+    /// From the arrival of a write at this peer to its outcome
+    #[default(Family::with_constructor(histogram))]
+    pub(crate) commit_seconds: Family<OfGroup, Histogram>,
+    /// What it took to apply one batch of entries
+    #[default(Family::with_constructor(histogram))]
+    pub(crate) apply_seconds: Family<OfGroup, Histogram>,
+    /// Bytes of proposed entries that are not committed
+    pub(crate) uncommitted_bytes: Family<OfGroup, Gauge>,
+    /// Requests that wait for a leader or a commit
+    pub(crate) waiting_requests: Family<OfGroup, Gauge>,
+    /// Undecodable rows that a deprecated method of a table or sequence treated as absent
+    pub(crate) undecodable_rows: Family<OfGroup, Counter>,
+}
+
+/// What state sync does here.
+#[derive(Debug, Default, MetricsGroup)]
+#[metrics(name = "sync")]
+pub(crate) struct SyncMetrics {
+    /// Catch-ups that this peer has begun
+    pub(crate) sessions: Family<OfGroup, Counter>,
+    /// Whether this peer is catching up
+    pub(crate) session_active: Family<OfGroup, Gauge>,
+    /// Bytes of keys and values that a provider brought
+    pub(crate) fetched_bytes: Family<OfProvider, Counter>,
+    /// Items that a provider brought
+    pub(crate) fetched_items: Family<OfProvider, Counter>,
+    /// Snapshots that are kept for others
+    pub(crate) snapshots_held: Family<OfGroup, Gauge>,
+    /// Bytes that they keep in memory and the state does not
+    pub(crate) pinned_bytes: Family<OfGroup, Gauge>,
+    /// Snapshots that were cut for others
+    pub(crate) snapshots_cut: Family<OfGroup, Counter>,
+    /// Parts of snapshots that were read for others
+    pub(crate) served_chunks: Family<OfGroup, Counter>,
+    /// Bytes of these parts
+    pub(crate) served_bytes: Family<OfGroup, Counter>,
+}
+
+/// What keeping a checkpoint takes here.
+#[derive(Debug, MetricsGroup)]
+#[metrics(default, name = "checkpoint")]
+pub(crate) struct CheckpointMetrics {
+    /// The last index that the latest checkpoint holds
+    pub(crate) index: Family<OfGroup, Gauge>,
+    /// Checkpoints that could not be written or read
+    pub(crate) failures: Family<OfGroup, Counter>,
+    /// Bytes of parts that no earlier checkpoint had
+    pub(crate) written_bytes: Family<OfGroup, Counter>,
+    /// From the fork of a state until it is kept
+    #[default(Family::with_constructor(|| Histogram::new(CHECKPOINT_SECONDS.to_vec())))]
+    pub(crate) seconds: Family<OfGroup, Histogram>,
+}
+
+/// How many checkpoints there are here.
+#[derive(Debug, Default, MetricsGroup)]
+#[metrics(name = "checkpoints")]
+pub(crate) struct CheckpointsMetrics {
+    /// Checkpoints that are kept
+    pub(crate) kept: Family<OfGroup, Gauge>,
+    /// Checkpoints that this peer has written since it started
+    pub(crate) written: Family<OfGroup, Counter>,
+}
+
+/// How the links do.
+#[derive(Debug, Default, MetricsGroup)]
+#[metrics(name = "link")]
+pub(crate) struct LinkMetrics {
+    /// Links that stand
+    pub(crate) up: Gauge,
+    /// The round trip as QUIC estimates it
+    pub(crate) round_trip_microseconds: Family<OfLink, Gauge>,
+    /// Bytes of frames that QUIC has not taken yet
+    pub(crate) queue_bytes: Family<OfLink, Gauge>,
+}
+
+/// How the driver does.
+#[derive(Debug, Default, MetricsGroup)]
+#[metrics(name = "driver")]
+pub(crate) struct DriverMetrics {
+    /// Turns of the driver
+    pub(crate) turns: Counter,
+    /// Requests that wait for the driver
+    pub(crate) door_requests: Gauge,
+    /// Bytes of commands and keys that wait for the driver
+    pub(crate) door_bytes: Gauge,
+}
+
+fn histogram() -> Histogram {
+    Histogram::new(BUCKETS.map(|bound| bound.as_secs_f64()).to_vec())
+}
+
+/// A number as gauges take it.
+pub(crate) fn number(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
+}

@@ -1,0 +1,450 @@
+//! Why a group does not decide, as this peer sees it, in words for people.
+//!
+//! Nothing is decided from it, and it may be wrong about others: a peer sees its own links and
+//! what its log says, not what stands between two others.
+
+use std::{fmt, path::PathBuf};
+
+use chrono::{DateTime, TimeDelta, Utc};
+use quorate_core::{CloseCode, Cursor, Doubt, Form, GenesisId, PeerId, Role, Versions};
+
+use super::{
+    peers::{LinkState, PeerStatus},
+    progress::SessionPhase,
+    status::GroupStatus,
+};
+use crate::base::clock;
+
+/// Why a group does not decide, or this peer does not follow what it decides.
+///
+/// `Display` says it in one line: why, since when, who is missing, and what would help.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Standstill {
+    /// Why.
+    pub cause: StandstillCause,
+    /// Since when it is so.
+    pub since: DateTime<Utc>,
+    /// The voters that are missing, if some are.
+    pub missing: Vec<PeerStatus>,
+    /// The peer that was refused last, if that may be why.
+    pub refused: Option<(PeerId, CloseCode)>,
+}
+
+/// Why a group does not decide, or this peer does not follow what it decides.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum StandstillCause {
+    /// The network was closed on this peer.
+    Closed,
+    /// This peer's own state contradicts itself, and it takes no part any more.
+    Poisoned(&'static str),
+    /// The state machine here cannot run the version in effect: this peer keeps its log and votes,
+    /// and applies no command.
+    OtherVersion {
+        /// The version in effect.
+        version: u32,
+        /// What the machine here runs.
+        runs: Versions,
+    },
+    /// Peers have different states at one cursor, and this one applies nothing to its own.
+    Diverged {
+        /// The cursor.
+        anchor: Cursor,
+        /// Whether a majority of the voters has decided.
+        doubt: Doubt,
+    },
+    /// There is no group here, and no peer is in sight.
+    NobodyInSight,
+    /// The group is to be founded by several peers, and not all of them are linked.
+    Founding {
+        /// How many are to found it.
+        wanted: usize,
+        /// How many are here, this peer included.
+        here: usize,
+    },
+    /// An earlier life of the data directory is over, so this peer founds nothing, and nobody who
+    /// has the group is in sight.
+    EarlierLifeOver,
+    /// Another data directory of this machine has a history of the group, and its peer is not
+    /// linked: this one founds no second history beside it.
+    HistoryElsewhere {
+        /// The directory.
+        directory: PathBuf,
+    },
+    /// There are peers in sight, but this one has found no group among them.
+    NoGroup {
+        /// How many peers are in sight.
+        in_sight: usize,
+    },
+    /// The history here was given up for another one, and no member of that is in sight.
+    Dissolved {
+        /// The history that this peer waits for.
+        into: GenesisId,
+    },
+    /// The group has not made this peer a member yet.
+    NotAdmitted,
+    /// This peer has given up its seat.
+    Left,
+    /// Too few of the voters can be reached to decide anything.
+    NoQuorum {
+        /// How many voters there are.
+        voters: usize,
+    },
+    /// This peer only learns, and can reach no voter.
+    OnlyLearner {
+        /// How many voters there are.
+        voters: usize,
+    },
+    /// Enough voters can be reached, but none leads yet.
+    NoLeader,
+    /// Damage has taken the end of this peer's log, and what is left names no other voter.
+    LogCutShort,
+    /// The group decides; this peer has no state to apply that to, and none is on its way.
+    NoState,
+    /// The group decides; this peer is being brought up to date.
+    CatchingUp {
+        /// What the catch-up is about.
+        phase: SessionPhase,
+        /// Items that are there.
+        items: u64,
+        /// Items that the snapshot has.
+        total: u64,
+    },
+}
+
+/// What is said of a peer that can only join, and nobody.
+const LIFE_OVER: &str =
+    "the earlier life of this peer's directory is over, and nobody to join is in sight";
+
+impl StandstillCause {
+    /// Looks for what is in the way.
+    pub(crate) fn of(status: &GroupStatus) -> Option<Self> {
+        if status.closed {
+            return Some(Self::Closed);
+        }
+        if let Some(reason) = status.poisoned {
+            return Some(Self::Poisoned(reason));
+        }
+        if status.genesis.is_none() {
+            return Some(Self::without_history(status));
+        }
+        if let Some((doubt, anchor)) = status.doubt {
+            return Some(Self::Diverged { anchor, doubt });
+        }
+        if !status.versions.contains(status.version) {
+            return Some(Self::OtherVersion {
+                version: status.version,
+                runs: status.versions,
+            });
+        }
+        let quorum = || status.configuration.quorum(|it| status.reaches(it.peer));
+        let led = status.leader.is_some() && (status.role != Role::Leader || quorum());
+        match &status.progress {
+            Some(progress) if led => Some(Self::CatchingUp {
+                phase: progress.phase,
+                items: progress.items,
+                total: progress.items_total,
+            }),
+            _ if status.left => Some(Self::Left),
+            _ if !(status.is_voter() || status.is_learner()) => Some(Self::NotAdmitted),
+            _ if led && status.lacks_state() => Some(Self::NoState),
+            _ if led => None,
+            _ if status.log_cut_short && status.votes_alone() => Some(Self::LogCutShort),
+            _ if quorum() => Some(Self::NoLeader),
+            _ => {
+                let voters = status.configuration.all_voters().len();
+                let alone = status.is_learner() && status.missing().len() == voters;
+                Some(match alone {
+                    true => Self::OnlyLearner { voters },
+                    false => Self::NoQuorum { voters },
+                })
+            }
+        }
+    }
+
+    fn without_history(status: &GroupStatus) -> Self {
+        let count = |holds: fn(&PeerStatus) -> bool| {
+            let known = status.peers.iter();
+            known.filter(|peer| holds(peer)).count()
+        };
+        let here = 1 + count(|peer| peer.link == LinkState::Up);
+        let in_sight = count(PeerStatus::is_in_sight);
+        if let Some(into) = status.awaits {
+            return Self::Dissolved { into };
+        }
+        if let Some(it) = &status.elsewhere {
+            let directory = it.directory.clone();
+            return Self::HistoryElsewhere { directory };
+        }
+        match status.form {
+            Form::Alone => Self::Founding { wanted: 1, here },
+            Form::Expect(wanted) if here < wanted => Self::Founding { wanted, here },
+            _ if status.succeeds && in_sight == 0 => Self::EarlierLifeOver,
+            _ if in_sight == 0 => Self::NobodyInSight,
+            _ => Self::NoGroup { in_sight },
+        }
+    }
+}
+
+impl Standstill {
+    pub(crate) fn new(cause: StandstillCause, since: DateTime<Utc>, status: &GroupStatus) -> Self {
+        let missing = match cause {
+            StandstillCause::NoQuorum { .. }
+            | StandstillCause::OnlyLearner { .. }
+            | StandstillCause::NoLeader => status.missing(),
+            _ => Vec::new(),
+        };
+        let refused = match cause {
+            StandstillCause::NobodyInSight
+            | StandstillCause::Founding { .. }
+            | StandstillCause::NoGroup { .. }
+            | StandstillCause::NoQuorum { .. } => {
+                let refused = status.refused;
+                refused.filter(|(peer, _)| !status.reaches(*peer))
+            }
+            _ => None,
+        };
+        Self {
+            cause,
+            since,
+            missing,
+            refused,
+        }
+    }
+
+    /// Says what would help, in words.
+    pub fn help(&self) -> &'static str {
+        if self.refused.is_some() {
+            return "start all peers with one network name and one group key";
+        }
+        match self.cause {
+            StandstillCause::Closed => "open the network again",
+            StandstillCause::Left => "start this peer again to come back as a new member",
+            StandstillCause::Poisoned(_) => {
+                "start this peer again: it comes back as a new member and fetches the state"
+            }
+            StandstillCause::OtherVersion { version, runs } if version > runs.last() => {
+                "start this peer again with the program that the other members run"
+            }
+            StandstillCause::OtherVersion { .. } => {
+                "the group upgrades once all of its members can run a version that this one can"
+            }
+            StandstillCause::NobodyInSight => {
+                "start another peer of this network, or give this one the address or ticket of one"
+            }
+            StandstillCause::EarlierLifeOver => {
+                "start the other members; if there were none, the log as it was is set aside in \
+                 the data directory, as lost-*, and a new peer with another directory begins \
+                 empty, once this one has stopped"
+            }
+            StandstillCause::HistoryElsewhere { .. } => {
+                "start that peer, with this group, and this one joins it; or remove the \
+                 directory, if nothing in it is wanted any more; or found the group regardless, \
+                 with the form `alone` (`--form alone`): then there are two histories, which do \
+                 not mix"
+            }
+            StandstillCause::Founding { .. } => {
+                "start the others, or found the group with fewer peers"
+            }
+            StandstillCause::NoGroup { .. } => {
+                "it is joined as soon as one of them has it; one peer must be told to found it"
+            }
+            StandstillCause::Dissolved { .. } => {
+                "bring back the network to its members, or wake them; it is joined as soon as one \
+                 of them is in sight"
+            }
+            StandstillCause::NotAdmitted | StandstillCause::CatchingUp { .. } => {
+                "this takes care of itself while the group decides"
+            }
+            StandstillCause::NoQuorum { .. } | StandstillCause::OnlyLearner { .. } => {
+                "bring back the network between them, wake those that hang, and start those that \
+                 have stopped again with their data directories; a voter without one cannot come \
+                 back as itself, and without a majority of the others the group must be founded \
+                 anew, by a peer with the form `alone`"
+            }
+            StandstillCause::Diverged { doubt, .. } => doubt_in_words(doubt).1,
+            StandstillCause::NoLeader => "an election is under way",
+            StandstillCause::LogCutShort => {
+                "if there were others, start them; the log as it was is set aside in the data \
+                 directory, as lost-*; a new peer with another directory and the form `alone` \
+                 begins empty, once this one has stopped"
+            }
+            StandstillCause::NoState => {
+                "it is read from a checkpoint, or fetched from the others; if it does not come, \
+                 `quorate status` says behind `checkpoint` what is in the way"
+            }
+        }
+    }
+
+    /// Says what is in the way and since when, as of `now`.
+    fn describe(&self, f: &mut fmt::Formatter<'_>, now: DateTime<Utc>) -> fmt::Result {
+        let ago = Ago(now - self.since);
+        match &self.cause {
+            StandstillCause::Closed => write!(f, "the network is closed on this peer"),
+            StandstillCause::Poisoned(reason) => {
+                write!(f, "this peer takes no part for {ago}: {reason}")
+            }
+            StandstillCause::OtherVersion { version, runs } => {
+                let old = *version > runs.last();
+                let how = if old { "old" } else { "new" };
+                write!(
+                    f,
+                    "too {how} for {ago}: the group's machine is at version {version}, this \
+                     program runs {runs}"
+                )
+            }
+            StandstillCause::Diverged { anchor, doubt } => {
+                let (what, _) = doubt_in_words(*doubt);
+                write!(f, "nothing is applied for {ago}: at cursor {anchor} {what}")
+            }
+            StandstillCause::Left => write!(f, "this peer gave up its seat {ago} ago"),
+            StandstillCause::NotAdmitted => {
+                write!(f, "the group has not admitted this peer for {ago}")
+            }
+            StandstillCause::NoQuorum { voters } => {
+                let (missing, voters) = (self.missing.len(), Count(*voters, "voter"));
+                write!(f, "no quorum for {ago}: {missing} of {voters} missing")
+            }
+            StandstillCause::OnlyLearner { voters } => {
+                let voters = Count(*voters, "voter");
+                write!(
+                    f,
+                    "this peer only learns, and {voters} cannot be reached for {ago}"
+                )
+            }
+            StandstillCause::NoLeader => write!(f, "no leader for {ago}"),
+            StandstillCause::LogCutShort => {
+                write!(
+                    f,
+                    "damage took the end of the log, and no other voter is known, for {ago}"
+                )
+            }
+            StandstillCause::NoState => write!(f, "this peer has no state for {ago}"),
+            StandstillCause::CatchingUp {
+                phase,
+                items,
+                total,
+            } => {
+                write!(f, "catching up for {ago}: ")?;
+                describe_catch_up(f, *phase, (*items, *total))
+            }
+            cause @ (StandstillCause::NobodyInSight
+            | StandstillCause::EarlierLifeOver
+            | StandstillCause::HistoryElsewhere { .. }
+            | StandstillCause::Founding { .. }
+            | StandstillCause::NoGroup { .. }
+            | StandstillCause::Dissolved { .. }) => describe_waiting(f, cause, &ago),
+        }
+    }
+}
+
+/// Says what is wrong with a state in doubt, and what helps.
+fn doubt_in_words(doubt: Doubt) -> (&'static str, &'static str) {
+    match doubt {
+        Doubt::Outvoted => (
+            "most voters have another state than this peer",
+            "it fetches theirs by itself; look for what made them differ: a machine that is not \
+             deterministic, another program, bad memory",
+        ),
+        Doubt::Disputed => (
+            "states differ, and none has a majority of the voters that this peer has heard",
+            "bring back the voters that are missing; if all are there, choose a state by local \
+             reads, have each peer with another one leave, and start it with an empty data \
+             directory",
+        ),
+    }
+}
+
+/// Says what a peer without a history waits for.
+fn describe_waiting(f: &mut fmt::Formatter<'_>, cause: &StandstillCause, ago: &Ago) -> fmt::Result {
+    match cause {
+        StandstillCause::NobodyInSight => {
+            write!(f, "waiting for peers: none in sight for {ago}")
+        }
+        StandstillCause::EarlierLifeOver => write!(f, "{LIFE_OVER} for {ago}"),
+        StandstillCause::HistoryElsewhere { directory } => write!(
+            f,
+            "waiting for {ago} for the peer of {}, which has a history of this group",
+            directory.display()
+        ),
+        StandstillCause::Founding { wanted, here } => {
+            write!(
+                f,
+                "waiting for founders for {ago}: {here} of {wanted} are here"
+            )
+        }
+        StandstillCause::NoGroup { in_sight } => {
+            let peers = Count(*in_sight, "peer");
+            write!(f, "no group found for {ago}, with {peers} in sight")
+        }
+        StandstillCause::Dissolved { into } => {
+            write!(
+                f,
+                "the group was founded twice; waiting for the history {into} for {ago}"
+            )
+        }
+        _ => write!(f, "waiting for {ago}"),
+    }
+}
+
+fn describe_catch_up(
+    f: &mut fmt::Formatter<'_>,
+    phase: SessionPhase,
+    (items, total): (u64, u64),
+) -> fmt::Result {
+    match phase {
+        SessionPhase::Asking => write!(f, "asking for a snapshot"),
+        SessionPhase::Restoring => write!(f, "{items} of {total} items restored"),
+        SessionPhase::Replaying => write!(f, "applying what was written since"),
+    }
+}
+
+impl fmt::Display for Standstill {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let now = clock::today();
+        self.describe(f, now)?;
+        for (at, peer) in self.missing.iter().enumerate() {
+            let before = if at == 0 { " (" } else { ", " };
+            let what = match (peer.said_goodbye(), peer.link) {
+                (true, _) => "stopped",
+                (_, LinkState::Down) => "without a link",
+                _ => "out of sight",
+            };
+            let ago = Ago(now - peer.since);
+            write!(f, "{before}{} {what} for {ago}", peer.peer.short())?;
+        }
+        if !self.missing.is_empty() {
+            write!(f, ")")?;
+        }
+        if let Some((peer, code)) = self.refused {
+            write!(f, "; {} was refused: {}", peer.short(), code.reason())?;
+        }
+        write!(f, "; {}", self.help())
+    }
+}
+
+/// A time that has passed, to the precision people want.
+struct Ago(TimeDelta);
+
+impl fmt::Display for Ago {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0.num_seconds().max(0) {
+            seconds @ 0..120 => write!(f, "{seconds} s"),
+            seconds @ 120..7_200 => write!(f, "{} min", seconds / 60),
+            seconds => write!(f, "{} h", seconds / 3_600),
+        }
+    }
+}
+
+struct Count(usize, &'static str);
+
+impl fmt::Display for Count {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(count, what) = self;
+        write!(f, "{count} {what}{}", if *count == 1 { "" } else { "s" })
+    }
+}
+
+#[cfg(test)]
+mod tests;
