@@ -135,7 +135,7 @@ fn pages() -> Vec<PathBuf> {
 #[test]
 fn the_page_on_http_lists_the_addresses_and_codes_that_there_are() {
     let page = page("http.md");
-    let source = include_str!("../src/http/mod.rs");
+    let source = include_str!("../src/http.rs");
     let mut routes = BTreeSet::new();
     for route in source.split(".route(").skip(1) {
         let path = route.split('"').nth(1).unwrap();

@@ -23,17 +23,17 @@
 #![forbid(unsafe_code)]
 
 mod address;
-mod barred;
-mod carrier;
+mod any_transport;
+mod blocked;
 mod causes;
 mod codes;
 mod deframer;
 mod inbox;
 mod introduction;
 pub mod limits;
-mod line;
 mod link;
 mod memory;
+mod memory_link;
 mod outlet;
 pub mod presets;
 mod reader;
@@ -44,7 +44,7 @@ mod transport;
 mod writer;
 
 pub use address::{Address, AddressError};
-pub use carrier::{Carrier, CarrierBatch};
+pub use any_transport::{Carrier, CarrierBatch};
 pub use causes::with_causes;
 pub use inbox::{Event, Events};
 /// The endpoint's own crate, for applications that bring their endpoint or router.

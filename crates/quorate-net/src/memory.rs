@@ -33,13 +33,13 @@ use tracing::debug;
 
 use crate::{
     address::Address,
-    barred::Barred,
+    blocked::Barred,
     codes::Closing,
     inbox::{Event, Events, Inbox},
     introduction,
     limits::{DIALS, SIGHTINGS, STRANGER_TIME, STRANGERS},
-    line::{self, Socket, Way},
     link::{LinkFigures, SendError},
+    memory_link::{self, Socket, Way},
     rendezvous::{self, Card, Found, Sighting, Sightings},
     transport::{TORN, TooManyDials},
 };
@@ -331,7 +331,7 @@ impl Plug {
         let stranger = Arc::clone(&other.inner.strangers).try_acquire_owned();
         let stranger = stranger.map_err(|_| "the peer has too many strangers at its door")?;
         let exporter = SecretKey::generate().to_bytes();
-        let [here, there] = line::draw([self.socket(), other.socket()]);
+        let [here, there] = memory_link::draw([self.socket(), other.socket()]);
         let end = |(way, gate), stranger: Option<OwnedSemaphorePermit>| End {
             way,
             gate,

@@ -25,9 +25,9 @@
 //! The directory says where peers are, not that they may be trusted: that is proven on the link.
 //! Still, whoever can write in it can make peers dial them, so it must belong to the user alone.
 
-mod card;
+mod bootstrap_guard;
+mod record;
 mod registration;
-mod reminder;
 mod watch;
 
 use std::{
@@ -39,9 +39,9 @@ use std::{
 
 use quorate_core::{GroupId, NetworkId, PeerId};
 
-pub use card::Card;
+pub use bootstrap_guard::Reminder;
+pub use record::Card;
 pub use registration::Registration;
-pub use reminder::Reminder;
 pub(crate) use watch::compare;
 pub use watch::{Sighting, Sightings};
 

@@ -33,7 +33,7 @@ use tracing::{debug, error};
 
 use crate::{
     address::Address,
-    barred::Barred,
+    blocked::Barred,
     causes::with_causes,
     codes::{self, Closing},
     inbox::{Event, Events, Inbox},

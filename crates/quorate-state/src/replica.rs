@@ -9,8 +9,8 @@
 //! asks for a sweep. The exceptions are named: applying a batch costs what its commands cost, and
 //! an install builds the inner nodes (some 50 ms for a million items).
 
+mod blocking_job;
 mod checkpoint;
-mod errand;
 mod restore;
 
 use std::{
@@ -25,11 +25,7 @@ use quorate_core::{
     Part, Planted, SessionId, StateDone, StateOp, Versions, limits::WIDE_OUTLINE_NODES,
 };
 
-pub use checkpoint::Fork;
-pub use errand::Errand;
-use errand::Errands;
-use restore::Restore;
-
+use self::blocking_job::Errands;
 use crate::{
     clients::{self, Admission, ClientLimits, WriteBehind},
     limits,
@@ -37,6 +33,9 @@ use crate::{
     space,
     tree::{Assembly, Digesting, Familiar, Graveyard, Salt, Tree, Weighing, chunk::Want},
 };
+pub use blocking_job::Errand;
+pub use checkpoint::Fork;
+use restore::Restore;
 
 /// A machine, its state, and the snapshots and restores of that state.
 pub struct Replica {
@@ -305,7 +304,7 @@ impl Replica {
 
     fn apply_or_fail(&mut self, first: Cursor, entries: &[Entry], wanted: bool) -> StateDone {
         let applied = catch_unwind(AssertUnwindSafe(|| self.apply(first, entries, wanted)));
-        applied.unwrap_or_else(|panic| self.fail(errand::said(panic.as_ref())))
+        applied.unwrap_or_else(|panic| self.fail(blocking_job::said(panic.as_ref())))
     }
 
     fn apply(&mut self, first: Cursor, entries: &[Entry], wanted: bool) -> StateDone {

@@ -14,7 +14,6 @@
 
 mod batch;
 pub mod file;
-mod flight;
 mod found;
 mod gap;
 pub mod inspection;
@@ -23,6 +22,7 @@ mod link;
 pub mod memory;
 mod memory_store;
 mod mirror;
+mod pending_batch;
 mod reading;
 pub mod record;
 pub mod recovery;

@@ -44,10 +44,10 @@ use quorate_core::{
 use crate::{
     batch::Batch,
     file::{FileOp, FileOpId, FileRequest, FileResult, Requests},
-    flight::{Flight, Flown, Landed},
     limits,
     link::Links,
     mirror::{Mirror, Progress},
+    pending_batch::{Flight, Flown, Landed},
     record::{Base, Position, SEGMENT_HEADER, SegmentHeader},
     recovery::StoreOptions,
     segment::{self, Segments, end_of},

@@ -21,18 +21,18 @@ use super::{
     chunk::{RANGE, VALUE, VERSION},
     codec::Reader,
     digest::Hash,
-    familiar::Familiar,
     leaf::Leaf,
+    local_index::Familiar,
     node::{self, Child, Hashed, Kind},
     outline::{OUTLINE, OUTLINE_OF_NODE, Outlined},
     pieces::Pieces,
     proof::{Found, FoundBody, piece_matches, summary_of, verify, verify_outline},
     salt::Salt,
 };
-
-pub use super::proof::Rejected;
 use crate::limits;
 use relay::Skeleton;
+
+pub use super::proof::Rejected;
 
 /// The parts of a tree that were received and verified so far.
 #[derive(Clone, Debug)]

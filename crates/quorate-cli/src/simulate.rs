@@ -27,7 +27,7 @@ use rustix::time::{ClockId, clock_gettime};
 use self::summary::Summary;
 use crate::outcome::Outcome;
 
-pub(crate) use self::options::SimulateArgs;
+pub(crate) use options::SimulateArgs;
 
 /// Threads that run seeds: one for each core of the smallest machine this is made for.
 const THREADS: usize = 2;

@@ -1,8 +1,8 @@
 //! Tests of the tree against plain models, and of its digests against fixed values.
 
-mod familiar;
 mod golden;
 mod hostile;
+mod local_index;
 mod model;
 mod relay;
 mod section;

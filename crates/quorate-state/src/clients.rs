@@ -55,7 +55,7 @@ use bytes::Bytes;
 use quorate_core::{Applied, ClientSequence, Cursor, Index, Recalled, Remembered, Wall};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::write_behind::WriteBehind;
+pub(crate) use write_behind::WriteBehind;
 
 use self::items::{Answer, Record, Totals};
 use crate::limits;

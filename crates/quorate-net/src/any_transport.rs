@@ -11,9 +11,9 @@ use quorate_core::{CloseCode, Lane, LinkId, PeerId};
 
 use crate::{
     address::Address,
-    line::Way,
     link::{LinkFigures, SendError},
     memory::Plug,
+    memory_link::Way,
     transport::{self, TooManyDials, Transport},
 };
 
