@@ -15,9 +15,10 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::{
-    Applied, Body, ClientOp, Command, Cursor, Effect, Effects, Entry, Fate, Form, GroupId,
-    GroupKey, GroupProfile, Incarnation, Index, Input, Lineage, LinkId, NetworkId, Now, OpenGroup,
-    Peer, PeerConfig, PeerId, Recovered, Reply, RequestId, Role, StateDone, StateOp, Time, Wall,
+    Applied, Body, Bootstrap, ClientOp, Command, Cursor, Effect, Effects, Entry, GroupId, GroupKey,
+    GroupProfile, HistoryStatus, Incarnation, Index, Input, Lineage, LinkId, NetworkId, Now,
+    OpenGroup, Peer, PeerConfig, PeerId, Recovered, Reply, RequestId, Role, StateDone, StateOp,
+    Time, Wall,
 };
 
 use crate::sums::{self, Sums};
@@ -50,7 +51,7 @@ struct Node {
     inbox: VecDeque<Input>,
     sums: Sums,
     applied: Cursor,
-    fate: Fate,
+    fate: HistoryStatus,
     /// Writes that were answered since the last look.
     answered: usize,
 }
@@ -276,7 +277,7 @@ impl Node {
             key: key(),
             machine: MACHINE.to_owned(),
             versions: quorate_core::Versions::ONLY_THE_FIRST,
-            form: Form::Expect(PEERS),
+            form: Bootstrap::Expect(PEERS),
             profile: GroupProfile::lan(),
         };
         let mut inbox = VecDeque::from([Input::Open(Box::new(open))]);
@@ -286,7 +287,7 @@ impl Node {
             inbox,
             sums: Sums::new(),
             applied: Cursor::ZERO,
-            fate: Fate::default(),
+            fate: HistoryStatus::default(),
             answered: 0,
         }
     }

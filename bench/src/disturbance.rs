@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use quorate::{Form, Group, GroupProfile, Network, Ticket};
+use quorate::{Bootstrap, Group, GroupProfile, Network, Ticket};
 
 use crate::{
     catch_up, cluster, paced, process,
@@ -84,12 +84,12 @@ pub(crate) async fn catch_up_here(ticket: &Ticket, rate: Option<u64>) -> anyhow:
 async fn start(ticket: Option<&Ticket>, rate: Option<u64>) -> anyhow::Result<(Network, Group)> {
     let net = Network::builder("bench").without_rendezvous();
     let (net, form) = match ticket {
-        Some(ticket) => (net.ticket(ticket), Form::Join),
-        None => (net, Form::Alone),
+        Some(ticket) => (net.ticket(ticket), Bootstrap::Join),
+        None => (net, Bootstrap::Alone),
     };
     let net = net.build().await?;
     let group = net.group(net.ticket(SECRET).group_key("disturbed"));
-    let group = group.form(form).profile(GroupProfile {
+    let group = group.bootstrap(form).profile(GroupProfile {
         catch_up_rate: rate,
         ..cluster::short_log()
     });

@@ -15,7 +15,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use quorate::{CheckpointPolicy, Form, Group, GroupKey, Map, Network, Read, limits};
+use quorate::{Bootstrap, CheckpointPolicy, Group, GroupKey, Map, Network, Read, limits};
 
 use crate::{
     cluster::{self, Entries},
@@ -126,7 +126,7 @@ pub(crate) async fn bytes_per_entry() -> anyhow::Result<f64> {
     const ENTRIES: u64 = 200_000;
     let directory = Directory::make()?;
     let place = directory.path("data");
-    let peer = Peer::keeping(None, &place, &directory.path("meet"), Form::Alone).await?;
+    let peer = Peer::keeping(None, &place, &directory.path("meet"), Bootstrap::Alone).await?;
     cluster::write_all(&peer.map(), 0..ENTRIES).await?;
     peer.net.close().await;
     let bytes: u64 = fs::read_dir(place.join("log"))?
@@ -140,14 +140,14 @@ pub(crate) async fn bytes_per_entry() -> anyhow::Result<f64> {
 pub(crate) async fn restart_ms() -> anyhow::Result<f64> {
     let directory = Directory::make()?;
     let place = directory.path("data");
-    let peer = Peer::start(&place, &directory.path("meet"), Form::Alone).await?;
+    let peer = Peer::start(&place, &directory.path("meet"), Bootstrap::Alone).await?;
     cluster::write_all(&peer.map(), 0..RESTARTED).await?;
     peer.net.close().await;
     drop(peer);
     let mut took = Vec::new();
     for _ in 0..RESTARTS {
         let began = Instant::now();
-        let peer = Peer::start(&place, &directory.path("meet"), Form::Alone).await?;
+        let peer = Peer::start(&place, &directory.path("meet"), Bootstrap::Alone).await?;
         let items = peer.map().len(Read::Linearizable).await?;
         anyhow::ensure!(items == RESTARTED, "{items} of {RESTARTED} came back");
         took.push(millis(began.elapsed()));
@@ -210,7 +210,7 @@ impl Trio {
         let (mut peers, meet) = (Vec::new(), directory.path("meet"));
         for name in ["a", "b", "c"] {
             let place = directory.path(name);
-            peers.push(Peer::keeping(policy, &place, &meet, Form::Expect(3)).await?);
+            peers.push(Peer::keeping(policy, &place, &meet, Bootstrap::Expect(3)).await?);
         }
         Ok(Self {
             peers,
@@ -232,7 +232,7 @@ impl Trio {
 }
 
 impl Peer {
-    async fn start(place: &Path, meet: &Path, form: Form) -> anyhow::Result<Self> {
+    async fn start(place: &Path, meet: &Path, form: Bootstrap) -> anyhow::Result<Self> {
         Self::keeping(Some(BY_DEFAULT), place, meet, form).await
     }
 
@@ -240,11 +240,11 @@ impl Peer {
         policy: Option<CheckpointPolicy>,
         place: &Path,
         meet: &Path,
-        form: Form,
+        form: Bootstrap,
     ) -> anyhow::Result<Self> {
         let net = Network::builder("bench").data_dir(place).rendezvous(meet);
         let net = net.build().await?;
-        let group = net.group(GroupKey::named("bench")).form(form);
+        let group = net.group(GroupKey::named("bench")).bootstrap(form);
         let group = group.checkpoints(policy).open().await?;
         Ok(Self { net, group })
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use quorate::{
-    ApplyContext, Form, Group, GroupProfile, ItemError, Network, StateMachine, Table, Ticket, View,
+    ApplyContext, Bootstrap, Group, GroupProfile, ItemError, Network, StateMachine, Table, Ticket, View,
 };
 
 use crate::{catch_up, cluster, memory, process};
@@ -96,12 +96,12 @@ impl Peer {
         let net = Network::builder("bench").without_rendezvous();
         let net = net.timeout(PATIENCE);
         let (net, form) = match ticket {
-            Some(ticket) => (net.ticket(ticket), Form::Join),
-            None => (net, Form::Alone),
+            Some(ticket) => (net.ticket(ticket), Bootstrap::Join),
+            None => (net, Bootstrap::Alone),
         };
         let net = net.build().await?;
         let group = net.group(net.ticket(SECRET).group_key("filled"));
-        let group = group.machine(Filling).form(form).profile(GroupProfile {
+        let group = group.machine(Filling).bootstrap(form).profile(GroupProfile {
             // A few commands make all of the state: they must not be there to be replayed.
             reserve_entries: 8,
             ..cluster::short_log()

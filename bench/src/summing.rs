@@ -6,7 +6,8 @@
 use anyhow::Context as _;
 use futures::future::try_join_all;
 use quorate::{
-    ApplyContext, Form, Group, GroupKey, ItemError, Network, StateMachine, Switchboard, Table, View,
+    ApplyContext, Bootstrap, Group, GroupKey, ItemError, MemoryNetwork, Network, StateMachine,
+    Table, View,
 };
 
 use crate::sums::{COMMAND, added_to, read_command};
@@ -45,7 +46,7 @@ pub(crate) struct Peers {
 impl Peers {
     /// Starts the peers and waits for a leader.
     pub(crate) async fn start() -> anyhow::Result<Self> {
-        let switchboard = Switchboard::new();
+        let switchboard = MemoryNetwork::new();
         let peers = try_join_all((0..PEERS).map(|_| start(&switchboard))).await?;
         let elected = peers[0].1.when().leader_elected().await?.peer;
         let led = peers
@@ -71,12 +72,12 @@ impl Peers {
     }
 }
 
-async fn start(switchboard: &Switchboard) -> anyhow::Result<(Network, Group<Summing>)> {
+async fn start(switchboard: &MemoryNetwork) -> anyhow::Result<(Network, Group<Summing>)> {
     let network = Network::builder("bench")
-        .within(switchboard)
+        .in_process(switchboard)
         .build()
         .await?;
     let group = network.group(GroupKey::named("sums")).machine(Summing);
-    let group = group.form(Form::Expect(PEERS)).open().await?;
+    let group = group.bootstrap(Bootstrap::Expect(PEERS)).open().await?;
     Ok((network, group))
 }

@@ -152,7 +152,7 @@ async fn a_peer_says_what_matters_and_no_more() {
 
     // A peer with another key is refused again and again, which is said once by each side.
     let stranger = Network::builder("cluster")
-        .know(cluster.peer(0).net.peer(), cluster.peer(0).net.addresses());
+        .add_peer(cluster.peer(0).net.peer(), cluster.peer(0).net.addresses());
     let stranger = stranger.without_rendezvous().build().await.unwrap();
     let wrong = GroupKey::secret("cluster", [7; 32]);
     let group = stranger.group(wrong).open().await.unwrap();

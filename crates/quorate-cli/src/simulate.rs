@@ -21,7 +21,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use quorate_sim::{Batch, Drawing, Keep, Report, Scenario, run_drawn, run_scenario, run_told};
+use quorate_sim::{Batch, GenOptions, Keep, Report, Scenario, run_drawn, run_scenario, run_told};
 use rustix::time::{ClockId, clock_gettime};
 
 use self::summary::Summary;
@@ -49,7 +49,7 @@ const LEFT_OUT: [(&str, &str); 4] = [
 /// What is run.
 enum Work {
     /// Seeds, each drawn.
-    Seeds(Range<u64>, Drawing),
+    Seeds(Range<u64>, GenOptions),
     /// One scenario, and the command that runs it.
     One(Box<Scenario>, String),
 }
@@ -184,7 +184,7 @@ fn run_one(scenario: &Scenario, replay: String, history: Option<&Path>) -> anyho
     Ok(batch)
 }
 
-fn run_all(range: &Range<u64>, drawing: &Drawing, json: bool) -> Batch {
+fn run_all(range: &Range<u64>, drawing: &GenOptions, json: bool) -> Batch {
     let next = AtomicU64::new(range.start);
     let done = Mutex::new(Done {
         batch: Batch::default(),

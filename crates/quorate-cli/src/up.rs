@@ -267,7 +267,7 @@ async fn open(args: &UpArgs, network: &Network, ticket: &Ticket) -> Result<Group
     let key = ticket.group_key(&args.group);
     let mut builder = network.group(key).profile(args.profile.group());
     if let Some(form) = args.form() {
-        builder = builder.form(form);
+        builder = builder.bootstrap(form);
     }
     if let Some(policy) = args.checkpoint {
         builder = builder.checkpoints(policy.0);

@@ -5,8 +5,8 @@ pub(crate) mod parse;
 
 use chrono::{DateTime, Local};
 use quorate::{
-    Checkpoints, Cursor, GroupStatus, LinkState, Network, PeerStatus, Role, StandstillCause,
-    WhyLearner, checkpoints::Activity,
+    Checkpoints, Cursor, GroupStatus, LearnerReason, LinkState, Network, PeerStatus, Role,
+    StallReason, checkpoints::Activity,
 };
 
 /// What to do where a group was founded twice, and both were written to.
@@ -77,9 +77,9 @@ pub(crate) fn role(status: &GroupStatus) -> &'static str {
 
 /// Says why a group cannot decide, if it cannot: who is missing, since when, and what would help.
 pub(crate) fn standstill(status: &GroupStatus) -> Option<String> {
-    let standstill = status.standstill()?;
+    let standstill = status.stall()?;
     // The group decides; only this peer is behind.
-    let elsewhere = matches!(standstill.cause, StandstillCause::CatchingUp { .. });
+    let elsewhere = matches!(standstill.cause, StallReason::CatchingUp { .. });
     (!elsewhere).then(|| standstill.to_string())
 }
 
@@ -104,21 +104,21 @@ pub(crate) fn link(peer: &PeerStatus) -> String {
 }
 
 /// Says why a learner does not vote.
-pub(crate) fn why_learner(why: WhyLearner) -> &'static str {
+pub(crate) fn why_learner(why: LearnerReason) -> &'static str {
     match why {
-        WhyLearner::NotCaughtUp => "it has not caught up",
-        WhyLearner::NotSteady => "it was silent not long ago",
-        WhyLearner::Enough => "there are enough voters",
-        WhyLearner::Odd => "one more voter would make their number even: it waits for another",
-        WhyLearner::Leaving => "it is leaving",
-        WhyLearner::Reader => "it only reads",
-        WhyLearner::Stranger => {
+        LearnerReason::NotCaughtUp => "it has not caught up",
+        LearnerReason::NotSteady => "it was silent not long ago",
+        LearnerReason::Enough => "there are enough voters",
+        LearnerReason::Odd => "one more voter would make their number even: it waits for another",
+        LearnerReason::Leaving => "it is leaving",
+        LearnerReason::Reader => "it only reads",
+        LearnerReason::Stranger => {
             "it came from another machine with nothing but the group's name: a ticket lets it vote"
         }
-        WhyLearner::OtherVersion => {
+        LearnerReason::OtherVersion => {
             "its program cannot run the version of the state machine in effect"
         }
-        WhyLearner::Next => "it becomes a voter next",
+        LearnerReason::Next => "it becomes a voter next",
     }
 }
 

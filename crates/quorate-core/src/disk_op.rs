@@ -17,13 +17,16 @@ use crate::{
     id::{GenesisId, GroupId, Incarnation, Member},
 };
 
+#[allow(deprecated)]
+pub use crate::compat::disk_op::*;
+
 /// Numbers the disk operations of one peer; never re-used in a process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct DiskId(pub u64);
 
 /// The promise a peer has given in elections: its term, and for whom it voted in it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct Ballot {
+pub struct HardState {
     /// The latest term the peer has heard of.
     pub term: Term,
     /// For whom it voted in that term.
@@ -45,7 +48,7 @@ pub struct DiskOp {
 #[derive(Clone, Hash, Debug)]
 pub enum DiskWrite {
     /// Replaces the group's ballot.
-    Ballot(Ballot),
+    Ballot(HardState),
     /// Starts the group's log with the genesis entry; whatever the group had before is dropped.
     Genesis(Genesis),
     /// Remembers never to accept this history; if it is the one the group has accepted, drops it
@@ -146,7 +149,7 @@ pub struct RecoveredGroup {
     /// Histories that have dissolved, each with the one it dissolved into.
     pub tombstones: Vec<(GenesisId, GenesisId)>,
     /// Its ballot.
-    pub ballot: Ballot,
+    pub ballot: HardState,
     /// The cursor before the first entry it holds.
     pub base: Cursor,
     /// The configuration at `base`; empty at [`Cursor::ZERO`].

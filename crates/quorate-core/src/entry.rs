@@ -10,6 +10,9 @@ use crate::{
     time::Wall,
 };
 
+#[allow(deprecated)]
+pub use crate::compat::entry::*;
+
 /// One entry of the log: the term it was proposed in and what it says.
 ///
 /// Its index is its place. Clones share the command's bytes.
@@ -31,7 +34,7 @@ pub enum Body {
     /// A write for the state machine that nobody may repeat.
     Command(Bytes),
     /// A write for the state machine under a name, applied at most once.
-    Named(Box<Named>),
+    Named(Box<SessionCommand>),
     /// Registers a client: its id is the index of this entry.
     Register {
         /// What the leader's wall clock showed when it appended the entry.
@@ -40,7 +43,7 @@ pub enum Body {
     /// Cuts a snapshot on every peer that applies it.
     Marker(Box<Marker>),
     /// Gives this history up for another one, unless a user command precedes it
-    /// ([`crate::Fate`]).
+    /// ([`crate::HistoryStatus`]).
     Dissolve {
         /// The history that the members go to.
         into: GenesisId,
@@ -90,7 +93,7 @@ pub struct Command {
 
 /// A write under a name, as it stands in the log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Named {
+pub struct SessionCommand {
     /// Its name.
     pub client: ClientSequence,
     /// What the leader's wall clock showed when it appended the entry; by these stamps clients

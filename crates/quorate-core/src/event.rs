@@ -5,7 +5,7 @@ use crate::{
     cursor::{Cursor, Term},
     effect::CloseCode,
     id::{GenesisId, GroupId, Member, PeerId, SessionId},
-    sync::Doubt,
+    sync::DivergenceState,
     versions::Versions,
 };
 
@@ -205,7 +205,7 @@ pub enum GroupEvent {
         /// Where digests differ.
         anchor: Cursor,
         /// What is known, and what happens now.
-        doubt: Doubt,
+        doubt: DivergenceState,
     },
     /// The state here is in doubt no more: it was borne out, or replaced.
     DoubtLifted,

@@ -8,9 +8,12 @@
 
 use crate::{entry::Body, id::GenesisId};
 
+#[allow(deprecated)]
+pub use crate::compat::fate::*;
+
 /// What has become of a history.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub enum Fate {
+pub enum HistoryStatus {
     /// No user command was applied.
     #[default]
     Empty,
@@ -23,7 +26,7 @@ pub enum Fate {
     },
 }
 
-impl Fate {
+impl HistoryStatus {
     /// Returns what becomes of the history by an entry that is applied.
     #[must_use]
     pub fn after(self, body: &Body) -> Self {
@@ -68,14 +71,14 @@ mod tests {
         let into = GenesisId([1; 16]);
         let dissolve = Body::Dissolve { into };
         let command = Body::Command(Bytes::new());
-        let quiet = Fate::Empty
+        let quiet = HistoryStatus::Empty
             .after(&Body::Noop)
             .after(&Body::Register { at: Wall(1) });
         let quiet = quiet.after(&Body::Upgrade { version: 2 });
-        assert_eq!(quiet, Fate::Empty);
-        assert_eq!(quiet.after(&command).after(&dissolve), Fate::Used);
+        assert_eq!(quiet, HistoryStatus::Empty);
+        assert_eq!(quiet.after(&command).after(&dissolve), HistoryStatus::Used);
         let gone = quiet.after(&dissolve);
-        assert_eq!(gone, Fate::Dissolved { into });
+        assert_eq!(gone, HistoryStatus::Dissolved { into });
         let other = Body::Dissolve {
             into: GenesisId([2; 16]),
         };

@@ -36,10 +36,10 @@ use crate::{
     client::{ClientOp, Reply, RequestId},
     configuration::Configuration,
     cursor::{Cursor, Index},
-    disk_op::{Ballot, DiskError, DiskId, RecoveredGroup},
+    disk_op::{DiskError, DiskId, HardState, RecoveredGroup},
     entry::{Body, Entry, Genesis},
     event::{GroupEvent, Role},
-    fate::Fate,
+    fate::HistoryStatus,
     id::{GenesisId, GroupId, Member, PeerId},
     input::OpenGroup,
     outbox::Out,
@@ -48,7 +48,7 @@ use crate::{
     random::{Purpose, Random},
     state_op::StateOp,
     time::{Now, Time},
-    wire::{Proposal, Standing},
+    wire::{GroupAnnouncement, Proposal},
 };
 
 /// One group.
@@ -60,14 +60,14 @@ pub(crate) struct Group {
     planted: Planted,
     random: Random,
     /// The ballot in a history that was dropped, should this peer come back to it.
-    given_up: Ballot,
+    given_up: HardState,
     formation: Formation,
     pub(crate) genesis: Option<GenesisId>,
     pub(crate) raft: Option<Raft>,
     /// Other histories of the group, and those that are no more.
     meeting: Meeting,
     /// What has become of the history here, as its state says.
-    fate: Fate,
+    fate: HistoryStatus,
     /// After which entry the machine failed last, in this history.
     state_lost: Option<Cursor>,
     /// Whether the state answers for the history here: before, its answers are for another one.
@@ -81,7 +81,7 @@ pub(crate) struct Group {
     markers: BTreeMap<Index, Time>,
     /// Who has proven the group's key, and is reachable.
     peers: Vec<Member>,
-    told: Option<Standing>,
+    told: Option<GroupAnnouncement>,
     /// When the group is asked next to let this peer in, or out.
     ask_at: Time,
     /// Whether nobody in sight had a history when this peer last wanted to ask for a seat.
@@ -135,11 +135,11 @@ impl Group {
             planted,
             random: Random::new(seed, me.peer),
             formation: Formation::new(id, me, (open.form, planted), refused),
-            given_up: Ballot::default(),
+            given_up: HardState::default(),
             genesis: None,
             raft: None,
             meeting,
-            fate: Fate::Empty,
+            fate: HistoryStatus::Empty,
             begun: false,
             state_lost: None,
             applier: Applier::new(open.versions, planted),
@@ -211,7 +211,7 @@ impl Group {
             profile: self.profile.clone(),
             versions: self.applier.versions(),
             random: Random::new(seed, self.me.peer),
-            ballot: Ballot::default(),
+            ballot: HardState::default(),
             base: Cursor::ZERO,
             configuration: Configuration::default(),
             entries: Vec::new(),
@@ -234,7 +234,7 @@ impl Group {
             body: Body::Configuration(Box::new(genesis.configuration())),
         };
         let me = self.me;
-        let mut ballot = Ballot {
+        let mut ballot = HardState {
             term: Genesis::CURSOR.term,
             voted_for: genesis.voters.first().copied(),
         };

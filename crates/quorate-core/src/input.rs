@@ -13,6 +13,9 @@ use crate::{
     versions::Versions,
 };
 
+#[allow(deprecated)]
+pub use crate::compat::input::*;
+
 /// One thing that happened outside.
 #[derive(Clone, Hash, Debug)]
 pub enum Input {
@@ -75,7 +78,7 @@ pub enum Input {
     /// The application opens a group.
     Open(Box<OpenGroup>),
     /// This peer holds the lock that picks the founder of a group: of all peers that open it with
-    /// [`Form::Auto`] and a lock, it alone may found it.
+    /// [`Bootstrap::Auto`] and a lock, it alone may found it.
     ///
     /// Given after the group is opened, and after everybody that the directory of the lock lists
     /// was given as [`Input::Found`]: what is known and has not answered keeps this peer from
@@ -106,7 +109,7 @@ pub struct OpenGroup {
     /// The versions of the machine that this peer can run.
     pub versions: Versions,
     /// How the group comes to be.
-    pub form: Form,
+    pub form: Bootstrap,
     /// Its operational parameters, which may differ between peers.
     pub profile: GroupProfile,
 }
@@ -114,7 +117,7 @@ pub struct OpenGroup {
 /// How a group comes to be, where no genesis is known.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Form {
+pub enum Bootstrap {
     /// This peer founds it alone.
     Alone,
     /// The first `n` peers in sight found it together.

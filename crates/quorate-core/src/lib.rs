@@ -15,6 +15,7 @@
 pub mod boot;
 pub mod canary;
 pub mod client;
+mod compat;
 pub mod configuration;
 pub mod cursor;
 pub mod disk_op;
@@ -45,24 +46,27 @@ pub use client::{ClientOp, Freshness, Reply, RequestId};
 pub use configuration::Configuration;
 pub use cursor::{Cursor, Index, Term};
 pub use disk_op::{
-    Ballot, DiskError, DiskId, DiskOp, DiskWrite, LogBase, Recovered, RecoveredGroup,
+    DiskError, DiskId, DiskOp, DiskWrite, HardState, LogBase, Recovered, RecoveredGroup,
 };
 pub use effect::{CloseCode, Effect, Effects, Lane};
 pub use entries::{Entries, LogEntries};
-pub use entry::{Body, ClientSequence, Command, Entry, Genesis, Marker, Named, Requester};
+pub use entry::{Body, ClientSequence, Command, Entry, Genesis, Marker, Requester, SessionCommand};
 pub use event::{Event, GroupEvent, Refusal, Role};
-pub use fate::Fate;
+pub use fate::HistoryStatus;
 pub use id::{
     Digest, GenesisId, GroupId, GroupKey, Incarnation, LinkId, Member, NetworkId, PeerId, SessionId,
 };
-pub use input::{Form, Input, OpenGroup};
+pub use input::{Bootstrap, Input, OpenGroup};
 pub use peer::{GroupView, MemberView, Peer, PeerConfig, SessionView};
 pub use profile::{CheckpointPolicy, GroupProfile};
-pub use raft::status::{FollowerView, WhyLearner};
+pub use raft::status::{FollowerView, LearnerReason};
 pub use random::{Purpose, Random};
 pub use state_op::{
     Applied, FetchId, Part, Recalled, Remembered, Restored, StateDone, StateOp, Verdict,
 };
-pub use sync::Doubt;
+pub use sync::DivergenceState;
 pub use time::{Now, Time, Wall};
 pub use versions::Versions;
+
+#[allow(deprecated)]
+pub use compat::root::*;

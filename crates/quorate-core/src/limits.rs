@@ -1,5 +1,8 @@
 //! Every limit of the core, with the reason for its number.
 
+#[allow(deprecated)]
+pub use crate::compat::limits::*;
+
 /// Voters of one half of a configuration: beyond this, quorums cost more than they protect.
 pub const VOTERS: usize = 15;
 
@@ -75,10 +78,10 @@ pub const INFLIGHT_FRAMES: usize = 256;
 
 /// Referrals on their way to one follower: enough to keep a few providers busy, and a few megabytes
 /// where their entries wait for those before them.
-pub const REFERRALS: usize = 8;
+pub const DELEGATED_APPENDS: usize = 8;
 
 /// Bytes of entries that a peer replays to others within a heartbeat: a few bytes ask for them.
-pub const REPLAYED_BYTES: usize = REFERRALS * APPEND_BYTES;
+pub const REPLAYED_BYTES: usize = DELEGATED_APPENDS * APPEND_BYTES;
 
 /// Bytes of commands a leader holds without a commit, or that its own disk has not taken, before it
 /// answers Busy.
@@ -110,7 +113,7 @@ pub const ORDERED: usize = 4 * WAITING;
 
 /// Wishes to hand the lead over that wait here, and as many to leave: what people and programs that
 /// stop ask for, never what clients do in bulk.
-pub const WISHES: usize = 64;
+pub const ADMIN_REQUESTS: usize = 64;
 
 /// Bytes of committed entries handed to the state in one operation: bounds a step's apply.
 pub const APPLY_BYTES: usize = 1 << 20;
@@ -169,10 +172,10 @@ const _: () = assert!(STAGED_BYTES > UNCOMMITTED_BYTES + COMMAND);
 pub const PROVIDERS: usize = 64;
 
 /// Other late peers that one session shares the work with: each is told of every chunk.
-pub const FELLOWS: usize = 32;
+pub const SWARM_PEERS: usize = 32;
 
 /// Ranges of which a late peer says that it holds them: about two for each stripe, in a kilobyte.
-pub const HELD_RANGES: usize = 2 * FELLOWS;
+pub const HELD_RANGES: usize = 2 * SWARM_PEERS;
 
 /// Anchors one session remembers: what so many providers may keep.
 pub const ANCHORS: usize = PROVIDERS * SNAPSHOTS;

@@ -32,7 +32,7 @@ use crate::{
     event::Event,
     group::Group,
     id::{GroupId, LinkId, Member, NetworkId, PeerId},
-    input::{Form, Input, OpenGroup},
+    input::{Bootstrap, Input, OpenGroup},
     limits,
     outbox::Out,
     random::Random,
@@ -42,7 +42,10 @@ use crate::{
 };
 
 pub use crate::group::view::{GroupView, MemberView, SessionView};
-pub use crate::raft::status::{FollowerView, WhyLearner};
+pub use crate::raft::status::{FollowerView, LearnerReason};
+
+#[allow(deprecated)]
+pub use crate::compat::peer::*;
 
 /// What a peer is started with.
 #[derive(Clone, Hash, Debug)]
@@ -287,7 +290,7 @@ impl Peer {
         let recovered = self.recovered.remove(&id);
         let mut open = open.clone();
         if self.succeeds {
-            open.form = Form::Join;
+            open.form = Bootstrap::Join;
         }
         let mut group = Group::open(
             &open,

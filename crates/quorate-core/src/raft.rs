@@ -89,7 +89,7 @@ use crate::{
     canary::{Canary, Planted},
     configuration::Configuration,
     cursor::{Cursor, Index},
-    disk_op::{Ballot, DiskId, DiskWrite},
+    disk_op::{DiskId, DiskWrite, HardState},
     entry::Entry,
     event::GroupEvent,
     id::{GenesisId, Member, PeerId},
@@ -109,7 +109,7 @@ pub(crate) struct RaftStart {
     pub(crate) profile: GroupProfile,
     pub(crate) versions: Versions,
     pub(crate) random: Random,
-    pub(crate) ballot: Ballot,
+    pub(crate) ballot: HardState,
     pub(crate) base: Cursor,
     pub(crate) configuration: Configuration,
     pub(crate) entries: Vec<Entry>,
@@ -126,10 +126,10 @@ pub(crate) struct Raft {
     profile: GroupProfile,
     timeouts: Timeouts,
     random: Random,
-    ballot: Ballot,
+    ballot: HardState,
     /// The newest ballot known to be durable, and the write that made it so.
-    durable_ballot: (DiskId, Ballot),
-    ballots: BTreeMap<DiskId, Ballot>,
+    durable_ballot: (DiskId, HardState),
+    ballots: BTreeMap<DiskId, HardState>,
     votes_due: Vec<VoteDue>,
     log: Log,
     disk: disk::Disk,
@@ -411,7 +411,7 @@ impl Raft {
     }
 
     /// Returns the ballot.
-    pub(crate) fn ballot(&self) -> Ballot {
+    pub(crate) fn ballot(&self) -> HardState {
         self.ballot
     }
 

@@ -13,7 +13,7 @@ use crate::{
     cursor::{Cursor, Index},
     entries::Entries,
     entry::ClientSequence,
-    fate::Fate,
+    fate::HistoryStatus,
     id::{Digest, GenesisId, SessionId},
 };
 
@@ -196,7 +196,7 @@ pub enum StateDone {
         /// What came of each entry of the batch, or nothing if that was not wanted.
         outcomes: Vec<Applied>,
         /// What has become of the history.
-        fate: Fate,
+        fate: HistoryStatus,
         /// Items now in the state.
         items: u64,
         /// Bytes of keys and values now in the state.
@@ -389,7 +389,7 @@ pub struct Restored {
     /// The configuration at the anchor, which is part of the snapshot.
     pub configuration: Configuration,
     /// What has become of the history by then.
-    pub fate: Fate,
+    pub fate: HistoryStatus,
     /// The version of the state machine in effect by then.
     pub version: u32,
     /// Items now in the state.

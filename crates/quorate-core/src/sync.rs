@@ -64,7 +64,7 @@
 //! - An answer is short: the rest is asked for again. Late: verified all the same. Doubled: known.
 //!   Not ours: counted and dropped.
 //! - Two peers state different digests: an alarm, and the majority of voters is believed. The
-//!   leader's word alone is not, against a voter's. For those who differ see [`Doubt`].
+//!   leader's word alone is not, against a voter's. For those who differ see [`DivergenceState`].
 //! - The leader changes: fetching goes on, and the new leader is asked whether it still has the
 //!   tail behind the anchor. The tail is gone: the session moves to a newer anchor.
 //! - The parts do not make the digest: everybody who stated it is suspect for a while, and all
@@ -100,13 +100,16 @@ use crate::{
     wire::Message,
 };
 
-pub use offers::Terms;
+pub use offers::SnapshotMeta;
 pub use progress::{Progress, SourceProgress};
 pub use provider::{FetchRequest, MarkerApplied, Provider};
 pub use requests::{Requests, pass_on};
 pub use session::{Phase, Session, SessionStart};
-pub use tally::Doubt;
+pub use tally::DivergenceState;
 pub(crate) use tally::Tally;
+
+#[allow(deprecated)]
+pub use crate::compat::sync::*;
 
 /// One thing that a part of state sync wants done.
 #[derive(Clone, Hash, Debug)]

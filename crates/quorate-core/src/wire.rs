@@ -21,8 +21,8 @@ mod replication;
 pub use capabilities::Capabilities;
 pub use codec::{Malformed, Reader, decode_entry, encode_entry, entry_size, put_bytes, put_varint};
 pub use control::{
-    Address, Control, Envelope, Founding, Hello, Message, PROTOCOL_VERSION, Proof, Referral,
-    Standing,
+    Address, BootstrapIntent, Control, DelegatedAppend, Envelope, GroupAnnouncement, Hello,
+    Message, PROTOCOL_VERSION, Proof,
 };
 pub(crate) use control_frame::encode_control_in;
 pub use control_frame::{decode_control, decode_control_into, encode_control};
@@ -32,3 +32,6 @@ pub use replication::{
     Append, BulkChunk, Forward, ForwardOutcome, Outcomes, Proposal, Replayed, Replication,
     decode_bulk, decode_replication, encode_bulk, encode_replication,
 };
+
+#[allow(deprecated)]
+pub use crate::compat::wire::*;

@@ -11,8 +11,8 @@ use quorate_core::{CloseCode, Lane, LinkId, PeerId};
 
 use crate::{
     address::Address,
-    link::{LinkFigures, SendError},
-    memory::Plug,
+    link::{LinkStats, SendError},
+    memory::MemoryTransport,
     memory_link::Way,
     transport::{self, TooManyDials, Transport},
 };
@@ -20,17 +20,17 @@ use crate::{
 /// What carries a peer's links; clones are handles to the same links.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum Carrier {
+pub enum AnyTransport {
     /// QUIC, over an endpoint of iroh.
     Endpoint(Transport),
     /// The process itself.
-    Switchboard(Plug),
+    Switchboard(MemoryTransport),
 }
 
 /// Frames sent together, as with [`crate::Batch`]; they leave when it is dropped.
 #[derive(Debug)]
 #[must_use = "frames are sent through the batch"]
-pub struct CarrierBatch<'a> {
+pub struct AnyBatch<'a> {
     way: BatchWay<'a>,
 }
 
@@ -38,25 +38,25 @@ pub struct CarrierBatch<'a> {
 enum BatchWay<'a> {
     Endpoint(transport::Batch<'a>),
     Switchboard {
-        plug: &'a Plug,
+        plug: &'a MemoryTransport,
         /// Links to flush at the end.
         ways: Vec<Way>,
     },
 }
 
-impl From<Transport> for Carrier {
+impl From<Transport> for AnyTransport {
     fn from(transport: Transport) -> Self {
         Self::Endpoint(transport)
     }
 }
 
-impl From<Plug> for Carrier {
-    fn from(plug: Plug) -> Self {
+impl From<MemoryTransport> for AnyTransport {
+    fn from(plug: MemoryTransport) -> Self {
         Self::Switchboard(plug)
     }
 }
 
-impl Carrier {
+impl AnyTransport {
     /// Returns this peer's id.
     pub fn peer(&self) -> PeerId {
         match self {
@@ -81,11 +81,11 @@ impl Carrier {
         }
     }
 
-    /// Returns how every link does; see [`Transport::figures`].
-    pub fn figures(&self) -> Vec<LinkFigures> {
+    /// Returns how every link does; see [`Transport::link_stats`].
+    pub fn link_stats(&self) -> Vec<LinkStats> {
         match self {
-            Self::Endpoint(transport) => transport.figures(),
-            Self::Switchboard(plug) => plug.figures(),
+            Self::Endpoint(transport) => transport.link_stats(),
+            Self::Switchboard(plug) => plug.link_stats(),
         }
     }
 
@@ -109,7 +109,7 @@ impl Carrier {
     }
 
     /// Begins a batch of frames that leave together when it is dropped.
-    pub fn batch(&self) -> CarrierBatch<'_> {
+    pub fn batch(&self) -> AnyBatch<'_> {
         let way = match self {
             Self::Endpoint(transport) => BatchWay::Endpoint(transport.batch()),
             Self::Switchboard(plug) => BatchWay::Switchboard {
@@ -117,7 +117,7 @@ impl Carrier {
                 ways: Vec::new(),
             },
         };
-        CarrierBatch { way }
+        AnyBatch { way }
     }
 
     /// Lifts the limits on strangers from a link; see [`Transport::authenticate`].
@@ -144,19 +144,19 @@ impl Carrier {
         }
     }
 
-    /// Closes a link as if the network were gone; see [`Transport::tear`].
-    pub fn tear(&self, link: LinkId) {
+    /// Closes a link as if the network were gone; see [`Transport::abort`].
+    pub fn abort(&self, link: LinkId) {
         match self {
-            Self::Endpoint(transport) => transport.tear(link),
-            Self::Switchboard(plug) => plug.tear(link),
+            Self::Endpoint(transport) => transport.abort(link),
+            Self::Switchboard(plug) => plug.abort(link),
         }
     }
 
     /// Allows no links to these peers until it is called again; see [`Transport::bar`].
-    pub fn bar(&self, peers: BTreeSet<PeerId>) {
+    pub fn block_peers(&self, peers: BTreeSet<PeerId>) {
         match self {
-            Self::Endpoint(transport) => transport.bar(peers),
-            Self::Switchboard(plug) => plug.bar(peers),
+            Self::Endpoint(transport) => transport.block_peers(peers),
+            Self::Switchboard(plug) => plug.block_peers(peers),
         }
     }
 
@@ -177,8 +177,8 @@ impl Carrier {
     }
 }
 
-impl CarrierBatch<'_> {
-    /// Adds a frame; as [`Carrier::send`], but it leaves with the others.
+impl AnyBatch<'_> {
+    /// Adds a frame; as [`AnyTransport::send`], but it leaves with the others.
     ///
     /// # Errors
     /// The frame was not queued; see [`SendError`].
@@ -196,7 +196,7 @@ impl CarrierBatch<'_> {
     }
 }
 
-impl Drop for CarrierBatch<'_> {
+impl Drop for AnyBatch<'_> {
     fn drop(&mut self) {
         if let BatchWay::Switchboard { ways, .. } = &self.way {
             ways.iter().for_each(Way::flush);

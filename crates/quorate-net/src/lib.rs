@@ -13,8 +13,8 @@
 //! each other apart. A peer that sends nonsense, too much, or reads nothing loses its own link,
 //! and nothing else happens.
 //!
-//! Peers of one process can do without sockets: they plug in at a [`Switchboard`], and frames are
-//! handed over. What drives a peer takes either as a [`Carrier`].
+//! Peers of one process can do without sockets: they plug in at a [`MemoryNetwork`], and frames are
+//! handed over. What drives a peer takes either as a [`AnyTransport`].
 //!
 //! A process that runs several peers on few cores should give its tokio runtime a small
 //! `event_interval` (7, say): with the default of 61 a busy runtime looks at its sockets so seldom
@@ -27,6 +27,7 @@ mod any_transport;
 mod blocked;
 mod causes;
 mod codes;
+mod compat;
 mod deframer;
 mod inbox;
 mod introduction;
@@ -44,13 +45,16 @@ mod transport;
 mod writer;
 
 pub use address::{Address, AddressError};
-pub use any_transport::{Carrier, CarrierBatch};
+pub use any_transport::{AnyBatch, AnyTransport};
 pub use causes::with_causes;
 pub use inbox::{Event, Events};
 /// The endpoint's own crate, for applications that bring their endpoint or router.
 pub use iroh;
-pub use link::{LinkFigures, SendError};
-pub use memory::{AlreadyPluggedIn, Plug, Switchboard};
+pub use link::{LinkStats, SendError};
+pub use memory::{AlreadyAttached, MemoryNetwork, MemoryTransport};
 pub use presets::{BindError, Tuning, bind, bind_exclusive};
 pub use quorate_core::{CloseCode, GroupId, Lane, LinkId, NetworkId, PeerId};
 pub use transport::{ALPN, Batch, TooManyDials, Transport};
+
+#[allow(deprecated)]
+pub use compat::root::*;

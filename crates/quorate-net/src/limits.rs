@@ -7,6 +7,9 @@ use std::time::Duration;
 
 pub use quorate_core::limits::{BULK_FRAME, CONTROL_FRAME, ENTRIES_FRAME, HELLO_FRAME};
 
+#[allow(deprecated)]
+pub use crate::compat::limits::*;
+
 /// Bytes that wait to be written on a link's control lane: hundreds of the largest frames, or a
 /// minute of heartbeats; a peer that far behind is of no use to a quorum.
 pub const CONTROL_QUEUE: usize = 1 << 20;
@@ -88,21 +91,21 @@ pub const STREAM_WINDOW: u32 = 1_250_000;
 
 /// Connection window of a stranger: enough for its first frame, little enough that a thousand
 /// strangers cost less than one member.
-pub const STRANGER_WINDOW: u32 = 8 << 10;
+pub const HANDSHAKE_WINDOW: u32 = 8 << 10;
 
 /// Bytes of control frames taken from a stranger: its first one, and the proofs of as many groups
 /// as a peer may have. All strangers there may be cost about what one member does.
 pub const HANDSHAKE: usize = HELLO_FRAME + quorate_core::limits::GROUPS * 48;
 
 /// How long a stranger has to prove itself, streams and first frame included.
-pub const STRANGER_TIME: Duration = Duration::from_secs(5);
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Links of one peer, whoever made them; further ones are turned away at once. Twice as many as
 /// there are peers, since two that dial each other have two for a moment.
-pub const LINKS: usize = 2 * quorate_core::limits::PEERS + STRANGERS;
+pub const LINKS: usize = 2 * quorate_core::limits::PEERS + UNAUTHENTICATED_LINKS;
 
 /// Incoming links that have not proven themselves; further ones are turned away at once.
-pub const STRANGERS: usize = 256;
+pub const UNAUTHENTICATED_LINKS: usize = 256;
 
 /// Dials under way: one for each peer the core keeps.
 pub const DIALS: usize = quorate_core::limits::PEERS;
@@ -124,15 +127,15 @@ pub const RENDEZVOUS_CARD: usize = 16 << 10;
 
 /// Data directories with a history of one group that the peers of a machine are reminded of: more
 /// than there are voters. One is enough to keep them from founding the group once more.
-pub const REMINDERS: usize = 64;
+pub const BOOTSTRAP_GUARDS: usize = 64;
 
 /// Bytes of one reminder: no system has longer paths.
-pub const REMINDER: usize = 64 << 10;
+pub const BOOTSTRAP_GUARD_BYTES: usize = 64 << 10;
 
 /// Sightings that wait for the driver; the watcher itself waits beyond that.
 pub const SIGHTINGS: usize = 256;
 
-const _: () = assert!(HELLO_FRAME + 64 <= STRANGER_WINDOW as usize);
+const _: () = assert!(HELLO_FRAME + 64 <= HANDSHAKE_WINDOW as usize);
 const _: () = assert!(CONTROL_FRAME <= COALESCE_FRAME);
 const _: () = assert!(CONTROL_FRAME + FRAME_OVERHEAD <= CONTROL_INBOX);
 const _: () = assert!(ENTRIES_FRAME * 2 <= ENTRIES_QUEUE);

@@ -13,7 +13,7 @@
 //!
 //! A link begins as a stranger's: of its control stream one small frame is read, then proofs of
 //! groups, and nothing else, until the driver says that the peer has proven itself; all within
-//! [`STRANGER_TIME`], and with a window that holds little more than that first frame.
+//! [`HANDSHAKE_TIMEOUT`], and with a window that holds little more than that first frame.
 //!
 //! Whatever is wrong with what a peer sends, its link is closed with a code and words, and nothing
 //! else is touched. Errors inside a task of ours close the link too, and only the link.
@@ -115,7 +115,7 @@ pub(crate) struct Link {
 /// How a link does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub struct LinkFigures {
+pub struct LinkStats {
     /// The link's number, as in its events.
     pub link: LinkId,
     /// Who is at the other end.
@@ -237,7 +237,7 @@ impl Link {
     }
 
     /// Returns how the link does.
-    pub(crate) fn figures(&self) -> LinkFigures {
+    pub(crate) fn figures(&self) -> LinkStats {
         let paths = self.connection.paths();
         let path = paths.iter().find(|path| path.is_selected());
         let lanes = self
@@ -245,7 +245,7 @@ impl Link {
             .lock()
             .expect("nothing panics while it holds the lanes");
         let entries: usize = lanes.values().map(|lane| lane.bytes()).sum();
-        LinkFigures {
+        LinkStats {
             link: self.id,
             peer: self.peer,
             proven: self.proven.load(Ordering::Acquire),

@@ -1,7 +1,7 @@
 //! Links between the peers of one process: no endpoint, no socket, no port.
 //!
-//! A [`Switchboard`] is where such peers plug in; each sees the others of its network there, and a
-//! dial needs no address. What a [`Plug`] tells and takes is what [`crate::Transport`] does, with
+//! A [`MemoryNetwork`] is where such peers plug in; each sees the others of its network there, and a
+//! dial needs no address. What a [`MemoryTransport`] tells and takes is what [`crate::Transport`] does, with
 //! the same lanes, limits and ends, so a driver cannot tell them apart but by what they cost: a
 //! frame is handed over and not copied, encrypted, sent, received and put together again.
 //!
@@ -37,16 +37,16 @@ use crate::{
     codes::Closing,
     inbox::{Event, Events, Inbox},
     introduction,
-    limits::{DIALS, SIGHTINGS, STRANGER_TIME, STRANGERS},
-    link::{LinkFigures, SendError},
+    limits::{DIALS, HANDSHAKE_TIMEOUT, SIGHTINGS, UNAUTHENTICATED_LINKS},
+    link::{LinkStats, SendError},
     memory_link::{self, Socket, Way},
-    rendezvous::{self, Card, Found, Sighting, Sightings},
+    rendezvous::{self, DiscoveryEvent, DiscoveryEvents, Found, PeerRecord},
     transport::{TORN, TooManyDials},
 };
 
 /// Where peers of one process plug in; clones are the same switchboard.
 #[derive(Clone, Debug, Default)]
-pub struct Switchboard {
+pub struct MemoryNetwork {
     plugs: watch::Sender<Plugs>,
 }
 
@@ -55,17 +55,17 @@ type Plugs = BTreeMap<(NetworkId, PeerId), Plugged>;
 #[derive(Clone, Debug)]
 struct Plugged {
     plug: Weak<Inner>,
-    card: Card,
+    card: PeerRecord,
 }
 
 /// The key is plugged in already; a peer must not be there twice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("peer {} is plugged in already", .0.short())]
-pub struct AlreadyPluggedIn(pub PeerId);
+pub struct AlreadyAttached(pub PeerId);
 
 /// One peer's place at a switchboard; clones are handles to the same links.
 #[derive(Clone, Debug)]
-pub struct Plug {
+pub struct MemoryTransport {
     inner: Arc<Inner>,
 }
 
@@ -73,7 +73,7 @@ pub struct Plug {
 struct Inner {
     peer: PeerId,
     network: NetworkId,
-    switchboard: Switchboard,
+    switchboard: MemoryNetwork,
     runtime: Handle,
     inbox: Inbox,
     /// Links by number; looked up, and swept at the end, never iterated to decide.
@@ -86,7 +86,7 @@ struct Inner {
     stopping: AtomicBool,
 }
 
-impl Switchboard {
+impl MemoryNetwork {
     /// Makes a switchboard with nobody plugged in.
     pub fn new() -> Self {
         Self::default()
@@ -95,15 +95,15 @@ impl Switchboard {
     /// Plugs in the peer of `network` whose key this is.
     ///
     /// # Errors
-    /// [`AlreadyPluggedIn`]; nothing is changed.
+    /// [`AlreadyAttached`]; nothing is changed.
     ///
     /// # Panics
     /// Outside a tokio runtime.
-    pub fn plug_in(
+    pub fn attach(
         &self,
         network: NetworkId,
         secret_key: &[u8; 32],
-    ) -> Result<(Plug, Events), AlreadyPluggedIn> {
+    ) -> Result<(MemoryTransport, Events), AlreadyAttached> {
         let peer = PeerId(*SecretKey::from_bytes(secret_key).public().as_bytes());
         let (inbox, events) = Inbox::new();
         let inner = Arc::new(Inner {
@@ -114,14 +114,14 @@ impl Switchboard {
             inbox,
             links: DashMap::new(),
             next_link: AtomicU64::new(1),
-            strangers: Arc::new(Semaphore::new(STRANGERS)),
+            strangers: Arc::new(Semaphore::new(UNAUTHENTICATED_LINKS)),
             dials: Arc::new(Semaphore::new(DIALS)),
             barred: Barred::default(),
             stopping: AtomicBool::new(false),
         });
         let plugged = Plugged {
             plug: Arc::downgrade(&inner),
-            card: Card::here(Vec::new()),
+            card: PeerRecord::here(Vec::new()),
         };
         let free = self.plugs.send_if_modified(|plugs| {
             let free = !plugs.contains_key(&(network, peer));
@@ -131,9 +131,9 @@ impl Switchboard {
             free
         });
         if free {
-            Ok((Plug { inner }, events))
+            Ok((MemoryTransport { inner }, events))
         } else {
-            Err(AlreadyPluggedIn(peer))
+            Err(AlreadyAttached(peer))
         }
     }
 
@@ -142,16 +142,16 @@ impl Switchboard {
     ///
     /// # Panics
     /// Outside a tokio runtime.
-    pub fn watch(&self, network: NetworkId, me: PeerId) -> Sightings {
+    pub fn watch(&self, network: NetworkId, me: PeerId) -> DiscoveryEvents {
         let (tell, queue) = mpsc::channel(SIGHTINGS);
         let watching = watch(self.plugs.subscribe(), network, me, tell);
-        Sightings::new(queue, tokio::spawn(watching).abort_handle())
+        DiscoveryEvents::new(queue, tokio::spawn(watching).abort_handle())
     }
 
-    fn find(&self, network: NetworkId, peer: PeerId) -> Option<Plug> {
+    fn find(&self, network: NetworkId, peer: PeerId) -> Option<MemoryTransport> {
         let plugs = self.plugs.borrow();
         let inner = plugs.get(&(network, peer))?.plug.upgrade()?;
-        Some(Plug { inner })
+        Some(MemoryTransport { inner })
     }
 }
 
@@ -159,7 +159,7 @@ async fn watch(
     mut plugs: watch::Receiver<Plugs>,
     network: NetworkId,
     me: PeerId,
-    tell: mpsc::Sender<Sighting>,
+    tell: mpsc::Sender<DiscoveryEvent>,
 ) {
     let mut known = BTreeMap::new();
     loop {
@@ -202,14 +202,14 @@ impl Drop for Inner {
     }
 }
 
-impl Plug {
+impl MemoryTransport {
     /// Returns this peer's id: the public half of its key.
     pub fn peer(&self) -> PeerId {
         self.inner.peer
     }
 
-    /// As [`crate::Transport::figures`]; there is no round trip.
-    pub fn figures(&self) -> Vec<LinkFigures> {
+    /// As [`crate::Transport::link_stats`]; there is no round trip.
+    pub fn link_stats(&self) -> Vec<LinkStats> {
         let links = self.inner.links.iter();
         links.map(|way| way.figures()).collect()
     }
@@ -276,15 +276,15 @@ impl Plug {
         }
     }
 
-    /// As [`crate::Transport::tear`].
-    pub fn tear(&self, link: LinkId) {
+    /// As [`crate::Transport::abort`].
+    pub fn abort(&self, link: LinkId) {
         if let Some(way) = self.way(link) {
             way.close(Closing::Torn, TORN.to_owned());
         }
     }
 
     /// As [`crate::Transport::bar`].
-    pub fn bar(&self, peers: BTreeSet<PeerId>) {
+    pub fn block_peers(&self, peers: BTreeSet<PeerId>) {
         self.inner.barred.set(peers);
         for way in &self.inner.links {
             self.tear_if_barred(&way);
@@ -374,7 +374,7 @@ impl Plug {
             stranger,
         } = end;
         let (link, peer) = (way.link(), way.peer());
-        let deadline = Instant::now() + STRANGER_TIME;
+        let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
         let up = Event::LinkUp {
             link,
             peer,

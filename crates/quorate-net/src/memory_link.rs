@@ -43,7 +43,7 @@ use crate::{
         BULK_QUEUE, CONTROL_QUEUE, ENTRIES_LANES, ENTRIES_QUEUE, FRAME_OVERHEAD, HANDSHAKE,
         HELLO_FRAME, INTRODUCTION, INTRODUCTION_QUEUE,
     },
-    link::{LinkFigures, SendError, frame_limit},
+    link::{LinkStats, SendError, frame_limit},
     reader::Fault,
 };
 
@@ -415,8 +415,8 @@ impl Way {
     }
 
     /// Returns how the link does.
-    pub(crate) fn figures(&self) -> LinkFigures {
-        LinkFigures {
+    pub(crate) fn figures(&self) -> LinkStats {
+        LinkStats {
             link: self.mine().link,
             peer: self.peer(),
             proven: self.mine().proven.load(Ordering::Acquire),

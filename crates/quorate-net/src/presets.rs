@@ -17,7 +17,7 @@
 //!
 //! | | streams | connection window | datagrams | used by |
 //! |---|---|---|---|---|
-//! | exclusive | 1 | [`STRANGER_WINDOW`] | off | [`bind_exclusive`], and every link that we dial |
+//! | exclusive | 1 | [`HANDSHAKE_WINDOW`] | off | [`bind_exclusive`], and every link that we dial |
 //! | shared | iroh's defaults | [`Tuning::link_window`] | on | [`Tuning::quic`] and the presets |
 //!
 //! A link with the exclusive limits is widened once the other side has proven a group's key.
@@ -38,7 +38,7 @@ use iroh::{
 };
 use noq_proto::congestion::CubicConfig;
 
-use crate::limits::{BULK_STREAMS, ENTRIES_LANES, STRANGER_WINDOW, STREAM_WINDOW};
+use crate::limits::{BULK_STREAMS, ENTRIES_LANES, HANDSHAKE_WINDOW, STREAM_WINDOW};
 
 /// QUIC parameters of links.
 #[derive(Clone, Debug)]
@@ -105,7 +105,7 @@ impl Tuning {
     /// peer gets one stream, a small window and no datagrams.
     pub(crate) fn exclusive_quic(&self) -> QuicTransportConfig {
         self.builder()
-            .receive_window(VarInt::from_u32(STRANGER_WINDOW))
+            .receive_window(VarInt::from_u32(HANDSHAKE_WINDOW))
             .max_concurrent_bidi_streams(VarInt::from_u32(1))
             .max_concurrent_uni_streams(VarInt::from_u32(0))
             .datagram_receive_buffer_size(None)

@@ -39,13 +39,16 @@ use std::{
 
 use quorate_core::{GroupId, NetworkId, PeerId};
 
-pub use bootstrap_guard::Reminder;
-pub use record::Card;
+pub use bootstrap_guard::BootstrapGuard;
+pub use record::PeerRecord;
 pub use registration::Registration;
 pub(crate) use watch::compare;
-pub use watch::{Sighting, Sightings};
+pub use watch::{DiscoveryEvent, DiscoveryEvents};
 
 use crate::limits::{RENDEZVOUS_CARD, RENDEZVOUS_PEERS};
+
+#[allow(deprecated)]
+pub use crate::compat::rendezvous::*;
 
 /// The rendezvous directory of one network.
 #[derive(Clone, Debug)]
@@ -56,7 +59,7 @@ pub struct Rendezvous {
 /// The right to found a group on this machine; dropping it gives it back.
 #[derive(Debug)]
 #[must_use = "dropping it gives the right back"]
-pub struct FounderLock {
+pub struct BootstrapLock {
     _file: File,
 }
 
@@ -66,7 +69,7 @@ pub struct Found {
     /// Who it is, by its own account.
     pub peer: PeerId,
     /// What it says of itself.
-    pub card: Card,
+    pub card: PeerRecord,
 }
 
 /// The rendezvous directory cannot be used. Nothing was changed.
@@ -165,7 +168,11 @@ impl Rendezvous {
     /// [`RendezvousError::Taken`] if a living process has put a card of the same peer there: two
     /// that speak as one would be taken for one that contradicts itself. Otherwise the card is too
     /// large, or cannot be written.
-    pub fn register(&self, peer: PeerId, card: &Card) -> Result<Registration, RendezvousError> {
+    pub fn register(
+        &self,
+        peer: PeerId,
+        card: &PeerRecord,
+    ) -> Result<Registration, RendezvousError> {
         let file = self.put(peer, card, None)?;
         Ok(Registration::new(self.clone(), peer, card.clone(), file))
     }
@@ -199,13 +206,16 @@ impl Rendezvous {
     ///
     /// # Errors
     /// The lock's file cannot be opened.
-    pub fn try_founder_lock(&self, group: GroupId) -> Result<Option<FounderLock>, RendezvousError> {
+    pub fn try_founder_lock(
+        &self,
+        group: GroupId,
+    ) -> Result<Option<BootstrapLock>, RendezvousError> {
         // The file stays when the lock is given back: removing it would let two processes lock
         // two files of one name.
         let path = self.dir.join(format!("founder-{group}"));
         let file = open_lock(&path)?;
         match file.try_lock() {
-            Ok(()) => Ok(Some(FounderLock { _file: file })),
+            Ok(()) => Ok(Some(BootstrapLock { _file: file })),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(source)) => Err(failed("lock", &path)(source)),
         }
@@ -234,7 +244,7 @@ impl Rendezvous {
     fn put(
         &self,
         peer: PeerId,
-        card: &Card,
+        card: &PeerRecord,
         replaced: Option<&File>,
     ) -> Result<File, RendezvousError> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
@@ -281,7 +291,7 @@ impl Rendezvous {
     }
 
     /// Reads a peer's card if the peer lives; sweeps it out if not.
-    fn read(&self, peer: PeerId) -> Option<Card> {
+    fn read(&self, peer: PeerId) -> Option<PeerRecord> {
         let path = self.card_path(peer);
         // A card may be replaced between opening and locking it: then look at the new one.
         for _ in 0..REPLACED {
@@ -321,7 +331,7 @@ impl Rendezvous {
 }
 
 /// Reads the card at `path` if its owner lives; one that cannot be read says nothing.
-fn living(path: &Path) -> Option<Card> {
+fn living(path: &Path) -> Option<PeerRecord> {
     let mut file = File::open(path).ok()?;
     match file.try_lock_shared() {
         Err(TryLockError::WouldBlock) => Some(read_card(&mut file).unwrap_or_default()),
@@ -332,7 +342,7 @@ fn living(path: &Path) -> Option<Card> {
 /// How often in a row a card is looked at again because it was replaced meanwhile.
 const REPLACED: usize = 4;
 
-fn read_card(file: &mut File) -> Option<Card> {
+fn read_card(file: &mut File) -> Option<PeerRecord> {
     let mut text = String::new();
     let most = u64::try_from(RENDEZVOUS_CARD).unwrap_or(u64::MAX);
     file.take(most).read_to_string(&mut text).ok()?;

@@ -38,8 +38,8 @@ use crate::{
     codes::{self, Closing},
     inbox::{Event, Events, Inbox},
     introduction,
-    limits::{DIAL_TIME, DIALS, FLUSH_TIME, LINKS, STRANGER_TIME, STRANGERS},
-    link::{self, CONTROL_TAG, Link, LinkFigures, SendError, Startup},
+    limits::{DIAL_TIME, DIALS, FLUSH_TIME, HANDSHAKE_TIMEOUT, LINKS, UNAUTHENTICATED_LINKS},
+    link::{self, CONTROL_TAG, Link, LinkStats, SendError, Startup},
     presets::Tuning,
     writer::StreamLane,
 };
@@ -99,7 +99,7 @@ impl Transport {
             inbox,
             links: DashMap::new(),
             next_link: AtomicU64::new(1),
-            strangers: Arc::new(Semaphore::new(STRANGERS)),
+            strangers: Arc::new(Semaphore::new(UNAUTHENTICATED_LINKS)),
             dials: Arc::new(Semaphore::new(DIALS)),
             barred: Barred::default(),
             stopping: AtomicBool::new(false),
@@ -154,7 +154,7 @@ impl Transport {
     }
 
     /// Returns how every link does, in no order: for people, at the price of looking at each.
-    pub fn figures(&self) -> Vec<LinkFigures> {
+    pub fn link_stats(&self) -> Vec<LinkStats> {
         let links = self.inner.links.iter();
         links.map(|link| link.figures()).collect()
     }
@@ -218,7 +218,7 @@ impl Transport {
     ///
     /// Until then only control frames are sent, few are read (a first one of at most
     /// [`crate::limits::HELLO_FRAME`], and no more than [`crate::limits::HANDSHAKE`] of all), and
-    /// the link goes down after [`STRANGER_TIME`].
+    /// the link goes down after [`HANDSHAKE_TIMEOUT`].
     pub fn authenticate(&self, link: LinkId) {
         if let Some(link) = self.inner.links.get(&link) {
             link.authenticate();
@@ -244,7 +244,7 @@ impl Transport {
     }
 
     /// Closes a link now without a reason, as if the network were gone.
-    pub fn tear(&self, link: LinkId) {
+    pub fn abort(&self, link: LinkId) {
         if let Some(link) = self.inner.links.get(&link) {
             link.close(Closing::Torn, TORN.to_owned());
         }
@@ -252,7 +252,7 @@ impl Transport {
 
     /// Allows no links to these peers until it is called again: tears those that stand, refuses
     /// theirs, fails to dial. What a network does that is cut in two, for tests.
-    pub fn bar(&self, peers: BTreeSet<PeerId>) {
+    pub fn block_peers(&self, peers: BTreeSet<PeerId>) {
         self.inner.barred.set(peers);
         for link in &self.inner.links {
             self.tear_if_barred(&link);
@@ -353,7 +353,7 @@ impl Transport {
         streams: Option<(SendStream, RecvStream)>,
         stranger: Option<OwnedSemaphorePermit>,
     ) {
-        let deadline = Instant::now() + STRANGER_TIME;
+        let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
         let dialed = streams.is_some();
         let streams = match streams {
             Some(streams) => streams,

@@ -31,8 +31,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_core::{
-    Configuration, Cursor, DiskId, DiskOp, DiskWrite, Fate, GenesisId, GroupId, GroupProfile,
-    GroupView, Index, Lane, Member, PeerId, Recovered, Reply, StateDone, StateOp, Versions, wire,
+    Configuration, Cursor, DiskId, DiskOp, DiskWrite, GenesisId, GroupId, GroupProfile, GroupView,
+    HistoryStatus, Index, Lane, Member, PeerId, Recovered, Reply, StateDone, StateOp, Versions,
+    wire,
 };
 use quorate_state::{ClientLimits, Replica};
 
@@ -50,14 +51,13 @@ use self::{
     synced::DurableLog,
     upgrades::Upgrades,
 };
-pub use crate::util::violation::Violation;
 pub(crate) use crate::util::violation::{Found, Spot};
 use crate::workload::{
     machine,
     subject::{NO_PANIC, Tested},
 };
 pub(crate) use amplification::Amplification;
-pub use clients::Told;
+pub use clients::ClientResult;
 pub(crate) use clients::{Asked, Clients};
 pub(crate) use order::Cursors;
 pub(crate) use synced::Synced;
@@ -271,7 +271,7 @@ impl Checkers {
         }
     }
 
-    fn fate(&self, genesis: GenesisId) -> Option<Fate> {
+    fn fate(&self, genesis: GenesisId) -> Option<HistoryStatus> {
         Some(self.histories.get(&genesis)?.fold.fate())
     }
 
@@ -371,7 +371,7 @@ impl Checkers {
         life.copies.observe(self.group, view, book)?;
         let more = history.matching.committed() > before;
         let ended = history.fold.fate().dissolved_into();
-        if let Some(into) = ended.filter(|_| fate == Fate::Empty) {
+        if let Some(into) = ended.filter(|_| fate == HistoryStatus::Empty) {
             dissolved::judge_end(genesis, into, self.fate(into))?;
         }
         if more {

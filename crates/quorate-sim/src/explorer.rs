@@ -50,7 +50,7 @@ mod visited;
 
 pub use action::Bounds;
 pub use bugs::Planting;
-pub use search::{Explored, Lapse};
+pub use search::{Counterexample, Explored};
 
 use quorate_core::canary::Canary;
 

@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 mod check;
+mod compat;
 mod env;
 mod explorer;
 pub mod limits;
@@ -24,9 +25,10 @@ mod util;
 mod workload;
 mod world;
 
-pub use check::Told;
+pub use check::ClientResult;
 pub use explorer::{
-    Bounds, Explored, Lapse, Planting, bounds, explorations, explore, other_bounds, plantings,
+    Bounds, Counterexample, Explored, Planting, bounds, explorations, explore, other_bounds,
+    plantings,
 };
 pub use runner::canaries::{BUDGET, Hunt, SHORT, hunt};
 pub use runner::findings::{Finding, Findings};
@@ -36,23 +38,26 @@ pub use runner::run::{
 };
 pub use runner::shrink::{Shrunk, TRIALS, shrink};
 pub use runner::simulation::{Simulation, SimulationError};
-pub use scenario::extra_groups::GroupBeside;
+pub use scenario::extra_groups::ExtraGroup;
 pub use scenario::fault::{Fault, FaultKind};
 pub use scenario::file::{ScenarioError, ScenarioFile};
 pub use scenario::generate::families::Family;
 pub use scenario::generate::planted::{family_of, planted};
-pub use scenario::generate::swarm::{Drawing, Kinds};
+pub use scenario::generate::swarm::{GenOptions, Kinds};
 pub use scenario::network_plan::NetworkPlan;
 pub use scenario::operation::{Action, Operation};
-pub use scenario::packet_faults::Weather;
-pub use scenario::permanent::{Ailment, StaysBroken};
+pub use scenario::packet_faults::PacketFaults;
+pub use scenario::permanent::{PermanentFault, PermanentFaultKind};
 pub use scenario::{PeerPlan, Scenario, Storage};
 pub use trace::{Keep, first_difference};
-pub use util::rng::{Dice, Span};
+pub use util::rng::{DurationRange, Rng};
 pub use util::violation::Violation;
 pub use workload::subject::{Subject, Transition};
 pub use world::World;
-pub use world::events::Heard;
+pub use world::events::ObservedEvent;
 
 pub use quorate_core::Canary;
 pub use workload::history;
+
+#[allow(deprecated)]
+pub use compat::root::*;

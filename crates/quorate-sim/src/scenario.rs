@@ -15,15 +15,15 @@ pub(crate) mod survivable;
 
 use std::time::Duration;
 
-use quorate_core::{Canary, Form, GroupProfile, Versions};
+use quorate_core::{Bootstrap, Canary, GroupProfile, Versions};
 use quorate_state::ClientLimits;
 use serde::{Deserialize, Serialize};
 
 use self::{
-    extra_groups::GroupBeside, fault::Fault, network_plan::NetworkPlan, operation::Operation,
-    permanent::StaysBroken,
+    extra_groups::ExtraGroup, fault::Fault, network_plan::NetworkPlan, operation::Operation,
+    permanent::PermanentFault,
 };
-use crate::util::rng::Span;
+use crate::util::rng::DurationRange;
 
 /// What the peers of a cluster keep across a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -46,9 +46,9 @@ pub struct PeerPlan {
     /// When it is started, since the start of the run.
     pub start: Duration,
     /// How it opens the group when it is started for the first time.
-    pub form: Form,
+    pub form: Bootstrap,
     /// How it opens the group when it is started again.
-    pub again: Form,
+    pub again: Bootstrap,
     /// Whether it only wants to follow, and never to vote.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reader: bool,
@@ -61,11 +61,11 @@ pub struct PeerPlan {
     /// How far its wall clock is ahead, in milliseconds.
     pub skew: i64,
     /// How long a step waits for the processor.
-    pub step_delay: Span,
+    pub step_delay: DurationRange,
     /// How long a disk operation takes.
-    pub disk_delay: Span,
+    pub disk_delay: DurationRange,
     /// How long an operation on the state takes.
-    pub state_delay: Span,
+    pub state_delay: DurationRange,
     /// How much longer it takes to begin with a state that is there, or to put a restored one in
     /// its place.
     #[serde(default, skip_serializing_if = "Duration::is_zero")]
@@ -101,10 +101,10 @@ pub struct Scenario {
     pub operations: Vec<Operation>,
     /// Other groups that every peer has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub beside: Vec<GroupBeside>,
+    pub beside: Vec<ExtraGroup>,
     /// Who stays broken when a quorum is healed, as far as the others can do without.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub broken: Vec<StaysBroken>,
+    pub broken: Vec<PermanentFault>,
     /// The name of the user's state machine that the peers run; a map, if nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
@@ -119,7 +119,7 @@ const BESIDE: u64 = 1 << 32;
 impl Scenario {
     /// Returns the longest election timeout once peers have scaled it to the network's delay.
     pub(crate) fn election_timeout(&self) -> Duration {
-        let Span { low, high } = self.network.delay;
+        let DurationRange { low, high } = self.network.delay;
         let round_trip = Duration::from_nanos(low.saturating_add(high));
         let scaled = round_trip.min(quorate_core::limits::ROUND_TRIP) * 8;
         self.profile.election_max.max(scaled)
@@ -160,7 +160,7 @@ impl Scenario {
 
     /// Makes a scenario without faults and operations, for tests that direct a run themselves:
     /// peers of `storage` with these forms, all started at once, on a good network.
-    pub fn calm(seed: u64, storage: Storage, forms: &[Form]) -> Self {
+    pub fn calm(seed: u64, storage: Storage, forms: &[Bootstrap]) -> Self {
         let peers = forms.iter().map(|form| PeerPlan::calm(*form)).collect();
         Self {
             seed,
@@ -186,13 +186,13 @@ impl Scenario {
 
 impl PeerPlan {
     /// A peer with good clocks and a fast disk, started at once.
-    pub fn calm(form: Form) -> Self {
+    pub fn calm(form: Bootstrap) -> Self {
         Self {
             machine: None,
             start: Duration::ZERO,
             form,
-            again: if form == Form::Alone {
-                Form::Join
+            again: if form == Bootstrap::Alone {
+                Bootstrap::Join
             } else {
                 form
             },
@@ -200,9 +200,9 @@ impl PeerPlan {
             reads: Vec::new(),
             drift: 0,
             skew: 0,
-            step_delay: Span::micros(1, 20),
-            disk_delay: Span::micros(50, 500),
-            state_delay: Span::micros(1, 50),
+            step_delay: DurationRange::micros(1, 20),
+            disk_delay: DurationRange::micros(50, 500),
+            state_delay: DurationRange::micros(1, 50),
             load_delay: Duration::ZERO,
             segment_bytes: 4 << 20,
         }

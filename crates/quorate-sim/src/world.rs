@@ -32,7 +32,7 @@ use self::{
         operator::Errand,
         sessions::{NamedClients, Plan},
     },
-    events::Heard,
+    events::ObservedEvent,
     faults::{
         copied::{AtLarge, Image},
         inject::Lift,
@@ -42,7 +42,7 @@ use self::{
     queue::Queue,
 };
 use crate::{
-    check::{Amplification, Checkers, Told},
+    check::{Amplification, Checkers, ClientResult},
     env::{
         disk::Disk,
         network::{Later, Network, NetworkEvent},
@@ -52,7 +52,7 @@ use crate::{
         operation::{Action, Operation},
     },
     trace::{Keep, Trace},
-    util::{clock::nanos, rng::Dice, violation::Violation},
+    util::{clock::nanos, rng::Rng, violation::Violation},
     workload::subject::{Subject, Tested},
 };
 
@@ -83,7 +83,7 @@ pub struct World {
     pub(crate) faults: BTreeMap<&'static str, u64>,
     /// Faults that were not carried out.
     pub(crate) left_out: u64,
-    pub(crate) heard: Option<Vec<Heard>>,
+    pub(crate) heard: Option<Vec<ObservedEvent>>,
     pub(crate) lifts: BTreeMap<u64, Lift>,
     pub(crate) next_lift: u64,
     /// Operators' wishes that wait for an answer.
@@ -104,8 +104,8 @@ pub struct World {
     pub(crate) gone: BTreeSet<usize>,
     pub(crate) effects: quorate_core::Effects,
     pub(crate) named: NamedClients,
-    ties: Dice,
-    plan_ties: Dice,
+    ties: Rng,
+    plan_ties: Rng,
 }
 
 /// One thing that is to happen.
@@ -243,8 +243,8 @@ impl World {
             gone: BTreeSet::new(),
             effects: Vec::new(),
             named: NamedClients::new(seed),
-            ties: Dice::new(seed, "ties", u64::MAX),
-            plan_ties: Dice::new(seed, "ties of plans", 0),
+            ties: Rng::new(seed, "ties", u64::MAX),
+            plan_ties: Rng::new(seed, "ties of plans", 0),
             nodes,
             tested,
             scenario,
@@ -329,7 +329,7 @@ impl World {
     }
 
     /// Returns what the client of an operation was told.
-    pub fn told(&self, operation: usize) -> Option<Told> {
+    pub fn client_result(&self, operation: usize) -> Option<ClientResult> {
         self.checkers.clients.told(operation)
     }
 

@@ -17,7 +17,7 @@ mod common;
 use std::{hint::black_box, time::Duration};
 
 use common::{Timer, scatter};
-use quorate_state::tree::{Assembly, Builder, Graveyard, Salt, Tree, chunk::Want};
+use quorate_state::tree::{Assembly, Builder, DropQueue, Salt, Tree, chunk::Want};
 
 const SALT: Salt = Salt([42; 32]);
 const VALUE: usize = 100;
@@ -190,8 +190,8 @@ fn build(tree: &Tree) {
 }
 
 fn free(tree: Tree) {
-    let mut graveyard = Graveyard::default();
-    graveyard.bury(tree);
+    let mut graveyard = DropQueue::default();
+    graveyard.defer_drop(tree);
     let (mut slices, mut longest) = (0, Duration::ZERO);
     let start = Timer::start();
     loop {

@@ -291,3 +291,52 @@ mod tests {
         assert_eq!(cx.undecodable_rows().count(), 6);
     }
 }
+
+pub(crate) mod root {
+    #[deprecated(note = "use `BlockingJob`")]
+    #[doc(hidden)]
+    pub type Errand = crate::BlockingJob;
+}
+
+pub(crate) mod replica {
+    #[deprecated(note = "use `BlockingJob`")]
+    #[doc(hidden)]
+    pub type Errand = crate::replica::BlockingJob;
+}
+
+pub(crate) mod tree {
+    #[deprecated(note = "use `DropQueue`")]
+    #[doc(hidden)]
+    pub type Graveyard = crate::tree::DropQueue;
+    #[deprecated(note = "use `LocalNodeIndex`")]
+    #[doc(hidden)]
+    pub type Familiar = crate::tree::LocalNodeIndex;
+}
+
+impl crate::tree::DropQueue {
+    #[deprecated(note = "use `defer_drop`")]
+    #[doc(hidden)]
+    pub fn bury(&mut self, tree: crate::tree::Tree) {
+        self.defer_drop(tree);
+    }
+}
+
+impl crate::Replica {
+    #[deprecated(note = "use `peek_tree`")]
+    #[doc(hidden)]
+    pub fn tree_apart(&self) -> crate::tree::Tree {
+        self.peek_tree()
+    }
+
+    #[deprecated(note = "use `with_blocking_jobs`")]
+    #[doc(hidden)]
+    pub fn with_errands(self) -> Self {
+        self.with_blocking_jobs()
+    }
+
+    #[deprecated(note = "use `take_blocking_job`")]
+    #[doc(hidden)]
+    pub fn take_errand(&mut self) -> Option<crate::BlockingJob> {
+        self.take_blocking_job()
+    }
+}

@@ -33,9 +33,12 @@ pub use collections::Collections;
 pub use compat::UndecodableRows;
 pub use machine::{ApplyContext, Change, Machine, View};
 pub use opaque::OpaqueMachine;
-pub use replica::{Errand, Fork, Replica};
+pub use replica::{BlockingJob, Fork, Replica};
 pub use sequence::{ItemId, Sequence, SequenceError};
 pub use table::{ItemError, Table};
 pub use typed::{StateMachine, Typed};
 #[cfg(feature = "cbor")]
 pub use value::Cbor;
+
+#[allow(deprecated)]
+pub use compat::root::*;

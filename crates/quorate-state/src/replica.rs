@@ -21,8 +21,9 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::{
-    Applied, Body, Canary, ClientSequence, Cursor, Entry, Fate, Genesis, GenesisId, Index, Named,
-    Part, Planted, SessionId, StateDone, StateOp, Versions, limits::WIDE_OUTLINE_NODES,
+    Applied, Body, Canary, ClientSequence, Cursor, Entry, Genesis, GenesisId, HistoryStatus, Index,
+    Part, Planted, SessionCommand, SessionId, StateDone, StateOp, Versions,
+    limits::WIDE_OUTLINE_NODES,
 };
 
 use self::blocking_job::Errands;
@@ -31,11 +32,14 @@ use crate::{
     limits,
     machine::{ApplyContext, Change, Machine, View},
     space,
-    tree::{Assembly, Digesting, Familiar, Graveyard, Salt, Tree, Weighing, chunk::Want},
+    tree::{Assembly, Digesting, DropQueue, LocalNodeIndex, Salt, Tree, Weighing, chunk::Want},
 };
-pub use blocking_job::Errand;
+pub use blocking_job::BlockingJob;
 pub use checkpoint::Fork;
 use restore::Restore;
+
+#[allow(deprecated)]
+pub use crate::compat::replica::*;
 
 /// A machine, its state, and the snapshots and restores of that state.
 pub struct Replica {
@@ -43,20 +47,20 @@ pub struct Replica {
     state: WriteBehind,
     applied: Cursor,
     /// What has become of the history, as the tree says too.
-    fate: Fate,
+    fate: HistoryStatus,
     /// The version of the machine that is in effect, as the tree says too.
     version: u32,
     clients: ClientLimits,
     snapshots: BTreeMap<Cursor, Snapshot>,
     restore: Option<Restore>,
     /// The state as a catch-up found it, to be found again in what it restores.
-    familiar: Option<(SessionId, Familiar)>,
+    familiar: Option<(SessionId, LocalNodeIndex)>,
     /// What came in an earlier life for a catch-up that did not end, until the next one begins.
     staged: Vec<Assembly>,
     /// The state that is to be kept as a checkpoint, until whoever keeps it takes it.
     fork: Option<Fork>,
     errands: Errands,
-    graveyard: Graveyard,
+    graveyard: DropQueue,
     /// Changes since they were last taken, if anybody watches.
     changes: Option<Vec<Change>>,
     /// Whether the machine failed: until a history begins, nothing is done.
@@ -90,7 +94,7 @@ impl Clone for Replica {
             staged: self.staged.clone(),
             fork: None,
             errands: self.errands.clone(),
-            graveyard: Graveyard::default(),
+            graveyard: DropQueue::default(),
             changes: self.changes.clone(),
             failed: self.failed,
             planted: self.planted,
@@ -106,7 +110,7 @@ impl Replica {
             machine,
             state: WriteBehind::new(Tree::new(Salt([0; 32]))),
             applied: Cursor::ZERO,
-            fate: Fate::Empty,
+            fate: HistoryStatus::Empty,
             version: Versions::BEGINNING,
             clients: ClientLimits::default(),
             snapshots: BTreeMap::new(),
@@ -115,7 +119,7 @@ impl Replica {
             staged: Vec::new(),
             fork: None,
             errands: Errands::default(),
-            graveyard: Graveyard::default(),
+            graveyard: DropQueue::default(),
             changes: None,
             failed: false,
             planted: Planted::default(),
@@ -171,7 +175,7 @@ impl Replica {
     /// As [`Replica::tree`], for whoever only looks on: what is written is thrown away with it.
     ///
     /// An opaque state is written, or not there if it is not canonical.
-    pub fn tree_apart(&self) -> Tree {
+    pub fn peek_tree(&self) -> Tree {
         self.comparable(self.state.written_apart())
     }
 
@@ -287,19 +291,19 @@ impl Replica {
         self.bury_familiar();
         self.unstage();
         for snapshot in std::mem::take(&mut self.snapshots).into_values() {
-            self.graveyard.bury(snapshot.tree);
+            self.graveyard.defer_drop(snapshot.tree);
         }
         self.errands.begin();
         self.replace(self.beginning(genesis));
         self.failed = false;
         self.applied = Cursor::ZERO;
-        self.fate = Fate::Empty;
+        self.fate = HistoryStatus::Empty;
         self.version = Versions::BEGINNING;
     }
 
     fn replace(&mut self, tree: Tree) {
         let before = std::mem::replace(&mut self.state, WriteBehind::new(tree));
-        self.graveyard.bury(before.into_machines());
+        self.graveyard.defer_drop(before.into_machines());
     }
 
     fn apply_or_fail(&mut self, first: Cursor, entries: &[Entry], wanted: bool) -> StateDone {
@@ -349,7 +353,7 @@ impl Replica {
         );
         let fate = match entry.body {
             Body::Dissolve { into } if self.planted.has(Canary::UsedDissolves) => {
-                Fate::Dissolved { into }
+                HistoryStatus::Dissolved { into }
             }
             _ => self.fate.after(&entry.body),
         };
@@ -385,7 +389,7 @@ impl Replica {
         self.machine.apply(&mut cx, command)
     }
 
-    fn apply_named(&mut self, cursor: Cursor, named: &Named) -> Applied {
+    fn apply_named(&mut self, cursor: Cursor, named: &SessionCommand) -> Applied {
         let name = named.client;
         match self.clients.admit(&mut self.state, cursor, name, named.at) {
             Admission::Apply(admitted) => {
@@ -436,7 +440,7 @@ impl Replica {
         if let Some(snapshot) = self.snapshots.remove(&anchor) {
             // The digest under way shares the snapshot's nodes: it must not be their last owner.
             drop((snapshot.digesting, snapshot.weighing));
-            self.graveyard.bury(snapshot.tree);
+            self.graveyard.defer_drop(snapshot.tree);
         }
     }
 

@@ -13,7 +13,7 @@
 //! 1 key          the machine's items
 //! ```
 
-use quorate_core::{Configuration, Fate, GenesisId};
+use quorate_core::{Configuration, GenesisId, HistoryStatus};
 
 use crate::tree::Tree;
 
@@ -62,7 +62,7 @@ pub(crate) fn set_machine_version(tree: &mut Tree, version: u32) {
 }
 
 /// Keeps what has become of the history.
-pub(crate) fn set_fate(tree: &mut Tree, fate: Fate) {
+pub(crate) fn set_fate(tree: &mut Tree, fate: HistoryStatus) {
     let into = fate.dissolved_into();
     let encoded = into.as_ref().map_or(&[][..], |into| &into.0[..]);
     tree.insert(&FATE, encoded)
@@ -70,16 +70,16 @@ pub(crate) fn set_fate(tree: &mut Tree, fate: Fate) {
 }
 
 /// Returns what has become of the history, if the tree says what can be.
-pub(crate) fn fate(tree: &Tree) -> Option<Fate> {
+pub(crate) fn fate(tree: &Tree) -> Option<HistoryStatus> {
     let Some(value) = tree.get(&FATE) else {
-        return Some(Fate::Empty);
+        return Some(HistoryStatus::Empty);
     };
     let encoded = value.to_bytes();
     if encoded.is_empty() {
-        return Some(Fate::Used);
+        return Some(HistoryStatus::Used);
     }
     let into = GenesisId(encoded.as_ref().try_into().ok()?);
-    Some(Fate::Dissolved { into })
+    Some(HistoryStatus::Dissolved { into })
 }
 
 #[cfg(test)]
@@ -92,9 +92,9 @@ mod tests {
     #[test]
     fn what_has_become_of_a_history_comes_back() {
         let mut tree = Tree::new(Salt([1; 32]));
-        assert_eq!(fate(&tree), Some(Fate::Empty));
+        assert_eq!(fate(&tree), Some(HistoryStatus::Empty));
         let into = GenesisId([7; 16]);
-        for one in [Fate::Used, Fate::Dissolved { into }] {
+        for one in [HistoryStatus::Used, HistoryStatus::Dissolved { into }] {
             set_fate(&mut tree, one);
             assert_eq!(fate(&tree), Some(one));
         }

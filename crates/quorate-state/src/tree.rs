@@ -10,7 +10,7 @@
 //!   on its way that another tree shares, and works in place on those that none does.
 //! - *Counts*: every node knows the items and bytes below it, so ranks cost O(log n).
 //! - *Hashes* are computed when asked for and remembered: a digest costs what changed since the
-//!   last one. [`Digesting`] computes it in slices, [`Graveyard`] frees a dropped tree in slices.
+//!   last one. [`Digesting`] computes it in slices, [`DropQueue`] frees a dropped tree in slices.
 //! - *Compact*: a leaf is one buffer, its canonical encoding. Measured with 1,000,000 items of 8 +
 //!   100 bytes on x86-64 Linux: 25 bytes of overhead per item after inserts in key order or a bulk
 //!   build (28 with what the allocator adds), 31 after inserts in random order
@@ -53,9 +53,9 @@ pub use assembly::Assembly;
 pub use build::Builder;
 pub use diff::{Difference, Differences};
 pub use digesting::Digesting;
-pub use drop_queue::Graveyard;
+pub use drop_queue::DropQueue;
 pub use iter::Iter;
-pub use local_index::Familiar;
+pub use local_index::LocalNodeIndex;
 pub(crate) use opaque::Opaque;
 pub use opaque::OpaqueKind;
 pub use outline::Outlined;
@@ -70,6 +70,9 @@ use crate::limits;
 use leaf::Leaf;
 use node::{Child, Kind};
 use value::Draft;
+
+#[allow(deprecated)]
+pub use crate::compat::tree::*;
 
 /// An ordered map of byte strings; see the [module](self).
 ///

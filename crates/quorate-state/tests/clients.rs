@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_core::{
     Applied, Body, ClientSequence, Configuration, Cursor, Entry, FetchId, GenesisId, Incarnation,
-    Index, Member, Named, Part, PeerId, Recalled, Remembered, SessionId, StateDone, StateOp, Term,
-    Verdict, Wall,
+    Index, Member, Part, PeerId, Recalled, Remembered, SessionCommand, SessionId, StateDone,
+    StateOp, Term, Verdict, Wall,
 };
 use quorate_state::{
     Collections, Replica,
@@ -52,7 +52,7 @@ fn write(sequence: u64, open: u64, value: &'static str) -> Body {
         key: Raw(b"key"),
         value: Raw(value.as_bytes()),
     };
-    Body::Named(Box::new(Named {
+    Body::Named(Box::new(SessionCommand {
         client: name(sequence, open),
         at: Wall(1_000),
         bytes: Command::One(Op::Map { name: "map", op }).encode(),
@@ -185,7 +185,7 @@ fn a_repeat_changes_nothing_and_is_told_the_first_answer() {
     let third = apply(&mut replica, write(2, 1, "three"));
     assert_eq!(third, Applied::Outcome(found(Some("two"))));
     assert_eq!(apply(&mut replica, write(0, 0, "never")), Applied::Dropped);
-    let stranger = Body::Named(Box::new(Named {
+    let stranger = Body::Named(Box::new(SessionCommand {
         client: ClientSequence {
             client: Index(3),
             ..name(9, 0)

@@ -14,7 +14,7 @@ use quorate_core::{
     Part, PeerId, SessionId, StateDone, StateOp, Term, Verdict,
 };
 use quorate_state::{
-    ApplyContext, Errand, Fork, OpaqueMachine, Replica, StateMachine, Typed,
+    ApplyContext, BlockingJob, Fork, OpaqueMachine, Replica, StateMachine, Typed,
     limits::OPAQUE_BLOCK,
     typed::{decode_outcome, encode_command},
 };
@@ -307,14 +307,14 @@ proptest! {
         prop_assert!(done.is_none());
         let fork = one.take_fork().expect("it was asked for");
         // What the fork has must not change with it.
-        let expected = (page(&one), one.tree_apart().digest());
+        let expected = (page(&one), one.peek_tree().digest());
         edit(&mut one, Edit::Append(b"later".to_vec()));
         let kept = fork.written().unwrap();
         prop_assert!(!kept.tree.is_awake());
         let mut again = replica();
         again.begin_from(GENESIS, Some(kept), anchor.index);
         prop_assert_eq!(again.applied(), anchor);
-        prop_assert_eq!((page(&again), again.tree_apart().digest()), expected);
+        prop_assert_eq!((page(&again), again.peek_tree().digest()), expected);
     }
 }
 
@@ -384,15 +384,15 @@ fn chunks_that_are_wrong_are_refused_and_others_go_on() {
 }
 
 /// Runs the errand that an operation has left.
-fn run(replica: &mut Replica) -> Errand {
-    let mut errand = replica.take_errand().expect("the state is opaque");
+fn run(replica: &mut Replica) -> BlockingJob {
+    let mut errand = replica.take_blocking_job().expect("the state is opaque");
     errand.run();
     errand
 }
 
 #[test]
 fn writes_go_on_while_a_snapshot_is_written() {
-    let mut one = replica().with_errands();
+    let mut one = replica().with_blocking_jobs();
     edit(&mut one, Edit::Grow(OPAQUE_BLOCK + 1));
     let then = page(&one);
     let anchor = one.applied();
@@ -410,7 +410,7 @@ fn writes_go_on_while_a_snapshot_is_written() {
 
 #[test]
 fn what_was_forgotten_meanwhile_is_not_answered() {
-    let mut one = replica().with_errands();
+    let mut one = replica().with_blocking_jobs();
     let anchor = one.applied();
     let asked = [
         StateOp::Cut { anchor },
@@ -454,7 +454,7 @@ fn a_state_that_cannot_be_read_is_a_machine_that_failed() {
 
     // Of a checkpoint: it is stepped over.
     let anchor = one.applied();
-    let tree = one.tree_apart();
+    let tree = one.peek_tree();
     let begun = late.begin_from(GENESIS, Some(Fork { anchor, tree }), anchor.index);
     match begun {
         StateDone::Begun {
@@ -469,7 +469,7 @@ fn a_state_that_cannot_be_read_is_a_machine_that_failed() {
 
 #[test]
 fn a_state_that_cannot_be_written_is_in_no_snapshot() {
-    let mut one = replica().with_errands();
+    let mut one = replica().with_blocking_jobs();
     edit(&mut one, Edit::Append(UNWRITABLE.to_vec()));
     let anchor = one.applied();
     assert!(one.execute(StateOp::Cut { anchor }).is_none());
@@ -513,8 +513,8 @@ fn bytes_that_are_left_over_are_no_state() {
     let mut replica = Replica::new(Arc::new(Typed(Arc::new(Hasty))));
     replica.execute(StateOp::Begin { genesis: GENESIS });
     let kind = <Hasty as StateMachine>::OPAQUE.unwrap();
-    let refused = kind.wake(&replica.tree_apart()).unwrap_err();
+    let refused = kind.wake(&replica.peek_tree()).unwrap_err();
     assert_eq!(refused.to_string(), "4 bytes of the state were not read");
-    let nothing = kind.wake(&replica.tree_apart().without_opaque());
+    let nothing = kind.wake(&replica.peek_tree().without_opaque());
     assert_eq!(nothing.unwrap_err().to_string(), "there is no state");
 }

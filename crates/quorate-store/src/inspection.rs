@@ -5,7 +5,7 @@
 //! left out. So it needs no requests: the caller reads the files and hands the bytes in.
 
 use bytes::Bytes;
-use quorate_core::{Ballot, Cursor, GenesisId, GroupId, Incarnation, Planted, RecoveredGroup};
+use quorate_core::{Cursor, GenesisId, GroupId, HardState, Incarnation, Planted, RecoveredGroup};
 
 use crate::{
     found::Found,
@@ -61,7 +61,7 @@ pub struct GroupFound {
     /// The history it takes part in.
     pub genesis: Option<GenesisId>,
     /// Its ballot.
-    pub ballot: Ballot,
+    pub ballot: HardState,
     /// The cursor before the first entry.
     pub base: Cursor,
     /// The cursor of the last entry.

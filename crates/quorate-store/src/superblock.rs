@@ -50,7 +50,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_core::{
-    Ballot, Boot, Cursor, GenesisId, GroupId, Incarnation, Lineage, Member, Term,
+    Boot, Cursor, GenesisId, GroupId, HardState, Incarnation, Lineage, Member, Term,
     wire::{Malformed, Reader},
 };
 
@@ -107,7 +107,7 @@ pub struct Superblock {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Facts {
     /// Its ballot.
-    pub ballot: Ballot,
+    pub ballot: HardState,
     /// The history it takes part in.
     pub genesis: Option<GenesisId>,
     /// Histories never to accept, oldest first.
@@ -353,7 +353,7 @@ fn take_facts(reader: &mut Reader) -> Result<Facts, Malformed> {
         None
     };
     Ok(Facts {
-        ballot: Ballot { term, voted_for },
+        ballot: HardState { term, voted_for },
         genesis,
         refused,
         tombstones,

@@ -32,7 +32,7 @@ use std::{
 use quorate_core::{
     DiskOp, Effects, Event, GenesisId, GroupId, Input, Now, Peer, PeerId, Reply, Time,
 };
-use quorate_net::{Address, Carrier, rendezvous::Sighting};
+use quorate_net::{Address, AnyTransport, rendezvous::DiscoveryEvent};
 use quorate_store::DiskCompletion;
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc, oneshot},
@@ -50,7 +50,7 @@ use crate::{
         clock::Clock,
     },
     data_dir::AddressBook,
-    limits::{KEPT, LONG_TURN, SUBSCRIBER_EVENTS},
+    limits::{CHECKPOINT_RESULTS, LONG_TURN, SUBSCRIBER_EVENTS},
     mailbox::{request::Request, shared::Hall},
     model::{
         peers::Sight,
@@ -68,7 +68,7 @@ pub(crate) struct Driver {
     hall: Arc<Hall>,
     peer: Peer,
     log: Log,
-    carrier: Carrier,
+    carrier: AnyTransport,
     events: quorate_net::Events,
     finding: Option<Finding>,
     /// Where peers can be dialed, as far as that is known.
@@ -94,7 +94,7 @@ pub(crate) struct Driver {
     answered: usize,
     /// What woke the driver and was taken from its queue by it.
     first: Option<quorate_net::Event>,
-    sighted: Option<Sighting>,
+    sighted: Option<DiscoveryEvent>,
     /// Ends when the driver may go on, if it is to do nothing now.
     pause: Option<oneshot::Receiver<()>>,
     /// Whether the peer has ended by itself: its endpoint has closed, or its incarnation is over.
@@ -142,7 +142,7 @@ pub(crate) struct Parts {
     pub(crate) hall: Arc<Hall>,
     pub(crate) peer: Peer,
     pub(crate) log: Log,
-    pub(crate) carrier: Carrier,
+    pub(crate) carrier: AnyTransport,
     pub(crate) events: quorate_net::Events,
     pub(crate) finding: Option<Finding>,
     /// Peers that the application has named.
@@ -180,7 +180,7 @@ impl Driver {
             hosts: BTreeMap::new(),
             reminded: BTreeMap::new(),
             served_last: GroupId([0; 16]),
-            kept: mpsc::channel(KEPT),
+            kept: mpsc::channel(CHECKPOINT_RESULTS),
             waiters: Waiters::default(),
             feed: Feed::new(Limit {
                 items: SUBSCRIBER_EVENTS,

@@ -28,13 +28,13 @@
 //!
 //! A [`Network`] is one peer: a key, an endpoint, and a driver. On one machine peers meet in a
 //! directory of the user ([`NetworkBuilder::rendezvous`] names another). Beyond it a peer is let in
-//! by a [`Ticket`], or told of others by [`NetworkBuilder::know`]. An application that has an iroh
+//! by a [`Ticket`], or told of others by [`NetworkBuilder::add_peer`]. An application that has an iroh
 //! endpoint of its own mounts the network on it: [`NetworkBuilder::mount`].
 //!
 //! # A group, and how it comes to be
 //!
-//! A [`Group`] is named by its key and its machine. Opened without a [`Form`], one peer founds it
-//! and the others join; [`Form::Expect`] has several found it together. A group grows by itself,
+//! A [`Group`] is named by its key and its machine. Opened without a [`Bootstrap`], one peer founds it
+//! and the others join; [`Bootstrap::Expect`] has several found it together. A group grows by itself,
 //! from one voter to three to five, and replaces those that are gone for long. [`Group::when`] has
 //! its conditions as futures, [`Group::status`] says how it stands and why it may not decide, and
 //! [`Group::events`] what happens.
@@ -138,6 +138,7 @@
 
 mod api;
 mod base;
+mod compat;
 pub mod data_dir;
 mod driver;
 pub mod limits;
@@ -147,7 +148,7 @@ pub mod prelude;
 pub mod rendezvous;
 pub mod testing;
 
-pub use api::admin::{LeaveError, TransferError, Wish};
+pub use api::admin::{AdminRequest, LeaveError, TransferError};
 pub use api::client::{Client, ClientError, ClientWrite};
 pub use api::group::{Group, StateDigest};
 pub use api::machine::Querying;
@@ -158,7 +159,7 @@ pub use api::open::{GroupBuilder, OpenError};
 pub use api::read::{Read, Reading};
 pub use api::when::{When, WhenClosed};
 pub use api::write::{Committed, Write, WriteError};
-pub use base::name::{ClientId, NameError, RequestName};
+pub use base::name::{ClientId, IdempotencyKey, NameError};
 pub use base::position::{Position, PositionError};
 pub use base::ticket::{Ticket, TicketError};
 pub use model::changes::{Change, Changes, ChangesError, Since};
@@ -171,14 +172,16 @@ pub use model::query::ReadError;
 pub use model::range::{KeyRange, Page};
 pub use model::recovery::RecoveryReport;
 pub use model::snapshot::{MapIter, Snapshot};
-pub use model::stall::{Standstill, StandstillCause};
+pub use model::stall::{Stall, StallReason};
 pub use model::status::GroupStatus;
 pub use quorate_core::{
-    CheckpointPolicy, CloseCode, Configuration, Cursor, Digest, Doubt, Event, Form, GenesisId,
-    GroupEvent, GroupId, GroupKey, GroupProfile, Incarnation, Index, Member, NetworkId, PeerId,
-    Refusal, Role, SessionId, SessionView, Term, Versions, WhyLearner,
+    Bootstrap, CheckpointPolicy, CloseCode, Configuration, Cursor, Digest, DivergenceState, Event,
+    GenesisId, GroupEvent, GroupId, GroupKey, GroupProfile, Incarnation, Index, LearnerReason,
+    Member, NetworkId, PeerId, Refusal, Role, SessionId, SessionView, Term, Versions,
 };
-pub use quorate_net::{ALPN, Address, Switchboard, Transport, Tuning, iroh, presets, with_causes};
+pub use quorate_net::{
+    ALPN, Address, MemoryNetwork, Transport, Tuning, iroh, presets, with_causes,
+};
 #[cfg(feature = "cbor")]
 pub use quorate_state::Cbor;
 pub use quorate_state::collections::{Key, KeyReader, KeyWriter, Lookup, Refusal as WriteRefusal};
@@ -186,3 +189,6 @@ pub use quorate_state::{
     ApplyContext, Collections, ItemError, ItemId, OpaqueMachine, Sequence, SequenceError,
     StateMachine, Table, View,
 };
+
+#[allow(deprecated)]
+pub use compat::root::*;

@@ -5,6 +5,9 @@ use std::time::Duration;
 pub use quorate_core::limits::{COMMAND, VOTERS as FOUNDERS};
 pub use quorate_state::limits::KEY as KEY_BYTES;
 
+#[allow(deprecated)]
+pub use crate::compat::limits::*;
+
 /// Items in one [`crate::Map::insert_many`]: the most operations that peers apply as one command.
 pub const BATCH_ITEMS: usize = quorate_state::limits::TRANSACTION;
 
@@ -18,10 +21,10 @@ pub const PAGE_BYTES: usize = 4 << 20;
 
 /// Requests that wait for the driver's next turn: several turns' worth, so that a burst does not
 /// make callers wait; beyond it they wait for room.
-pub const DOOR_REQUESTS: usize = 16_384;
+pub const MAILBOX_REQUESTS: usize = 16_384;
 
 /// Bytes of commands that wait for the driver's next turn, for the same reason.
-pub const DOOR_BYTES: usize = 16 << 20;
+pub const MAILBOX_BYTES: usize = 16 << 20;
 
 /// Transport events taken in one turn: enough to batch, few enough that timers stay punctual.
 pub const TURN_EVENTS: usize = 2_048;
@@ -54,10 +57,10 @@ pub const SUBSCRIBER_BYTES: usize = 32 << 20;
 
 /// Changes that a group remembers for subscribers who resume from a cursor: as many as the log
 /// keeps entries by default.
-pub const REMEMBERED_CHANGES: usize = 8_192;
+pub const BUFFERED_CHANGES: usize = 8_192;
 
 /// Bytes of keys and values of those changes.
-pub const REMEMBERED_BYTES: usize = 8 << 20;
+pub const BUFFERED_CHANGE_BYTES: usize = 8 << 20;
 
 /// Replays of old changes that run at once, per group. Each holds its own copy of the state, so
 /// more of them would multiply a peer's memory.
@@ -117,7 +120,7 @@ pub const FORGET_DIALS: u32 = 16;
 
 /// Commands that are fed to a group and of which nothing is known yet: as many as keep a leader
 /// busy for a few round trips; beyond it whoever feeds waits.
-pub const FED_COMMANDS: usize = 4_096;
+pub const SUBMITTED_COMMANDS: usize = 4_096;
 
 /// Segments of the log that are open at a time: those of a start that reads one after another, and
 /// the two that are written. A process has a few hundred files to open, and its sockets first.
@@ -129,7 +132,7 @@ pub const DISK_MESSAGES: usize = 64;
 
 /// What a keeper of checkpoints may have been asked and not begun: to write one, and then, for
 /// another history or a restored snapshot, to go over to that. As many names may wait for it.
-pub const KEEPER_JOBS: usize = 8;
+pub const CHECKPOINT_JOBS: usize = 8;
 
 /// Chunks of a restore that wait to be written where a restart finds them: some 30 MB at most, and
 /// more than a disk is behind for a moment.
@@ -139,7 +142,7 @@ pub const STAGED_CHUNKS: usize = 16;
 pub const STAGED_SNAPSHOTS: usize = 4;
 
 /// Answers of keepers that wait for the driver: each keeper has one, and waits for room.
-pub const KEPT: usize = 64;
+pub const CHECKPOINT_RESULTS: usize = 64;
 
 /// Bytes of entries after which a peer with a data directory keeps its state anew: what a start has
 /// to apply once more, and half of what the log takes in memory and on the disk.

@@ -5,7 +5,10 @@ use std::path::Path;
 use quorate_core::{NetworkId, PeerId};
 
 use quorate_net::rendezvous::Rendezvous;
-pub use quorate_net::rendezvous::{Card, Reminder, RendezvousError};
+pub use quorate_net::rendezvous::{BootstrapGuard, PeerRecord, RendezvousError};
+
+#[allow(deprecated)]
+pub use crate::compat::rendezvous::*;
 
 /// Returns the live peers of the network called `network` on this machine, by id, with what they
 /// say of themselves; of `directory`, or of the one that this user's peers share.
@@ -28,7 +31,7 @@ pub use quorate_net::rendezvous::{Card, Reminder, RendezvousError};
 pub fn live(
     network: &str,
     directory: Option<&Path>,
-) -> Result<Vec<(PeerId, Card)>, RendezvousError> {
+) -> Result<Vec<(PeerId, PeerRecord)>, RendezvousError> {
     let Some(found) = Rendezvous::find(directory, NetworkId::from_name(network))? else {
         return Ok(Vec::new());
     };

@@ -105,7 +105,7 @@ async fn enter(group: &Group, lines: &mut mpsc::Receiver<Line>) -> anyhow::Resul
                 Err(_) if told => {}
                 Err(_) => {
                     // Why it takes long, in words: who is missing, and what would help.
-                    if let Some(why) = group.status().standstill() {
+                    if let Some(why) = group.status().stall() {
                         note(&format!("{why}"));
                     }
                     note("still waiting; Ctrl-C gives up");

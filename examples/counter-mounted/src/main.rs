@@ -71,7 +71,9 @@ async fn start() -> anyhow::Result<Node> {
         .accept(quorate::ALPN, protocol)
         .spawn();
     // Three are expected: whoever comes first waits for the others, and they found it together.
-    let group = net.group(GroupKey::named("count")).form(Form::Expect(3));
+    let group = net
+        .group(GroupKey::named("count"))
+        .bootstrap(Bootstrap::Expect(3));
     let group = group.open().await?;
     group.when().caught_up().await?;
     let counter = group.map("counter");

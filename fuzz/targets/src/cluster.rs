@@ -9,9 +9,9 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::{
-    ClientOp, Effect, Effects, Event, Form, GroupEvent, GroupId, GroupKey, GroupProfile, GroupView,
-    Incarnation, Input, Lane, Lineage, LinkId, NetworkId, Now, OpenGroup, Peer, PeerConfig, PeerId,
-    Planted, Recovered, RequestId, Role, StateDone, Time, Versions, Wall,
+    Bootstrap, ClientOp, Effect, Effects, Event, GroupEvent, GroupId, GroupKey, GroupProfile,
+    GroupView, Incarnation, Input, Lane, Lineage, LinkId, NetworkId, Now, OpenGroup, Peer,
+    PeerConfig, PeerId, Planted, Recovered, RequestId, Role, StateDone, Time, Versions, Wall,
 };
 use quorate_state::{Collections, Machine as _, Replica};
 
@@ -52,7 +52,7 @@ pub(crate) fn group() -> GroupId {
 /// Has a peer live for a few seconds, alone, with what its disk held. That may contradict itself,
 /// and the group be poisoned; nothing else may come of it.
 pub(crate) fn live(recovered: Recovered) {
-    let mut node = Node::with(PeerId([1; 32]), Form::Join, recovered);
+    let mut node = Node::with(PeerId([1; 32]), Bootstrap::Join, recovered);
     let mut now = at(Time(1));
     for _ in 0..LIVES {
         node.turn(now, |peer, inputs| {
@@ -72,7 +72,7 @@ pub(crate) fn live(recovered: Recovered) {
 }
 
 impl Node {
-    fn new(number: u8, form: Form) -> Self {
+    fn new(number: u8, form: Bootstrap) -> Self {
         let lineage = Lineage::from_parts(1, vec![1], false);
         let recovered = Recovered {
             incarnation: Incarnation(u64::from(number)),
@@ -85,7 +85,7 @@ impl Node {
         Self::with(PeerId([number; 32]), form, recovered)
     }
 
-    fn with(peer: PeerId, form: Form, recovered: Recovered) -> Self {
+    fn with(peer: PeerId, form: Bootstrap, recovered: Recovered) -> Self {
         let config = PeerConfig {
             peer,
             network: NetworkId::from_name("fuzz"),
@@ -183,7 +183,7 @@ impl Cluster {
         };
         let mut cluster = Self {
             now,
-            nodes: vec![Node::new(1, Form::Alone)],
+            nodes: vec![Node::new(1, Bootstrap::Alone)],
             links: BTreeMap::new(),
             sent: Vec::new(),
         };
@@ -195,7 +195,8 @@ impl Cluster {
     /// Adds a peer that joins; it has no links yet.
     pub(crate) fn add(&mut self) -> usize {
         let number = self.nodes.len();
-        self.nodes.push(Node::new(number as u8 + 1, Form::Join));
+        self.nodes
+            .push(Node::new(number as u8 + 1, Bootstrap::Join));
         self.pass();
         number
     }

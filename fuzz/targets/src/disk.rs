@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_core::{
-    Ballot, Body, ClientSequence, Configuration, Cursor, DiskId, DiskOp, DiskWrite, Entry, Genesis,
-    GenesisId, GroupId, Incarnation, Index, Marker, Member, Named, PeerId, RecoveredGroup,
-    Requester, SessionId, Term, Wall,
+    Body, ClientSequence, Configuration, Cursor, DiskId, DiskOp, DiskWrite, Entry, Genesis,
+    GenesisId, GroupId, HardState, Incarnation, Index, Marker, Member, PeerId, RecoveredGroup,
+    Requester, SessionCommand, SessionId, Term, Wall,
 };
 use quorate_store::{
     Link, MemoryFiles, MemoryStore, Opened, RecoveryError, StoreOptions, inspect,
@@ -134,7 +134,7 @@ fn end(group: &RecoveredGroup) -> Cursor {
     })
 }
 
-type Facts<'a> = (GroupId, Option<GenesisId>, Ballot, Cursor, &'a [Entry]);
+type Facts<'a> = (GroupId, Option<GenesisId>, HardState, Cursor, &'a [Entry]);
 
 fn facts(group: &RecoveredGroup) -> Facts<'_> {
     let (genesis, ballot) = (group.genesis, group.ballot);
@@ -205,7 +205,7 @@ fn entries() -> Vec<Entry> {
         sequence: 2,
         open: 1,
     };
-    let named = Named {
+    let named = SessionCommand {
         client,
         at: Wall(6),
         bytes: Bytes::from_static(b"named"),
@@ -257,7 +257,7 @@ fn directory() -> Directory {
         voters: vec![member(1)],
     };
     let (id, previous) = (genesis.id(), Genesis::CURSOR);
-    let ballot = Ballot {
+    let ballot = HardState {
         term: Term(2),
         voted_for: Some(member(1)),
     };

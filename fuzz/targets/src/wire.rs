@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_core::{
     Cursor, Digest, Index, Lane, Member, PeerId,
     wire::{
-        BulkChunk, Control, Envelope, Message, Referral, Replayed, Replication, decode_bulk,
+        BulkChunk, Control, DelegatedAppend, Envelope, Message, Replayed, Replication, decode_bulk,
         decode_control, decode_replication, encode_bulk, encode_control, encode_replication,
     },
 };
@@ -97,7 +97,7 @@ fn seldom_said() -> Vec<Sent> {
     let frame = encode_replication(&address, &replayed);
     let mut said = vec![Sent { frame, ..sent }];
     for message in [
-        Message::Refer(Box::new(Referral {
+        Message::Refer(Box::new(DelegatedAppend {
             term,
             run,
             previous,

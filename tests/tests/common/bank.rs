@@ -1,7 +1,7 @@
 //! A machine of an application's own: accounts, between which money is moved but never made.
 
 use quorate::{
-    ApplyContext, Form, Group, GroupBuilder, GroupKey, GroupProfile, ItemError, Network,
+    ApplyContext, Bootstrap, Group, GroupBuilder, GroupKey, GroupProfile, ItemError, Network,
     StateMachine, Table, View,
 };
 use serde::{Deserialize, Serialize};
@@ -94,10 +94,14 @@ pub fn bank(net: &Network) -> GroupBuilder<Bank> {
 }
 
 /// Starts a peer of the bank that meets others in `directory`.
-pub async fn banker(directory: &Path, form: Form, profile: GroupProfile) -> (Network, Group<Bank>) {
+pub async fn banker(
+    directory: &Path,
+    form: Bootstrap,
+    profile: GroupProfile,
+) -> (Network, Group<Bank>) {
     let net = Network::builder("test").rendezvous(directory);
     let net = net.build().await.unwrap();
-    let group = bank(&net).form(form).profile(profile).open().await;
+    let group = bank(&net).bootstrap(form).profile(profile).open().await;
     (net, group.unwrap())
 }
 
@@ -109,7 +113,7 @@ pub async fn bankers(directory: &Path, n: usize) -> Vec<(Network, Group<Bank>)> 
             reserve_entries: 64,
             ..GroupProfile::lan()
         };
-        peers.push(banker(directory, Form::Expect(n), profile).await);
+        peers.push(banker(directory, Bootstrap::Expect(n), profile).await);
     }
     for (_, group) in &peers {
         super::soon(group.when().leader_elected()).await.unwrap();

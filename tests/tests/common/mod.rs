@@ -8,7 +8,7 @@ use std::{future::Future, panic::Location, path::Path, time::Duration};
 
 use futures::StreamExt;
 use quorate::{
-    CloseCode, Event, Events, Form, Group, GroupEvent, GroupKey, GroupProfile, Map, Network,
+    Bootstrap, CloseCode, Event, Events, Group, GroupEvent, GroupKey, GroupProfile, Map, Network,
     testing::Cluster,
 };
 use tempfile::TempDir;
@@ -124,12 +124,12 @@ pub fn meeting_place() -> TempDir {
 pub async fn peer_in(
     directory: &Path,
     key: GroupKey,
-    form: Form,
+    form: Bootstrap,
     profile: GroupProfile,
 ) -> (Network, Group) {
     let net = Network::builder("test").rendezvous(directory);
     let net = net.build().await.unwrap();
-    let group = net.group(key).form(form).profile(profile);
+    let group = net.group(key).bootstrap(form).profile(profile);
     let group = group.open().await.unwrap();
     (net, group)
 }

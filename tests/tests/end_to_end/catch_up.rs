@@ -11,7 +11,7 @@ use crate::common::{
 };
 use futures::{StreamExt, future::join_all};
 use quorate::{
-    ChangesError, Cursor, Form, GroupEvent, GroupKey, GroupProfile, Map, PeerId, Read, Since,
+    Bootstrap, ChangesError, Cursor, GroupEvent, GroupKey, GroupProfile, Map, PeerId, Read, Since,
     WriteError, testing::Cluster,
 };
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -262,7 +262,7 @@ async fn when_all_snapshots_expire_the_late_peer_asks_again() {
         peer_in(
             directory.path(),
             key.clone(),
-            Form::Expect(3),
+            Bootstrap::Expect(3),
             profile.clone(),
         )
     });

@@ -8,7 +8,7 @@ use std::{
 
 use futures::StreamExt as _;
 use quorate::{
-    Cursor, GroupProfile, StandstillCause,
+    Cursor, GroupProfile, StallReason,
     checkpoints::{About, Checkpointer, ListedCheckpoint, StartedFrom, VaultError},
     data_dir::{self, Held},
 };
@@ -311,8 +311,8 @@ async fn stands_without_state(peer: &Running) -> String {
     });
     let text = failure.await.text;
     let why = peer.group.when().holds(|status| {
-        let still = status.standstill();
-        still.is_some_and(|still| still.cause == StandstillCause::NoState)
+        let still = status.stall();
+        still.is_some_and(|still| still.cause == StallReason::NoState)
     });
     soon(why).await.unwrap();
     text

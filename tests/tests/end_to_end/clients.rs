@@ -13,11 +13,12 @@ use crate::common::{
 };
 use futures::{StreamExt, future::join_all};
 use quorate::{
-    ClientId, Committed, GenesisId, Group, Index, Read, RequestName, WriteError, testing::Cluster,
+    ClientId, Committed, GenesisId, Group, IdempotencyKey, Index, Read, WriteError,
+    testing::Cluster,
 };
 
-fn named(client: ClientId, sequence: u64, open: u64) -> RequestName {
-    RequestName {
+fn named(client: ClientId, sequence: u64, open: u64) -> IdempotencyKey {
+    IdempotencyKey {
         client,
         sequence,
         open,
@@ -34,7 +35,7 @@ async fn a_write_repeated_through_another_peer_after_the_leaders_death_is_applie
     let client = soon(cluster.peer(leader).group.client()).await.unwrap();
     let map = |cluster: &Cluster, i: usize| cluster.peer(i).group.map::<u64, u64>("n");
     let name = named(client.id(), 1, 1);
-    let first = soon(map(&cluster, leader).insert(1, 10).named(name)).await;
+    let first = soon(map(&cluster, leader).insert(1, 10).idempotency_key(name)).await;
     let first: Committed<Option<u64>> = first.unwrap();
     assert_eq!(first.outcome, None);
     soon(map(&cluster, leader).insert(1, 20)).await.unwrap();
@@ -42,8 +43,11 @@ async fn a_write_repeated_through_another_peer_after_the_leaders_death_is_applie
     cluster.kill(leader);
     let other = (leader + 1) % 3;
     // The text form is what travels between processes.
-    let name: RequestName = name.to_string().parse().unwrap();
-    let again = map(&cluster, other).insert(1, 10).named(name).timeout(LONG);
+    let name: IdempotencyKey = name.to_string().parse().unwrap();
+    let again = map(&cluster, other)
+        .insert(1, 10)
+        .idempotency_key(name)
+        .timeout(LONG);
     assert_eq!(
         soon(again).await.unwrap(),
         first,
@@ -120,7 +124,7 @@ async fn names_that_nobody_has_or_has_any_more_apply_nothing() {
     let group = &cluster.peer(0).group;
     let client = soon(group.client()).await.unwrap();
     let map = group.map::<u64, u64>("n");
-    let write = |name: RequestName| soon(map.insert(7, 7).named(name));
+    let write = |name: IdempotencyKey| soon(map.insert(7, 7).idempotency_key(name));
 
     let of_another_history = ClientId {
         genesis: GenesisId([9; 16]),
@@ -166,11 +170,11 @@ async fn a_client_numbers_its_writes_and_closes_what_is_dropped() {
     }
     let second = soon(client.write(map.insert(2, 2))).await.unwrap();
     // The second one was sent as the lowest that is open.
-    match soon(map.insert(1, 1).named(named(client.id(), 1, 1))).await {
+    match soon(map.insert(1, 1).idempotency_key(named(client.id(), 1, 1))).await {
         Err(WriteError::Dropped { .. }) => {}
         other => panic!("{other:?}"),
     }
-    let again = map.insert(2, 2).named(named(client.id(), 2, 2));
+    let again = map.insert(2, 2).idempotency_key(named(client.id(), 2, 2));
     assert_eq!(soon(again).await.unwrap(), second);
     let other = client.clone();
     let writes = (3..500).map(|key| other.write(map.insert(key, key)));
@@ -184,7 +188,11 @@ async fn a_client_numbers_its_writes_and_closes_what_is_dropped() {
     // A client of one group is nobody in another.
     let net = &cluster.peer(0).net;
     let stranger = net.group(quorate::GroupKey::named("other"));
-    let stranger = stranger.form(quorate::Form::Alone).open().await.unwrap();
+    let stranger = stranger
+        .bootstrap(quorate::Bootstrap::Alone)
+        .open()
+        .await
+        .unwrap();
     let elsewhere = stranger.map::<u64, u64>("n").insert(1, 1).timeout(LONG);
     let refused = soon(client.write(elsewhere)).await.unwrap_err();
     assert!(matches!(refused, WriteError::Expired { .. }), "{refused}");

@@ -8,8 +8,8 @@ use std::{
 
 use crate::common::{PATIENCE, fill, meeting_place, soon};
 use quorate::{
-    BuildError, CheckpointPolicy, Form, Group, GroupBuilder, GroupKey, GroupStatus, Incarnation,
-    Network, PeerId, Read, StandstillCause,
+    Bootstrap, BuildError, CheckpointPolicy, Group, GroupBuilder, GroupKey, GroupStatus,
+    Incarnation, Network, PeerId, Read, StallReason,
     data_dir::{self, DataDirError, Held},
 };
 use tempfile::TempDir;
@@ -82,10 +82,12 @@ impl Ground {
             }
         });
         let net = net.await;
-        let mut group = net.group(GroupKey::named("durable")).form(Form::Expect(3));
+        let mut group = net
+            .group(GroupKey::named("durable"))
+            .bootstrap(Bootstrap::Expect(3));
         if let Some(policy) = self.policy {
             // Hardly more log than the checkpoints leave.
-            group = group.checkpoints(policy).reserve(16, 1 << 20);
+            group = group.checkpoints(policy).log_retention(16, 1 << 20);
         }
         let group = soon(with(group).open()).await.unwrap();
         Running { net, group }
@@ -266,7 +268,7 @@ async fn a_directory_without_a_good_superblock_is_another_life_and_joins() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_was_alone_and_lost_both_superblocks_says_why_it_founds_nothing() {
     let ground = Ground::new();
-    let alone = |group: GroupBuilder| group.form(Form::Alone);
+    let alone = |group: GroupBuilder| group.bootstrap(Bootstrap::Alone);
     let peer = ground.start_with(0, alone).await;
     fill(&peer.group.map("n"), 0..20).await;
     drop(peer);
@@ -276,8 +278,8 @@ async fn a_peer_that_was_alone_and_lost_both_superblocks_says_why_it_founds_noth
     }
     let peer = ground.start_with(0, alone).await;
     let told = peer.group.when().holds(|status| {
-        let still = status.standstill();
-        still.is_some_and(|still| still.cause == StandstillCause::EarlierLifeOver)
+        let still = status.stall();
+        still.is_some_and(|still| still.cause == StallReason::EarlierLifeOver)
     });
     soon(told).await.unwrap();
 }
@@ -285,15 +287,15 @@ async fn a_peer_that_was_alone_and_lost_both_superblocks_says_why_it_founds_noth
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_whose_peers_are_all_stopped_is_not_founded_once_more_but_joined() {
     let ground = Ground::new();
-    let by_itself = |group: GroupBuilder| group.form(Form::Auto { locked: true });
+    let by_itself = |group: GroupBuilder| group.bootstrap(Bootstrap::Auto { locked: true });
     let first = ground.start_with(0, by_itself).await;
     fill(&first.group.map("n"), 0..20).await;
     soon(first.net.close()).await;
     drop(first);
 
     let second = ground.start_with(1, by_itself).await;
-    let waits = |status: &GroupStatus| match status.standstill()?.cause {
-        StandstillCause::HistoryElsewhere { directory } => Some(directory),
+    let waits = |status: &GroupStatus| match status.stall()?.cause {
+        StallReason::HistoryElsewhere { directory } => Some(directory),
         _ => None,
     };
     let when = second.group.when();
@@ -314,8 +316,10 @@ async fn a_group_whose_peers_are_all_stopped_is_not_founded_once_more_but_joined
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_that_its_last_peer_has_left_or_whose_directory_was_moved_is_founded_anew() {
     let ground = Ground::new();
-    let by_itself = |group: GroupBuilder| group.form(Form::Auto { locked: true });
-    let first = ground.start_with(0, |group| group.form(Form::Alone)).await;
+    let by_itself = |group: GroupBuilder| group.bootstrap(Bootstrap::Auto { locked: true });
+    let first = ground
+        .start_with(0, |group| group.bootstrap(Bootstrap::Alone))
+        .await;
     fill(&first.group.map("n"), 0..20).await;
     soon(first.group.leave(true)).await.unwrap();
     soon(first.net.close()).await;

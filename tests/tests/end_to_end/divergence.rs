@@ -4,8 +4,8 @@ use std::path::Path;
 
 use crate::common::{PATIENCE, meeting_place, small_reserve, soon};
 use quorate::{
-    ApplyContext, Doubt, Form, Group, GroupKey, GroupProfile, GroupStatus, Network, Read,
-    StateMachine, Table, View,
+    ApplyContext, Bootstrap, DivergenceState, Group, GroupKey, GroupProfile, GroupStatus, Network,
+    Read, StateMachine, Table, View,
 };
 
 const SUM: Table<u64, u64> = Table::new(1);
@@ -34,11 +34,11 @@ impl StateMachine for Biased {
     }
 }
 
-async fn open(directory: &Path, form: Form, bias: u64) -> (Network, Group<Biased>) {
+async fn open(directory: &Path, form: Bootstrap, bias: u64) -> (Network, Group<Biased>) {
     let net = Network::builder("test").rendezvous(directory);
     let net = net.build().await.unwrap();
     let group = net.group(GroupKey::named("sum")).machine(Biased(bias));
-    let group = group.form(form).profile(GroupProfile {
+    let group = group.bootstrap(form).profile(GroupProfile {
         voters: 3,
         ..small_reserve()
     });
@@ -50,7 +50,7 @@ async fn open(directory: &Path, form: Form, bias: u64) -> (Network, Group<Biased
 async fn group(directory: &Path, biases: [u64; 3]) -> Vec<(Network, Group<Biased>)> {
     let mut peers = Vec::new();
     for bias in biases {
-        peers.push(open(directory, Form::Expect(3), bias).await);
+        peers.push(open(directory, Bootstrap::Expect(3), bias).await);
     }
     for _ in 0..WRITES {
         let done = soon(peers[0].1.execute(())).await.unwrap();
@@ -58,7 +58,7 @@ async fn group(directory: &Path, biases: [u64; 3]) -> Vec<(Network, Group<Biased
             soon(group.when().applied(done.cursor)).await.unwrap();
         }
     }
-    peers.push(open(directory, Form::Join, 0).await);
+    peers.push(open(directory, Bootstrap::Join, 0).await);
     peers
 }
 
@@ -84,9 +84,10 @@ async fn three_that_all_differ_say_so_and_wait_until_two_have_left() {
     let directory = meeting_place();
     let peers = group(directory.path(), [0, 1, 2]).await;
     for (bias, (_, group)) in (0..3).zip(&peers) {
-        let disputed = |status: &GroupStatus| matches!(status.doubt, Some((Doubt::Disputed, _)));
+        let disputed =
+            |status: &GroupStatus| matches!(status.doubt, Some((DivergenceState::Disputed, _)));
         let status = soon(group.when().holds(disputed)).await.unwrap();
-        let said = status.standstill().unwrap().to_string();
+        let said = status.stall().unwrap().to_string();
         assert!(said.contains("none has a majority"), "{said}");
         assert!(
             said.contains("have each peer with another one leave"),

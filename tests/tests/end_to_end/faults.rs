@@ -7,7 +7,7 @@ use crate::common::{assert_equal, fill, small_reserve, soon, wait_caught_up, wai
 use futures::StreamExt;
 use quorate::{
     Changes, ChangesError, Cursor, GroupEvent, GroupStatus, LinkState, Map, Read, Since,
-    StandstillCause, WriteError,
+    StallReason, WriteError,
     testing::{Cluster, ClusterBuilder, ClusterError},
 };
 
@@ -39,11 +39,11 @@ async fn minority_decides_nothing(cluster: ClusterBuilder) {
             other => panic!("decided without a quorum: {other:?}"),
         }
         let cut_off = |status: &GroupStatus| {
-            let standstill = status.standstill();
-            standstill.is_some_and(|it| it.cause == StandstillCause::NoQuorum { voters: 5 })
+            let standstill = status.stall();
+            standstill.is_some_and(|it| it.cause == StallReason::NoQuorum { voters: 5 })
         };
         let status = soon(cluster.peer(peer).group.when().holds(cut_off)).await;
-        let missing = status.unwrap().standstill().unwrap().missing;
+        let missing = status.unwrap().stall().unwrap().missing;
         assert_eq!(missing.len(), 3);
         assert!(
             missing

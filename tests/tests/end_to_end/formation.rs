@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use crate::common::{assert_equal, meeting_place, peer_in, soon};
 use futures::StreamExt;
 use quorate::{
-    Form, GroupKey, GroupProfile, Network, OpenError, Read, WriteError,
+    Bootstrap, GroupKey, GroupProfile, Network, OpenError, Read, WriteError,
     iroh::{
         Endpoint,
         endpoint::Connection,
@@ -42,7 +42,7 @@ async fn every_peer_of_a_formed_group_takes_writes() {
 async fn a_peer_alone_is_a_group() {
     let directory = meeting_place();
     let key = GroupKey::named("alone");
-    let (net, group) = peer_in(directory.path(), key, Form::Alone, GroupProfile::lan()).await;
+    let (net, group) = peer_in(directory.path(), key, Bootstrap::Alone, GroupProfile::lan()).await;
     soon(group.when().leader_elected()).await.unwrap();
     let map = group.map::<String, u64>("stock");
     let done = soon(map.insert("apple".to_owned(), 7)).await.unwrap();
@@ -77,18 +77,23 @@ async fn peers_that_know_each_other_need_no_directory() {
         .unwrap();
     let second = Network::builder("known")
         .without_rendezvous()
-        .know(first.peer(), first.addresses())
+        .add_peer(first.peer(), first.addresses())
         .build()
         .await
         .unwrap();
     let key = GroupKey::named("known");
     let one = first
         .group(key.clone())
-        .form(Form::Alone)
+        .bootstrap(Bootstrap::Alone)
         .open()
         .await
         .unwrap();
-    let two = second.group(key).form(Form::Join).open().await.unwrap();
+    let two = second
+        .group(key)
+        .bootstrap(Bootstrap::Join)
+        .open()
+        .await
+        .unwrap();
     soon(two.when().caught_up()).await.unwrap();
     let done = soon(two.map::<u64, u64>("n").insert(1, 2)).await.unwrap();
     let read = soon(one.map::<u64, u64>("n").get(&1, Read::AtLeast(done.cursor))).await;
@@ -124,12 +129,17 @@ async fn a_network_lives_beside_the_applications_own_protocols() {
     let key = GroupKey::named("mounted");
     let group = net
         .group(key.clone())
-        .form(Form::Expect(2))
+        .bootstrap(Bootstrap::Expect(2))
         .open()
         .await
         .unwrap();
-    let (other, joined) =
-        peer_in(directory.path(), key, Form::Expect(2), GroupProfile::lan()).await;
+    let (other, joined) = peer_in(
+        directory.path(),
+        key,
+        Bootstrap::Expect(2),
+        GroupProfile::lan(),
+    )
+    .await;
     soon(joined.when().leader_elected()).await.unwrap();
     soon(group.map::<u64, u64>("n").insert(1, 1)).await.unwrap();
 
@@ -159,7 +169,9 @@ async fn a_peer_whose_endpoint_has_closed_says_so_and_stops() {
     let (net, protocol) = builder.mount(endpoint.clone()).await.unwrap();
     let router = Router::builder(endpoint.clone()).accept(quorate::ALPN, protocol);
     let _router = router.spawn();
-    let group = net.group(GroupKey::named("cut off")).form(Form::Alone);
+    let group = net
+        .group(GroupKey::named("cut off"))
+        .bootstrap(Bootstrap::Alone);
     let group = group.open().await.unwrap();
     let mut events = net.events().await.unwrap();
     soon(group.map::<u64, u64>("n").insert(1, 1)).await.unwrap();
@@ -279,7 +291,10 @@ async fn what_no_group_could_live_with_is_refused_at_once() {
         .build()
         .await
         .unwrap();
-    let group = |n| net.group(GroupKey::named("none")).form(Form::Expect(n));
+    let group = |n| {
+        net.group(GroupKey::named("none"))
+            .bootstrap(Bootstrap::Expect(n))
+    };
     assert_eq!(
         group(0).open().await.unwrap_err(),
         OpenError::NobodyExpected
@@ -306,7 +321,9 @@ async fn two_groups_share_their_peers_and_nothing_else() {
             .await
             .unwrap();
         for name in ["red", "blue"] {
-            let group = net.group(GroupKey::named(name)).form(Form::Expect(3));
+            let group = net
+                .group(GroupKey::named(name))
+                .bootstrap(Bootstrap::Expect(3));
             group.open().await.unwrap();
         }
         nets.push(net);
@@ -336,13 +353,13 @@ async fn a_peer_of_many_groups_is_met_in_any_of_them() {
     let name = |number: u32| GroupKey::named(&format!("group {number}"));
     let busy = network().build().await.unwrap();
     for number in 0..400 {
-        let group = busy.group(name(number)).form(Form::Alone);
+        let group = busy.group(name(number)).bootstrap(Bootstrap::Alone);
         group.open().await.unwrap();
     }
     // Its proofs of most of them do not fit into the first frame of a link.
     for number in [0, 200, 399] {
         let net = network().build().await.unwrap();
-        let group = net.group(name(number)).form(Form::Join);
+        let group = net.group(name(number)).bootstrap(Bootstrap::Join);
         let group = soon(group.open()).await.unwrap();
         let map = group.map::<u64, u64>("map");
         soon(map.insert(1, 1)).await.unwrap();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::common::{meeting_place, peer_in, soon};
 use futures::StreamExt;
 use quorate::{
-    ALPN, CloseCode, Event, Form, GroupKey, GroupProfile, Network, NetworkId,
+    ALPN, Bootstrap, CloseCode, Event, GroupKey, GroupProfile, Network, NetworkId,
     iroh::{
         Endpoint, EndpointAddr, EndpointId,
         endpoint::{Connection, ConnectionError, RecvStream, SendStream},
@@ -118,10 +118,10 @@ async fn a_wrong_group_key_is_named_on_both_sides_and_lets_nobody_in() {
     let right = GroupKey::secret("orders", [1; 32]);
     let wrong = GroupKey::secret("orders", [2; 32]);
     let profile = GroupProfile::lan;
-    let (net, group) = peer_in(directory.path(), right, Form::Alone, profile()).await;
+    let (net, group) = peer_in(directory.path(), right, Bootstrap::Alone, profile()).await;
     soon(group.when().leader_elected()).await.unwrap();
     let mut events = net.events().await.unwrap();
-    let (other, stranger) = peer_in(directory.path(), wrong, Form::Join, profile()).await;
+    let (other, stranger) = peer_in(directory.path(), wrong, Bootstrap::Join, profile()).await;
 
     let refused = soon(stranger.when().holds(|status| status.refused.is_some()))
         .await
@@ -152,11 +152,16 @@ async fn another_network_is_another_world() {
     let (red, blue) = (build("red").await.unwrap(), build("blue").await.unwrap());
     let one = red
         .group(key.clone())
-        .form(Form::Alone)
+        .bootstrap(Bootstrap::Alone)
         .open()
         .await
         .unwrap();
-    let two = blue.group(key).form(Form::Join).open().await.unwrap();
+    let two = blue
+        .group(key)
+        .bootstrap(Bootstrap::Join)
+        .open()
+        .await
+        .unwrap();
     soon(one.when().leader_elected()).await.unwrap();
     let write = two
         .map::<u64, u64>("n")

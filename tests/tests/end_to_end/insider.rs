@@ -14,9 +14,9 @@ use std::{
 
 use bytes::Bytes;
 use quorate::{
-    Address, Collections, Cursor, Digest, Event, Form, GroupEvent, GroupId, GroupKey, GroupProfile,
-    Incarnation, NetworkId, PeerId, Transport, Tuning, Versions, iroh::protocol::Router,
-    presets::Loopback, testing::Cluster,
+    Address, Bootstrap, Collections, Cursor, Digest, Event, GroupEvent, GroupId, GroupKey,
+    GroupProfile, Incarnation, NetworkId, PeerId, Transport, Tuning, Versions,
+    iroh::protocol::Router, presets::Loopback, testing::Cluster,
 };
 use quorate_core::{
     Effect, Effects, Input, Lane, Lineage, LinkId, Now, OpenGroup, Part, Peer, PeerConfig, Planted,
@@ -135,7 +135,7 @@ impl Insider {
             key,
             machine: Collections.name().to_owned(),
             versions: Versions::new(Collections.versions()).unwrap(),
-            form: Form::Join,
+            form: Bootstrap::Join,
             profile: profile.clone(),
         })));
         driver.hear_of(known);

@@ -10,7 +10,8 @@ use crate::common::{
     meeting_place, soon, wait_for,
 };
 use quorate::{
-    ApplyContext, Form, GroupEvent, GroupKey, Network, Read, StateMachine, Table, View, WriteError,
+    ApplyContext, Bootstrap, GroupEvent, GroupKey, Network, Read, StateMachine, Table, View,
+    WriteError,
 };
 
 const COUNT: Table<u64, u64> = Table::new(1);
@@ -64,7 +65,7 @@ async fn a_machine_that_panics_costs_its_peer_the_state_and_nothing_else() {
         panics_once: Arc::clone(&panics_once),
     };
     let key = GroupKey::named("fragile");
-    let group = net.group(key).machine(machine).form(Form::Alone);
+    let group = net.group(key).machine(machine).bootstrap(Bootstrap::Alone);
     let group = group.open().await.unwrap();
     let mut events = net.events().await.unwrap();
     for count in 1..=20 {
@@ -89,7 +90,7 @@ async fn a_machine_that_panics_costs_its_peer_the_state_and_nothing_else() {
     let late = soon(group.execute(1)).await;
     let closed = matches!(late, Err(WriteError::Closed { value: 1 }));
     assert!(closed, "{late:?}");
-    let bank = bank(&net).form(Form::Alone).open().await.unwrap();
+    let bank = bank(&net).bootstrap(Bootstrap::Alone).open().await.unwrap();
     soon(bank.execute(deposit_to("alice", 5))).await.unwrap();
     assert_eq!(soon(bank.query(Ask::Total, Read::Local)).await, Ok(5));
     net.close().await;

@@ -8,7 +8,7 @@ use crate::common::{
 };
 use futures::{StreamExt, future::join_all};
 use quorate::{
-    ApplyContext, Form, GroupEvent, GroupKey, Network, OpenError, Read, StateMachine, View,
+    ApplyContext, Bootstrap, GroupEvent, GroupKey, Network, OpenError, Read, StateMachine, View,
     WriteError,
 };
 
@@ -45,7 +45,7 @@ async fn typed_commands_have_typed_outcomes_through_every_peer() {
         Err(WriteError::Closed { value }) => assert_eq!(value, pay(2)),
         other => panic!("{other:?}"),
     }
-    match soon(group.feed(pay(3))).await {
+    match soon(group.submit(pay(3))).await {
         Err(WriteError::Closed { value }) => assert_eq!(value, pay(3)),
         other => panic!("{other:?}"),
     }
@@ -70,7 +70,9 @@ async fn a_late_peer_restores_the_state_of_an_own_machine() {
     let net = Network::builder("test").rendezvous(directory.path());
     let net = net.build().await.unwrap();
     let mut events = net.events().await.unwrap();
-    let late = bank(&net).form(Form::Join).profile(small_reserve());
+    let late = bank(&net)
+        .bootstrap(Bootstrap::Join)
+        .profile(small_reserve());
     let late = late.open().await.unwrap();
     let restored = wait_for(&mut events, |event| match event {
         GroupEvent::Restored { anchor, .. } => Some(anchor),
@@ -100,14 +102,14 @@ async fn a_late_peer_restores_the_state_of_an_own_machine() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_fed_arrives_and_whoever_feeds_is_held_back() {
-    const MANY: u64 = 3 * quorate::limits::FED_COMMANDS as u64;
+    const MANY: u64 = 3 * quorate::limits::SUBMITTED_COMMANDS as u64;
     let directory = meeting_place();
     let peers = bankers(directory.path(), 3).await;
     let feeders = peers.iter().take(2).map(|(_, group)| {
         let group = group.clone();
         tokio::spawn(async move {
             for _ in 0..MANY {
-                group.feed(deposit_to("pot", 1)).await.unwrap();
+                group.submit(deposit_to("pot", 1)).await.unwrap();
             }
         })
     });
@@ -121,16 +123,16 @@ async fn what_is_fed_arrives_and_whoever_feeds_is_held_back() {
     let total = peers[2].1.query(Ask::Total, Read::Linearizable);
     assert_eq!(soon(total).await, Ok(2 * MANY));
     let huge = deposit_to(&"x".repeat(17 << 20), 1);
-    let refused = soon(peers[0].1.feed(huge)).await.unwrap_err();
+    let refused = soon(peers[0].1.submit(huge)).await.unwrap_err();
     assert!(matches!(refused, WriteError::TooLarge), "{refused}");
     join_all(peers.iter().map(|(net, _)| net.close())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_machines_name_is_part_of_the_groups_identity() {
-    struct Named(&'static str);
+    struct SessionCommand(&'static str);
 
-    impl StateMachine for Named {
+    impl StateMachine for SessionCommand {
         type Command = ();
         type Outcome = ();
         type Query = ();
@@ -148,9 +150,12 @@ async fn a_machines_name_is_part_of_the_groups_identity() {
     }
 
     let directory = meeting_place();
-    let (net, bank) = banker(directory.path(), Form::Alone, small_reserve()).await;
-    let key = || net.group(GroupKey::named("bank")).form(Form::Alone);
-    let open = |name| key().machine(Named(name)).open();
+    let (net, bank) = banker(directory.path(), Bootstrap::Alone, small_reserve()).await;
+    let key = || {
+        net.group(GroupKey::named("bank"))
+            .bootstrap(Bootstrap::Alone)
+    };
+    let open = |name| key().machine(SessionCommand(name)).open();
     let one = open("one").await.unwrap();
     let ids = [bank.id(), one.id(), key().open().await.unwrap().id()];
     assert!(ids[0] != ids[1] && ids[1] != ids[2] && ids[0] != ids[2]);

@@ -306,7 +306,7 @@ async fn thousands_of_writes_under_way_are_all_answered() {
 async fn more_writes_at_once_than_wait_for_a_turn_find_room_one_after_the_other() {
     let cluster = soon(Cluster::local(1)).await.unwrap();
     let map = cluster.peer(0).group.map::<u64, u64>("n");
-    let many = quorate::limits::DOOR_REQUESTS as u64 * 5 / 2;
+    let many = quorate::limits::MAILBOX_REQUESTS as u64 * 5 / 2;
     // All are polled before the first is answered.
     let writes = (0..many).map(|key| map.insert(key, key).timeout(Duration::from_secs(60)));
     for done in soon(join_all(writes)).await {

@@ -3,18 +3,18 @@
 use crate::common::{assert_equal, fill, small_reserve, soon, wait_restored};
 use futures::future::{join_all, select_all};
 use quorate::{
-    BuildError, Form, Group, GroupKey, GroupStatus, Network, NetworkBuilder, Read, Switchboard,
-    testing::Cluster,
+    Bootstrap, BuildError, Group, GroupKey, GroupStatus, MemoryNetwork, Network, NetworkBuilder,
+    Read, testing::Cluster,
 };
 
-fn peer(switchboard: &Switchboard) -> NetworkBuilder {
-    Network::builder("test").within(switchboard)
+fn peer(switchboard: &MemoryNetwork) -> NetworkBuilder {
+    Network::builder("test").in_process(switchboard)
 }
 
-async fn open(net: &Network, form: Option<Form>) -> Group {
+async fn open(net: &Network, form: Option<Bootstrap>) -> Group {
     let group = net.group(GroupKey::named("orders"));
     let group = match form {
-        Some(form) => group.form(form),
+        Some(form) => group.bootstrap(form),
         None => group,
     };
     soon(group.open()).await.unwrap()
@@ -22,7 +22,7 @@ async fn open(net: &Network, form: Option<Form>) -> Group {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peers_that_are_told_nothing_become_one_group() {
-    let switchboard = Switchboard::new();
+    let switchboard = MemoryNetwork::new();
     let start = async || {
         let net = soon(peer(&switchboard).build()).await.unwrap();
         let group = open(&net, None).await;
@@ -54,7 +54,7 @@ async fn peers_that_are_told_nothing_become_one_group() {
         assert_eq!(soon(map.get(&1, Read::Linearizable)).await, Ok(Some(2)));
     }
     // What is plugged in elsewhere is out of reach.
-    let elsewhere = Switchboard::new();
+    let elsewhere = MemoryNetwork::new();
     let other = soon(peer(&elsewhere).build()).await.unwrap();
     let alone = open(&other, None).await;
     let led = |status: &GroupStatus| status.leader.is_some();
@@ -64,17 +64,17 @@ async fn peers_that_are_told_nothing_become_one_group() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_rendezvous_only_who_is_named_is_dialed() {
-    let switchboard = Switchboard::new();
+    let switchboard = MemoryNetwork::new();
     let blind = || peer(&switchboard).without_rendezvous();
     let first = soon(blind().build()).await.unwrap();
-    let founder = open(&first, Some(Form::Alone)).await;
+    let founder = open(&first, Some(Bootstrap::Alone)).await;
     soon(founder.when().leader_elected()).await.unwrap();
-    let second = blind().know(first.peer(), first.addresses());
+    let second = blind().add_peer(first.peer(), first.addresses());
     let second = soon(second.build()).await.unwrap();
-    let joiner = open(&second, Some(Form::Join)).await;
+    let joiner = open(&second, Some(Bootstrap::Join)).await;
     soon(joiner.when().caught_up()).await.unwrap();
     let third = soon(blind().build()).await.unwrap();
-    let nobody = open(&third, Some(Form::Join)).await;
+    let nobody = open(&third, Some(Bootstrap::Join)).await;
     assert!(nobody.status().peers.is_empty());
     // A ticket names a peer as well as anything.
     let fourth = blind().ticket(&first.ticket([7; 32])).build();
@@ -85,7 +85,7 @@ async fn without_rendezvous_only_who_is_named_is_dialed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_identity_is_there_once_and_free_when_its_peer_is_gone() {
-    let switchboard = Switchboard::new();
+    let switchboard = MemoryNetwork::new();
     let keyed = || peer(&switchboard).secret_key([3; 32]);
     let first = soon(keyed().build()).await.unwrap();
     let twice = soon(keyed().build()).await;

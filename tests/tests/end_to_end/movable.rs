@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::Stream;
 use quorate::{
-    Client, Cursor, Group, GroupBuilder, Map, Network, NetworkBuilder, Read, RequestName, Role,
+    Client, Cursor, Group, GroupBuilder, IdempotencyKey, Map, Network, NetworkBuilder, Read, Role,
     Since, StateMachine, iroh::Endpoint,
 };
 
@@ -54,11 +54,11 @@ fn groups(builder: GroupBuilder, group: &Group, client: &Client) {
     movable(when.holds(|status| status.closed));
 }
 
-fn maps(map: &Map<String, u64>, client: &Client, name: RequestName) {
+fn maps(map: &Map<String, u64>, client: &Client, name: IdempotencyKey) {
     shared(map);
     let insert = || map.insert("apple".to_owned(), 1);
     movable(insert());
-    movable(insert().timeout(Duration::MAX).named(name));
+    movable(insert().timeout(Duration::MAX).idempotency_key(name));
     movable(client.write(insert()));
     movable(map.remove("apple".to_owned()));
     movable(map.compare_exchange("apple".to_owned(), None, None));
@@ -79,6 +79,6 @@ fn machines<M: StateMachine>(
     movable(builder.open());
     movable(group.execute(command()));
     movable(client.write(group.execute(command())));
-    movable(group.feed(command()));
+    movable(group.submit(command()));
     movable(group.query(query, Read::Local));
 }

@@ -15,8 +15,8 @@ use std::{
 use crate::common::{meeting_place, small_reserve, soon, wait_for};
 use futures::future::join_all;
 use quorate::{
-    ApplyContext, BuildError, Cursor, Form, Group, GroupEvent, GroupKey, GroupProfile, Network,
-    OpaqueMachine, PeerId, Read, StateMachine, data_dir::DataDirError,
+    ApplyContext, Bootstrap, BuildError, Cursor, Group, GroupEvent, GroupKey, GroupProfile,
+    Network, OpaqueMachine, PeerId, Read, StateMachine, data_dir::DataDirError,
 };
 
 /// A book of pages, each of which is made from a number.
@@ -81,13 +81,13 @@ impl<const CANONICAL: bool> OpaqueMachine for Book<CANONICAL> {
 
 async fn open<M: StateMachine + Default>(
     directory: &Path,
-    form: Form,
+    form: Bootstrap,
     profile: GroupProfile,
 ) -> (Network, Group<M>) {
     let net = Network::builder("test").rendezvous(directory);
     let net = net.build().await.unwrap();
     let group = net.group(GroupKey::named("book")).machine(M::default());
-    let group = group.form(form).profile(profile).open().await.unwrap();
+    let group = group.bootstrap(form).profile(profile).open().await.unwrap();
     (net, group)
 }
 
@@ -100,7 +100,7 @@ async fn founders<M>(
 where
     M: StateMachine<Command = u64, Outcome = usize> + Default,
 {
-    let start = || open(directory, Form::Expect(3), profile.clone());
+    let start = || open(directory, Bootstrap::Expect(3), profile.clone());
     let peers = join_all([start(), start(), start()]).await;
     for number in 0..pages {
         let done = soon(peers[number as usize % 3].1.execute(number)).await;
@@ -141,7 +141,10 @@ async fn restore_from<const CANONICAL: bool>(
     let net = net.build().await.unwrap();
     let restored = restored(&net).await;
     let late = net.group(GroupKey::named("book"));
-    let late = late.machine(Book).form(Form::Join).profile(small_reserve());
+    let late = late
+        .machine(Book)
+        .bootstrap(Bootstrap::Join)
+        .profile(small_reserve());
     let late = late.open().await.unwrap();
     let (_, providers) = restored.await;
     soon(late.when().caught_up()).await.unwrap();
@@ -199,7 +202,9 @@ async fn a_peer_that_dies_while_it_restores_begins_again_and_keeps_what_it_has()
     let peers = founders::<Book<true>>(directory.path(), &small_reserve(), 80).await;
     let join = |net: &Network| {
         let late = net.group(GroupKey::named("book")).machine(Book::<true>);
-        late.form(Form::Join).profile(small_reserve()).open()
+        late.bootstrap(Bootstrap::Join)
+            .profile(small_reserve())
+            .open()
     };
     let net = durable(directory.path(), own.path()).await;
     let mut events = net.events().await.unwrap();
@@ -284,7 +289,7 @@ async fn an_install_may_take_longer_than_any_timeout() {
     }
     let ((tell, reads), (go_on, may_go_on)) = (sync_channel(1), sync_channel(1));
     *GATE.lock().unwrap() = Some((tell, may_go_on));
-    let (net, late) = open::<Slow>(directory.path(), Form::Join, profile).await;
+    let (net, late) = open::<Slow>(directory.path(), Bootstrap::Join, profile).await;
     let mut events = net.events().await.unwrap();
     let reads = tokio::task::spawn_blocking(move || reads.recv_timeout(Duration::from_secs(60)));
     reads.await.unwrap().expect("it restores");
@@ -296,7 +301,9 @@ async fn an_install_may_take_longer_than_any_timeout() {
     }
     assert_eq!(soon(peers[0].1.execute(0)).await.unwrap().outcome, 201);
     // It does everything else meanwhile.
-    let beside = net.group(GroupKey::named("beside")).form(Form::Alone);
+    let beside = net
+        .group(GroupKey::named("beside"))
+        .bootstrap(Bootstrap::Alone);
     let beside = beside.open().await.unwrap().map::<u64, u64>("n");
     soon(beside.insert(1, 1)).await.unwrap();
 

@@ -3,7 +3,7 @@
 use futures::StreamExt;
 use iroh_gossip::{Gossip, TopicId, api::Event};
 use quorate::{
-    Form, Group, GroupKey, Network, Read,
+    Bootstrap, Group, GroupKey, Network, Read,
     iroh::{Endpoint, address_lookup::memory::MemoryLookup, protocol::Router},
     presets::Loopback,
 };
@@ -32,7 +32,9 @@ async fn start(rendezvous: &std::path::Path, lookup: &MemoryLookup) -> Node {
         .accept(iroh_gossip::ALPN, gossip.clone())
         .accept(quorate::ALPN, protocol)
         .spawn();
-    let group = net.group(GroupKey::named("shared")).form(Form::Expect(2));
+    let group = net
+        .group(GroupKey::named("shared"))
+        .bootstrap(Bootstrap::Expect(2));
     let group = group.open().await.unwrap();
     Node {
         router,

@@ -2,18 +2,18 @@
 
 use crate::common::{fill, meeting_place, peer_in, small_reserve, soon};
 use quorate::{
-    Form, Group, GroupKey, GroupProfile, GroupStatus, LinkState, SessionPhase, Standstill,
-    StandstillCause, testing::Cluster,
+    Bootstrap, Group, GroupKey, GroupProfile, GroupStatus, LinkState, SessionPhase, Stall,
+    StallReason, testing::Cluster,
 };
 
 /// Waits until a group stands still for a reason of this kind.
-async fn stands(group: &Group, kind: impl Fn(&StandstillCause) -> bool + Sync) -> Standstill {
+async fn stands(group: &Group, kind: impl Fn(&StallReason) -> bool + Sync) -> Stall {
     let still = |status: &GroupStatus| {
-        let standstill = status.standstill();
+        let standstill = status.stall();
         standstill.is_some_and(|it| kind(&it.cause))
     };
     let status = soon(group.when().holds(still)).await.unwrap();
-    status.standstill().unwrap()
+    status.stall().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -21,22 +21,22 @@ async fn whoever_has_no_group_says_what_it_waits_for() {
     let place = meeting_place();
     let key = || GroupKey::named("orders");
     let lan = GroupProfile::lan;
-    let (_first_net, first) = peer_in(place.path(), key(), Form::Expect(3), lan()).await;
-    let founding = |here| StandstillCause::Founding { wanted: 3, here };
+    let (_first_net, first) = peer_in(place.path(), key(), Bootstrap::Expect(3), lan()).await;
+    let founding = |here| StallReason::Founding { wanted: 3, here };
     stands(&first, |cause| *cause == founding(1)).await;
-    let (_second_net, second) = peer_in(place.path(), key(), Form::Expect(3), lan()).await;
+    let (_second_net, second) = peer_in(place.path(), key(), Bootstrap::Expect(3), lan()).await;
     stands(&first, |cause| *cause == founding(2)).await;
     let elsewhere = meeting_place();
-    let (_lonely_net, lonely) = peer_in(elsewhere.path(), key(), Form::Join, lan()).await;
-    let nobody = stands(&lonely, |cause| *cause == StandstillCause::NobodyInSight).await;
+    let (_lonely_net, lonely) = peer_in(elsewhere.path(), key(), Bootstrap::Join, lan()).await;
+    let nobody = stands(&lonely, |cause| *cause == StallReason::NobodyInSight).await;
     assert!(
         nobody
             .to_string()
             .starts_with("waiting for peers: none in sight for ")
     );
-    let (_third_net, _third) = peer_in(place.path(), key(), Form::Expect(3), lan()).await;
+    let (_third_net, _third) = peer_in(place.path(), key(), Bootstrap::Expect(3), lan()).await;
     for group in [&first, &second] {
-        let decides = |status: &GroupStatus| status.standstill().is_none();
+        let decides = |status: &GroupStatus| status.stall().is_none();
         soon(group.when().holds(decides)).await.unwrap();
     }
 }
@@ -46,7 +46,7 @@ async fn a_lost_quorum_names_the_missing_and_a_goodbye_is_one() {
     let mut cluster = soon(Cluster::local(3)).await.unwrap();
     let ids: Vec<_> = (0..3).map(|i| cluster.peer(i).net.peer()).collect();
     let left = cluster.peer(0).group.clone();
-    assert_eq!(left.status().standstill(), None);
+    assert_eq!(left.status().stall(), None);
     let linked = |status: &GroupStatus| {
         let up = |peer| status.peer(peer).is_some_and(|it| it.link == LinkState::Up);
         up(ids[1]) && up(ids[2])
@@ -55,9 +55,7 @@ async fn a_lost_quorum_names_the_missing_and_a_goodbye_is_one() {
     // Two voters crash: those who are left know nothing but that the links are gone.
     cluster.kill(1);
     cluster.kill(2);
-    let standstill = stands(&left, |cause| {
-        *cause == StandstillCause::NoQuorum { voters: 3 }
-    });
+    let standstill = stands(&left, |cause| *cause == StallReason::NoQuorum { voters: 3 });
     let standstill = standstill.await;
     let mut missing: Vec<_> = standstill.missing.iter().map(|it| it.peer).collect();
     missing.sort_unstable();
@@ -84,7 +82,7 @@ async fn a_peer_that_stops_in_good_order_is_known_to_have() {
     let goodbye = |status: &GroupStatus| status.peer(id).is_some_and(|it| it.said_goodbye());
     soon(stays.when().holds(goodbye)).await.unwrap();
     let closed = cluster.peer((leader + 1) % 3).group.status();
-    assert_eq!(closed.standstill().unwrap().cause, StandstillCause::Closed);
+    assert_eq!(closed.stall().unwrap().cause, StallReason::Closed);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -114,5 +112,5 @@ async fn a_catch_up_shows_how_far_it_is() {
     );
     let over = soon(group.when().caught_up()).await.unwrap();
     assert_eq!(over.progress, None);
-    assert_eq!(over.standstill(), None);
+    assert_eq!(over.stall(), None);
 }

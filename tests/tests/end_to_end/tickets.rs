@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::common::{PATIENCE, meeting_place, soon};
 use quorate::{
-    Address, BuildError, Form, Group, GroupStatus, LinkState, Network, NetworkBuilder, PeerId,
+    Address, Bootstrap, BuildError, Group, GroupStatus, LinkState, Network, NetworkBuilder, PeerId,
     Read, Ticket, TicketError,
     rendezvous::{RendezvousError, live},
 };
@@ -21,7 +21,12 @@ async fn a_ticket_lets_a_peer_of_another_directory_in() {
     let first = builder(&here).build().await.unwrap();
     let ticket = first.ticket(SECRET);
     let key = ticket.group_key("orders");
-    let group = first.group(key).form(Form::Alone).open().await.unwrap();
+    let group = first
+        .group(key)
+        .bootstrap(Bootstrap::Alone)
+        .open()
+        .await
+        .unwrap();
     let stock = group.map::<String, u64>("stock");
     let done = soon(stock.insert("apple".to_owned(), 7)).await.unwrap();
 
@@ -47,7 +52,11 @@ async fn peers_that_came_by_tickets_get_to_know_each_other_and_survive_the_first
     let first = builder(&places[0]).build().await.unwrap();
     let ticket = first.ticket(SECRET);
     let open = |net: &Network| net.group(ticket.group_key("orders"));
-    let founder = open(&first).form(Form::Alone).open().await.unwrap();
+    let founder = open(&first)
+        .bootstrap(Bootstrap::Alone)
+        .open()
+        .await
+        .unwrap();
     soon(founder.when().leader_elected()).await.unwrap();
     let second = builder(&places[1]).ticket(&ticket).build().await.unwrap();
     let early = open(&second).open().await.unwrap();
@@ -89,7 +98,12 @@ impl Machines {
         let ticket = first.ticket(SECRET);
         let machines = Self { places, ticket };
         let key = machines.ticket.group_key("orders");
-        let founder = first.group(key).form(Form::Alone).open().await.unwrap();
+        let founder = first
+            .group(key)
+            .bootstrap(Bootstrap::Alone)
+            .open()
+            .await
+            .unwrap();
         soon(founder.when().leader_elected()).await.unwrap();
         let second = machines.run(1, |net| net.ticket(&machines.ticket)).await;
         let third = machines.run(2, |net| net.ticket(&machines.ticket)).await;

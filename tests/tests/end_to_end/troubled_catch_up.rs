@@ -326,7 +326,7 @@ async fn who_reads_nothing_in_mid_catch_up_disturbs_no_group() {
     let others = (0..3).map(|i| {
         let group = cluster.peer(i).net.group(other.clone());
         group
-            .form(quorate::Form::Expect(3))
+            .bootstrap(quorate::Bootstrap::Expect(3))
             .profile(profile.clone())
             .open()
     });

@@ -11,8 +11,8 @@ use std::{
 
 use futures::future::join_all;
 use quorate::{
-    ApplyContext, Cbor, Form, Group, GroupKey, Network, Read, RequestName, StateMachine, Table,
-    View, WriteError, testing::Cluster,
+    ApplyContext, Bootstrap, Cbor, Group, GroupKey, IdempotencyKey, Network, Read, StateMachine,
+    Table, View, WriteError, testing::Cluster,
 };
 use serde::{Deserialize, Serialize, Serializer, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -164,10 +164,10 @@ async fn an_exchange_that_cannot_be_decided_names_the_cause() {
     let maps = group.map::<u8, HashMap<u32, u32>>("maps");
     soon(maps.insert(0, squares(100))).await.unwrap();
     let client = soon(group.client()).await.unwrap().id();
-    let name: RequestName = format!("{client}/1").parse().unwrap();
+    let name: IdempotencyKey = format!("{client}/1").parse().unwrap();
     let named = maps
         .compare_exchange(0, Some(squares(100)), None)
-        .named(name);
+        .idempotency_key(name);
     let error = soon(named).await.unwrap_err();
     assert!(matches!(error, WriteError::Incomparable { .. }), "{error}");
     assert!(error.is_surely_not_applied() && error.to_string().contains("`HashMap`"));
@@ -209,7 +209,7 @@ async fn lenient() -> (Network, Group<Lenient>) {
     let net = Network::builder("test").without_rendezvous();
     let net = net.build().await.unwrap();
     let group = net.group(GroupKey::named("rows")).machine(Lenient);
-    let group = group.form(Form::Alone).open().await.unwrap();
+    let group = group.bootstrap(Bootstrap::Alone).open().await.unwrap();
     (net, group)
 }
 
@@ -217,7 +217,7 @@ async fn lenient() -> (Network, Group<Lenient>) {
 async fn a_command_that_peers_could_not_decode_is_not_proposed() {
     let (net, group) = lenient().await;
     assert_unreadable(soon(group.execute(Some(json!(1)))).await);
-    assert_unreadable(soon(group.feed(Some(json!(1)))).await);
+    assert_unreadable(soon(group.submit(Some(json!(1)))).await);
     net.close().await;
 }
 

@@ -30,7 +30,7 @@ use super::{
 /// What is to be compared and set. Both must be there: a `value` forgotten is not a removal.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wish {
+struct AdminRequest {
     #[serde(deserialize_with = "present")]
     expect: Option<String>,
     #[serde(deserialize_with = "present")]
@@ -57,7 +57,7 @@ pub(crate) async fn cas(
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let timeout = params.timeout()?;
     let name = clients::name(request.headers())?;
-    let wish: Wish = body::json(request, CAS_BODY, SHAPE).await?;
+    let wish: AdminRequest = body::json(request, CAS_BODY, SHAPE).await?;
     let expect = value("expect", wish.expect)?;
     let value = value("value", wish.value)?;
     let write = app.kv.compare_exchange(key, expect, value);

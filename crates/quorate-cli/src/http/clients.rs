@@ -18,7 +18,7 @@ use axum::{
     http::{HeaderMap, StatusCode},
     response::Response,
 };
-use quorate::{ClientError, RequestName};
+use quorate::{ClientError, IdempotencyKey};
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -55,13 +55,13 @@ pub(crate) async fn clients(
 }
 
 /// Returns the name of a request, if it has one.
-pub(crate) fn name(headers: &HeaderMap) -> Result<Option<RequestName>, ApiError> {
+pub(crate) fn name(headers: &HeaderMap) -> Result<Option<IdempotencyKey>, ApiError> {
     let mut names = headers.get_all("quorate-request").iter();
     let Some(text) = names.next() else {
         return Ok(None);
     };
     let text = String::from_utf8_lossy(text.as_bytes());
-    let name = text.parse::<RequestName>();
+    let name = text.parse::<IdempotencyKey>();
     match (name, names.next()) {
         (Ok(name), None) => Ok(Some(name)),
         (Ok(_), Some(_)) => Err(ApiError::malformed(

@@ -28,7 +28,7 @@ use super::{
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wish {
+struct AdminRequest {
     #[serde(default)]
     dissolve: bool,
 }
@@ -41,7 +41,7 @@ pub(crate) async fn leave(
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let timeout = params.timeout()?;
     let shape = "send {\"dissolve\":false}";
-    let wish: Wish = body::json(request, SMALL_BODY, shape).await?;
+    let wish: AdminRequest = body::json(request, SMALL_BODY, shape).await?;
     app.joined()?;
     // Goes on if its caller hangs up: a peer without a seat has to stop.
     let leaving = tokio::spawn(async move { give_up_seat(&app, wish.dissolve, timeout).await });

@@ -32,7 +32,7 @@ use super::{
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wish {
+struct AdminRequest {
     #[serde(default)]
     to: Option<String>,
 }
@@ -45,7 +45,7 @@ pub(crate) async fn transfer_leader(
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let timeout = params.timeout()?;
     let shape = "send {\"to\":null}, or the id of a voter instead of null";
-    let wish: Wish = body::json(request, SMALL_BODY, shape).await?;
+    let wish: AdminRequest = body::json(request, SMALL_BODY, shape).await?;
     app.joined()?;
     let to = wish.to.map(|id| voter(&app, &id)).transpose()?;
     let before = app.group.status().leader.map(|leader| leader.peer);

@@ -11,7 +11,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate::{Client, ClientError, Committed, RequestName, Write, WriteError};
+use quorate::{Client, ClientError, Committed, IdempotencyKey, Write, WriteError};
 use tokio::{sync::Mutex, time::timeout};
 
 use crate::limits::OWN_CLIENT_IDLE;
@@ -36,14 +36,14 @@ impl App {
     pub(crate) async fn write<I, O>(
         &self,
         write: Write<I, O>,
-        name: Option<RequestName>,
+        name: Option<IdempotencyKey>,
         within: Duration,
     ) -> Result<Committed<O>, ApiError>
     where
         WriteError<I>: std::fmt::Display,
     {
         if let Some(name) = name {
-            let done = write.named(name).timeout(within).await;
+            let done = write.idempotency_key(name).timeout(within).await;
             return done.map_err(|error| match error {
                 // The answer is that of a write of another kind.
                 WriteError::Decoding { .. } => ApiError::name_in_use(&name.to_string()),

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, ops::Range, path::PathBuf, time::Duration};
 
 use clap::Args;
-use quorate_sim::{BUDGET, Canary, Drawing, FaultKind, Kinds, SHORT};
+use quorate_sim::{BUDGET, Canary, FaultKind, GenOptions, Kinds, SHORT};
 
 use crate::{outcome::Outcome, words::parse};
 
@@ -108,8 +108,8 @@ impl SimulateArgs {
     }
 
     /// Returns what seeds are drawn for; an unknown name ends the command.
-    pub(crate) fn drawing(&self) -> Result<Drawing, Outcome> {
-        Ok(Drawing {
+    pub(crate) fn drawing(&self) -> Result<GenOptions, Outcome> {
+        Ok(GenOptions {
             nodes: self.nodes,
             seconds: self.length(),
             faults: kinds(&self.faults)?,

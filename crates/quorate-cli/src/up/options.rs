@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use clap::{Args, ValueEnum};
-use quorate::{Form, GroupProfile, Ticket, TicketError, Tuning};
+use quorate::{Bootstrap, GroupProfile, Ticket, TicketError, Tuning};
 
 use crate::{
     names::{self, GROUP, NETWORK, name},
@@ -151,11 +151,11 @@ Examples:
 
 impl UpArgs {
     /// Returns how the group is to come to be; nothing if nothing was said.
-    pub(crate) fn form(&self) -> Option<Form> {
+    pub(crate) fn form(&self) -> Option<Bootstrap> {
         match (self.expect, self.form) {
-            (Some(n), _) => Some(Form::Expect(n)),
-            (None, Some(HowToForm::Alone)) => Some(Form::Alone),
-            (None, Some(HowToForm::Join)) => Some(Form::Join),
+            (Some(n), _) => Some(Bootstrap::Expect(n)),
+            (None, Some(HowToForm::Alone)) => Some(Bootstrap::Alone),
+            (None, Some(HowToForm::Join)) => Some(Bootstrap::Join),
             (None, None) => None,
         }
     }

@@ -12,8 +12,8 @@ use std::{
 use futures::{StreamExt as _, stream};
 use indicatif::{HumanCount, HumanDuration, ProgressBar};
 use quorate::{
-    Checkpoints, CloseCode, Event, Form, Group, GroupEvent, GroupStatus, LinkState, PeerId,
-    StandstillCause, checkpoints::StartedFrom,
+    Bootstrap, Checkpoints, CloseCode, Event, Group, GroupEvent, GroupStatus, LinkState, PeerId,
+    StallReason, checkpoints::StartedFrom,
 };
 use tokio::time::timeout;
 
@@ -94,9 +94,9 @@ impl Story {
         let mut checkpoints = self.group.watch_checkpoints().chain(stream::pending());
         let status = self.group.status();
         self.told = self.words.state(&status);
-        if status.genesis.is_none() && matches!(status.form, Form::Auto { .. }) {
+        if status.genesis.is_none() && matches!(status.form, Bootstrap::Auto { .. }) {
             self.told = State::of(LOOKING.to_owned());
-        } else if status.configuration.voters.len() > 1 && status.standstill().is_some() {
+        } else if status.configuration.voters.len() > 1 && status.stall().is_some() {
             // It has just begun: nobody can have answered yet.
             self.told = State::of(RETURNING.to_owned());
         }
@@ -325,16 +325,16 @@ impl Words {
         if let Some(what) = words::disk(status) {
             return State::of(format!("ALARM: the disk: {what}"));
         }
-        let Some(standstill) = status.standstill() else {
+        let Some(standstill) = status.stall() else {
             return State::of(self.ready(status));
         };
-        let alone = standstill.cause == StandstillCause::NobodyInSight;
+        let alone = standstill.cause == StallReason::NobodyInSight;
         let linked = status.peers.iter().any(|peer| peer.link == LinkState::Up);
         let text = match &standstill.cause {
             _ if standstill.refused.is_some() => standstill.to_string(),
-            StandstillCause::NobodyInSight | StandstillCause::NoGroup { .. } => match status.form {
-                Form::Join if self.invited && !linked => INVITED.to_owned(),
-                Form::Join => format!(
+            StallReason::NobodyInSight | StallReason::NoGroup { .. } => match status.form {
+                Bootstrap::Join if self.invited && !linked => INVITED.to_owned(),
+                Bootstrap::Join => format!(
                     "waiting for a group to join: start one with `{}`, or name a peer of one \
                      elsewhere with --peer TICKET",
                     self.another
@@ -344,10 +344,10 @@ impl Words {
                       `quorate status` says why"
                     .to_owned(),
             },
-            StandstillCause::Founding { wanted, here } if here >= wanted => {
+            StallReason::Founding { wanted, here } if here >= wanted => {
                 "founding the group".to_owned()
             }
-            StandstillCause::Founding { wanted, here } => format!(
+            StallReason::Founding { wanted, here } => format!(
                 "waiting for founders: {here} of {wanted} are here; start the others with \
                  `{} --expect {wanted}`",
                 self.another
@@ -358,15 +358,15 @@ impl Words {
         let missing = standstill.missing.iter().map(|peer| peer.peer.short());
         let missing: Vec<String> = missing.collect();
         let about = match &standstill.cause {
-            StandstillCause::CatchingUp { phase, .. } => format!("{phase:?}"),
-            StandstillCause::NoGroup { .. } => String::new(),
+            StallReason::CatchingUp { phase, .. } => format!("{phase:?}"),
+            StallReason::NoGroup { .. } => String::new(),
             cause => format!("{cause:?}"),
         };
         State {
             key: format!("{about} {missing:?} {:?}", standstill.refused),
             text,
             lasting: match standstill.cause {
-                StandstillCause::NoGroup { .. } | StandstillCause::NoQuorum { .. } => ADMISSION,
+                StallReason::NoGroup { .. } | StallReason::NoQuorum { .. } => ADMISSION,
                 _ => LASTING,
             },
         }

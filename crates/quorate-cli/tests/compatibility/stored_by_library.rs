@@ -7,7 +7,7 @@ use std::{fs, path::Path};
 
 use data_encoding::BASE64;
 use quorate::{
-    CheckpointPolicy, Form, Group, GroupKey, Key, Network, Read,
+    Bootstrap, CheckpointPolicy, Group, GroupKey, Key, Network, Read,
     data_dir::{self, DataDirError},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -146,8 +146,8 @@ impl App {
         };
         // With so little retention the log is compacted, and a start needs a checkpoint.
         let group = |name| {
-            let group = net.group(GroupKey::named(name)).form(Form::Alone);
-            group.checkpoints(on_request).reserve(1, 1 << 10)
+            let group = net.group(GroupKey::named(name)).bootstrap(Bootstrap::Alone);
+            group.checkpoints(on_request).log_retention(1, 1 << 10)
         };
         let maps = group("maps").open().await.unwrap();
         let jukebox = group("jukebox").machine(Jukebox).open().await.unwrap();

@@ -18,7 +18,7 @@ use crate::{
     raft::Raft,
     random::Purpose,
     state_op::{Restored, StateOp},
-    sync::{Phase, Session, SessionStart, Terms},
+    sync::{Phase, Session, SessionStart, SnapshotMeta},
     time::{Now, Time},
     wire::{BulkChunk, Message},
 };
@@ -68,7 +68,7 @@ impl Group {
                 bytes,
                 digest,
             } => {
-                let terms = Terms {
+                let terms = SnapshotMeta {
                     items,
                     bytes,
                     digest,
@@ -142,7 +142,7 @@ impl Group {
         } = &mut self.syncing;
         let (mut terms, mut fellows) = (None, Vec::new());
         if let Some(catching) = catching.as_mut().filter(|c| c.session.id() == session) {
-            (terms, fellows) = (catching.session.terms(), catching.session.fellows());
+            (terms, fellows) = (catching.session.snapshot_meta(), catching.session.fellows());
             catching
                 .session
                 .on_installed(now.time, restored.as_deref(), wishes);

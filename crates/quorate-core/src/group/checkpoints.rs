@@ -164,7 +164,7 @@ impl Group {
         self.compact_on_request(out);
         if anchor.index >= applied {
             out.reply(request, Reply::Checkpointed { anchor });
-        } else if self.checkpoints.asked.len() >= limits::WISHES {
+        } else if self.checkpoints.asked.len() >= limits::ADMIN_REQUESTS {
             out.reply(request, Reply::Busy);
         } else {
             // Whoever asks may have made room.

@@ -3,7 +3,7 @@
 use super::Group;
 use crate::{
     cursor::Cursor,
-    disk_op::{Ballot, DiskWrite},
+    disk_op::{DiskWrite, HardState},
     entry::Genesis,
     id::{GenesisId, Member},
     outbox::Out,
@@ -135,7 +135,7 @@ impl Group {
         let ballot = if self.formation.has_refused(genesis) {
             self.given_up
         } else {
-            Ballot::default()
+            HardState::default()
         };
         self.start(now, genesis, out, |start| RaftStart { ballot, ..start });
         true

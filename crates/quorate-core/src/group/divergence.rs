@@ -48,7 +48,7 @@ use crate::{
     limits,
     outbox::Out,
     random::Purpose,
-    sync::{Doubt, Tally},
+    sync::{DivergenceState, Tally},
     time::Time,
     wire::Message,
 };
@@ -65,7 +65,7 @@ pub(super) struct Divergence {
     /// Whether there is anything to judge: hardly ever.
     suspect: bool,
     /// What speaks against the state here, and since which anchor.
-    pub(super) doubt: Option<(Doubt, Cursor)>,
+    pub(super) doubt: Option<(DivergenceState, Cursor)>,
     /// When the voters are asked again.
     pub(super) ask_at: Option<Time>,
     /// How often they were since the last recount.
@@ -77,7 +77,10 @@ pub(super) struct Divergence {
 impl Group {
     /// Tells whether the state here is not the one that most voters have.
     pub(super) fn is_outvoted(&self) -> bool {
-        matches!(self.syncing.divergence.doubt, Some((Doubt::Outvoted, _)))
+        matches!(
+            self.syncing.divergence.doubt,
+            Some((DivergenceState::Outvoted, _))
+        )
     }
 
     /// Tells whether the state here is to stay as it is, and nobody is to build on it.
@@ -189,7 +192,7 @@ impl Group {
             // Up to the anchor it goes on, unless it has stopped: its digest may be missing.
             if anchor.index > self.applier.handed().index {
                 let passed = gravest.filter(|_| tally.is_decided());
-                doubt = passed.map(|(_, since)| (Doubt::Outvoted, since));
+                doubt = passed.map(|(_, since)| (DivergenceState::Outvoted, since));
             }
             gravest = gravest.max(doubt);
         }
@@ -198,13 +201,13 @@ impl Group {
         }
         self.set_doubt(gravest, out);
         match gravest {
-            Some((Doubt::Outvoted, _)) => {
+            Some((DivergenceState::Outvoted, _)) => {
                 self.syncing.forget_snapshots();
                 if let Some(raft) = &mut self.raft {
                     raft.lose_state(now, out);
                 }
             }
-            Some((Doubt::Disputed, anchor)) => {
+            Some((DivergenceState::Disputed, anchor)) => {
                 let next = now.after(self.profile.election_max);
                 let ask_at = self.syncing.divergence.ask_at.get_or_insert(next);
                 if *ask_at <= now {
@@ -233,7 +236,7 @@ impl Group {
         }
     }
 
-    fn set_doubt(&mut self, doubt: Option<(Doubt, Cursor)>, out: &mut Out) {
+    fn set_doubt(&mut self, doubt: Option<(DivergenceState, Cursor)>, out: &mut Out) {
         let divergence = &mut self.syncing.divergence;
         let tally = doubt.and_then(|(_, anchor)| divergence.tallies.get(&anchor));
         divergence.contradicted = tally.is_some_and(Tally::contradicts);

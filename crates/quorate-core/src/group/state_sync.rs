@@ -105,7 +105,7 @@ impl Syncing {
     fn on_fetch(&mut self, now: Time, request: FetchRequest) {
         let session = self.session.as_ref().map(|catching| &catching.session);
         let session = session.filter(|it| it.phase() == Phase::Fetching);
-        let restoring = session.and_then(|it| Some((it.anchor()?, it.terms()?.items)));
+        let restoring = session.and_then(|it| Some((it.anchor()?, it.snapshot_meta()?.items)));
         self.provider.note_restoring(restoring);
         self.provider.on_fetch(now, request, &mut self.wishes);
     }

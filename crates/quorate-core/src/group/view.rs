@@ -6,13 +6,13 @@ use super::Group;
 use crate::{
     configuration::Configuration,
     cursor::{Cursor, Index, Term},
-    disk_op::Ballot,
+    disk_op::HardState,
     entries::LogEntries,
     event::Role,
-    fate::Fate,
+    fate::HistoryStatus,
     id::{GenesisId, Member, SessionId},
     raft::{Raft, status::FollowerView},
-    sync::Doubt,
+    sync::DivergenceState,
     time::Time,
     versions::Versions,
 };
@@ -31,7 +31,7 @@ pub struct GroupView<'a> {
     /// Its role.
     pub role: Role,
     /// Its ballot.
-    pub ballot: Ballot,
+    pub ballot: HardState,
     /// Whom it follows, or itself.
     pub leader: Option<Member>,
     /// The cursor before the first entry of the log.
@@ -76,7 +76,7 @@ impl<'a> GroupView<'a> {
     /// the two came to talk.
     ///
     /// A peer that has just started hears a leader before it hears what it lacks.
-    pub fn is_level(&self) -> bool {
+    pub fn is_log_caught_up(&self) -> bool {
         let level = |raft: &Raft| raft.matched() >= raft.commit() && raft.has_what_is_owed();
         self.raft().is_some_and(level)
     }
@@ -105,7 +105,7 @@ impl<'a> GroupView<'a> {
     }
 
     /// Returns, on a leader, to whom it is handing over.
-    pub fn handover(&self) -> Option<Member> {
+    pub fn leader_transfer(&self) -> Option<Member> {
         self.raft().and_then(Raft::handover_to)
     }
 
@@ -146,7 +146,7 @@ impl<'a> GroupView<'a> {
     }
 
     /// Returns what speaks against the state here, and at which anchor: nothing is applied to it.
-    pub fn doubt(&self) -> Option<(Doubt, Cursor)> {
+    pub fn divergence(&self) -> Option<(DivergenceState, Cursor)> {
         self.group.syncing.divergence.doubt
     }
 
@@ -157,7 +157,7 @@ impl<'a> GroupView<'a> {
     }
 
     /// Returns what has become of the history here.
-    pub fn fate(&self) -> Fate {
+    pub fn history_status(&self) -> HistoryStatus {
         self.group.fate
     }
 
@@ -269,7 +269,7 @@ impl Group {
             genesis: self.genesis,
             me: self.me,
             role: self.role(),
-            ballot: Ballot::default(),
+            ballot: HardState::default(),
             leader: None,
             base: Cursor::ZERO,
             entries: &NO_ENTRIES,

@@ -29,7 +29,7 @@ use super::{
 use crate::{
     canary::Canary,
     cursor::{Cursor, Term},
-    disk_op::{Ballot, DiskId},
+    disk_op::{DiskId, HardState},
     event::GroupEvent,
     id::Member,
     outbox::Out,
@@ -60,7 +60,7 @@ pub(crate) struct VoteDue {
 }
 
 /// A ballot that a finished disk operation made durable; nothing else makes one.
-struct DurableBallot(Ballot);
+struct DurableBallot(HardState);
 
 impl DurableBallot {
     /// Builds the answer that grants the vote the ballot holds.
@@ -128,7 +128,7 @@ impl Raft {
     /// Campaigns in the next term; the vote for oneself counts once it is durable.
     fn campaign(&mut self, now: Time, cause: Cause, out: &mut Out) {
         let term = self.ballot.term.next();
-        self.ballot = Ballot {
+        self.ballot = HardState {
             term,
             voted_for: Some(self.me),
         };
@@ -333,7 +333,7 @@ impl Raft {
         &mut self,
         now: Time,
         id: DiskId,
-        ballot: Ballot,
+        ballot: HardState,
         out: &mut Out,
     ) {
         if id < self.durable_ballot.0 {

@@ -40,7 +40,7 @@ use super::{Raft, role::RoleState};
 use crate::{
     client::{Reply, RequestId},
     cursor::{Cursor, Index},
-    entry::{Body, ClientSequence, Entry, Named},
+    entry::{Body, ClientSequence, Entry, SessionCommand},
     id::Member,
     limits,
     outbox::Out,
@@ -110,7 +110,7 @@ impl Raft {
                 Proposal::Command(command) if command.client.is_anonymous() => {
                     Body::Command(command.bytes)
                 }
-                Proposal::Command(command) => Body::Named(Box::new(Named {
+                Proposal::Command(command) => Body::Named(Box::new(SessionCommand {
                     client: command.client,
                     at,
                     bytes: command.bytes,

@@ -48,7 +48,7 @@
 use super::{Raft, election::Campaign, replication::leader::Leader};
 use crate::{
     cursor::{Index, Term},
-    disk_op::Ballot,
+    disk_op::HardState,
     event::{GroupEvent, Role},
     id::Member,
     outbox::Out,
@@ -212,7 +212,7 @@ impl Raft {
         let goes_on = term == self.ballot.term && self.role() == Role::PreCandidate;
         if term > self.ballot.term {
             let voted_for = None;
-            self.ballot = Ballot { term, voted_for };
+            self.ballot = HardState { term, voted_for };
             self.write_term(out);
         }
         let led = self.is_leader();

@@ -10,12 +10,12 @@ pub struct FollowerView {
     /// Whether it restores from a snapshot.
     pub restoring: bool,
     /// If it is a learner, why it does not vote.
-    pub learner: Option<WhyLearner>,
+    pub learner: Option<LearnerReason>,
 }
 
 /// Why a learner does not vote.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum WhyLearner {
+pub enum LearnerReason {
     /// It has not caught up with the log.
     NotCaughtUp,
     /// It was silent just now, or not long ago.

@@ -26,7 +26,7 @@ const QUESTIONS: usize = 8;
 
 /// What a provider states about its snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Terms {
+pub struct SnapshotMeta {
     /// How many items it has.
     pub items: u64,
     /// How many bytes of keys and values it has.
@@ -39,7 +39,7 @@ pub struct Terms {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Choice {
     pub(super) anchor: Cursor,
-    pub(super) terms: Terms,
+    pub(super) terms: SnapshotMeta,
     /// Whether enough voters state the digest.
     pub(super) confirmed: bool,
     /// How many may serve it now.
@@ -63,7 +63,7 @@ pub(super) struct Offers {
 
 #[derive(Clone, Hash, Debug, Default)]
 struct Anchor {
-    stated: BTreeMap<Member, (Terms, Time)>,
+    stated: BTreeMap<Member, (SnapshotMeta, Time)>,
     authority: Option<Authority>,
     /// The leader said that it may not be used.
     refused: bool,
@@ -103,7 +103,7 @@ impl Offers {
         &mut self,
         now: Time,
         from: Member,
-        (anchor, terms): (Cursor, Terms),
+        (anchor, terms): (Cursor, SnapshotMeta),
         chosen: Option<Cursor>,
     ) -> bool {
         if !self.is_of_use(anchor) {
@@ -276,7 +276,7 @@ impl Offers {
     pub(super) fn who_state(
         &self,
         anchor: Cursor,
-        terms: Terms,
+        terms: SnapshotMeta,
     ) -> impl Iterator<Item = Member> + '_ {
         self.who_spoke(anchor)
             .filter(move |(_, other)| *other == terms)
@@ -284,7 +284,10 @@ impl Offers {
     }
 
     /// Returns who states what at `anchor`.
-    pub(super) fn who_spoke(&self, anchor: Cursor) -> impl Iterator<Item = (Member, Terms)> + '_ {
+    pub(super) fn who_spoke(
+        &self,
+        anchor: Cursor,
+    ) -> impl Iterator<Item = (Member, SnapshotMeta)> + '_ {
         self.anchors
             .get(&anchor)
             .into_iter()
@@ -359,7 +362,7 @@ impl Anchor {
     }
 
     /// Returns what a majority of the voters states.
-    fn majority(&self, authority: &Authority) -> Option<Terms> {
+    fn majority(&self, authority: &Authority) -> Option<SnapshotMeta> {
         let stated = |voter: &Member| self.stated.get(voter).map(|(terms, _)| *terms);
         authority.voters.iter().filter_map(stated).find(|terms| {
             let votes = authority.voters.iter().filter_map(stated);
@@ -368,7 +371,11 @@ impl Anchor {
     }
 
     /// Returns what the leader states, and since when its statement and its permission stand.
-    fn leaders_word(&self, leader: Option<Member>, authority: &Authority) -> Option<(Terms, Time)> {
+    fn leaders_word(
+        &self,
+        leader: Option<Member>,
+        authority: &Authority,
+    ) -> Option<(SnapshotMeta, Time)> {
         let (terms, since) = self.stated.get(&leader?)?;
         Some((*terms, (*since).max(authority.since)))
     }

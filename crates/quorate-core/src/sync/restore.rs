@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, time::Duration};
 use super::{
     SyncOut,
     missing::{Kept, Missing, Outline},
-    offers::Terms,
+    offers::SnapshotMeta,
     ranges::Ranges,
     sources::{Source, Sources},
     swarm::Fellows,
@@ -46,7 +46,7 @@ const PATIENCE: u32 = 4;
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Restore {
     pub(super) anchor: Cursor,
-    pub(super) terms: Terms,
+    pub(super) terms: SnapshotMeta,
     /// Whether enough voters state the digest.
     pub(super) confirmed: bool,
     pub(super) fellows: Fellows,
@@ -82,7 +82,7 @@ pub(super) struct Around<'a> {
 }
 
 impl Restore {
-    pub(super) fn new(now: Time, anchor: Cursor, terms: Terms, confirmed: bool) -> Self {
+    pub(super) fn new(now: Time, anchor: Cursor, terms: SnapshotMeta, confirmed: bool) -> Self {
         Self {
             anchor,
             terms,

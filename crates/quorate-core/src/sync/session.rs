@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use super::{
     Progress, SourceProgress, SyncOut,
-    offers::{Offers, Terms},
+    offers::{Offers, SnapshotMeta},
     restore::{Restore, set_aside},
     sources::Sources,
 };
@@ -171,7 +171,7 @@ impl Session {
     }
 
     /// Returns what it restores, once that is chosen.
-    pub fn terms(&self) -> Option<Terms> {
+    pub fn snapshot_meta(&self) -> Option<SnapshotMeta> {
         self.restore.as_ref().map(|restore| restore.terms)
     }
 
@@ -220,7 +220,7 @@ impl Session {
         now: Time,
         from: Member,
         session: SessionId,
-        (anchor, terms): (Cursor, Terms),
+        (anchor, terms): (Cursor, SnapshotMeta),
         out: &mut Vec<SyncOut>,
     ) {
         self.now = now;

@@ -42,7 +42,7 @@ impl Fellows {
 
     /// Takes note of what a fellow holds; tells whether it is a new one.
     pub(super) fn note(&mut self, fellow: Member, ranks: &[(u64, u64)]) -> bool {
-        if self.holds.len() >= limits::FELLOWS && !self.holds.contains_key(&fellow) {
+        if self.holds.len() >= limits::SWARM_PEERS && !self.holds.contains_key(&fellow) {
             return false;
         }
         let mut holds = Ranges::default();

@@ -13,7 +13,7 @@ use crate::{
 
 /// What a peer makes of digests that differ at one anchor; each is graver than the one before.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Doubt {
+pub enum DivergenceState {
     /// No majority of the voters has told this peer of one digest: it applies nothing until one
     /// has, or until those who differ are gone.
     Disputed,
@@ -139,13 +139,13 @@ impl Tally {
     }
 
     /// Returns what speaks against the state here, if anything does.
-    pub(crate) fn doubt(&self) -> Option<Doubt> {
+    pub(crate) fn doubt(&self) -> Option<DivergenceState> {
         match self.majority() {
             Some(most) if self.mine()? == most => None,
             // No state is given up on hearsay.
-            Some(_) if self.is_decided() => Some(Doubt::Outvoted),
-            Some(_) => Some(Doubt::Disputed),
-            None => self.is_split().then_some(Doubt::Disputed),
+            Some(_) if self.is_decided() => Some(DivergenceState::Outvoted),
+            Some(_) => Some(DivergenceState::Disputed),
+            None => self.is_split().then_some(DivergenceState::Disputed),
         }
     }
 
@@ -218,8 +218,8 @@ mod tests {
             let most = (0..3).find(|hash| votes().filter(|it| it == hash).count() >= 3);
             let kinds: BTreeSet<u8> = votes().chain(mine).collect();
             let expected = match most {
-                Some(_) if mine.is_some() && mine != most => Some(Doubt::Outvoted),
-                None if kinds.len() > 1 => Some(Doubt::Disputed),
+                Some(_) if mine.is_some() && mine != most => Some(DivergenceState::Outvoted),
+                None if kinds.len() > 1 => Some(DivergenceState::Disputed),
                 _ => None,
             };
             prop_assert_eq!(tally.doubt(), expected);
@@ -232,9 +232,9 @@ mod tests {
         tally.note_own(digest(1), false);
         tally.hear(member(1), &[1, 2, 3].map(|it| (member(it), digest(2))));
         says(&mut tally, 2, 2);
-        assert_eq!(tally.doubt(), Some(Doubt::Disputed));
+        assert_eq!(tally.doubt(), Some(DivergenceState::Disputed));
         says(&mut tally, 3, 2);
-        assert_eq!(tally.doubt(), Some(Doubt::Outvoted));
+        assert_eq!(tally.doubt(), Some(DivergenceState::Outvoted));
     }
 
     #[test]
@@ -244,7 +244,7 @@ mod tests {
         says(&mut ours, 1, 2);
         assert!(ours.stops_bystander(member(2)) && !ours.stops_bystander(member(1)));
         ours.note_gone(|it| it == member(1));
-        for (restarted, doubt) in [(1, Some(Doubt::Disputed)), (2, None)] {
+        for (restarted, doubt) in [(1, Some(DivergenceState::Disputed)), (2, None)] {
             let mut theirs = tally(restarted);
             theirs.hear(member(0), &ours.stated_for(member(restarted)));
             assert_eq!(theirs.doubt(), doubt);
@@ -261,7 +261,7 @@ mod tests {
             says(&mut tally, from, hash);
         }
         tally.hear(member(7), &[(member(4), digest(1))]);
-        assert_eq!(tally.doubt(), Some(Doubt::Disputed));
+        assert_eq!(tally.doubt(), Some(DivergenceState::Disputed));
         tally.hear(member(1), &[(member(4), digest(1))]);
         assert_eq!(tally.doubt(), None);
         assert_eq!((tally.name(), tally.name()), (vec![member(3)], vec![]));

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::{
     configuration::Configuration,
     cursor::{Index, Term},
-    entry::{Body, ClientSequence, Entry, Marker, Named},
+    entry::{Body, ClientSequence, Entry, Marker, SessionCommand},
     id::GenesisId,
     limits,
     time::Wall,
@@ -226,7 +226,7 @@ fn decode_other(kind: u8, reader: &mut Reader) -> Result<Body, Malformed> {
             }
             Body::Configuration(Box::new(configuration))
         }
-        NAMED => Body::Named(Box::new(Named {
+        NAMED => Body::Named(Box::new(SessionCommand {
             client: take_name(reader)?,
             at: Wall(reader.varint()?),
             bytes: reader.bytes()?,

@@ -91,7 +91,7 @@ pub struct Address {
 pub enum Message {
     // Formation and membership.
     /// Where the sender stands; sent when a group is proven on a link and when it changes.
-    Standing(Standing),
+    Standing(GroupAnnouncement),
     /// Asks to accept this genesis and no other.
     Propose(Genesis),
     /// The genesis is accepted, durably.
@@ -361,7 +361,7 @@ pub enum Message {
 
     // Replay from others than the leader.
     /// The receiver is to ask somebody else for committed entries.
-    Refer(Box<Referral>),
+    Refer(Box<DelegatedAppend>),
     /// Asks for committed entries; answered on the entries lane.
     FetchEntries {
         /// The cursor before the first one.
@@ -395,7 +395,7 @@ pub enum Message {
 
 /// What a leader sends in the place of committed entries that another member has, too.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct Referral {
+pub struct DelegatedAppend {
     /// The leader's term.
     pub term: Term,
     /// The conversation.
@@ -412,7 +412,7 @@ pub struct Referral {
 
 /// Where a peer stands in a group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct Standing {
+pub struct GroupAnnouncement {
     /// The history it takes part in, or has accepted.
     pub genesis: Option<GenesisId>,
     /// Whether its log holds anything after the genesis: the history exists.
@@ -422,12 +422,12 @@ pub struct Standing {
     /// Whom it follows, or itself if it leads.
     pub leader: Option<Member>,
     /// Whether it may found the group, where it takes part in no history.
-    pub founding: Founding,
+    pub founding: BootstrapIntent,
 }
 
 /// Whether and how a peer founds the group, if it sees nothing to join.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum Founding {
+pub enum BootstrapIntent {
     /// It waits for others.
     Never,
     /// At once, alone.

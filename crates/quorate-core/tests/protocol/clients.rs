@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::wire::Replication;
-use quorate_core::{Body, ClientSequence, Cursor, Form, Index, Reply};
+use quorate_core::{Body, Bootstrap, ClientSequence, Cursor, Index, Reply};
 
 use crate::common::{Wire, assert_committed};
 
@@ -12,7 +12,7 @@ const LONG: Duration = Duration::from_secs(10);
 
 /// Three peers with a leader; returns the leader and the others.
 fn three() -> (Wire, usize, [usize; 2]) {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     assert!(wire.run(LONG, |wire| wire.leader().is_some()));
     let leader = wire.leader().expect("it stands");
     (wire, leader, [(leader + 1) % 3, (leader + 2) % 3])

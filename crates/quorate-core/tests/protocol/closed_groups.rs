@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Ballot, Body, Boot, Configuration, Cursor, Effect, Effects, Entry, Form, GenesisId, GroupId,
-    GroupKey, Input, RecoveredGroup, Term, limits,
+    Body, Boot, Bootstrap, Configuration, Cursor, Effect, Effects, Entry, GenesisId, GroupId,
+    GroupKey, HardState, Input, RecoveredGroup, Term, limits,
 };
 
 use crate::common::{Wire, member};
@@ -26,7 +26,7 @@ fn log(group: GroupId, voters: &[u8], bytes: usize) -> RecoveredGroup {
         founding: None,
         refused: Vec::new(),
         tombstones: Vec::new(),
-        ballot: Ballot {
+        ballot: HardState {
             term,
             voted_for: None,
         },
@@ -44,8 +44,8 @@ fn other() -> GroupId {
 #[test]
 fn a_log_too_long_to_be_written_once_more_waits_until_its_group_is_opened() {
     for (bytes, copies) in [(100, 1), (limits::COPIED_LOG as usize, 0)] {
-        let mut wire = Wire::new(0, Form::Join);
-        wire.add_with(Form::Join, |recovered| {
+        let mut wire = Wire::new(0, Bootstrap::Join);
+        wire.add_with(Bootstrap::Join, |recovered| {
             recovered.groups.push(log(other(), &[0], bytes));
         });
         wire.quiet();
@@ -60,10 +60,10 @@ fn a_log_too_long_to_be_written_once_more_waits_until_its_group_is_opened() {
 #[test]
 fn an_incarnation_does_not_end_for_one_group_while_it_has_the_only_log_of_another() {
     for only_log in [false, true] {
-        let mut wire = Wire::new(0, Form::Join);
+        let mut wire = Wire::new(0, Bootstrap::Join);
         let group = wire.group;
         for number in 0..3 {
-            wire.add_with(Form::Join, |recovered| {
+            wire.add_with(Bootstrap::Join, |recovered| {
                 recovered.groups.push(log(group, &[0, 1, 2], 1));
                 if number > 0 {
                     // They have met a later start of the first one.
@@ -86,8 +86,8 @@ fn an_incarnation_does_not_end_for_one_group_while_it_has_the_only_log_of_anothe
 
 #[test]
 fn a_peer_that_starts_again_without_a_group_is_not_to_be_found_there() {
-    let mut wire = Wire::new(2, Form::Expect(2));
-    let second = wire.open_everywhere("another", Form::Expect(2));
+    let mut wire = Wire::new(2, Bootstrap::Expect(2));
+    let second = wire.open_everywhere("another", Bootstrap::Expect(2));
     let linked = |wire: &Wire, group: GroupId| {
         let view = wire.nodes[0].peer.view(group).expect("open");
         let members = view.members();

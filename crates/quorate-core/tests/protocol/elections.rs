@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Ballot, Body, CheckpointPolicy, Configuration, Cursor, Entry, Form, GenesisId, Index,
+    Body, Bootstrap, CheckpointPolicy, Configuration, Cursor, Entry, GenesisId, HardState, Index,
     RecoveredGroup, Role, Term, Versions, wire::Message,
 };
 
@@ -23,11 +23,11 @@ fn changed((voters, outgoing, learners): (&[u8], &[u8], &[u8])) -> Body {
 
 /// Starts peers with these ends of their logs, each behind the configuration above.
 fn start(ends: [Vec<(u64, Body)>; 3]) -> Wire {
-    let mut wire = Wire::new(0, Form::Join);
+    let mut wire = Wire::new(0, Bootstrap::Join);
     for end in ends {
         let log = [(1, changed(CONFIGURATION))].into_iter().chain(end);
         let recovered = recovered(log.collect());
-        wire.add_with(Form::Join, |peer| peer.groups.push(recovered));
+        wire.add_with(Bootstrap::Join, |peer| peer.groups.push(recovered));
     }
     wire
 }
@@ -44,7 +44,7 @@ fn recovered(log: Vec<(u64, Body)>) -> RecoveredGroup {
         founding: None,
         refused: Vec::new(),
         tombstones: Vec::new(),
-        ballot: Ballot {
+        ballot: HardState {
             term: Term(2),
             voted_for: None,
         },
@@ -103,11 +103,11 @@ fn terms_of_a_candidate_that_cannot_win_do_not_put_off_the_one_that_can() {
     // More often than anybody's patience ends.
     const EVERY: Duration = Duration::from_millis(100);
     // The third voter is gone: the second needs the vote of the first, whose log is longer.
-    let mut wire = Wire::new(0, Form::Join);
+    let mut wire = Wire::new(0, Bootstrap::Join);
     for noops in [3, 0] {
         let log = [(1, changed((&[0, 1, 2], &[], &[])))].into_iter();
         let log = recovered(log.chain((0..noops).map(|_| (1, Body::Noop))).collect());
-        wire.add_with(Form::Join, |peer| peer.groups.push(log));
+        wire.add_with(Bootstrap::Join, |peer| peer.groups.push(log));
     }
     let last = Cursor::new(Term(1), Index(1));
     for more in 1..50 {
@@ -126,7 +126,7 @@ fn terms_of_a_candidate_that_cannot_win_do_not_put_off_the_one_that_can() {
 fn the_word_of_a_term_that_is_over_puts_off_no_election() {
     // More often than a leader that lives says so.
     const EVERY: Duration = Duration::from_millis(20);
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     assert!(wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()));
     let deposed = wire.leader().expect("it was waited for");
     let view = wire.nodes[deposed].peer.view(wire.group).expect("open");
@@ -179,9 +179,9 @@ fn a_leader_without_a_state_gives_up_if_nobody_can_commit_without_one() {
     };
     logs[0].base = Cursor::new(Term(1), Index(10));
     logs[0].configuration = *configuration;
-    let mut wire = Wire::new(0, Form::Join);
+    let mut wire = Wire::new(0, Bootstrap::Join);
     for log in logs {
-        wire.add_with(Form::Join, |peer| peer.groups.push(log));
+        wire.add_with(Bootstrap::Join, |peer| peer.groups.push(log));
     }
     let led = wire.run(Duration::from_secs(20), |wire| wire.leader() == Some(1));
     assert!(led, "{:?} leads", wire.leader());
@@ -197,7 +197,7 @@ fn a_leader_without_a_state_gives_up_if_nobody_can_commit_without_one() {
 fn a_leader_that_waits_for_its_checkpoint_for_good_hands_over() {
     // Also where nobody reads the version any more that a history begins with.
     for versions in [Versions::ONLY_THE_FIRST, Versions::new(2..=3).expect("two")] {
-        let mut wire = Wire::new(0, Form::Join);
+        let mut wire = Wire::new(0, Bootstrap::Join);
         wire.versions = versions;
         wire.profile.checkpoints = Some(CheckpointPolicy::ONLY_RESTORED);
         // It has the longest log, so it is elected, and can answer nobody.
@@ -205,7 +205,7 @@ fn a_leader_that_waits_for_its_checkpoint_for_good_hands_over() {
         for noops in [9, 3, 3] {
             let log = [(1, changed((&[0, 1, 2], &[], &[])))].into_iter();
             let log = recovered(log.chain((0..noops).map(|_| (1, Body::Noop))).collect());
-            wire.add_with(Form::Join, |peer| peer.groups.push(log));
+            wire.add_with(Bootstrap::Join, |peer| peer.groups.push(log));
         }
         wire.isolate(2);
         let useful = |wire: &Wire| wire.leader() == Some(1);
@@ -220,7 +220,7 @@ fn a_leader_that_waits_for_its_checkpoint_for_good_hands_over() {
 
 #[test]
 fn the_only_voter_keeps_its_seat_while_it_reads_its_checkpoint() {
-    let mut wire = Wire::new(0, Form::Join);
+    let mut wire = Wire::new(0, Bootstrap::Join);
     wire.profile.checkpoints = Some(CheckpointPolicy::ONLY_RESTORED);
     wire.waiting.insert(0);
     let mut logs = [4, 4].map(|noops| {
@@ -234,7 +234,7 @@ fn the_only_voter_keeps_its_seat_while_it_reads_its_checkpoint() {
     logs[0].configuration = *configuration;
     logs[0].entries = logs[0].entries.split_off(3);
     for log in logs {
-        wire.add_with(Form::Join, |peer| peer.groups.push(log));
+        wire.add_with(Bootstrap::Join, |peer| peer.groups.push(log));
     }
     let given = |wire: &Wire| wire.leader() == Some(1);
     assert!(!wire.run(Duration::from_secs(20), given));

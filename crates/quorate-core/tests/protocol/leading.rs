@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::wire::{Address, Append, Message, Replication, encode_replication};
 use quorate_core::{
-    Body, CheckpointPolicy, ClientOp, ClientSequence, Cursor, Entry, Event, Form, Freshness,
+    Body, Bootstrap, CheckpointPolicy, ClientOp, ClientSequence, Cursor, Entry, Event, Freshness,
     GroupEvent, Index, Input, Lane, Reply, RequestId, Role, StateDone, Term, limits,
 };
 
@@ -14,7 +14,7 @@ use crate::common::{Wire, assert_committed};
 
 /// Makes three peers with a leader; returns them and who leads.
 fn three() -> (Wire, usize) {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     assert!(wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()));
     let leader = wire.leader().expect("it was waited for");
     assert_committed(&wire.write(leader, "first"), "first");
@@ -258,10 +258,10 @@ fn whoever_could_not_take_over_is_passed_over_the_next_time() {
 
 #[test]
 fn the_last_voter_does_not_wait_for_one_who_only_reads() {
-    let mut wire = Wire::new(0, Form::Alone);
-    let voter = wire.add(Form::Alone);
+    let mut wire = Wire::new(0, Bootstrap::Alone);
+    let voter = wire.add(Bootstrap::Alone);
     wire.profile.reader = true;
-    let reader = wire.add(Form::Join);
+    let reader = wire.add(Bootstrap::Join);
     assert_committed(&wire.write(reader, "first"), "first");
     let began = wire.now.time;
     let request = leave(&mut wire, voter);
@@ -271,8 +271,8 @@ fn the_last_voter_does_not_wait_for_one_who_only_reads() {
 
 #[test]
 fn the_only_voter_gives_its_seat_to_the_learner_that_has_the_state() {
-    let mut wire = Wire::new(0, Form::Alone);
-    let (voter, learner) = (wire.add(Form::Alone), wire.add(Form::Join));
+    let mut wire = Wire::new(0, Bootstrap::Alone);
+    let (voter, learner) = (wire.add(Bootstrap::Alone), wire.add(Bootstrap::Join));
     assert_committed(&wire.write(learner, "first"), "first");
     assert_eq!(voters(&wire, voter), 1);
     let asked = write_much(&mut wire, voter, 24);
@@ -335,14 +335,14 @@ fn reads_and_changes_wait_while_the_lead_is_handed_over() {
     wire.quiet();
     let handover = |wire: &Wire| {
         let view = wire.nodes[leader].peer.view(wire.group).expect("open");
-        view.handover().is_some()
+        view.leader_transfer().is_some()
     };
     assert!(handover(&wire));
     let before = {
         let view = wire.nodes[leader].peer.view(wire.group).expect("open");
         view.last
     };
-    let joiner = wire.add(Form::Join);
+    let joiner = wire.add(Bootstrap::Join);
     let reads: Vec<(usize, RequestId)> = (0..3)
         .map(|number| (number, read(&mut wire, number)))
         .collect();
@@ -374,8 +374,9 @@ fn reads_and_changes_wait_while_the_lead_is_handed_over() {
 fn heartbeats_of_all_groups_to_one_peer_share_frames() {
     let (mut wire, _) = three();
     let mut groups = vec![wire.group];
-    groups
-        .extend((1..40).map(|number| wire.open_everywhere(&format!("g{number}"), Form::Expect(3))));
+    groups.extend(
+        (1..40).map(|number| wire.open_everywhere(&format!("g{number}"), Bootstrap::Expect(3))),
+    );
     let led = |wire: &Wire| {
         groups.iter().all(|group| {
             wire.nodes.iter().any(|node| {
@@ -468,11 +469,11 @@ fn a_request_to_truncate_what_is_committed_costs_a_link_and_changes_nothing() {
 fn a_log_too_long_to_be_written_once_more_is_cut_back_behind_checkpoints() {
     const EACH: usize = 1 << 20;
     let count = limits::COPIED_LOG as usize / EACH + 1;
-    let mut wire = Wire::new(0, Form::Alone);
+    let mut wire = Wire::new(0, Bootstrap::Alone);
     wire.profile.keep_log = true;
     // None is due by itself.
     wire.profile.checkpoints = Some(CheckpointPolicy::default());
-    wire.add(Form::Alone);
+    wire.add(Bootstrap::Alone);
     let kept = |wire: &Wire| wire.nodes[0].peer.view(wire.group).unwrap().checkpoints();
     for _ in 0..2 {
         for _ in 0..count {

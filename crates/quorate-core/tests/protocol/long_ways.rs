@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_core::{ClientOp, Form, Freshness, Reply, wire::Message};
+use quorate_core::{Bootstrap, ClientOp, Freshness, Reply, wire::Message};
 
 use crate::common::{Wire, assert_committed};
 
@@ -21,7 +21,7 @@ static RUNS: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());
 
 /// Three peers, and which of them leads.
 fn three_peers() -> (Wire, usize) {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     assert!(wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()));
     let leader = wire.leader().expect("it was waited for");
     (wire, leader)
@@ -94,11 +94,11 @@ fn an_answer_to_an_earlier_wish_to_leave_is_none_to_this_one() {
 
 #[test]
 fn who_was_to_stage_and_is_silent_holds_the_log_back_for_as_long_as_a_snapshot_lives() {
-    let mut wire = Wire::new(0, Form::Expect(3));
+    let mut wire = Wire::new(0, Bootstrap::Expect(3));
     wire.profile.reserve_entries = 8;
     wire.profile.replace_after = Duration::from_secs(3_600);
     for _ in 0..3 {
-        wire.add(Form::Expect(3));
+        wire.add(Bootstrap::Expect(3));
     }
     assert!(wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()));
     let leader = wire.leader().expect("it was waited for");

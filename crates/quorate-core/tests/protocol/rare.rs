@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    ClientOp, ClientSequence, Command, Form, Reply, RequestId, Versions, limits, wire::Message,
+    Bootstrap, ClientOp, ClientSequence, Command, Reply, RequestId, Versions, limits, wire::Message,
 };
 
 use crate::common::{Wire, assert_committed};
@@ -25,12 +25,12 @@ fn hand_to(wire: &mut Wire, target: usize) {
 
 #[test]
 fn settings_that_mean_never_stop_nobody() {
-    let mut wire = Wire::new(0, Form::Alone);
+    let mut wire = Wire::new(0, Bootstrap::Alone);
     wire.profile.replace_after = Duration::MAX;
     wire.profile.reserve_entries = u64::MAX;
     wire.profile.reserve_bytes = u64::MAX;
     for _ in 0..3 {
-        wire.add(Form::Expect(3));
+        wire.add(Bootstrap::Expect(3));
     }
     let leader = led(&mut wire);
     let end = wire.now.time.after(Duration::from_secs(2));
@@ -40,7 +40,7 @@ fn settings_that_mean_never_stop_nobody() {
 
 #[test]
 fn a_leader_that_is_back_appends_no_more_than_may_be_without_a_commit() {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     let leader = led(&mut wire);
     let (dies, other) = ((leader + 1) % 3, (leader + 2) % 3);
     wire.kill(dies);
@@ -81,7 +81,7 @@ fn a_leader_that_is_back_appends_no_more_than_may_be_without_a_commit() {
 
 #[test]
 fn a_leader_takes_no_more_than_its_own_disk_does_however_fast_the_others_commit() {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     let leader = led(&mut wire);
     // It would hand over in half a second.
     wire.lost_control = |message| matches!(message, Message::TimeoutNow { .. });
@@ -104,9 +104,9 @@ fn a_leader_takes_no_more_than_its_own_disk_does_however_fast_the_others_commit(
 
 #[test]
 fn a_leader_that_is_too_new_for_what_is_in_effect_hands_over() {
-    let mut wire = Wire::new(2, Form::Expect(3));
+    let mut wire = Wire::new(2, Bootstrap::Expect(3));
     wire.versions = Versions::new(2..=3).expect("a range");
-    let new = wire.add(Form::Expect(3));
+    let new = wire.add(Bootstrap::Expect(3));
     hand_to(&mut wire, new);
     let useful = |wire: &Wire| wire.leader().is_some_and(|leader| leader != new);
     assert!(wire.run(Duration::from_secs(3), useful));
@@ -116,12 +116,12 @@ fn a_leader_that_is_too_new_for_what_is_in_effect_hands_over() {
 
 /// A group of three, of which only the first runs the version that is in effect.
 fn one_of_three_runs_it() -> Wire {
-    let mut wire = Wire::new(0, Form::Expect(3));
+    let mut wire = Wire::new(0, Bootstrap::Expect(3));
     wire.profile.replace_after = Duration::from_secs(3_600);
-    let old = wire.add(Form::Expect(3));
+    let old = wire.add(Bootstrap::Expect(3));
     let first = std::mem::replace(&mut wire.versions, Versions::new(2..=3).expect("a range"));
     for _ in 0..2 {
-        wire.add(Form::Expect(3));
+        wire.add(Bootstrap::Expect(3));
     }
     wire.versions = first;
     led(&mut wire);
@@ -140,7 +140,7 @@ fn the_last_voter_that_runs_what_is_in_effect_stays_until_another_does() {
     let request = wire.ask(0, ClientOp::Leave { dissolve, deadline });
     let left = |wire: &Wire| wire.nodes[0].replies.contains_key(&request);
     assert!(!wire.run(Duration::from_secs(20), left));
-    let heir = wire.add(Form::Join);
+    let heir = wire.add(Bootstrap::Join);
     assert!(wire.run(Duration::from_secs(20), left));
     assert_eq!(wire.nodes[0].replies[&request], Reply::Done);
     assert_committed(&wire.write(heir, "by the heir"), "by the heir");
@@ -150,7 +150,7 @@ fn the_last_voter_that_runs_what_is_in_effect_stays_until_another_does() {
 fn a_learner_that_runs_what_is_in_effect_takes_the_seat_of_a_leader_where_no_voter_does() {
     let mut wire = one_of_three_runs_it();
     wire.kill(0);
-    let heir = wire.add(Form::Join);
+    let heir = wire.add(Bootstrap::Join);
     let led = |wire: &Wire| wire.leader() == Some(heir);
     assert!(wire.run(Duration::from_secs(20), led));
     assert_committed(&wire.write(heir, "answered"), "answered");
@@ -158,7 +158,7 @@ fn a_learner_that_runs_what_is_in_effect_takes_the_seat_of_a_leader_where_no_vot
 
 #[test]
 fn an_answer_that_no_frame_holds_is_not_waited_for() {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     let leader = led(&mut wire);
     let far = (leader + 1) % 3;
     let request = wire.ask_write(far, ClientSequence::ANONYMOUS, "much");

@@ -6,22 +6,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::wire::Message;
 use quorate_core::{
-    ClientOp, ClientSequence, Cursor, Form, Freshness, Index, Input, Lane, Reply, SessionId, Term,
-    Versions, WhyLearner,
+    Bootstrap, ClientOp, ClientSequence, Cursor, Freshness, Index, Input, Lane, LearnerReason,
+    Reply, SessionId, Term, Versions,
 };
 
 use crate::common::{Wire, assert_committed};
 
 #[test]
 fn one_peer_alone_forms_and_commits() {
-    let mut wire = Wire::new(1, Form::Alone);
+    let mut wire = Wire::new(1, Bootstrap::Alone);
     assert!(wire.run(Duration::from_secs(1), |wire| wire.leader().is_some()));
     assert_committed(&wire.write(0, "one"), "one");
 }
 
 #[test]
 fn three_expected_peers_form_and_write_and_read_through_each() {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     assert!(
         wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()),
         "no leader"
@@ -46,10 +46,10 @@ fn three_expected_peers_form_and_write_and_read_through_each() {
 
 #[test]
 fn joiners_become_learners_and_then_voters_two_at_a_time() {
-    let mut wire = Wire::new(1, Form::Alone);
+    let mut wire = Wire::new(1, Bootstrap::Alone);
     assert_committed(&wire.write(0, "alone"), "alone");
     for _ in 0..4 {
-        wire.add(Form::Join);
+        wire.add(Bootstrap::Join);
     }
     let voters = |wire: &Wire| {
         let view = wire.nodes[0].peer.view(wire.group).unwrap();
@@ -77,11 +77,11 @@ fn joiners_become_learners_and_then_voters_two_at_a_time() {
 
 #[test]
 fn who_comes_from_beyond_the_machine_with_a_public_key_learns_and_never_votes() {
-    let mut wire = Wire::new(1, Form::Alone);
+    let mut wire = Wire::new(1, Bootstrap::Alone);
     assert_committed(&wire.write(0, "alone"), "alone");
     for number in 1..=3 {
         wire.uninvited.extend((number < 3).then_some(number));
-        wire.add(Form::Join);
+        wire.add(Bootstrap::Join);
     }
     let counts = |wire: &Wire| {
         let view = wire.nodes[0].peer.view(wire.group).unwrap();
@@ -99,11 +99,11 @@ fn who_comes_from_beyond_the_machine_with_a_public_key_learns_and_never_votes() 
         .members()
         .into_iter()
         .filter_map(|member| member.followed);
-    let whys: Vec<WhyLearner> = followed.filter_map(|follower| follower.learner).collect();
-    let strange = whys.iter().filter(|why| **why == WhyLearner::Stranger);
+    let whys: Vec<LearnerReason> = followed.filter_map(|follower| follower.learner).collect();
+    let strange = whys.iter().filter(|why| **why == LearnerReason::Stranger);
     assert_eq!(strange.count(), 2, "{whys:?}");
 
-    wire.add(Form::Join);
+    wire.add(Bootstrap::Join);
     assert!(
         wire.run(Duration::from_secs(20), |wire| counts(wire) == (3, 2)),
         "two that are invited become voters"
@@ -118,9 +118,9 @@ fn learners_whose_links_have_just_ended_are_not_given_votes() {
     };
     let mut tried = 0;
     for wait in (0..).map(|beats| Duration::from_millis(5) * beats) {
-        let mut wire = Wire::new(1, Form::Alone);
-        wire.add(Form::Join);
-        wire.add(Form::Join);
+        let mut wire = Wire::new(1, Bootstrap::Alone);
+        wire.add(Bootstrap::Join);
+        wire.add(Bootstrap::Join);
         wire.run(wait, |_| false);
         if voters(&wire) > 1 {
             break;
@@ -137,7 +137,7 @@ fn learners_whose_links_have_just_ended_are_not_given_votes() {
 
 #[test]
 fn writes_go_on_after_the_leader_dies() {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     assert!(wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()));
     let old = wire.leader().unwrap();
     assert_committed(&wire.write((old + 1) % 3, "before"), "before");
@@ -151,7 +151,7 @@ fn writes_go_on_after_the_leader_dies() {
 
 #[test]
 fn a_lone_survivor_commits_nothing_and_says_so() {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     assert!(wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()));
     let leader = wire.leader().unwrap();
     wire.kill((leader + 1) % 3);
@@ -169,7 +169,7 @@ fn a_lone_survivor_commits_nothing_and_says_so() {
 
 #[test]
 fn a_link_that_brings_garbage_is_closed_and_nothing_else() {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     assert!(wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()));
     let (link, (a, _)) = wire
         .links
@@ -192,7 +192,7 @@ fn a_link_that_brings_garbage_is_closed_and_nothing_else() {
 
 #[test]
 fn a_leader_whose_disk_fails_is_not_woken_for_what_leaders_do() {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     assert!(wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()));
     let leader = wire.leader().unwrap();
     let asks = (leader + 1) % 3;
@@ -216,7 +216,7 @@ fn a_leader_whose_disk_fails_is_not_woken_for_what_leaders_do() {
 
 #[test]
 fn a_term_out_of_reach_costs_its_sender_the_link_and_the_group_nothing() {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     assert!(wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()));
     let leader = wire.leader().unwrap();
     let (liar, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -242,7 +242,7 @@ fn a_term_out_of_reach_costs_its_sender_the_link_and_the_group_nothing() {
 
 #[test]
 fn indexes_out_of_reach_in_answers_to_the_leader_change_nothing() {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     assert!(wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()));
     let leader = wire.leader().unwrap();
     let liar = (leader + 1) % 3;

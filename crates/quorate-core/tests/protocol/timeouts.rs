@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Effect, Form, Input, Lane, LinkId,
+    Bootstrap, Effect, Input, Lane, LinkId,
     wire::{Capabilities, Control, Message, decode_control, encode_control},
 };
 
@@ -30,7 +30,7 @@ fn next_term(wire: &mut Wire) -> Duration {
 
 #[test]
 fn failed_elections_back_off_until_a_term_commits() {
-    let mut wire = Wire::new(5, Form::Expect(5));
+    let mut wire = Wire::new(5, Bootstrap::Expect(5));
     assert!(wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()));
     let first = wire.leader().unwrap();
     assert_committed(&wire.write(first, "before"), "before");
@@ -76,7 +76,7 @@ fn control(bytes: Bytes) -> Input {
 /// Returns two peers of which the first has authenticated the second. If `released`, the second
 /// greets as release 0.1.0 does.
 fn linked(released: bool) -> Wire {
-    let mut wire = Wire::new(2, Form::Join);
+    let mut wire = Wire::new(2, Bootstrap::Join);
     let mut hello = Vec::new();
     for number in 0..2 {
         let open = wire.nodes[number].inbox.pop_front().unwrap();
@@ -125,7 +125,7 @@ fn an_unknown_extension_leaves_the_link_open() {
 
 #[test]
 fn bulk_data_from_the_leader_postpones_an_election_for_a_limited_time() {
-    let mut wire = Wire::new(3, Form::Expect(3));
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
     assert!(wire.run(Duration::from_secs(2), |wire| wire.leader().is_some()));
     let leader = wire.leader().unwrap();
     assert_committed(&wire.write(leader, "first"), "first");

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::{
     Body, ClientSequence, Command, Configuration, Cursor, Entries, Entry, GenesisId, GroupId,
-    Incarnation, Index, Marker, Member, Named, PeerId, Requester, SessionId, Term, Wall, limits,
+    Incarnation, Index, Marker, Member, PeerId, Requester, SessionCommand, SessionId, Term, Wall,
+    limits,
     wire::{
         Address, Append, BulkChunk, Control, Envelope, Forward, ForwardOutcome, Message, Outcomes,
         Proposal, Reader, Replication, decode_bulk, decode_control, decode_entry,
@@ -61,7 +62,7 @@ fn body() -> impl Strategy<Value = Body> {
     let bytes = || prop::collection::vec(any::<u8>(), 0..300).prop_map(Bytes::from);
     let command = bytes().prop_map(Body::Command);
     let named = (name(), any::<u64>(), bytes()).prop_map(|(client, at, bytes)| {
-        Body::Named(Box::new(Named {
+        Body::Named(Box::new(SessionCommand {
             client,
             at: Wall(at),
             bytes,

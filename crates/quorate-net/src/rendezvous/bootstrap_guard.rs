@@ -25,13 +25,13 @@ use std::{
 use quorate_core::{GroupId, PeerId};
 
 use super::{Rendezvous, RendezvousError, failed, make_private, peer_id};
-use crate::limits::{REMINDER, REMINDERS};
+use crate::limits::{BOOTSTRAP_GUARD_BYTES, BOOTSTRAP_GUARDS};
 
 const HEAD: &[u8] = b"quorate-reminder 1\ndirectory ";
 
 /// What the peers of a machine are reminded of: a data directory that has a history of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Reminder {
+pub struct BootstrapGuard {
     /// Whose directory it is.
     pub peer: PeerId,
     /// The data directory.
@@ -44,18 +44,18 @@ impl Rendezvous {
     ///
     /// # Errors
     /// The reminders cannot be listed.
-    pub fn reminders(&self, group: GroupId) -> Result<Vec<Reminder>, RendezvousError> {
+    pub fn reminders(&self, group: GroupId) -> Result<Vec<BootstrapGuard>, RendezvousError> {
         let place = self.reminders_of(group);
         let mut peers = listed(&place).map_err(failed("list", &place))?;
         peers.sort_unstable();
-        peers.truncate(REMINDERS);
+        peers.truncate(BOOTSTRAP_GUARDS);
         let read = |peer| read(&place, peer).map(|(reminder, _)| reminder);
         Ok(peers.into_iter().filter_map(read).collect())
     }
 
     /// Removes a reminder that is not true any more, unless its peer has left another one since.
     /// One that cannot be removed is left for the next look.
-    pub fn sweep_reminder(&self, group: GroupId, stale: &Reminder) {
+    pub fn sweep_reminder(&self, group: GroupId, stale: &BootstrapGuard) {
         let place = self.reminders_of(group);
         if let Some((found, file)) = read(&place, stale.peer)
             && found == *stale
@@ -68,7 +68,7 @@ impl Rendezvous {
     pub(super) fn remind(
         &self,
         group: GroupId,
-        reminder: &Reminder,
+        reminder: &BootstrapGuard,
     ) -> Result<(), RendezvousError> {
         let place = self.reminders_of(group);
         match make_private(&place) {
@@ -97,7 +97,7 @@ impl Rendezvous {
     pub(super) fn forget(
         &self,
         group: GroupId,
-        reminder: &Reminder,
+        reminder: &BootstrapGuard,
     ) -> Result<(), RendezvousError> {
         let place = self.reminders_of(group);
         if read(&place, reminder.peer).is_none_or(|(found, _)| found != *reminder) {
@@ -134,7 +134,7 @@ fn listed(place: &Path) -> io::Result<Vec<PeerId>> {
 /// its own: the first to go is the one whose peer has not run for the longest.
 fn forget_the_oldest(place: &Path) -> io::Result<()> {
     let peers = listed(place)?;
-    let surplus = peers.len().saturating_sub(REMINDERS);
+    let surplus = peers.len().saturating_sub(BOOTSTRAP_GUARDS);
     if surplus == 0 {
         return Ok(());
     }
@@ -150,14 +150,14 @@ fn forget_the_oldest(place: &Path) -> io::Result<()> {
 }
 
 /// Reads a reminder; returns its file with it, by which it is known again.
-fn read(place: &Path, peer: PeerId) -> Option<(Reminder, File)> {
+fn read(place: &Path, peer: PeerId) -> Option<(BootstrapGuard, File)> {
     let file = File::open(place.join(peer.to_string())).ok()?;
     let mut text = Vec::new();
-    let most = u64::try_from(REMINDER).unwrap_or(u64::MAX);
+    let most = u64::try_from(BOOTSTRAP_GUARD_BYTES).unwrap_or(u64::MAX);
     (&file).take(most).read_to_end(&mut text).ok()?;
     let directory = text.strip_prefix(HEAD)?.strip_suffix(b"\n")?;
     let directory = path_of(directory).filter(|path| path.is_absolute())?;
-    Some((Reminder { peer, directory }, file))
+    Some((BootstrapGuard { peer, directory }, file))
 }
 
 #[cfg(unix)]

@@ -24,7 +24,7 @@ const VERSION: &str = "quorate-peer 1";
 
 /// What a peer says of itself.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Card {
+pub struct PeerRecord {
     /// Its process, for people.
     pub pid: u32,
     /// When it started, in seconds since 1970, for people.
@@ -40,7 +40,7 @@ pub struct Card {
 #[error("not a card that begins with {VERSION:?}")]
 pub struct CardError;
 
-impl Card {
+impl PeerRecord {
     /// Makes the card of this process, with the time now.
     pub fn here(addresses: Vec<Address>) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -68,7 +68,7 @@ impl Card {
     }
 }
 
-impl fmt::Display for Card {
+impl fmt::Display for PeerRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{VERSION}")?;
         writeln!(f, "pid {}", self.pid)?;
@@ -83,7 +83,7 @@ impl fmt::Display for Card {
     }
 }
 
-impl FromStr for Card {
+impl FromStr for PeerRecord {
     type Err = CardError;
 
     /// Passes over lines that it cannot read: an address of a newer kind must not hide the others.
@@ -125,21 +125,21 @@ mod tests {
         ) {
             let addresses =
                 ports.iter().map(|port| Address::Ip(([127, 0, 0, 1], *port).into())).collect();
-            let card = Card { pid, started, addresses, notes };
+            let card = PeerRecord { pid, started, addresses, notes };
             prop_assert_eq!(card.to_string().parse(), Ok(card));
         }
 
         #[test]
         fn any_text_is_a_card_or_an_error(text in "\\PC{0,200}") {
             let whole = format!("{VERSION}\n{text}");
-            prop_assert!(whole.parse::<Card>().is_ok());
-            prop_assert_eq!(text.parse::<Card>().is_ok(), text.lines().next() == Some(VERSION));
+            prop_assert!(whole.parse::<PeerRecord>().is_ok());
+            prop_assert_eq!(text.parse::<PeerRecord>().is_ok(), text.lines().next() == Some(VERSION));
         }
     }
 
     #[test]
     fn an_address_of_a_newer_kind_hides_nothing() {
-        let card: Card = format!("{VERSION}\naddress tor:abc\naddress 127.0.0.1:5\n")
+        let card: PeerRecord = format!("{VERSION}\naddress tor:abc\naddress 127.0.0.1:5\n")
             .parse()
             .unwrap();
         assert_eq!(card.addresses, [Address::Ip(([127, 0, 0, 1], 5).into())]);
@@ -147,8 +147,8 @@ mod tests {
 
     #[test]
     fn a_note_stays_one_line() {
-        let card = Card::default().note("motto of\nday", "one\npid 7");
-        assert_eq!(card.to_string().parse::<Card>().unwrap(), card);
+        let card = PeerRecord::default().note("motto of\nday", "one\npid 7");
+        assert_eq!(card.to_string().parse::<PeerRecord>().unwrap(), card);
         assert_eq!(card.pid, 0);
     }
 }

@@ -19,7 +19,7 @@ use std::{
 use quorate_core::{GroupId, PeerId};
 use tracing::{info, warn};
 
-use super::{Card, Found, Reminder, Rendezvous, RendezvousError, same_file};
+use super::{BootstrapGuard, Found, PeerRecord, Rendezvous, RendezvousError, same_file};
 
 /// A peer's card in the directory; dropping it takes the card out.
 #[derive(Debug)]
@@ -38,15 +38,15 @@ pub(super) struct Own {
 
 #[derive(Debug)]
 struct Shown {
-    card: Card,
+    card: PeerRecord,
     /// Holds the card's lock.
     file: File,
     /// Of which groups the peer has a history, and where.
-    reminders: BTreeMap<GroupId, Reminder>,
+    reminders: BTreeMap<GroupId, BootstrapGuard>,
 }
 
 impl Registration {
-    pub(super) fn new(rendezvous: Rendezvous, peer: PeerId, card: Card, file: File) -> Self {
+    pub(super) fn new(rendezvous: Rendezvous, peer: PeerId, card: PeerRecord, file: File) -> Self {
         let reminders = BTreeMap::new();
         let shown = Mutex::new(Some(Shown {
             card,
@@ -66,7 +66,7 @@ impl Registration {
     /// # Errors
     /// The card is too large, or cannot be written; the old one stays. If that is gone, the new one
     /// will be put in its place.
-    pub fn update(&mut self, card: &Card) -> Result<(), RendezvousError> {
+    pub fn update(&mut self, card: &PeerRecord) -> Result<(), RendezvousError> {
         match &mut *self.own.lock() {
             Some(shown) => {
                 shown.card = card.clone();
@@ -156,8 +156,8 @@ impl Own {
         }
     }
 
-    fn reminder(&self, directory: &Path) -> Reminder {
-        Reminder {
+    fn reminder(&self, directory: &Path) -> BootstrapGuard {
+        BootstrapGuard {
             peer: self.peer,
             directory: directory.to_owned(),
         }

@@ -15,7 +15,7 @@ use tokio::{
 use tracing::warn;
 
 use super::{
-    Card, Found,
+    Found, PeerRecord,
     registration::{Own, Registration},
 };
 use crate::limits::SIGHTINGS;
@@ -29,7 +29,7 @@ const QUIET_LOOKS: u32 = 50;
 
 /// What changed in the directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Sighting {
+pub enum DiscoveryEvent {
     /// A peer is there, or says something new of itself.
     Found(Found),
     /// A peer is gone.
@@ -38,24 +38,24 @@ pub enum Sighting {
 
 /// What changes in the directory, in order; dropping it ends the watch.
 #[derive(Debug)]
-pub struct Sightings {
-    queue: mpsc::Receiver<Sighting>,
+pub struct DiscoveryEvents {
+    queue: mpsc::Receiver<DiscoveryEvent>,
     task: AbortHandle,
 }
 
-impl Sightings {
+impl DiscoveryEvents {
     /// Makes the receiving end of what `task` tells.
-    pub(crate) fn new(queue: mpsc::Receiver<Sighting>, task: AbortHandle) -> Self {
+    pub(crate) fn new(queue: mpsc::Receiver<DiscoveryEvent>, task: AbortHandle) -> Self {
         Self { queue, task }
     }
 
     /// Waits for the next change; `None` once the runtime ends. Cancel-safe.
-    pub async fn recv(&mut self) -> Option<Sighting> {
+    pub async fn recv(&mut self) -> Option<DiscoveryEvent> {
         self.queue.recv().await
     }
 }
 
-impl Drop for Sightings {
+impl Drop for DiscoveryEvents {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -67,15 +67,15 @@ impl Registration {
     ///
     /// # Panics
     /// Outside a tokio runtime.
-    pub fn watch(&self) -> Sightings {
+    pub fn watch(&self) -> DiscoveryEvents {
         let (tell, queue) = mpsc::channel(SIGHTINGS);
         let task = tokio::spawn(watch(self.own(), tell)).abort_handle();
-        Sightings::new(queue, task)
+        DiscoveryEvents::new(queue, task)
     }
 }
 
-async fn watch(own: Arc<Own>, tell: mpsc::Sender<Sighting>) {
-    let mut known: BTreeMap<PeerId, Card> = BTreeMap::new();
+async fn watch(own: Arc<Own>, tell: mpsc::Sender<DiscoveryEvent>) {
+    let mut known: BTreeMap<PeerId, PeerRecord> = BTreeMap::new();
     let (mut quiet, mut fails) = (0, false);
     loop {
         let looking = Arc::clone(&own);
@@ -108,11 +108,11 @@ async fn watch(own: Arc<Own>, tell: mpsc::Sender<Sighting>) {
 
 /// Brings `known` up to date and says what changed.
 pub(crate) fn compare(
-    known: &mut BTreeMap<PeerId, Card>,
+    known: &mut BTreeMap<PeerId, PeerRecord>,
     seen: Vec<Found>,
     me: PeerId,
-) -> Vec<Sighting> {
-    let seen: BTreeMap<PeerId, Card> = seen
+) -> Vec<DiscoveryEvent> {
+    let seen: BTreeMap<PeerId, PeerRecord> = seen
         .into_iter()
         .filter(|found| found.peer != me)
         .map(|found| (found.peer, found.card))
@@ -120,12 +120,12 @@ pub(crate) fn compare(
     let lost = known
         .keys()
         .filter(|peer| !seen.contains_key(peer))
-        .map(|peer| Sighting::Lost(*peer));
+        .map(|peer| DiscoveryEvent::Lost(*peer));
     let found = seen
         .iter()
         .filter(|(peer, card)| known.get(peer) != Some(card))
         .map(|(peer, card)| {
-            Sighting::Found(Found {
+            DiscoveryEvent::Found(Found {
                 peer: *peer,
                 card: card.clone(),
             })
@@ -142,9 +142,9 @@ mod tests {
     fn found(peer: u8, pid: u32) -> Found {
         Found {
             peer: PeerId([peer; 32]),
-            card: Card {
+            card: PeerRecord {
                 pid,
-                ..Card::default()
+                ..PeerRecord::default()
             },
         }
     }
@@ -155,14 +155,17 @@ mod tests {
         let first = vec![found(1, 1), found(2, 1), found(9, 1)];
         assert_eq!(
             compare(&mut known, first.clone(), me),
-            [Sighting::Found(found(1, 1)), Sighting::Found(found(2, 1))]
+            [
+                DiscoveryEvent::Found(found(1, 1)),
+                DiscoveryEvent::Found(found(2, 1))
+            ]
         );
         assert_eq!(compare(&mut known, first, me), []);
         assert_eq!(
             compare(&mut known, vec![found(2, 5)], me),
             [
-                Sighting::Lost(PeerId([1; 32])),
-                Sighting::Found(found(2, 5))
+                DiscoveryEvent::Lost(PeerId([1; 32])),
+                DiscoveryEvent::Found(found(2, 5))
             ]
         );
     }

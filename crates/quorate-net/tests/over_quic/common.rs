@@ -6,8 +6,8 @@ use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
 use quorate_net::{
-    Address, Carrier, CloseCode, Event, Events, Lane, LinkId, NetworkId, PeerId, Switchboard,
-    Transport, Tuning, bind_exclusive, iroh::protocol::Router, presets::Lan,
+    Address, AnyTransport, CloseCode, Event, Events, Lane, LinkId, MemoryNetwork, NetworkId,
+    PeerId, Transport, Tuning, bind_exclusive, iroh::protocol::Router, presets::Lan,
 };
 
 /// Longer than anything here takes, so that what hangs fails and says where.
@@ -16,12 +16,12 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 /// What links peers.
 pub enum Wires {
     Quic,
-    Memory(Switchboard),
+    Memory(MemoryNetwork),
 }
 
 /// Both kinds, for what holds over either.
 pub fn both() -> [Wires; 2] {
-    [Wires::Quic, Wires::Memory(Switchboard::new())]
+    [Wires::Quic, Wires::Memory(MemoryNetwork::new())]
 }
 
 impl Wires {
@@ -40,7 +40,7 @@ pub fn network() -> NetworkId {
 
 /// A peer whose events the test reads.
 pub struct Peer {
-    pub transport: Carrier,
+    pub transport: AnyTransport,
     pub router: Option<Router>,
     events: Events,
     /// Events that a wait for another one passed over.
@@ -79,8 +79,8 @@ impl Peer {
         }
     }
 
-    pub fn plug_in(switchboard: &Switchboard, seed: u8) -> Self {
-        let (plug, events) = switchboard.plug_in(network(), &[seed; 32]).unwrap();
+    pub fn plug_in(switchboard: &MemoryNetwork, seed: u8) -> Self {
+        let (plug, events) = switchboard.attach(network(), &[seed; 32]).unwrap();
         Self {
             transport: plug.into(),
             router: None,
@@ -90,7 +90,7 @@ impl Peer {
     }
 
     /// Drops what reads the events, and nothing else.
-    pub fn into_deaf(self) -> (Carrier, Option<Router>) {
+    pub fn into_deaf(self) -> (AnyTransport, Option<Router>) {
         (self.transport, self.router)
     }
 

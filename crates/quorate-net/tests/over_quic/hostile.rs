@@ -390,7 +390,7 @@ async fn strangers_are_bounded_and_members_are_not_among_them() {
             break close;
         }
         assert!(
-            crowd.len() <= limits::STRANGERS + 64,
+            crowd.len() <= limits::UNAUTHENTICATED_LINKS + 64,
             "nobody was turned away"
         );
     };
@@ -398,7 +398,11 @@ async fn strangers_are_bounded_and_members_are_not_among_them() {
         panic!("{turned_away:?}")
     };
     assert_eq!(close.reason, "too many strangers");
-    assert!(crowd.len() > limits::STRANGERS, "{} came", crowd.len());
+    assert!(
+        crowd.len() > limits::UNAUTHENTICATED_LINKS,
+        "{} came",
+        crowd.len()
+    );
     friends
         .victim
         .send(friends.at_victim, ORDERS, &b"still there?"[..]);

@@ -4,16 +4,16 @@
 
 use bytes::Bytes;
 use quorate_net::{
-    AlreadyPluggedIn, Carrier, CloseCode, Event, GroupId, Lane, LinkId, NetworkId, PeerId,
-    SendError, Switchboard, limits,
-    rendezvous::{Sighting, Sightings},
+    AlreadyAttached, AnyTransport, CloseCode, Event, GroupId, Lane, LinkId, MemoryNetwork,
+    NetworkId, PeerId, SendError, limits,
+    rendezvous::{DiscoveryEvent, DiscoveryEvents},
 };
 
 use crate::common::{Down, Peer, connect, network, strangers};
 
 const ORDERS: Lane = Lane::Entries(GroupId([1; 16]));
 
-fn two(switchboard: &Switchboard) -> (Peer, Peer) {
+fn two(switchboard: &MemoryNetwork) -> (Peer, Peer) {
     (Peer::plug_in(switchboard, 1), Peer::plug_in(switchboard, 2))
 }
 
@@ -27,7 +27,7 @@ async fn alive((a, at_a): (&mut Peer, LinkId), (b, at_b): (&mut Peer, LinkId)) {
 
 #[tokio::test]
 async fn a_frame_is_handed_over_and_not_copied() {
-    let (mut a, mut b) = two(&Switchboard::new());
+    let (mut a, mut b) = two(&MemoryNetwork::new());
     let (at_a, at_b) = connect(&mut a, &mut b).await;
     let frame = Bytes::from(vec![7; 100]);
     a.send(at_a, ORDERS, frame.clone());
@@ -36,7 +36,7 @@ async fn a_frame_is_handed_over_and_not_copied() {
 
 #[tokio::test]
 async fn a_strangers_handshake_is_heard_and_nothing_else() {
-    let switchboard = Switchboard::new();
+    let switchboard = MemoryNetwork::new();
     let (mut a, mut b) = two(&switchboard);
     let (at_a, at_b) = strangers(&mut a, &mut b).await;
     for said in ["hello", "and more"] {
@@ -80,7 +80,7 @@ async fn a_strangers_handshake_is_heard_and_nothing_else() {
 
 #[tokio::test]
 async fn a_stranger_that_proves_nothing_is_turned_away() {
-    let (mut a, mut b) = two(&Switchboard::new());
+    let (mut a, mut b) = two(&MemoryNetwork::new());
     let (at_a, at_b) = strangers(&mut a, &mut b).await;
     a.send(at_a, Lane::Control, &b"hello"[..]);
     // One side believes the other; it takes two.
@@ -92,14 +92,14 @@ async fn a_stranger_that_proves_nothing_is_turned_away() {
 
 #[tokio::test]
 async fn strangers_are_bounded_and_members_are_not_among_them() {
-    let switchboard = Switchboard::new();
+    let switchboard = MemoryNetwork::new();
     let (mut a, mut b) = two(&switchboard);
     let (at_a, at_b) = connect(&mut a, &mut b).await;
     let mut crowd = Vec::new();
-    for n in 0..limits::STRANGERS {
+    for n in 0..limits::UNAUTHENTICATED_LINKS {
         let mut key = [9; 32];
         key[..8].copy_from_slice(&n.to_le_bytes());
-        let (plug, events) = switchboard.plug_in(network(), &key).unwrap();
+        let (plug, events) = switchboard.attach(network(), &key).unwrap();
         plug.dial(a.id()).unwrap();
         a.link_up().await;
         crowd.push((plug, events));
@@ -119,7 +119,7 @@ async fn a_peer_that_takes_nothing_loses_its_link_and_no_other() {
         (ORDERS, limits::ENTRIES_QUEUE),
         (Lane::Bulk, limits::BULK_QUEUE),
     ] {
-        let switchboard = Switchboard::new();
+        let switchboard = MemoryNetwork::new();
         let (mut a, mut b) = two(&switchboard);
         let mut hung = Peer::plug_in(&switchboard, 3);
         let (at_a, at_b) = connect(&mut a, &mut b).await;
@@ -147,7 +147,7 @@ async fn a_peer_that_takes_nothing_loses_its_link_and_no_other() {
 
 #[tokio::test]
 async fn what_is_taken_makes_room() {
-    let (mut a, mut b) = two(&Switchboard::new());
+    let (mut a, mut b) = two(&MemoryNetwork::new());
     let (at_a, at_b) = connect(&mut a, &mut b).await;
     for lane in [Lane::Control, ORDERS, Lane::Bulk] {
         let size = if lane == Lane::Control {
@@ -162,14 +162,14 @@ async fn what_is_taken_makes_room() {
             assert_eq!(b.frame(at_b, lane).await.len(), size);
         }
     }
-    let figures = a.transport.figures();
+    let figures = a.transport.link_stats();
     assert_eq!(figures.len(), 1);
     assert_eq!((figures[0].queued, figures[0].proven), (0, true));
 }
 
 #[tokio::test]
 async fn a_link_has_as_many_entries_lanes_as_there_may_be_groups() {
-    let (mut a, mut b) = two(&Switchboard::new());
+    let (mut a, mut b) = two(&MemoryNetwork::new());
     let (at_a, at_b) = connect(&mut a, &mut b).await;
     let lane = |n: usize| {
         let mut group = [0; 16];
@@ -188,7 +188,7 @@ async fn a_link_has_as_many_entries_lanes_as_there_may_be_groups() {
 
 #[tokio::test]
 async fn a_peer_that_is_gone_closes_its_links_and_its_key_is_free() {
-    let switchboard = Switchboard::new();
+    let switchboard = MemoryNetwork::new();
     let (mut a, mut b) = two(&switchboard);
     let (at_a, _) = connect(&mut a, &mut b).await;
     b.transport.crash();
@@ -211,14 +211,14 @@ async fn a_peer_that_is_gone_closes_its_links_and_its_key_is_free() {
 
 #[tokio::test]
 async fn a_key_is_plugged_in_once_in_a_network() {
-    let switchboard = Switchboard::new();
+    let switchboard = MemoryNetwork::new();
     let (mut a, b) = two(&switchboard);
-    let twice = switchboard.plug_in(network(), &[1; 32]);
-    assert_eq!(twice.map(drop), Err(AlreadyPluggedIn(a.id())));
+    let twice = switchboard.attach(network(), &[1; 32]);
+    assert_eq!(twice.map(drop), Err(AlreadyAttached(a.id())));
     // Another network is another matter, and nobody of it can be reached.
     let elsewhere = NetworkId::from_name("elsewhere");
-    let (other, _events) = switchboard.plug_in(elsewhere, &[1; 32]).unwrap();
-    let (stranger, _their_events) = switchboard.plug_in(elsewhere, &[5; 32]).unwrap();
+    let (other, _events) = switchboard.attach(elsewhere, &[1; 32]).unwrap();
+    let (stranger, _their_events) = switchboard.attach(elsewhere, &[5; 32]).unwrap();
     assert_eq!(other.peer(), a.id());
     for nobody in [stranger.peer(), PeerId([7; 32]), a.id()] {
         a.transport.dial(nobody, b.addresses()).unwrap();
@@ -228,9 +228,9 @@ async fn a_key_is_plugged_in_once_in_a_network() {
 
 #[tokio::test]
 async fn a_barred_peer_is_not_reached_from_either_side() {
-    let (mut a, mut b) = two(&Switchboard::new());
+    let (mut a, mut b) = two(&MemoryNetwork::new());
     let (at_a, at_b) = connect(&mut a, &mut b).await;
-    a.transport.bar([b.id()].into());
+    a.transport.block_peers([b.id()].into());
     for (peer, link) in [(&mut a, at_a), (&mut b, at_b)] {
         assert_eq!(peer.link_down(link).await.code, None);
     }
@@ -238,17 +238,17 @@ async fn a_barred_peer_is_not_reached_from_either_side() {
     assert_eq!(a.dial_failed().await.0, b.id());
     b.dial(&a);
     assert_eq!(b.dial_failed().await.0, a.id());
-    a.transport.bar([].into());
+    a.transport.block_peers([].into());
     let (at_a, at_b) = connect(&mut a, &mut b).await;
     alive((&mut a, at_a), (&mut b, at_b)).await;
 }
 
 #[tokio::test]
 async fn peers_of_one_network_see_each_other_come_and_go() {
-    let switchboard = Switchboard::new();
+    let switchboard = MemoryNetwork::new();
     let (a, b) = two(&switchboard);
     let elsewhere = NetworkId::from_name("elsewhere");
-    let _other = switchboard.plug_in(elsewhere, &[5; 32]).unwrap();
+    let _other = switchboard.attach(elsewhere, &[5; 32]).unwrap();
     let mut seen = switchboard.watch(network(), a.id());
     assert_eq!(next(&mut seen).await, (b.id(), true));
     let c = Peer::plug_in(&switchboard, 3);
@@ -261,22 +261,22 @@ async fn peers_of_one_network_see_each_other_come_and_go() {
 }
 
 /// Who came, or went.
-async fn next(seen: &mut Sightings) -> (PeerId, bool) {
+async fn next(seen: &mut DiscoveryEvents) -> (PeerId, bool) {
     let sighting = tokio::time::timeout(crate::common::PATIENCE, seen.recv()).await;
     match sighting.unwrap().unwrap() {
-        Sighting::Found(found) => (found.peer, true),
-        Sighting::Lost(peer) => (peer, false),
+        DiscoveryEvent::Found(found) => (found.peer, true),
+        DiscoveryEvent::Lost(peer) => (peer, false),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_event_of_a_link_comes_before_its_first_or_after_its_last() {
-    let switchboard = Switchboard::new();
+    let switchboard = MemoryNetwork::new();
     for round in 0..200 {
-        let (a, mut from_a) = switchboard.plug_in(network(), &[1; 32]).unwrap();
-        let (b, mut from_b) = switchboard.plug_in(network(), &[2; 32]).unwrap();
+        let (a, mut from_a) = switchboard.attach(network(), &[1; 32]).unwrap();
+        let (b, mut from_b) = switchboard.attach(network(), &[2; 32]).unwrap();
         a.dial(b.peer()).unwrap();
-        let other = Carrier::from(b.clone());
+        let other = AnyTransport::from(b.clone());
         let told = tokio::spawn(async move {
             let mut names = Vec::new();
             while let Some(event) = from_b.recv().await {

@@ -4,9 +4,10 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use quorate_net::{
     Address, GroupId, NetworkId, PeerId,
-    limits::REMINDERS,
+    limits::BOOTSTRAP_GUARDS,
     rendezvous::{
-        Card, Found, Registration, Reminder, Rendezvous, RendezvousError, Sighting, Sightings,
+        BootstrapGuard, DiscoveryEvent, DiscoveryEvents, Found, PeerRecord, Registration,
+        Rendezvous, RendezvousError,
     },
 };
 
@@ -16,12 +17,12 @@ const ALICE: PeerId = PeerId([0xa1; 32]);
 const BOB: PeerId = PeerId([0xb0; 32]);
 const CAROL: PeerId = PeerId([0xca; 32]);
 
-fn card(port: u16) -> Card {
-    Card::here(vec![Address::Ip(([127, 0, 0, 1], port).into())])
+fn card(port: u16) -> PeerRecord {
+    PeerRecord::here(vec![Address::Ip(([127, 0, 0, 1], port).into())])
 }
 
 /// What changes next.
-async fn next(sightings: &mut Sightings) -> Sighting {
+async fn next(sightings: &mut DiscoveryEvents) -> DiscoveryEvent {
     let next = tokio::time::timeout(PATIENCE, sightings.recv()).await;
     next.unwrap().unwrap()
 }
@@ -224,14 +225,14 @@ async fn a_watcher_tells_who_comes_and_goes() {
     let mut next = async || next(&mut sightings).await;
     let at = |port| card(port).addresses;
     assert!(
-        matches!(next().await, Sighting::Found(f) if f.peer == BOB && f.card.addresses == at(2))
+        matches!(next().await, DiscoveryEvent::Found(f) if f.peer == BOB && f.card.addresses == at(2))
     );
     bob.update(&card(3)).unwrap();
     assert!(
-        matches!(next().await, Sighting::Found(f) if f.peer == BOB && f.card.addresses == at(3))
+        matches!(next().await, DiscoveryEvent::Found(f) if f.peer == BOB && f.card.addresses == at(3))
     );
     drop(bob);
-    assert_eq!(next().await, Sighting::Lost(BOB));
+    assert_eq!(next().await, DiscoveryEvent::Lost(BOB));
 }
 
 #[tokio::test]
@@ -241,7 +242,7 @@ async fn living_peers_put_their_cards_back_where_the_directory_was_removed() {
     let alice = shop.register(ALICE, &card(1)).unwrap();
     let mut bob = shop.register(BOB, &card(2)).unwrap();
     let (mut at_alice, _at_bob) = (alice.watch(), bob.watch());
-    assert!(matches!(next(&mut at_alice).await, Sighting::Found(f) if f.peer == BOB));
+    assert!(matches!(next(&mut at_alice).await, DiscoveryEvent::Found(f) if f.peer == BOB));
 
     // All of it, and what it lies in, as when a user logs out; the next login brings that back.
     let (above, away) = (place.root.path(), tempfile::tempdir().unwrap());
@@ -253,7 +254,7 @@ async fn living_peers_put_their_cards_back_where_the_directory_was_removed() {
     let mut at_carol = carol.watch();
     let mut found = BTreeSet::new();
     while found.len() < 2 {
-        if let Sighting::Found(there) = next(&mut at_carol).await {
+        if let DiscoveryEvent::Found(there) = next(&mut at_carol).await {
             found.insert((there.peer, there.card.addresses));
         }
     }
@@ -261,14 +262,14 @@ async fn living_peers_put_their_cards_back_where_the_directory_was_removed() {
     let at = |port| card(port).addresses;
     assert_eq!(found, [(ALICE, at(1)), (BOB, at(7))].into());
     drop(alice);
-    while next(&mut at_carol).await != Sighting::Lost(ALICE) {}
+    while next(&mut at_carol).await != DiscoveryEvent::Lost(ALICE) {}
 }
 
 const GROUP: GroupId = GroupId([7; 16]);
 
-fn reminder(peer: PeerId, directory: &str) -> Reminder {
+fn reminder(peer: PeerId, directory: &str) -> BootstrapGuard {
     let directory = directory.into();
-    Reminder { peer, directory }
+    BootstrapGuard { peer, directory }
 }
 
 fn remind(registration: &Registration, directory: &str) {
@@ -316,13 +317,13 @@ fn a_reminder_outlives_its_peer_and_follows_its_directory() {
 fn what_is_no_reminder_is_passed_over_and_too_many_are_not_kept() {
     let place = Place::new();
     let shop = place.open("shop");
-    for nth in 0..=REMINDERS {
+    for nth in 0..=BOOTSTRAP_GUARDS {
         let peer = PeerId([u8::try_from(nth).unwrap(); 32]);
         remind(&shop.register(peer, &card(1)).unwrap(), "/data/shop");
     }
     let left = shop.reminders(GROUP).unwrap();
-    assert_eq!(left.len(), REMINDERS);
-    let last = u8::try_from(REMINDERS).unwrap();
+    assert_eq!(left.len(), BOOTSTRAP_GUARDS);
+    let last = u8::try_from(BOOTSTRAP_GUARDS).unwrap();
     assert_eq!(
         left.last(),
         Some(&reminder(PeerId([last; 32]), "/data/shop"))

@@ -11,7 +11,7 @@ use quorate_core::{
 };
 
 use crate::{
-    scenario::{Scenario, fault::FaultKind, packet_faults::Weather},
+    scenario::{Scenario, fault::FaultKind, packet_faults::PacketFaults},
     util::violation::Found,
 };
 
@@ -36,7 +36,7 @@ impl Amplification {
     /// Returns a counter if nothing in the scenario gives a reason to resend entries.
     pub(crate) fn of(scenario: &Scenario, group: GroupId) -> Option<Self> {
         let mut faults = scenario.faults.iter();
-        let reliable = scenario.network.weather == Weather::FAIR
+        let reliable = scenario.network.weather == PacketFaults::FAIR
             && !scenario.apart
             && scenario.broken.is_empty()
             && faults.all(|fault| matches!(fault.kind, FaultKind::Narrow { .. }));
@@ -88,7 +88,7 @@ impl Amplification {
 #[cfg(test)]
 mod tests {
     use quorate_core::{
-        Body, Cursor, Entry, Form, GenesisId, Incarnation, Term,
+        Body, Bootstrap, Cursor, Entry, GenesisId, Incarnation, Term,
         wire::{Address, Append, encode_replication},
     };
 
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn an_entry_that_is_sent_again_and_again_is_a_violation() {
         let group = GroupId([1; 16]);
-        let scenario = Scenario::calm(0, Storage::Memory, &[Form::Alone, Form::Join]);
+        let scenario = Scenario::calm(0, Storage::Memory, &[Bootstrap::Alone, Bootstrap::Join]);
         let mut counter = Amplification::of(&scenario, group).unwrap();
         let (term, body) = (Term(1), Body::Command(vec![0; 1_000_000].into()));
         let address = Address {

@@ -5,7 +5,7 @@
 //! follows from its cursors, and a configuration from its place in the log, as long as the rules
 //! hold; where they do not, the next step that changes a number shows it.
 
-use quorate_core::{Ballot, Cursor, GenesisId, GroupView, Index, Role};
+use quorate_core::{Cursor, GenesisId, GroupView, HardState, Index, Role};
 
 /// The numbers of a view.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,7 +22,7 @@ pub(super) struct Glance {
     waiting: usize,
     snapshots: usize,
     role: Role,
-    ballot: Ballot,
+    ballot: HardState,
     genesis: Option<GenesisId>,
     state_lost: Option<Cursor>,
     poisoned: bool,

@@ -39,7 +39,7 @@ use crate::{
 
 /// What a client was told, in short.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Told {
+pub enum ClientResult {
     /// The write stands at this cursor.
     Written(Cursor),
     /// The read was answered from the state at this cursor.
@@ -202,7 +202,7 @@ impl Clients {
     }
 
     /// Returns what the client of an operation was told, if it was.
-    pub(crate) fn told(&self, number: usize) -> Option<Told> {
+    pub(crate) fn told(&self, number: usize) -> Option<ClientResult> {
         self.records.get(number)?.told
     }
 
@@ -213,7 +213,7 @@ impl Clients {
     }
 
     /// Counts the operations by what was told.
-    pub(crate) fn count(&self, wanted: impl Fn(&Told) -> bool) -> u64 {
+    pub(crate) fn count(&self, wanted: impl Fn(&ClientResult) -> bool) -> u64 {
         self.records
             .iter()
             .filter(|record| record.told.as_ref().is_some_and(&wanted))
@@ -229,8 +229,8 @@ impl Clients {
         let lost: Vec<usize> = self.outstanding.iter().copied().filter(lost).collect();
         for number in lost {
             self.outstanding.remove(&number);
-            self.records[number].told = Some(Told::Lost);
-            self.tell_end(number, Told::Lost);
+            self.records[number].told = Some(ClientResult::Lost);
+            self.tell_end(number, ClientResult::Lost);
         }
     }
 
@@ -335,7 +335,8 @@ impl Clients {
         let holder = self.commands.get(&record.command).and_then(|senders| {
             senders.iter().copied().find(|one| {
                 let other = &self.records[*one];
-                other.committed == Some(cursor) && !matches!(other.told, Some(Told::Written(_)))
+                other.committed == Some(cursor)
+                    && !matches!(other.told, Some(ClientResult::Written(_)))
             })
         });
         if let Some(holder) = holder {
@@ -376,8 +377,8 @@ impl Clients {
                 self.written(number, (genesis, *cursor), outcome)?
             }
             Reply::Fresh { applied } => self.read(number, genesis, *applied, replica)?,
-            Reply::Superseded => Told::Superseded,
-            Reply::Unknown => Told::Unknown,
+            Reply::Superseded => ClientResult::Superseded,
+            Reply::Unknown => ClientResult::Unknown,
             Reply::Busy
             | Reply::Unavailable
             | Reply::TooLarge
@@ -389,21 +390,23 @@ impl Clients {
             | Reply::Expired
             | Reply::Dropped
             | Reply::Checkpointed { .. }
-            | Reply::Done => Told::Refused,
+            | Reply::Done => ClientResult::Refused,
         };
         self.records[number].told = Some(told);
         self.tell_end(number, told);
-        if matches!(told, Told::Superseded | Told::Refused) {
+        if matches!(told, ClientResult::Superseded | ClientResult::Refused) {
             self.release(number);
         }
         let record = &self.records[number];
-        if let (Told::Superseded | Told::Refused, Some(cursor)) = (told, record.committed) {
+        if let (ClientResult::Superseded | ClientResult::Refused, Some(cursor)) =
+            (told, record.committed)
+        {
             return Err(Found::new(
                 "exactly-once",
                 format!("operation {number} is answered {reply:?} and committed at {cursor:?}"),
             ));
         }
-        if let Told::Written(cursor) | Told::Read(cursor) = told {
+        if let ClientResult::Written(cursor) | ClientResult::Read(cursor) = told {
             let peer = record.peer;
             self.ledger(genesis).show(peer, cursor);
         }
@@ -418,17 +421,17 @@ impl Clients {
         (genesis, name): (GenesisId, ClientSequence),
         peer: usize,
         reply: &Reply,
-    ) -> Result<Option<Told>, Found> {
+    ) -> Result<Option<ClientResult>, Found> {
         let told = match reply {
             Reply::Committed { cursor, outcome } => {
                 self.written(number, (genesis, *cursor), outcome)?
             }
             Reply::Expired | Reply::Dropped => {
                 self.ledger(genesis).names.refused(name, reply)?;
-                Told::Forgotten
+                ClientResult::Forgotten
             }
             // Its history is no more, and its name with it.
-            Reply::Superseded => Told::Forgotten,
+            Reply::Superseded => ClientResult::Forgotten,
             Reply::Unknown | Reply::Busy | Reply::Unavailable | Reply::Closed => return Ok(None),
             reply => {
                 return Err(Found::new(
@@ -437,19 +440,19 @@ impl Clients {
                 ));
             }
         };
-        if let Told::Written(cursor) = told {
+        if let ClientResult::Written(cursor) = told {
             self.ledger(genesis).show(peer, cursor);
         }
         Ok(Some(told))
     }
 
     /// Ends an operation of a named client, which will ask no more.
-    pub(crate) fn settle(&mut self, number: usize, told: Told) -> Result<(), Found> {
+    pub(crate) fn settle(&mut self, number: usize, told: ClientResult) -> Result<(), Found> {
         self.outstanding.remove(&number);
         self.records[number].told = Some(told);
         self.tell_end(number, told);
         match (told, self.records[number].committed) {
-            (Told::Refused, Some(cursor)) => Err(Found::new(
+            (ClientResult::Refused, Some(cursor)) => Err(Found::new(
                 "exactly-once",
                 format!("operation {number} was refused every time and stands at {cursor:?}"),
             )),
@@ -462,7 +465,7 @@ impl Clients {
         number: usize,
         (genesis, cursor): (GenesisId, Cursor),
         outcome: &Bytes,
-    ) -> Result<Told, Found> {
+    ) -> Result<ClientResult, Found> {
         self.tell_outcome(number, genesis, outcome);
         if !self.records[number].named {
             self.claim(number, (genesis, cursor));
@@ -491,7 +494,7 @@ impl Clients {
         if let Action::Command { .. } = record.action {
             let said = ledger.and_then(|ledger| ledger.said.get(&cursor.index));
             if said == Some(&hash_of(outcome)) {
-                return Ok(Told::Written(cursor));
+                return Ok(ClientResult::Written(cursor));
             }
             let detail = format!("operation {number} is told another outcome than the log's");
             return Err(Found::new("outcome", detail));
@@ -514,7 +517,7 @@ impl Clients {
                 format!("operation {number} answered {answer:?} instead of {expected:?}"),
             ));
         }
-        Ok(Told::Written(cursor))
+        Ok(ClientResult::Written(cursor))
     }
 
     fn read(
@@ -523,7 +526,7 @@ impl Clients {
         genesis: GenesisId,
         applied: Cursor,
         replica: &Replica,
-    ) -> Result<Told, Found> {
+    ) -> Result<ClientResult, Found> {
         self.tell_read(number, genesis, replica);
         let record = &self.records[number];
         let Action::Read { key, linearizable } = record.action else {
@@ -562,7 +565,7 @@ impl Clients {
                 ),
             ));
         }
-        Ok(Told::Read(state))
+        Ok(ClientResult::Read(state))
     }
 
     fn value(&self, writer: usize) -> Bytes {

@@ -6,7 +6,7 @@
 //! founds another one.
 
 use quorate_core::{
-    DiskWrite, Fate, GenesisId, Member,
+    DiskWrite, GenesisId, HistoryStatus, Member,
     wire::{Control, Envelope, Message},
 };
 
@@ -17,9 +17,9 @@ use crate::util::violation::Found;
 pub(crate) fn judge_end(
     genesis: GenesisId,
     into: GenesisId,
-    fate_there: Option<Fate>,
+    fate_there: Option<HistoryStatus>,
 ) -> Result<(), Found> {
-    let lower = into < genesis || fate_there.is_some_and(Fate::is_used);
+    let lower = into < genesis || fate_there.is_some_and(HistoryStatus::is_used);
     if lower && fate_there.is_some() {
         return Ok(());
     }
@@ -33,9 +33,9 @@ pub(crate) fn judge_end(
 pub(crate) fn judge_burial(
     genesis: GenesisId,
     into: GenesisId,
-    fate: Option<Fate>,
+    fate: Option<HistoryStatus>,
 ) -> Result<(), Found> {
-    if fate == Some(Fate::Dissolved { into }) {
+    if fate == Some(HistoryStatus::Dissolved { into }) {
         return Ok(());
     }
     Err(Found::new(

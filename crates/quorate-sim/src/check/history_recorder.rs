@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_core::GenesisId;
 use quorate_state::Replica;
 
-use super::clients::{Clients, Told, key_of};
+use super::clients::{ClientResult, Clients, key_of};
 use crate::{
     scenario::operation::Action,
     workload::{
@@ -79,11 +79,11 @@ impl Clients {
     }
 
     /// Tells the end of an operation that has got neither.
-    pub(super) fn tell_end(&mut self, number: usize, told: Told) {
+    pub(super) fn tell_end(&mut self, number: usize, told: ClientResult) {
         let kind = match told {
-            Told::Written(_) | Told::Read(_) => return,
-            Told::Superseded | Told::Refused => Kind::Fail,
-            Told::Unknown | Told::Forgotten | Told::Lost => Kind::Info,
+            ClientResult::Written(_) | ClientResult::Read(_) => return,
+            ClientResult::Superseded | ClientResult::Refused => Kind::Fail,
+            ClientResult::Unknown | ClientResult::Forgotten | ClientResult::Lost => Kind::Info,
         };
         if let Some(history) = &mut self.history {
             history.end(self.at, number, (kind, None), None);

@@ -6,14 +6,14 @@
 //! is compared with what was recovered elsewhere.
 //! Always: base <= applied <= commit <= last, durable <= last.
 
-use quorate_core::{Ballot, Cursor, GroupView, Index};
+use quorate_core::{Cursor, GroupView, HardState, Index};
 
 use crate::util::violation::Found;
 
 /// What one start of a peer looked like when it was last looked at.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Cursors {
-    ballot: Ballot,
+    ballot: HardState,
     commit: Index,
     applied: Cursor,
     /// Where its state began: empty, or as a checkpoint held it.

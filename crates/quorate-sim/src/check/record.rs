@@ -2,7 +2,7 @@
 
 use quorate_core::{Cursor, GenesisId, Index};
 
-use super::clients::Told;
+use super::clients::ClientResult;
 use crate::scenario::operation::Action;
 
 /// One operation of a client.
@@ -17,7 +17,7 @@ pub(super) struct Record {
     pub(super) at_least: Option<(GenesisId, Cursor)>,
     pub(super) command: u128,
     pub(super) committed: Option<(GenesisId, Cursor)>,
-    pub(super) told: Option<Told>,
+    pub(super) told: Option<ClientResult>,
     /// Whether a named client sends it, which asks again until it settles it.
     pub(super) named: bool,
 }
@@ -31,7 +31,10 @@ impl Record {
 
     /// Tells whether the command may still turn out to be committed.
     pub(super) fn is_open(&self) -> bool {
-        let refused = matches!(self.told, Some(Told::Superseded | Told::Refused));
+        let refused = matches!(
+            self.told,
+            Some(ClientResult::Superseded | ClientResult::Refused)
+        );
         self.committed.is_none() && !refused
     }
 }

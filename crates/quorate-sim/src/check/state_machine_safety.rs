@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_core::{
-    Applied, Body, Configuration, Cursor, Digest, Entry, Fate, GenesisId, Index, Planted,
+    Applied, Body, Configuration, Cursor, Digest, Entry, GenesisId, HistoryStatus, Index, Planted,
     StateDone, StateOp,
 };
 
@@ -42,7 +42,7 @@ const INTERVAL: u64 = 128;
 pub(crate) struct Fold {
     model: Replica,
     applied: Cursor,
-    fate: Fate,
+    fate: HistoryStatus,
     /// The model as it was every so many entries, from before the window on.
     states: VecDeque<Replica>,
     /// The entries of the window, and those back to the first of these states.
@@ -67,7 +67,7 @@ impl Fold {
             states: VecDeque::from([model.clone()]),
             model,
             applied: Cursor::ZERO,
-            fate: Fate::Empty,
+            fate: HistoryStatus::Empty,
             entries: VecDeque::new(),
             outcomes: Vec::new(),
             digests: BTreeMap::new(),
@@ -91,7 +91,7 @@ impl Fold {
     }
 
     /// Returns what has become of the history.
-    pub(crate) fn fate(&self) -> Fate {
+    pub(crate) fn fate(&self) -> HistoryStatus {
         self.fate
     }
 
@@ -201,7 +201,7 @@ impl Fold {
         if let Some(digest) = self.digests.get(&cursor.index) {
             return Some(*digest);
         }
-        let digest = self.state_at(cursor)?.tree_apart().digest();
+        let digest = self.state_at(cursor)?.peek_tree().digest();
         self.digests.insert(cursor.index, digest);
         Some(digest)
     }
@@ -235,7 +235,7 @@ impl Fold {
             self.missed += 1;
             return Ok(());
         };
-        let expected = model.tree_apart();
+        let expected = model.peek_tree();
         let Some(difference) = expected.differences(tree).next() else {
             self.compared += 1;
             return Ok(());
@@ -257,7 +257,7 @@ impl Fold {
             StateDone::Applied { last, outcomes, .. } => {
                 self.compare_outcomes(*last, outcomes)?;
                 if last.index.0 / INTERVAL > before.index.0 / INTERVAL {
-                    self.compare_live(*last, &replica.tree_apart())?;
+                    self.compare_live(*last, &replica.peek_tree())?;
                 }
                 Ok(())
             }
@@ -280,7 +280,7 @@ impl Fold {
             } => {
                 self.compare(
                     restored.anchor,
-                    replica.tree_apart().digest(),
+                    replica.peek_tree().digest(),
                     "the restored state",
                 )?;
                 let expected = self.configuration_at(restored.anchor.index);
@@ -308,7 +308,7 @@ impl Fold {
     ) -> Result<(), Found> {
         self.compare(
             applied,
-            replica.tree_apart().digest(),
+            replica.peek_tree().digest(),
             "the state at the end",
         )
     }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_core::{
-    Ballot, Cursor, DiskId, DiskOp, DiskWrite, Entry, Genesis, GenesisId, GroupId, Index,
+    Cursor, DiskId, DiskOp, DiskWrite, Entry, Genesis, GenesisId, GroupId, HardState, Index,
     RecoveredGroup, Term,
 };
 
@@ -15,7 +15,7 @@ use quorate_core::{
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct DurableLog {
     /// The ballot.
-    pub(crate) ballot: Ballot,
+    pub(crate) ballot: HardState,
     /// The accepted history.
     pub(crate) genesis: Option<GenesisId>,
     /// The cursor before the first entry.
@@ -277,7 +277,7 @@ fn compare(
         }
     }
     // A log that ends in a later term proves that the peer had heard of it.
-    let heard = Ballot {
+    let heard = HardState {
         term: found.last_term(),
         voted_for: None,
     };
@@ -373,7 +373,7 @@ mod tests {
             refused: Vec::new(),
             tombstones: Vec::new(),
             founding: None,
-            ballot: Ballot::default(),
+            ballot: HardState::default(),
             base: Cursor::ZERO,
             configuration: Configuration::default(),
             entries: terms.iter().map(|term| noop(*term)).collect(),

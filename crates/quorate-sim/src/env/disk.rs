@@ -17,7 +17,7 @@ use quorate_store::{
 use super::{rot, vault::Vault};
 use crate::{
     scenario::{Storage, fault::Damage},
-    util::rng::Dice,
+    util::rng::Rng,
 };
 
 /// The disk of one machine.
@@ -104,7 +104,7 @@ impl Disk {
     pub(crate) fn open(
         &mut self,
         nonce: u64,
-        dice: &mut Dice,
+        dice: &mut Rng,
     ) -> Result<(Recovered, Report), RecoveryError> {
         // Drawn at every start and used at the first, so that no start re-rolls another's draws.
         let options = StoreOptions {
@@ -356,7 +356,7 @@ impl Disk {
     }
 
     /// Ends what runs; what was not synced is lost as far as `loses` says.
-    pub(crate) fn crash(&mut self, loses: Loses, dice: &mut Dice) {
+    pub(crate) fn crash(&mut self, loses: Loses, dice: &mut Rng) {
         self.running = None;
         match self.storage {
             Storage::Memory => self.files = empty(Storage::Memory),
@@ -390,7 +390,7 @@ pub(crate) enum Loses {
 }
 
 impl Loses {
-    fn fate(self, unsynced: Unsynced<'_>, last: bool, dice: &mut Dice) -> Fate {
+    fn fate(self, unsynced: Unsynced<'_>, last: bool, dice: &mut Rng) -> Fate {
         match (self, unsynced) {
             (Self::Any, unsynced) => draw_fate(unsynced, dice),
             (Self::PartOfLast, Unsynced::Write { length, .. }) if last => {
@@ -448,7 +448,7 @@ fn empty(storage: Storage) -> MemoryFiles {
 }
 
 /// Draws what a crash makes of something unsynced.
-fn draw_fate(unsynced: Unsynced<'_>, dice: &mut Dice) -> Fate {
+fn draw_fate(unsynced: Unsynced<'_>, dice: &mut Rng) -> Fate {
     match (dice.below(3), unsynced) {
         (0, _) => Fate::Kept,
         (1, Unsynced::Write { length, .. }) => {

@@ -7,7 +7,7 @@
 //!
 //! A way that is cut holds what is sent, as retransmission would,
 //! and delivers it if it is mended in time; else both ends notice after the idle timeout, each for
-//! itself. Scenarios may also make the links *misbehave*: in bad [`Weather`] single frames are
+//! itself. Scenarios may also make the links *misbehave*: in bad [`PacketFaults`] single frames are
 //! lost, doubled, reordered and late on a living link. No QUIC does that, but the protocol above
 //! does not need to rely on it, and a core that survives it survives every driver's mistake too.
 //! Two things are never lost: the proof of the key of one more group, and where a peer stands in a
@@ -25,10 +25,10 @@ use quorate_core::{
 
 use super::gate::Gate;
 use crate::{
-    scenario::{network_plan::NetworkPlan, packet_faults::Weather},
+    scenario::{network_plan::NetworkPlan, packet_faults::PacketFaults},
     util::{
         clock::nanos,
-        rng::{Dice, Span},
+        rng::{DurationRange, Rng},
     },
 };
 
@@ -118,13 +118,13 @@ pub(crate) type Later = Vec<(u64, NetworkEvent)>;
 #[derive(Debug)]
 pub(crate) struct Network {
     plan: NetworkPlan,
-    weather: Weather,
+    weather: PacketFaults,
     no_dials: u32,
     links: BTreeMap<u64, Link>,
     next: u64,
     cuts: Vec<Vec<u32>>,
     rates: Vec<Vec<u64>>,
-    dice: Vec<Vec<Dice>>,
+    dice: Vec<Vec<Rng>>,
     /// When each peer is told the round-trip times of its links next.
     reports_due: Vec<u64>,
     /// When the last frame arrives that has lost its place, is garbled, or stood before a slow way,
@@ -138,7 +138,7 @@ impl Network {
     /// Makes the network between these machines.
     pub(crate) fn new(plan: NetworkPlan, seed: u64, machines: &[u64]) -> Self {
         let peers = machines.len();
-        let way = |from, to| Dice::new(seed, "way", from * 1_000 + to);
+        let way = |from, to| Rng::new(seed, "way", from * 1_000 + to);
         let ways = |from: &u64| machines.iter().map(|to| way(*from, *to)).collect();
         let dice = machines.iter().map(ways).collect();
         Self {
@@ -151,7 +151,7 @@ impl Network {
             dice,
             reports_due: vec![0; peers],
             astray_until: 0,
-            was_foul: plan.weather != Weather::FAIR,
+            was_foul: plan.weather != PacketFaults::FAIR,
             plan,
         }
     }
@@ -170,8 +170,8 @@ impl Network {
 
     /// Ends all bad weather, cuts and narrow ways, for good.
     pub(crate) fn heal(&mut self, now: u64, later: &mut Later) {
-        self.weather = Weather::FAIR;
-        self.plan.weather = Weather::FAIR;
+        self.weather = PacketFaults::FAIR;
+        self.plan.weather = PacketFaults::FAIR;
         self.no_dials = 0;
         let peers = self.cuts.len();
         for from in 0..peers {
@@ -186,9 +186,9 @@ impl Network {
     }
 
     /// Changes what happens to single frames; nothing restores the plan's weather.
-    pub(crate) fn set_weather(&mut self, weather: Option<Weather>) {
+    pub(crate) fn set_weather(&mut self, weather: Option<PacketFaults>) {
         self.weather = weather.unwrap_or(self.plan.weather);
-        self.was_foul |= self.weather != Weather::FAIR;
+        self.was_foul |= self.weather != PacketFaults::FAIR;
     }
 
     /// Makes `chance` dials of a million fail.
@@ -368,7 +368,7 @@ impl Network {
         let link = self.links.get(&link)?;
         let rate = self.rates[link.ends[side].node][link.ends[1 - side].node];
         let queued = link.ways[side].bottleneck_delay(now, rate);
-        let Span { low, high } = self.plan.delay;
+        let DurationRange { low, high } = self.plan.delay;
         Some(Duration::from_nanos(low + high + queued))
     }
 
@@ -430,7 +430,7 @@ impl Network {
             };
             later.push((at, event));
         };
-        let mut late = |dice: &mut Dice| {
+        let mut late = |dice: &mut Rng| {
             let lateness = dice.nanos(weather.lateness);
             // Without the queue in front of a slow way: that is nobody's fault.
             self.astray_until = (self.astray_until).max(now + self.plan.delay.high + lateness);

@@ -14,7 +14,7 @@ use quorate_core::Lane;
 use super::{
     action::{Action, Bounds, HOSTS, PAIRS, Queue, Way},
     ghost_state::{Books, Facts, Models},
-    host::{Ground, Happening, Host, Sent, Told},
+    host::{ClientResult, Ground, Happening, Host, Sent},
     model_disk::Place,
     stable::Stable,
 };
@@ -93,7 +93,7 @@ struct Seat {
 struct Step {
     host: u32,
     sent: Rc<[Flight]>,
-    told: Rc<[Told]>,
+    told: Rc<[ClientResult]>,
 }
 
 /// Every host, frame and book met so far, and what became of them.

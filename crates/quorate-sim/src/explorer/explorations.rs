@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, GroupProfile, GroupView, Role, canary::Planted};
+use quorate_core::{Bootstrap, GroupProfile, GroupView, Role, canary::Planted};
 
 use super::{
     action::{Bounds, HOSTS},
@@ -233,21 +233,30 @@ fn agree(one: &GroupView<'_>, other: &GroupView<'_>) -> bool {
         && !one.configuration.is_joint()
 }
 
-fn nothing_runs(forms: [(Form, Form); HOSTS], planted: Planted) -> (Cluster, Result<State, Found>) {
+fn nothing_runs(
+    forms: [(Bootstrap, Bootstrap); HOSTS],
+    planted: Planted,
+) -> (Cluster, Result<State, Found>) {
     let (cluster, state) = Cluster::new(Ground::new(profile(), &forms, planted));
     (cluster, Ok(state))
 }
 
 fn expect_three(planted: Planted) -> (Cluster, Result<State, Found>) {
-    nothing_runs([(Form::Expect(3), Form::Expect(3)); HOSTS], planted)
+    nothing_runs(
+        [(Bootstrap::Expect(3), Bootstrap::Expect(3)); HOSTS],
+        planted,
+    )
 }
 
 fn expect_two(planted: Planted) -> (Cluster, Result<State, Found>) {
-    nothing_runs([(Form::Expect(2), Form::Expect(2)); HOSTS], planted)
+    nothing_runs(
+        [(Bootstrap::Expect(2), Bootstrap::Expect(2)); HOSTS],
+        planted,
+    )
 }
 
 fn nobody_said_how(planted: Planted) -> (Cluster, Result<State, Found>) {
-    let form = Form::Auto { locked: true };
+    let form = Bootstrap::Auto { locked: true };
     let mut ground = Ground::new(profile(), &[(form, form); HOSTS], planted);
     ground.founder = Some(0);
     let (cluster, state) = Cluster::new(ground);
@@ -308,7 +317,8 @@ fn is_joint(cluster: &Cluster, state: &State, number: usize) -> bool {
 
 /// One machine founds alone, and two are to join; nothing runs.
 fn one_founds(profile: GroupProfile, planted: Planted) -> (Cluster, State) {
-    let forms = [Form::Alone, Form::Join, Form::Join].map(|form| (form, Form::Join));
+    let forms =
+        [Bootstrap::Alone, Bootstrap::Join, Bootstrap::Join].map(|form| (form, Bootstrap::Join));
     Cluster::new(Ground::new(profile, &forms, planted))
 }
 
@@ -352,7 +362,7 @@ fn heir(cluster: &Cluster, state: &State) -> Option<usize> {
 }
 
 fn about_to_replace(planted: Planted) -> (Cluster, Result<State, Found>) {
-    let forms = [(Form::Expect(3), Form::Join); HOSTS];
+    let forms = [(Bootstrap::Expect(3), Bootstrap::Join); HOSTS];
     let (mut cluster, state) = Cluster::new(Ground::new(profile(), &forms, planted));
     let state = go(&mut cluster, state, is_whole)
         .and_then(|mut state| {
@@ -365,7 +375,7 @@ fn about_to_replace(planted: Planted) -> (Cluster, Result<State, Found>) {
 }
 
 fn about_to_install(planted: Planted) -> (Cluster, Result<State, Found>) {
-    let forms = [(Form::Expect(3), Form::Join); HOSTS];
+    let forms = [(Bootstrap::Expect(3), Bootstrap::Join); HOSTS];
     let profile = GroupProfile {
         reserve_entries: 1,
         keep_log: false,

@@ -25,8 +25,8 @@ mod endings;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::{
-    Body, Configuration, Cursor, Digest, Entry, Fate, GenesisId, Index, Member, Role, StateOp,
-    Term, canary::Planted,
+    Body, Configuration, Cursor, Digest, Entry, GenesisId, HistoryStatus, Index, Member, Role,
+    StateOp, Term, canary::Planted,
 };
 use quorate_state::{ClientLimits, Replica};
 
@@ -93,7 +93,7 @@ impl Facts {
             commit: Index(0),
             configuration: Configuration::default(),
             applied: Cursor::ZERO,
-            digest: replica.tree_apart().digest(),
+            digest: replica.peek_tree().digest(),
             durable,
             tombstones: BTreeMap::new(),
             conflicts: BTreeSet::new(),
@@ -155,7 +155,7 @@ struct Committed {
     /// A hash over the latest configuration with it.
     configuration: u128,
     /// What the history has become with it.
-    fate: Fate,
+    fate: HistoryStatus,
     /// What it writes, if it is a write of a client that takes effect.
     writes: Option<u8>,
 }
@@ -297,7 +297,7 @@ impl Books {
             let cursor = Cursor::new(trace.term, index);
             models.apply(genesis, before, chain, (cursor, entry));
             let last = committed.last();
-            let fate = last.map_or(Fate::Empty, |last| last.fate);
+            let fate = last.map_or(HistoryStatus::Empty, |last| last.fate);
             let configuration = match &entry.body {
                 Body::Configuration(configuration) => Stable::of(&**configuration),
                 _ => last.map_or(0, |last| last.configuration),

@@ -13,10 +13,10 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::{
-    ClientOp, Command, Cursor, Effect, Effects, Form, GenesisId, GroupEvent, GroupId, GroupKey,
-    GroupProfile, GroupView, Incarnation, Input, Lane, Lineage, LinkId, Member, NetworkId, Now,
-    OpenGroup, Peer, PeerConfig, PeerId, Recovered, Reply, RequestId, StateOp, Time, Versions,
-    Wall, canary::Planted, wire,
+    Bootstrap, ClientOp, Command, Cursor, Effect, Effects, GenesisId, GroupEvent, GroupId,
+    GroupKey, GroupProfile, GroupView, Incarnation, Input, Lane, Lineage, LinkId, Member,
+    NetworkId, Now, OpenGroup, Peer, PeerConfig, PeerId, Recovered, Reply, RequestId, StateOp,
+    Time, Versions, Wall, canary::Planted, wire,
 };
 use quorate_state::{ClientLimits, Replica};
 
@@ -39,7 +39,7 @@ pub(super) struct Ground {
     /// The operational parameters of every peer.
     pub(super) profile: GroupProfile,
     /// How each host opens the group, when first started and after that.
-    pub(super) forms: Vec<(Form, Form)>,
+    pub(super) forms: Vec<(Bootstrap, Bootstrap)>,
     /// Whether what is written is durable at once.
     pub(super) instant_disk: bool,
     /// Whether what is asked of the state is done at once.
@@ -56,7 +56,11 @@ pub(super) struct Ground {
 
 impl Ground {
     /// Makes the ground for peers that open the group with these forms.
-    pub(super) fn new(profile: GroupProfile, forms: &[(Form, Form)], planted: Planted) -> Self {
+    pub(super) fn new(
+        profile: GroupProfile,
+        forms: &[(Bootstrap, Bootstrap)],
+        planted: Planted,
+    ) -> Self {
         let key = GroupKey::named("explored");
         Self {
             group: key.group_id(MACHINE),
@@ -123,7 +127,7 @@ pub(super) struct Sent {
 
 /// What a client is told of its write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Told {
+pub(super) struct ClientResult {
     /// What it wrote.
     pub(super) value: u8,
     /// Where it took effect; nowhere, for ever, if there is nothing.
@@ -135,7 +139,7 @@ pub(super) struct Told {
 pub(super) struct Outcome {
     pub(super) host: Host,
     pub(super) sent: Vec<Sent>,
-    pub(super) told: Vec<Told>,
+    pub(super) told: Vec<ClientResult>,
     pub(super) marks: Vec<&'static str>,
     pub(super) found: Option<Found>,
 }
@@ -155,7 +159,7 @@ pub(super) struct Kept {
 impl Hash for Kept {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.replica.applied().hash(state);
-        self.replica.tree_apart().digest().hash(state);
+        self.replica.peek_tree().digest().hash(state);
         self.trace.hash(state);
     }
 }
@@ -510,7 +514,7 @@ impl Turn<'_> {
             _ => return,
         };
         let value = u8::try_from(request.0).unwrap_or(u8::MAX);
-        self.outcome.told.push(Told { value, stands });
+        self.outcome.told.push(ClientResult { value, stands });
     }
 
     fn hear(&mut self, event: &GroupEvent) {

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 
 use quorate_core::{
-    Ballot, Boot, Configuration, Cursor, DiskId, DiskOp, DiskWrite, Entry, GenesisId, GroupId,
+    Boot, Configuration, Cursor, DiskId, DiskOp, DiskWrite, Entry, GenesisId, GroupId, HardState,
     Index, Member, RecoveredGroup,
 };
 use quorate_store::genesis_entry;
@@ -29,7 +29,7 @@ pub(super) struct Shelf {
     /// The boots of others; written at once.
     remembered: Vec<(Member, Boot)>,
     log: VecDeque<(DiskId, DiskWrite)>,
-    ballots: VecDeque<(DiskId, Ballot)>,
+    ballots: VecDeque<(DiskId, HardState)>,
 }
 
 impl Shelf {
@@ -42,7 +42,7 @@ impl Shelf {
                 founding: None,
                 refused: Vec::new(),
                 tombstones: Vec::new(),
-                ballot: Ballot::default(),
+                ballot: HardState::default(),
                 base: Cursor::ZERO,
                 configuration: Configuration::default(),
                 entries: Vec::new(),
@@ -114,7 +114,7 @@ impl Shelf {
         // Whoever has entries of a term has heard of the term.
         let heard = self.last().term;
         if heard > self.kept.ballot.term {
-            self.kept.ballot = Ballot {
+            self.kept.ballot = HardState {
                 term: heard,
                 voted_for: None,
             };

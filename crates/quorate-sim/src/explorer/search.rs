@@ -41,12 +41,12 @@ pub struct Explored {
     /// Named situations that hosts reached.
     pub marks: Vec<&'static str>,
     /// What did not hold, if anything.
-    pub violation: Option<Lapse>,
+    pub violation: Option<Counterexample>,
 }
 
 /// Something that did not hold, and a shortest way to it.
 #[derive(Clone, Debug)]
-pub struct Lapse {
+pub struct Counterexample {
     /// The invariant's name.
     pub invariant: &'static str,
     /// What was seen.
@@ -129,7 +129,7 @@ fn not_started(exploration: &Exploration, bounds: Bounds, found: Found) -> Explo
         complete: false,
         came_back: 0,
         marks: Vec::new(),
-        violation: Some(Lapse {
+        violation: Some(Counterexample {
             invariant,
             detail,
             way: vec!["on the calm way to where the exploration starts".to_owned()],
@@ -223,7 +223,7 @@ impl Search {
         first: &State,
         way: &[Action],
         found: &Found,
-    ) -> Lapse {
+    ) -> Counterexample {
         let mut told = vec![format!("(start) {}", exploration.from)];
         let mut state = first.clone();
         for action in way {
@@ -240,7 +240,7 @@ impl Search {
             state = after;
         }
         let (invariant, detail) = found.parts();
-        Lapse {
+        Counterexample {
             invariant,
             detail,
             way: told,

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::{Form, GenesisId, GroupView, Role, canary::Planted};
+use quorate_core::{Bootstrap, GenesisId, GroupView, Role, canary::Planted};
 
 use super::{
     action::HOSTS,
@@ -42,7 +42,7 @@ pub(super) fn two_meet_a_used_one(planted: Planted) -> (Cluster, Result<State, F
         cluster.happen(&mut state, LONE, &Happening::Write(100))?;
         let mut state = go(&mut cluster, state, |cluster, state| {
             is_settled(cluster, state)
-                && view(cluster, state, LONE).is_some_and(|view| view.fate().is_used())
+                && view(cluster, state, LONE).is_some_and(|view| view.history_status().is_used())
         })?;
         state.keep_apart(aside);
         Ok(state)
@@ -55,8 +55,8 @@ fn founded_apart(
     planted: Planted,
     wanted: fn(GenesisId, GenesisId) -> bool,
 ) -> (Cluster, Result<State, Found>) {
-    let together = (Form::Expect(2), Form::Expect(2));
-    let forms = [together, together, (Form::Alone, Form::Alone)];
+    let together = (Bootstrap::Expect(2), Bootstrap::Expect(2));
+    let forms = [together, together, (Bootstrap::Alone, Bootstrap::Alone)];
     let mut salt = 0;
     loop {
         let mut ground = Ground::new(profile(), &forms, planted);
@@ -124,6 +124,6 @@ pub(super) fn have_met(cluster: &Cluster, state: &State) -> bool {
     leaders.count() == living.len()
         && views.iter().all(|view| {
             let others = living.iter().filter(|one| view.genesis != Some(**one));
-            view.fate().is_used() && view.conflicts().iter().eq(others)
+            view.history_status().is_used() && view.conflicts().iter().eq(others)
         })
 }

@@ -11,10 +11,10 @@ use std::{
 use quorate_core::Canary;
 
 use crate::{
-    check::Told,
+    check::ClientResult,
     scenario::{
         Scenario,
-        generate::swarm::{Drawing, Kinds},
+        generate::swarm::{GenOptions, Kinds},
     },
     trace::{Keep, narrate::Narration},
     util::{hash::Rolling, panics, violation::Violation},
@@ -106,11 +106,11 @@ const LAST_EVENTS: usize = 40;
 ///
 /// If something does not hold, the seed is run again with the last events of each peer kept.
 pub fn run_seed(seed: u64, nodes: usize, seconds: u64) -> Report {
-    run_drawn(seed, &Drawing::new(nodes, seconds))
+    run_drawn(seed, &GenOptions::new(nodes, seconds))
 }
 
 /// Runs the scenario that a drawing makes of a seed, as [`run_seed`] does.
-pub fn run_drawn(seed: u64, drawing: &Drawing) -> Report {
+pub fn run_drawn(seed: u64, drawing: &GenOptions) -> Report {
     let mut report = run_told(&Scenario::draw_for(seed, drawing));
     report.replay = drawing.replay(seed);
     report
@@ -238,11 +238,16 @@ impl World {
             faults: self.faults.clone(),
             operations: Operations {
                 begun: clients.len() as u64,
-                written: clients.count(|told| matches!(told, Told::Written(_))),
-                read: clients.count(|told| matches!(told, Told::Read(_))),
-                refused: clients.count(|told| matches!(told, Told::Refused | Told::Superseded)),
-                unknown: clients
-                    .count(|told| matches!(told, Told::Unknown | Told::Forgotten | Told::Lost)),
+                written: clients.count(|told| matches!(told, ClientResult::Written(_))),
+                read: clients.count(|told| matches!(told, ClientResult::Read(_))),
+                refused: clients
+                    .count(|told| matches!(told, ClientResult::Refused | ClientResult::Superseded)),
+                unknown: clients.count(|told| {
+                    matches!(
+                        told,
+                        ClientResult::Unknown | ClientResult::Forgotten | ClientResult::Lost
+                    )
+                }),
             },
             compared: self.checkers.compared(),
             lanes: narration
@@ -251,16 +256,16 @@ impl World {
             last_faults: narration.map(Narration::faults).unwrap_or_default(),
             wanted: self.trace.wanted().map(str::to_owned),
             history: self.checkers.clients.history(),
-            replay: Drawing {
+            replay: GenOptions {
                 bug: self.scenario.bug,
-                ..Drawing::new(self.peers(), seconds)
+                ..GenOptions::new(self.peers(), seconds)
             }
             .replay(self.scenario.seed),
         }
     }
 }
 
-impl Drawing {
+impl GenOptions {
     /// Returns the command that runs a seed again.
     pub fn replay(&self, seed: u64) -> String {
         let Self { nodes, seconds, .. } = self;

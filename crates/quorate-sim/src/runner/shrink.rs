@@ -14,7 +14,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, GroupProfile};
+use quorate_core::{Bootstrap, GroupProfile};
 use quorate_state::ClientLimits;
 use serde_json::Value;
 
@@ -25,7 +25,7 @@ use crate::{
         file,
         network_plan::NetworkPlan,
         operation::{Action, Operation},
-        packet_faults::Weather,
+        packet_faults::PacketFaults,
         permanent,
     },
     util::violation::Violation,
@@ -203,7 +203,7 @@ where
             scenario.network = NetworkPlan::calm();
             scenario.peers.iter_mut().for_each(calm_peer);
         });
-        self.attempt_with(|scenario| scenario.network.weather = Weather::FAIR);
+        self.attempt_with(|scenario| scenario.network.weather = PacketFaults::FAIR);
         self.attempt_with(|scenario| scenario.network = NetworkPlan::calm());
         for peer in 0..self.best.peers.len() {
             self.attempt_with(|scenario| calm_peer(&mut scenario.peers[peer]));
@@ -272,7 +272,7 @@ fn without_peer(scenario: &Scenario, peer: usize, clients_move: bool) -> Option<
         plan.machine = Some(scenario.machine(number));
     }
     let gone = smaller.peers.remove(peer);
-    let pair = Form::Expect(2);
+    let pair = Bootstrap::Expect(2);
     let expecting = smaller.peers.iter().filter(|plan| plan.form == pair);
     if gone.form == pair && expecting.count() > 1 {
         return None;
@@ -280,11 +280,11 @@ fn without_peer(scenario: &Scenario, peer: usize, clients_move: bool) -> Option<
     for plan in &mut smaller.peers {
         if gone.form == pair && plan.form == pair {
             // Who expects nobody else founds alone, which in memory may happen once only.
-            (plan.form, plan.again) = (Form::Alone, Form::Join);
+            (plan.form, plan.again) = (Bootstrap::Alone, Bootstrap::Join);
             continue;
         }
         for form in [&mut plan.form, &mut plan.again] {
-            if let (Form::Expect(count), Form::Expect(_)) = (form, gone.form) {
+            if let (Bootstrap::Expect(count), Bootstrap::Expect(_)) = (form, gone.form) {
                 *count = (*count).saturating_sub(1).max(1);
             }
         }

@@ -21,14 +21,14 @@ use crate::{
         Scenario,
         fault::FaultKind,
         file::{ScenarioError, ScenarioFile, viability},
-        generate::swarm::{Drawing, Kinds},
+        generate::swarm::{GenOptions, Kinds},
         network_plan::NetworkPlan,
         operation::{Action, Operation},
     },
     trace::Keep,
     util::{
         panics,
-        rng::{Dice, Span},
+        rng::{DurationRange, Rng},
         violation::Violation,
     },
     workload::subject::{Subject, Tested},
@@ -110,7 +110,7 @@ const CLIENTS: u64 = 4;
 #[derive(Clone, Debug)]
 pub struct Simulation {
     tested: Tested,
-    drawing: Drawing,
+    drawing: GenOptions,
     per_second: u64,
     network: Option<NetworkPlan>,
     trials: u64,
@@ -154,7 +154,7 @@ impl Simulation {
     pub fn of<M>(subject: &Subject<M>) -> Self {
         Self {
             tested: subject.tested(),
-            drawing: Drawing::new(5, 60),
+            drawing: GenOptions::new(5, 60),
             per_second: 20,
             network: None,
             trials: limits::SUBJECT_TRIALS,
@@ -327,7 +327,7 @@ impl Simulation {
     }
 
     fn check(&self) -> Result<(), SimulationError> {
-        let Drawing { nodes, seconds, .. } = self.drawing;
+        let GenOptions { nodes, seconds, .. } = self.drawing;
         if !(1..=limits::PEERS).contains(&nodes) {
             return Err(SimulationError::Peers(nodes));
         }
@@ -358,7 +358,7 @@ impl Simulation {
         if self.per_second == 0 {
             return Ok(Vec::new());
         }
-        let mut dice = Dice::new(seed, "operations of a subject", 0);
+        let mut dice = Rng::new(seed, "operations of a subject", 0);
         let whole = self.drawing.seconds.saturating_mul(1_000_000);
         // One in eight comes with the one before, so the pauses are a little longer.
         let longest = (2_000_000 * 8 / 7 / self.per_second).max(1);
@@ -369,8 +369,8 @@ impl Simulation {
             operations.push(Operation {
                 at: Duration::from_micros(at),
                 peer: dice.index(self.drawing.nodes),
-                action: self.draw_command(&mut Dice::new(seed, "command", number))?,
-                patience: dice.span(Span::micros(100_000, 5_000_000)),
+                action: self.draw_command(&mut Rng::new(seed, "command", number))?,
+                patience: dice.span(DurationRange::micros(100_000, 5_000_000)),
                 client: {
                     let (named, who) = (dice.coin(), dice.below(CLIENTS) as u32);
                     named.then_some(who)
@@ -384,7 +384,7 @@ impl Simulation {
         Ok(operations)
     }
 
-    fn draw_command(&self, dice: &mut Dice) -> Result<Action, SimulationError> {
+    fn draw_command(&self, dice: &mut Rng) -> Result<Action, SimulationError> {
         let command = self.tested.draw(dice).ok_or(SimulationError::NoCommands)?;
         let command = command.map_err(|error| SimulationError::Command(error.to_string()))?;
         if command.len() > COMMAND {

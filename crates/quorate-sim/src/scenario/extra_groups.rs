@@ -6,7 +6,7 @@ use super::{
     generate::swarm::Features,
     operation::{Operation, OperationPlan},
 };
-use crate::util::rng::{Dice, Span};
+use crate::util::rng::{DurationRange, Rng};
 use serde::{Deserialize, Serialize};
 
 /// How many operations in one group have numbers of their own, as a power of two.
@@ -32,16 +32,16 @@ const LOSSES: [&str; 10] = [
 /// A group that every peer has beside the one that the scenario is about.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct GroupBeside {
+pub struct ExtraGroup {
     /// How long after its start a peer opens it.
-    pub opened: Span,
+    pub opened: DurationRange,
     /// What its clients do, in order of time; none of them has a name.
     pub operations: Vec<Operation>,
 }
 
 /// Draws these groups, if the run is one of those, and leaves out what they would not survive.
 pub(crate) fn draw(scenario: &mut Scenario, on: &Features) {
-    let mut dice = Dice::new(scenario.seed, "groups beside", u64::MAX);
+    let mut dice = Rng::new(scenario.seed, "groups beside", u64::MAX);
     if scenario.storage != Storage::Disk || dice.below(RARITY) != 0 {
         return;
     }
@@ -57,8 +57,8 @@ pub(crate) fn draw(scenario: &mut Scenario, on: &Features) {
         for operation in &mut operations {
             operation.client = None;
         }
-        scenario.beside.push(GroupBeside {
-            opened: Span::micros(0, late),
+        scenario.beside.push(ExtraGroup {
+            opened: DurationRange::micros(0, late),
             operations,
         });
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::packet_faults::Weather;
-use crate::util::rng::Span;
+use super::packet_faults::PacketFaults;
+use crate::util::rng::DurationRange;
 
 /// One thing that goes wrong at a certain time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -92,7 +92,7 @@ pub enum FaultKind {
     /// Frames are lost, doubled, reordered and delayed.
     Storm {
         /// How badly.
-        weather: Weather,
+        weather: PacketFaults,
         /// How long.
         lasts: Duration,
     },
@@ -138,7 +138,7 @@ pub enum FaultKind {
         /// Which peer.
         peer: usize,
         /// How long an operation takes.
-        delay: Span,
+        delay: DurationRange,
         /// How long the fault lasts.
         lasts: Duration,
     },
@@ -147,7 +147,7 @@ pub enum FaultKind {
         /// Which peer.
         peer: usize,
         /// How long a step waits for the processor.
-        delay: Span,
+        delay: DurationRange,
         /// How long the fault lasts.
         lasts: Duration,
     },
@@ -202,7 +202,7 @@ pub enum FaultKind {
         /// Which peer.
         peer: usize,
         /// How late each report is.
-        delay: Span,
+        delay: DurationRange,
         /// How long the fault lasts.
         lasts: Duration,
     },

@@ -25,8 +25,8 @@ use super::{
     fault::{Fault, FaultKind},
     network_plan::NetworkPlan,
     operation::{Action, Operation},
-    packet_faults::Weather,
-    permanent::{self, StaysBroken},
+    packet_faults::PacketFaults,
+    permanent::{self, PermanentFault},
     survivable::{self, Losses},
 };
 use crate::{
@@ -426,7 +426,7 @@ fn check_beside(scenario: &Scenario) -> Result<(), ScenarioError> {
 
 /// Refuses peers that stay broken and are not there, or are named twice.
 fn check_broken(
-    broken: &[StaysBroken],
+    broken: &[PermanentFault],
     exists: &dyn Fn(usize) -> Option<usize>,
 ) -> Result<(), ScenarioError> {
     let problem = if permanent::renumber(broken, exists).len() < broken.len() {
@@ -465,7 +465,7 @@ fn check_profile(scenario: &Scenario) -> Result<(), ScenarioError> {
     Ok(())
 }
 
-fn check_weather(place: &str, weather: &Weather) -> Result<(), ScenarioError> {
+fn check_weather(place: &str, weather: &PacketFaults) -> Result<(), ScenarioError> {
     let parts = [weather.loss, weather.duplication, weather.reordering];
     if parts.into_iter().any(|part| part > MILLION) {
         return Err(ScenarioError::Unfit(format!(

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::generate::swarm::Features;
 use crate::util::{
     hex,
-    rng::{Dice, Span},
+    rng::{DurationRange, Rng},
 };
 
 /// One thing that a client does at a certain time at a certain peer.
@@ -93,7 +93,7 @@ pub(crate) struct OperationPlan {
 
 impl OperationPlan {
     /// Draws how much is done, and of what.
-    pub(crate) fn draw(on: &Features, dice: &mut Dice) -> Self {
+    pub(crate) fn draw(on: &Features, dice: &mut Rng) -> Self {
         let share = |name, drawn| if on.has(name) { drawn } else { 0 };
         Self {
             per_second: dice.scaled(4, 200),
@@ -107,7 +107,7 @@ impl OperationPlan {
     }
 
     /// Draws a plan of little but reads, many of them.
-    pub(crate) fn reading(dice: &mut Dice) -> Self {
+    pub(crate) fn reading(dice: &mut Rng) -> Self {
         Self {
             per_second: dice.scaled(50, 200),
             reads: dice.between(40, 80),
@@ -121,8 +121,8 @@ impl OperationPlan {
 
     /// Draws the operations themselves.
     pub(crate) fn operations(&self, nodes: usize, whole: Duration, seed: u64) -> Vec<Operation> {
-        let mut dice = Dice::new(seed, "operations", 0);
-        let mut names = Dice::new(seed, "named operations", 0);
+        let mut dice = Rng::new(seed, "operations", 0);
+        let mut names = Rng::new(seed, "named operations", 0);
         let clients = names.scaled(1, 8);
         let named = self.on.has("named-clients");
         let share = names.between(10, 100);
@@ -135,7 +135,7 @@ impl OperationPlan {
                 at: Duration::from_micros(at),
                 peer: dice.index(nodes),
                 action: self.action(&mut dice),
-                patience: dice.span(Span::micros(100_000, 5_000_000)),
+                patience: dice.span(DurationRange::micros(100_000, 5_000_000)),
                 client: {
                     let (whether, who) = (names.below(100) < share, names.below(clients) as u32);
                     (whether && named).then_some(who)
@@ -150,7 +150,7 @@ impl OperationPlan {
         operations
     }
 
-    fn action(&self, dice: &mut Dice) -> Action {
+    fn action(&self, dice: &mut Rng) -> Action {
         let key = dice.below(self.keys) as u32;
         // One value in a few hundred is too large for a leaf of the tree.
         let (large, huge) = (dice.below(300) == 0, dice.scaled(16 << 10, 300 << 10));
@@ -196,7 +196,7 @@ mod tests {
     fn operations_fill_the_run_and_name_peers_that_exist() {
         let mut kinds = [0; 4];
         for seed in 0..20 {
-            let plan = OperationPlan::draw(&Features::all(), &mut Dice::new(seed, "load", 0));
+            let plan = OperationPlan::draw(&Features::all(), &mut Rng::new(seed, "load", 0));
             let operations = plan.operations(3, Duration::from_secs(10), seed);
             assert!(operations.len() > 10, "{} operations", operations.len());
             assert!(operations.is_sorted_by_key(|operation| operation.at));

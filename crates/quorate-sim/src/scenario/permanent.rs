@@ -9,22 +9,22 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::util::rng::Dice;
+use crate::util::rng::Rng;
 
 /// A peer that stays broken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct StaysBroken {
+pub struct PermanentFault {
     /// Which peer.
     pub peer: usize,
     /// In what way, if it runs; one that does not run stays down.
-    pub how: Ailment,
+    pub how: PermanentFaultKind,
 }
 
 /// In what way a peer stays broken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Ailment {
+pub enum PermanentFaultKind {
     /// It is down.
     Down,
     /// It stands still, as if stopped by a signal.
@@ -41,7 +41,7 @@ pub enum Ailment {
     SlowDisk,
 }
 
-impl Ailment {
+impl PermanentFaultKind {
     const ALL: [Self; 7] = [
         Self::Down,
         Self::Paused,
@@ -54,35 +54,35 @@ impl Ailment {
 }
 
 /// Draws who stays broken, and how: in one seed of three nobody, so that the rest takes no longer.
-pub(crate) fn draw(seed: u64, nodes: usize) -> Vec<StaysBroken> {
-    let mut dice = Dice::new(seed, "broken", 0);
+pub(crate) fn draw(seed: u64, nodes: usize) -> Vec<PermanentFault> {
+    let mut dice = Rng::new(seed, "broken", 0);
     if dice.below(3) == 0 {
         return Vec::new();
     }
     let mut peers: Vec<usize> = (0..nodes).collect();
     dice.shuffle(&mut peers);
     peers.truncate(1 + dice.index(nodes));
-    let how = |peer| StaysBroken {
+    let how = |peer| PermanentFault {
         peer,
-        how: Ailment::ALL[dice.index(Ailment::ALL.len())],
+        how: PermanentFaultKind::ALL[dice.index(PermanentFaultKind::ALL.len())],
     };
     peers.into_iter().map(how).collect()
 }
 
 /// Returns the list with other numbers; without the peers for which `change` gives none.
 pub(crate) fn renumber(
-    list: &[StaysBroken],
+    list: &[PermanentFault],
     change: &dyn Fn(usize) -> Option<usize>,
-) -> Vec<StaysBroken> {
-    let renumbered = |one: &StaysBroken| {
+) -> Vec<PermanentFault> {
+    let renumbered = |one: &PermanentFault| {
         let peer = change(one.peer)?;
-        Some(StaysBroken { peer, ..*one })
+        Some(PermanentFault { peer, ..*one })
     };
     list.iter().filter_map(renumbered).collect()
 }
 
 /// Returns the first peer that is listed twice.
-pub(crate) fn twice(list: &[StaysBroken]) -> Option<usize> {
+pub(crate) fn twice(list: &[PermanentFault]) -> Option<usize> {
     let mut seen = BTreeSet::new();
     let mut peers = list.iter().map(|one| one.peer);
     peers.find(|peer| !seen.insert(*peer))

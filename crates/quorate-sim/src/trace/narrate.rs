@@ -40,8 +40,8 @@ const IN_FULL: usize = 12;
 /// One lane of events per peer, and what went wrong.
 #[derive(Debug)]
 pub(crate) struct Narration {
-    lanes: Vec<VecDeque<Told>>,
-    faults: VecDeque<Told>,
+    lanes: Vec<VecDeque<ClientResult>>,
+    faults: VecDeque<ClientResult>,
     most: usize,
     order: u64,
     names: Vec<(String, String)>,
@@ -51,7 +51,7 @@ pub(crate) struct Narration {
 
 /// One event.
 #[derive(Clone, Debug)]
-struct Told {
+struct ClientResult {
     at: u64,
     order: u64,
     brief: String,
@@ -86,7 +86,7 @@ impl Narration {
 
     /// Returns what went wrong last, oldest first.
     pub(crate) fn faults(&self) -> Vec<String> {
-        let line = |told: &Told| format!("{} {}", time(told.at), told.brief);
+        let line = |told: &ClientResult| format!("{} {}", time(told.at), told.brief);
         self.faults.iter().map(line).collect()
     }
 
@@ -125,7 +125,7 @@ impl Narration {
                 .map(move |told| (told, Some(column)))
         });
         let across = self.faults.iter().map(|told| (told, None));
-        let mut all: Vec<(&Told, Option<usize>)> = in_lanes.chain(across).collect();
+        let mut all: Vec<(&ClientResult, Option<usize>)> = in_lanes.chain(across).collect();
         all.sort_by_key(|(told, _)| told.order);
         let skipped = all.len().saturating_sub(ROWS);
         let mut rows = Vec::new();
@@ -224,14 +224,14 @@ impl Narration {
         name.unwrap_or_else(|| format!("link {}", link.0))
     }
 
-    fn told(&mut self, at: u64, brief: String, mut full: String) -> Told {
+    fn told(&mut self, at: u64, brief: String, mut full: String) -> ClientResult {
         self.order += 1;
         if full.len() > WIDTH {
             let end = (0..=WIDTH).rev().find(|end| full.is_char_boundary(*end));
             full.truncate(end.unwrap_or(0));
             full.push_str("...");
         }
-        Told {
+        ClientResult {
             at,
             order: self.order,
             brief: self.named(&brief),
@@ -250,7 +250,7 @@ impl Narration {
         let same = recent.rev().find(|place| lane[*place].brief == told.brief);
         if let Some(earlier) = same.and_then(|place| lane.remove(place)) {
             let again = earlier.again + 1;
-            lane.push_back(Told { again, ..told });
+            lane.push_back(ClientResult { again, ..told });
             return;
         }
         if lane.len() >= self.most {
@@ -260,7 +260,7 @@ impl Narration {
     }
 }
 
-impl Told {
+impl ClientResult {
     fn line(&self) -> String {
         match self.again {
             0 => self.brief.clone(),

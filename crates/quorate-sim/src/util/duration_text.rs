@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-use super::rng::Span;
+use super::rng::DurationRange;
 use crate::limits;
 
 /// The units, with their nanoseconds; longest first.
@@ -31,14 +31,14 @@ pub(crate) fn read(text: &str) -> Option<u64> {
     (Duration::from_nanos(nanos) <= limits::LASTS).then_some(nanos)
 }
 
-impl Serialize for Span {
+impl Serialize for DurationRange {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let text = format!("{}..{}", write(self.low), write(self.high));
         serializer.serialize_str(&text)
     }
 }
 
-impl<'de> Deserialize<'de> for Span {
+impl<'de> Deserialize<'de> for DurationRange {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         let ends = text.split_once("..");
@@ -85,10 +85,13 @@ mod tests {
         ] {
             assert_eq!(read(text), None, "{text}");
         }
-        let span: Span = serde_json::from_str("\"5ms..1s\"").unwrap();
-        assert_eq!(span, Span::micros(5_000, 1_000_000));
+        let span: DurationRange = serde_json::from_str("\"5ms..1s\"").unwrap();
+        assert_eq!(span, DurationRange::micros(5_000, 1_000_000));
         for text in ["\"1s..5ms\"", "\"1s\"", "3", "\"1s..\""] {
-            assert!(serde_json::from_str::<Span>(text).is_err(), "{text}");
+            assert!(
+                serde_json::from_str::<DurationRange>(text).is_err(),
+                "{text}"
+            );
         }
     }
 }

@@ -13,7 +13,7 @@ use quorate_core::{PeerId, Purpose, Random};
 
 /// A source of random numbers for one purpose, which a seed decides.
 #[derive(Clone, Debug)]
-pub struct Dice {
+pub struct Rng {
     key: u64,
     counter: u64,
 }
@@ -21,7 +21,7 @@ pub struct Dice {
 /// One million: chances are counted in parts of it.
 pub(crate) const MILLION: u32 = 1_000_000;
 
-impl Dice {
+impl Rng {
     /// Makes the dice for the `number`th of those that use them for `purpose`.
     pub(crate) fn new(seed: u64, purpose: &str, number: u64) -> Self {
         let mut hasher = blake3::Hasher::new_derive_key("quorate 2026 simulator dice");
@@ -92,19 +92,19 @@ impl Dice {
     }
 
     /// Draws a duration of the span, on a log scale.
-    pub fn span(&mut self, span: Span) -> Duration {
+    pub fn span(&mut self, span: DurationRange) -> Duration {
         Duration::from_nanos(self.nanos(span))
     }
 
     /// Draws a number of nanoseconds of the span, on a log scale.
-    pub(crate) fn nanos(&mut self, span: Span) -> u64 {
+    pub(crate) fn nanos(&mut self, span: DurationRange) -> u64 {
         self.scaled(span.low, span.high)
     }
 
     /// Draws a number of nanoseconds that may not be needed: it is worked out when it is asked for.
     ///
     /// The draws that follow are the same either way.
-    pub(crate) fn nanos_if_needed(&mut self, span: Span) -> impl FnOnce() -> u64 + use<> {
+    pub(crate) fn nanos_if_needed(&mut self, span: DurationRange) -> impl FnOnce() -> u64 + use<> {
         let mut dice = self.clone();
         if span.high > span.low {
             let draws = if span.low == 0 { 3 } else { 2 };
@@ -124,14 +124,14 @@ impl Dice {
 
 /// A range of durations, both ends included.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Span {
+pub struct DurationRange {
     /// The shortest, in nanoseconds.
     pub low: u64,
     /// The longest, in nanoseconds.
     pub high: u64,
 }
 
-impl Span {
+impl DurationRange {
     /// Makes a span between two numbers of microseconds.
     pub const fn micros(low: u64, high: u64) -> Self {
         Self {
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn draws_depend_on_seed_purpose_number_and_counter_alone() {
         let draws = |seed, purpose: &str, number| {
-            let mut dice = Dice::new(seed, purpose, number);
+            let mut dice = Rng::new(seed, purpose, number);
             (0..4).map(|_| dice.draw()).collect::<Vec<_>>()
         };
         assert_eq!(draws(1, "a", 0), draws(1, "a", 0));
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn draws_stay_in_their_range_and_reach_its_ends() {
-        let mut dice = Dice::new(3, "range", 0);
+        let mut dice = Rng::new(3, "range", 0);
         let mut seen = [false; 5];
         for _ in 0..200 {
             let drawn = dice.between(10, 14);
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn octaves_are_counted_as_by_a_division() {
-        let mut dice = Dice::new(3, "octaves", 0);
+        let mut dice = Rng::new(3, "octaves", 0);
         for _ in 0..2_000 {
             let shift = dice.below(63);
             let low = (dice.draw() >> 1 >> shift).max(1);
@@ -192,19 +192,19 @@ mod tests {
 
     #[test]
     fn what_is_not_needed_takes_as_many_draws_as_what_is() {
-        let mut dice = Dice::new(3, "needed", 0);
+        let mut dice = Rng::new(3, "needed", 0);
         for span in [(0, 0), (0, 1), (0, 9), (1, 1), (1, 9), (5, 4), (5, 1_000)] {
             let (low, high) = span;
             let mut other = dice.clone();
-            let late = dice.nanos_if_needed(Span { low, high });
-            assert_eq!(late(), other.nanos(Span { low, high }));
+            let late = dice.nanos_if_needed(DurationRange { low, high });
+            assert_eq!(late(), other.nanos(DurationRange { low, high }));
             assert_eq!(dice.draw(), other.draw(), "after {span:?}");
         }
     }
 
     #[test]
     fn a_log_scale_gives_small_and_large_numbers_alike() {
-        let mut dice = Dice::new(3, "scale", 0);
+        let mut dice = Rng::new(3, "scale", 0);
         let drawn: Vec<u64> = (0..2_000).map(|_| dice.scaled(10, 10_240)).collect();
         assert!(drawn.iter().all(|number| (10..=10_240).contains(number)));
         let small = drawn.iter().filter(|number| **number < 320).count();

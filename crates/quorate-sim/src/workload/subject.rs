@@ -25,7 +25,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::opaque;
 use crate::{
     scenario::operation::Action,
-    util::{hex, panics, rng::Dice, violation::Found},
+    util::{hex, panics, rng::Rng, violation::Found},
 };
 
 /// The invariant that a machine breaks whose outcomes or changes depend on something else than
@@ -66,7 +66,7 @@ pub(crate) struct Tested {
 
 /// Applies a command with a new instance, and checks that the outcome can be read back.
 type ApplyAnew = dyn Fn(&mut ApplyContext<'_>, &[u8]) -> Result<Bytes, ValueError> + Send + Sync;
-type Generate = dyn Fn(&mut Dice) -> Result<Bytes, ValueError> + Send + Sync;
+type Generate = dyn Fn(&mut Rng) -> Result<Bytes, ValueError> + Send + Sync;
 type StateCheck = dyn Fn(View<'_>) -> Result<(), String> + Send + Sync;
 type TransitionCheck = dyn Fn(&Transition<'_, Bytes, Bytes>) -> Result<(), String> + Send + Sync;
 
@@ -116,7 +116,7 @@ where
     #[must_use]
     pub fn commands(
         mut self,
-        draw: impl Fn(&mut Dice) -> M::Command + Send + Sync + 'static,
+        draw: impl Fn(&mut Rng) -> M::Command + Send + Sync + 'static,
     ) -> Self {
         self.tested.generate = Some(Arc::new(
             move |dice| Ok(encode_checked(&draw(dice))?.into()),
@@ -225,7 +225,7 @@ impl Tested {
     }
 
     /// Draws a command; nothing if nobody said how.
-    pub(crate) fn draw(&self, dice: &mut Dice) -> Option<Result<Bytes, ValueError>> {
+    pub(crate) fn draw(&self, dice: &mut Rng) -> Option<Result<Bytes, ValueError>> {
         self.generate.as_ref().map(|generate| generate(dice))
     }
 

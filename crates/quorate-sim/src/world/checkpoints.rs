@@ -4,13 +4,13 @@ use super::{Happening, World, node::Seat};
 use crate::{
     env::vault::Found,
     scenario::Storage,
-    util::{clock::nanos, rng::Span},
+    util::{clock::nanos, rng::DurationRange},
 };
 use quorate_core::{Cursor, DiskOp, DiskWrite, Input, StateDone, StateOp};
 use quorate_state::Fork;
 
 /// How long it takes to write a checkpoint.
-const WRITING: Span = Span::micros(500, 3_000_000);
+const WRITING: DurationRange = DurationRange::micros(500, 3_000_000);
 
 /// Of how many checkpoints one cannot be written.
 const GIVEN_UP: u64 = 16;

@@ -9,7 +9,7 @@ use crate::workload::machine::DIVERGES;
 
 /// An event that a peer told its user.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Heard {
+pub struct ObservedEvent {
     /// When, since the start of the run.
     pub at: Duration,
     /// Which peer told it.
@@ -25,7 +25,7 @@ impl World {
     }
 
     /// Returns the events kept since [`World::listen`], in order.
-    pub fn heard(&self) -> &[Heard] {
+    pub fn observed_events(&self) -> &[ObservedEvent] {
         self.heard.as_deref().unwrap_or_default()
     }
 
@@ -118,7 +118,7 @@ impl World {
     /// Takes an event that a peer tells its user.
     pub(crate) fn hear(&mut self, peer: usize, event: Event) {
         if let Some(heard) = &mut self.heard {
-            heard.push(Heard {
+            heard.push(ObservedEvent {
                 at: Duration::from_nanos(self.at),
                 peer,
                 event,

@@ -23,7 +23,7 @@ use quorate_core::{GenesisId, GroupView, Member, Role, wire::entry_size};
 
 use super::World;
 use crate::{
-    check::Told,
+    check::ClientResult,
     scenario::{PATIENCE, fault::FaultKind, operation::Action, survivable},
     util::violation::Found,
 };
@@ -217,18 +217,20 @@ impl World {
         peers: &[usize],
         action: &Action,
         limit: Duration,
-    ) -> Vec<(usize, Option<Told>)> {
+    ) -> Vec<(usize, Option<ClientResult>)> {
         let timeout = self.scenario.client_timeout(PATIENCE);
         let ask = |peer: &usize| Some((*peer, self.ask(*peer, action.clone(), timeout)?));
         let asked: Vec<(usize, usize)> = peers.iter().filter_map(ask).collect();
         self.run_until(limit, |world| {
-            let told = |(_, number): &(usize, usize)| world.told(*number).is_some();
+            let told = |(_, number): &(usize, usize)| world.client_result(*number).is_some();
             asked.iter().all(told)
         });
         let answers = asked
             .iter()
-            .map(|(peer, number)| (*peer, self.told(*number)));
-        let done = |told: &Option<Told>| matches!(told, Some(Told::Written(_) | Told::Read(_)));
+            .map(|(peer, number)| (*peer, self.client_result(*number)));
+        let done = |told: &Option<ClientResult>| {
+            matches!(told, Some(ClientResult::Written(_) | ClientResult::Read(_)))
+        };
         answers.filter(|(_, told)| !done(told)).collect()
     }
 
@@ -324,7 +326,7 @@ impl World {
     /// Tells whether a peer says that there is another history that does not mix with its own.
     fn is_in_conflict(&self, peer: usize) -> bool {
         self.view(peer)
-            .is_some_and(|view| view.fate().is_used() && !view.conflicts().is_empty())
+            .is_some_and(|view| view.history_status().is_used() && !view.conflicts().is_empty())
     }
 
     /// Tells whether every peer follows a leader of its history.

@@ -7,10 +7,10 @@
 //! the holder is told that it may found only once it knows of all that live, while none of them has
 //! a genesis, and while no other one's log is there.
 
-use quorate_core::{Form, Input};
+use quorate_core::{Bootstrap, Input};
 
 use super::{Happening, World};
-use crate::{scenario::Storage, util::rng::Dice};
+use crate::{scenario::Storage, util::rng::Rng};
 
 /// How often a process looks whether the lock is free, at most, in nanoseconds.
 const EVERY: u64 = 100_000_000;
@@ -24,7 +24,7 @@ pub(crate) struct Lock {
     /// Whether the holder was told that it may found.
     told: bool,
     scheduled: bool,
-    dice: Dice,
+    dice: Rng,
 }
 
 impl Lock {
@@ -34,15 +34,15 @@ impl Lock {
             holder: None,
             told: false,
             scheduled: false,
-            dice: Dice::new(seed, "lock", 0),
+            dice: Rng::new(seed, "lock", 0),
         }
     }
 }
 
 impl World {
     /// Lets a process that was just started try for the lock, if it was opened that way.
-    pub(crate) fn want_lock(&mut self, number: usize, form: Form) {
-        if form == (Form::Auto { locked: true })
+    pub(crate) fn want_lock(&mut self, number: usize, form: Bootstrap) {
+        if form == (Bootstrap::Auto { locked: true })
             && let Some(life) = &self.nodes[number].life
         {
             self.lock.wanted.push((number, life.number));
@@ -128,7 +128,7 @@ impl World {
             .filter_map(|peer| self.view(peer)?.genesis)
             .any(|genesis| mine.is_none_or(|mine| mine == genesis));
         let founds = self.founder() == Some(number);
-        let picked = self.scenario.peers[number].form == (Form::Auto { locked: true });
+        let picked = self.scenario.peers[number].form == (Bootstrap::Auto { locked: true });
         picked && (mine.is_some() || founds) && !elsewhere
     }
 }

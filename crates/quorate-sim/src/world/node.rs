@@ -6,7 +6,7 @@ use std::{
 };
 
 use quorate_core::{
-    Cursor, Form, GenesisId, Input, LinkId, Member, Peer, PeerId, StateOp, Versions,
+    Bootstrap, Cursor, GenesisId, Input, LinkId, Member, Peer, PeerId, StateOp, Versions,
 };
 use quorate_state::{Fork, Replica};
 
@@ -16,7 +16,7 @@ use crate::{
     scenario::{PeerPlan, Scenario},
     util::{
         clock::Clock,
-        rng::{Dice, Span},
+        rng::{DurationRange, Rng},
     },
     workload::machine::Failures,
 };
@@ -40,15 +40,15 @@ pub(crate) struct Node {
     pub(crate) leaving_until: u64,
     /// The life in which it was told that it has left.
     pub(crate) left: Option<Member>,
-    pub(crate) slow_disk: Option<Span>,
+    pub(crate) slow_disk: Option<DurationRange>,
     /// How long it is away if its machine fails too often.
     pub(crate) fails_for: Option<Duration>,
     /// When its disk has failed: whether the power fails too, and how long the peer is away.
     pub(crate) failing: Option<(bool, Duration)>,
     /// What the end that is coming loses.
     pub(crate) loses: Loses,
-    pub(crate) slow_steps: Option<Span>,
-    pub(crate) late_reports: Option<Span>,
+    pub(crate) slow_steps: Option<DurationRange>,
+    pub(crate) late_reports: Option<DurationRange>,
     /// What it makes of what it sends.
     pub(crate) hostile: Hostile,
     pub(crate) dice: NodeDice,
@@ -57,19 +57,19 @@ pub(crate) struct Node {
 /// The machine's random numbers, by what they are for.
 #[derive(Debug)]
 pub(crate) struct NodeDice {
-    pub(crate) steps: Dice,
-    pub(crate) disk: Dice,
-    pub(crate) state: Dice,
-    pub(crate) ties: Dice,
-    pub(crate) lives: Dice,
-    pub(crate) finding: Dice,
-    pub(crate) crash: Dice,
-    pub(crate) reports: Dice,
-    pub(crate) operator: Dice,
-    pub(crate) hostile: Dice,
-    pub(crate) vault: Dice,
-    pub(crate) staging: Dice,
-    pub(crate) beside: Dice,
+    pub(crate) steps: Rng,
+    pub(crate) disk: Rng,
+    pub(crate) state: Rng,
+    pub(crate) ties: Rng,
+    pub(crate) lives: Rng,
+    pub(crate) finding: Rng,
+    pub(crate) crash: Rng,
+    pub(crate) reports: Rng,
+    pub(crate) operator: Rng,
+    pub(crate) hostile: Rng,
+    pub(crate) vault: Rng,
+    pub(crate) staging: Rng,
+    pub(crate) beside: Rng,
 }
 
 /// One start of a peer.
@@ -140,7 +140,7 @@ impl Life {
 impl Node {
     /// Makes a machine on which nothing runs yet.
     pub(crate) fn new(seed: u64, machine: u64, plan: PeerPlan, disk: Disk) -> Self {
-        let dice = |purpose| Dice::new(seed, purpose, machine);
+        let dice = |purpose| Rng::new(seed, purpose, machine);
         Self {
             peer: peer_id(seed, machine),
             plan,
@@ -179,7 +179,7 @@ impl Node {
 
     /// Makes the machine beside the others on which a copied directory is started.
     pub(crate) fn twin(scenario: &Scenario) -> Self {
-        let plan = PeerPlan::calm(Form::Join);
+        let plan = PeerPlan::calm(Bootstrap::Join);
         let disk = Disk::new(scenario.storage, plan.segment_bytes, scenario.bug.into());
         Self::new(
             scenario.seed,
@@ -214,7 +214,7 @@ impl Node {
 
 /// Derives a peer's key, so that the order of the keys is another one in each run.
 pub(crate) fn peer_id(seed: u64, machine: u64) -> PeerId {
-    let mut dice = Dice::new(seed, "key", machine);
+    let mut dice = Rng::new(seed, "key", machine);
     let mut key = [0; 32];
     for word in key.chunks_exact_mut(8) {
         word.copy_from_slice(&dice.draw().to_le_bytes());

@@ -117,7 +117,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::util::rng::Dice;
+    use crate::util::rng::Rng;
 
     #[test]
     fn what_is_due_comes_by_time_then_tie_then_age_and_not_before_its_time() {
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn what_is_put_on_and_taken_in_turns_comes_in_order() {
-        let mut dice = Dice::new(1, "queue", 0);
+        let mut dice = Rng::new(1, "queue", 0);
         let (mut queue, mut plain) = (Queue::default(), Vec::new());
         for number in 0..2_000 {
             let (at, tie) = (dice.below(20), dice.below(3));

@@ -7,7 +7,8 @@ use std::{
 };
 
 use quorate_core::{
-    Form, GroupProfile, Input, Member, NetworkId, OpenGroup, Peer, PeerConfig, Recovered, Versions,
+    Bootstrap, GroupProfile, Input, Member, NetworkId, OpenGroup, Peer, PeerConfig, Recovered,
+    Versions,
 };
 
 use quorate_store::{RecoveryError, Report};
@@ -20,7 +21,7 @@ use super::{
 use crate::{
     util::{
         clock::{Clock, nanos},
-        rng::Dice,
+        rng::Rng,
     },
     workload::machine::{self, Failures},
 };
@@ -40,7 +41,7 @@ impl World {
         node.lives += 1;
         node.fails_for = None;
         let lives = node.lives;
-        let nonce = Dice::new(seed, "boot nonce", machine * 1_000_000 + lives).draw();
+        let nonce = Rng::new(seed, "boot nonce", machine * 1_000_000 + lives).draw();
         let Some(recovered) = self.recover(number, nonce) else {
             return;
         };
@@ -66,7 +67,7 @@ impl World {
         let config = PeerConfig {
             peer: node.peer,
             network: NetworkId::from_name("simulated"),
-            seed: Dice::new(seed, "peer seed", machine * 1_000_000 + lives).draw(),
+            seed: Rng::new(seed, "peer seed", machine * 1_000_000 + lives).draw(),
             planted: self.scenario.bug.into(),
         };
         node.kept.renew(member);
@@ -107,14 +108,14 @@ impl World {
     }
 
     /// Returns how the present start of a peer opens the group.
-    fn form_at_start(&self, number: usize) -> Form {
+    fn form_at_start(&self, number: usize) -> Bootstrap {
         let node = &self.nodes[number];
         if node.lives == 1 {
             node.plan.form
         } else if node.kept.emptied || !self.founders_remember(number) {
             // Whoever puts a new disk in knows that there is a group to join; and whoever starts
             // the last founder that knows of nothing, all others having left, say, does, too.
-            Form::Join
+            Bootstrap::Join
         } else {
             node.plan.again
         }
@@ -155,7 +156,7 @@ impl World {
         }
     }
 
-    fn open(&mut self, number: usize, life: u64, form: Form) {
+    fn open(&mut self, number: usize, life: u64, form: Bootstrap) {
         let Some(versions) = self.nodes[number].life.as_ref().map(|life| life.versions) else {
             return;
         };

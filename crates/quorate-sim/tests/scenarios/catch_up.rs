@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate_core::{Form, GroupEvent};
-use quorate_sim::{Action, FaultKind, PeerPlan, Scenario, Span, World};
+use quorate_core::{Bootstrap, GroupEvent};
+use quorate_sim::{Action, DurationRange, FaultKind, PeerPlan, Scenario, World};
 
 use crate::cluster::{Load, events, restores, settle, sound, wait, world, write, write_at_last};
 
-const FOUNDERS: [Form; 3] = [Form::Expect(3); 3];
+const FOUNDERS: [Bootstrap; 3] = [Bootstrap::Expect(3); 3];
 
 /// Three founders and `late` joiners that start only when told to; a short reserve, and ranges of
 /// `batch` items.
@@ -15,12 +15,12 @@ fn late_joiners(seed: u64, late: usize, batch: u64) -> World {
     world(seed, &FOUNDERS, |scenario| {
         scenario.profile.reserve_entries = 64;
         scenario.profile.batch_items = batch;
-        scenario.network.delay = Span::micros(2_000, 5_000);
+        scenario.network.delay = DurationRange::micros(2_000, 5_000);
         scenario.profile.voters = 3;
         for _ in 0..late {
             scenario.peers.push(PeerPlan {
                 start: Duration::from_secs(1_000_000),
-                ..PeerPlan::calm(Form::Join)
+                ..PeerPlan::calm(Bootstrap::Join)
             });
         }
     })
@@ -126,7 +126,7 @@ fn a_state_of_any_size_arrives_in_parts_of_any_size_whether_or_not_writes_go_on(
                     let asked = world.ask(0, action, Duration::from_secs(4));
                     let asked = asked.expect("it runs");
                     wait(&mut world, 10, "removal", |world| {
-                        world.told(asked).is_some()
+                        world.client_result(asked).is_some()
                     });
                 }
                 world.start(3);
@@ -282,7 +282,7 @@ fn who_starts_again_is_not_level_before_it_has_what_was_committed_meanwhile() {
                 entries: Some(50),
                 ..Default::default()
             });
-            scenario.network.delay = Span::micros(2_000, 5_000);
+            scenario.network.delay = DurationRange::micros(2_000, 5_000);
             scenario.peers[2].load_delay = Duration::from_millis(seed * 10);
         });
         fill(&mut world);
@@ -294,7 +294,7 @@ fn who_starts_again_is_not_level_before_it_has_what_was_committed_meanwhile() {
         world.start(2);
         wait(&mut world, 20, "level log", |world| {
             let view = world.view(2);
-            view.is_some_and(|view| view.leader.is_some() && view.is_level())
+            view.is_some_and(|view| view.leader.is_some() && view.is_log_caught_up())
         });
         assert!(world.view(2).unwrap().commit >= committed, "seed {seed}");
     }
@@ -306,10 +306,10 @@ fn crowd(seed: u64, (keys, size): (u32, u32)) -> World {
         scenario.profile.reserve_entries = 8;
         scenario.profile.batch_items = 20;
         scenario.profile.voters = 3;
-        scenario.network.delay = Span::micros(2_000, 5_000);
+        scenario.network.delay = DurationRange::micros(2_000, 5_000);
         scenario.peers.extend((0..10).map(|_| PeerPlan {
             start: Duration::from_secs(1_000_000),
-            ..PeerPlan::calm(Form::Join)
+            ..PeerPlan::calm(Bootstrap::Join)
         }));
     });
     wait(&mut world, 10, "leader", |world| world.leader().is_some());
@@ -323,7 +323,7 @@ fn ten_joiners_cost_the_members_far_less_than_ten_states() {
     for (seed, (keys, size)) in [(1, (6_000, 100)), (2, (6_000, 100)), (3, (300, 40_000))] {
         let mut world = crowd(seed, (keys, size));
         wait(&mut world, 20, "restored joiners", |world| {
-            (3..13).all(|peer| world.view(peer).is_some_and(|view| view.is_level()))
+            (3..13).all(|peer| world.view(peer).is_some_and(|view| view.is_log_caught_up()))
         });
         let members = [0, 1, 2].map(|peer| world.member(peer).unwrap().peer);
         let of_members = |event: &GroupEvent| match event {
@@ -358,7 +358,7 @@ fn joiners_that_lie_hang_or_die_hold_up_no_other() {
         world.inject(FaultKind::Pause { peer: 11, lasts });
         assert!(world.kill(12));
         wait(&mut world, 2, "restored joiners", |world| {
-            (3..11).all(|peer| world.view(peer).is_some_and(|view| view.is_level()))
+            (3..11).all(|peer| world.view(peer).is_some_and(|view| view.is_log_caught_up()))
         });
     }
 }
@@ -371,7 +371,7 @@ fn a_snapshot_that_pins_too_much_goes_before_its_time() {
             scenario.profile.pinned_bytes = most;
             scenario.peers.push(PeerPlan {
                 start: Duration::from_secs(1_000_000),
-                ..PeerPlan::calm(Form::Join)
+                ..PeerPlan::calm(Bootstrap::Join)
             });
         });
         fill(&mut world);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, Reply};
-use quorate_sim::{Action, FaultKind, Scenario, Span, Storage, Told, World};
+use quorate_core::{Bootstrap, Reply};
+use quorate_sim::{Action, ClientResult, DurationRange, FaultKind, Scenario, Storage, World};
 
 use crate::cluster::{Load, settle, sound, wait, world, write, write_at_last};
 
@@ -11,11 +11,11 @@ const PATIENCE: Duration = Duration::from_secs(4);
 
 /// Founders, and joiners that come once the founders are settled.
 fn growing(seed: u64, founders: usize, joiners: usize, change: impl Fn(&mut Scenario)) -> World {
-    let mut forms = vec![Form::Expect(founders); founders];
+    let mut forms = vec![Bootstrap::Expect(founders); founders];
     if founders == 1 {
-        forms = vec![Form::Alone];
+        forms = vec![Bootstrap::Alone];
     }
-    forms.extend(vec![Form::Join; joiners]);
+    forms.extend(vec![Bootstrap::Join; joiners]);
     world(seed, &forms, |scenario| {
         for peer in &mut scenario.peers[founders..] {
             peer.start = Duration::from_secs(3);
@@ -194,10 +194,10 @@ fn new_voters_that_vanish_before_the_change_is_through_stop_the_group_until_they
             )
             .expect("it runs");
         wait(&mut world, 3, "answer", |world| {
-            world.told(number).is_some()
+            world.client_result(number).is_some()
         });
         // Unless the joint configuration was replicated before, nothing is decided meanwhile.
-        let decided = matches!(world.told(number), Some(Told::Written(_)));
+        let decided = matches!(world.client_result(number), Some(ClientResult::Written(_)));
         assert!(!decided, "one of three decided alone");
         assert!(marked(&world, "raft.leader_without_quorum"));
         world.mend(&ways);
@@ -295,7 +295,7 @@ fn readers_stay_learners_and_the_leader_knows_why() {
         .iter()
         .filter_map(|one| one.followed.and_then(|it| it.learner))
         .collect();
-    assert_eq!(why, [quorate_core::WhyLearner::Reader; 2]);
+    assert_eq!(why, [quorate_core::LearnerReason::Reader; 2]);
     world.run_for(Duration::from_secs(5));
     write(&mut world, 2, 0..10, 40);
     assert_eq!(sizes(&world), [1]);
@@ -345,13 +345,13 @@ fn the_lead_is_handed_over_in_the_middle_of_a_change() {
 fn a_target_that_lags_gets_the_lead_once_it_has_the_log() {
     let mut lagged = 0;
     for seed in 0..6 {
-        let mut world = world(seed, &[Form::Expect(3); 3], |_| {});
+        let mut world = world(seed, &[Bootstrap::Expect(3); 3], |_| {});
         settle(&mut world);
         let leader = world.leader().expect("a settled group has one");
         let target = (leader + 1) % 3;
         world.inject(FaultKind::SlowDisk {
             peer: target,
-            delay: Span::micros(15_000, 40_000),
+            delay: DurationRange::micros(15_000, 40_000),
             lasts: Duration::from_secs(20),
         });
         let mut load = Load::new(&[0, 1, 2]);

@@ -4,7 +4,7 @@ mod space;
 
 use std::time::Duration;
 
-use quorate_core::{CheckpointPolicy, Form};
+use quorate_core::{Bootstrap, CheckpointPolicy};
 use quorate_sim::{FaultKind, Storage, World};
 
 use crate::cluster::{Load, settle, wait, world, write, write_at_last};
@@ -14,7 +14,7 @@ const AWAY: Duration = Duration::from_millis(200);
 /// Three voters with data directories that keep their states every 50 entries, and hardly more log
 /// than that.
 fn three(seed: u64) -> World {
-    let mut world = world(seed, &[Form::Expect(3); 3], |scenario| {
+    let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.storage = Storage::Disk;
         scenario.profile.keep_log = true;
         scenario.profile.reserve_entries = 8;

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, Role};
-use quorate_sim::{Action, FaultKind, Told, World};
+use quorate_core::{Bootstrap, Role};
+use quorate_sim::{Action, ClientResult, FaultKind, World};
 
 use crate::cluster::{restores, settle, sound, wait, world};
 
@@ -39,9 +39,14 @@ impl Writers {
         wait(world, 30, "answers", |world| {
             self.asked
                 .iter()
-                .all(|number| world.told(*number).is_some())
+                .all(|number| world.client_result(*number).is_some())
         });
-        let told = |number: &&usize| matches!(world.told(**number), Some(Told::Written(_)));
+        let told = |number: &&usize| {
+            matches!(
+                world.client_result(**number),
+                Some(ClientResult::Written(_))
+            )
+        };
         self.asked.iter().filter(told).count()
     }
 }
@@ -52,7 +57,7 @@ fn mark(world: &World, name: &str) -> u64 {
 
 #[test]
 fn every_write_gets_through_while_leaders_die() {
-    let mut world = world(1, &[Form::Expect(5); 5], |_| {});
+    let mut world = world(1, &[Bootstrap::Expect(5); 5], |_| {});
     settle(&mut world);
     let mut writers = Writers { asked: Vec::new() };
     for _ in 0..6 {
@@ -70,7 +75,7 @@ fn every_write_gets_through_while_leaders_die() {
 
 #[test]
 fn every_write_gets_through_while_leaders_are_cut_off() {
-    let mut world = world(2, &[Form::Expect(3); 3], |_| {});
+    let mut world = world(2, &[Bootstrap::Expect(3); 3], |_| {});
     settle(&mut world);
     let mut writers = Writers { asked: Vec::new() };
     for _ in 0..6 {
@@ -92,7 +97,7 @@ fn a_peer_that_restored_knows_what_was_applied() {
     let (mut asked, mut restored) = (0, 0);
     for seed in 0..8 {
         // A peer that is cut off falls behind the log, with clients of its own in doubt.
-        let mut world = world(seed, &[Form::Expect(3); 3], |scenario| {
+        let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
             scenario.profile.reserve_entries = 32;
             scenario.profile.replace_after = Duration::from_secs(60);
         });
@@ -128,7 +133,7 @@ fn a_peer_that_restored_knows_what_was_applied() {
 
 #[test]
 fn an_idle_client_expires_everywhere_at_one_entry_and_registers_anew() {
-    let mut world = world(4, &[Form::Expect(3); 3], |scenario| {
+    let mut world = world(4, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.client_limits.idle_entries = 100;
         scenario.client_limits.idle_time = 500;
         scenario.client_limits.step = 50;
@@ -137,7 +142,7 @@ fn an_idle_client_expires_everywhere_at_one_entry_and_registers_anew() {
     let idle = 9;
     let insert = |key| Action::Insert { key, size: 16 };
     let first = world.ask_named(0, idle, insert(1), PATIENCE);
-    let told = |world: &World, number: Option<usize>| world.told(number?);
+    let told = |world: &World, number: Option<usize>| world.client_result(number?);
     wait(&mut world, 5, "answer", |world| {
         told(world, first).is_some()
     });
@@ -145,10 +150,10 @@ fn an_idle_client_expires_everywhere_at_one_entry_and_registers_anew() {
     writers.for_a_while(&mut world, 3_000);
     let late = world.ask_named(1, idle, insert(1), PATIENCE);
     wait(&mut world, 5, "answer", |world| told(world, late).is_some());
-    assert_eq!(told(&world, late), Some(Told::Forgotten));
+    assert_eq!(told(&world, late), Some(ClientResult::Forgotten));
     let anew = world.ask_named(2, idle, insert(1), PATIENCE);
     wait(&mut world, 5, "answer", |world| told(world, anew).is_some());
-    assert!(matches!(told(&world, anew), Some(Told::Written(_))));
+    assert!(matches!(told(&world, anew), Some(ClientResult::Written(_))));
     let written = writers.written(&mut world);
     assert_eq!(written, writers.asked.len(), "those in use do not expire");
     settle(&mut world);
@@ -156,7 +161,7 @@ fn an_idle_client_expires_everywhere_at_one_entry_and_registers_anew() {
 
 #[test]
 fn clocks_a_day_apart_expire_nobody() {
-    let mut world = world(5, &[Form::Expect(3); 3], |scenario| {
+    let mut world = world(5, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.client_limits.idle_entries = 50;
         for (peer, plan) in scenario.peers.iter_mut().enumerate() {
             plan.skew = (peer as i64 - 1) * 24 * 3_600 * 1_000;
@@ -177,7 +182,9 @@ fn clocks_a_day_apart_expire_nobody() {
     let late = world.ask_named(1, idle, insert(1), PATIENCE);
     wait(&mut world, 5, "answers", |world| {
         [first, late].iter().all(|number| {
-            number.is_some_and(|number| matches!(world.told(number), Some(Told::Written(_))))
+            number.is_some_and(|number| {
+                matches!(world.client_result(number), Some(ClientResult::Written(_)))
+            })
         })
     });
     settle(&mut world);
@@ -186,14 +193,14 @@ fn clocks_a_day_apart_expire_nobody() {
 
 #[test]
 fn frames_that_come_twice_or_late_change_nothing() {
-    let mut world = world(6, &[Form::Expect(3); 3], |_| {});
+    let mut world = world(6, &[Bootstrap::Expect(3); 3], |_| {});
     settle(&mut world);
     world.inject(FaultKind::Storm {
-        weather: quorate_sim::Weather {
+        weather: quorate_sim::PacketFaults {
             loss: 20_000,
             duplication: 100_000,
             reordering: 100_000,
-            lateness: quorate_sim::Span::micros(100, 200_000),
+            lateness: quorate_sim::DurationRange::micros(100, 200_000),
         },
         lasts: Duration::from_secs(10),
     });

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use quorate_core::{Event, Form, GroupEvent};
-use quorate_sim::{Action, Keep, Scenario, Storage, Told, World};
+use quorate_core::{Bootstrap, Event, GroupEvent};
+use quorate_sim::{Action, ClientResult, Keep, Scenario, Storage, World};
 
 /// How long a client waits.
 const PATIENCE: Duration = Duration::from_secs(4);
 
 /// Makes the world of a calm scenario that `change` may change; keeps all events.
-pub(crate) fn world(seed: u64, forms: &[Form], change: impl FnOnce(&mut Scenario)) -> World {
+pub(crate) fn world(seed: u64, forms: &[Bootstrap], change: impl FnOnce(&mut Scenario)) -> World {
     let mut scenario = Scenario::calm(seed, Storage::Memory, forms);
     change(&mut scenario);
     let mut world = World::new(scenario, Keep::LastEvents(40));
@@ -61,7 +61,7 @@ pub(crate) fn write(world: &mut World, peer: usize, keys: std::ops::Range<u32>, 
     wait(world, 10, "acknowledged writes", |world| {
         asked
             .iter()
-            .all(|number| matches!(world.told(*number), Some(Told::Written(_))))
+            .all(|number| matches!(world.client_result(*number), Some(ClientResult::Written(_))))
     });
 }
 
@@ -72,8 +72,10 @@ pub(crate) fn write_at_last(world: &mut World, peer: usize, key: u32) {
         let number = world
             .ask(peer, Action::Insert { key, size: 32 }, PATIENCE)
             .expect("the peer runs");
-        wait(world, 10, "answer", |world| world.told(number).is_some());
-        if matches!(world.told(number), Some(Told::Written(_))) {
+        wait(world, 10, "answer", |world| {
+            world.client_result(number).is_some()
+        });
+        if matches!(world.client_result(number), Some(ClientResult::Written(_))) {
             return;
         }
     }
@@ -129,7 +131,12 @@ impl Load {
     pub(crate) fn written(&self, world: &World) -> usize {
         self.asked
             .iter()
-            .filter(|number| matches!(world.told(**number), Some(Told::Written(_))))
+            .filter(|number| {
+                matches!(
+                    world.client_result(**number),
+                    Some(ClientResult::Written(_))
+                )
+            })
             .count()
     }
 }
@@ -141,7 +148,7 @@ pub(crate) fn events<T>(
     pick: impl Fn(&GroupEvent) -> Option<T>,
 ) -> Vec<T> {
     world
-        .heard()
+        .observed_events()
         .iter()
         .filter(|heard| heard.peer == peer)
         .filter_map(|heard| match &heard.event {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, Role};
+use quorate_core::{Bootstrap, Role};
 use quorate_sim::{FaultKind, Keep, Scenario, Storage, World};
 
 /// Five peers with disks, which have formed a group.
 fn cluster(seed: u64) -> World {
-    let forms = [Form::Expect(5); 5];
+    let forms = [Bootstrap::Expect(5); 5];
     let mut world = World::new(
         Scenario::calm(seed, Storage::Disk, &forms),
         Keep::LastEvents(2_000),

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_core::Form;
-use quorate_sim::{Action, FaultKind, Span, Storage, Told, World};
+use quorate_core::Bootstrap;
+use quorate_sim::{Action, ClientResult, DurationRange, FaultKind, Storage, World};
 
 use crate::cluster::{Load, settle, sound, wait, world, write, write_at_last};
 
@@ -16,7 +16,7 @@ fn three(seed: u64) -> World {
 
 /// The same, with files of the log of so many bytes.
 fn three_with(seed: u64, segment_bytes: u64) -> World {
-    let mut world = world(seed, &[Form::Expect(3); 3], |scenario| {
+    let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.storage = Storage::Disk;
         scenario.profile.keep_log = true;
         for peer in &mut scenario.peers {
@@ -150,8 +150,13 @@ fn a_leader_without_space_steps_down_serves_reads_and_leads_no_more_until_there_
     let patience = Duration::from_secs(2);
     let read = world.ask(at, local_read(3), patience);
     let read = read.expect("the peer runs");
-    wait(&mut world, 3, "read", |world| world.told(read).is_some());
-    assert!(matches!(world.told(read), Some(Told::Read(_))));
+    wait(&mut world, 3, "read", |world| {
+        world.client_result(read).is_some()
+    });
+    assert!(matches!(
+        world.client_result(read),
+        Some(ClientResult::Read(_))
+    ));
     let full = |world: &World| world.view(at).is_some_and(|view| view.lacks_space());
     assert!(full(&world), "there is no space yet");
     load.until(&mut world, 10, "space", |world| !full(world));
@@ -205,7 +210,7 @@ fn a_leader_whose_syncs_outlast_an_election_timeout_hands_over() {
         let at = leader(&world);
         world.inject(FaultKind::SlowDisk {
             peer: at,
-            delay: Span::micros(low, high),
+            delay: DurationRange::micros(low, high),
             lasts: Duration::from_secs(5),
         });
         let mut load = Load::new(&[0, 1, 2]);
@@ -224,7 +229,7 @@ fn a_slow_leader_that_cannot_hand_over_at_once_does_so_as_soon_as_it_can() {
         let (at, away) = (leader(&world), follower(&world));
         world.inject(FaultKind::SlowDisk {
             peer: at,
-            delay: Span::micros(900_000, 1_100_000),
+            delay: DurationRange::micros(900_000, 1_100_000),
             lasts: Duration::from_secs(10),
         });
         write(&mut world, at, 0..1, 100);
@@ -247,7 +252,7 @@ fn disks_that_are_all_slower_than_an_election_timeout_still_elect_a_leader() {
         for peer in 0..3 {
             world.inject(FaultKind::SlowDisk {
                 peer,
-                delay: Span::micros(200_000, 300_000),
+                delay: DurationRange::micros(200_000, 300_000),
                 lasts: Duration::from_secs(60),
             });
         }
@@ -394,13 +399,13 @@ fn nobody_leaves_while_another_one_s_log_is_lost() {
 
 #[test]
 fn a_write_that_hangs_for_longer_than_its_fault_lasts_is_waited_for() {
-    let mut world = world(1, &[Form::Expect(3); 3], |scenario| {
+    let mut world = world(1, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.storage = Storage::Disk;
         scenario.profile.keep_log = true;
         scenario.safety = Duration::from_secs(3);
         let kind = FaultKind::SlowDisk {
             peer: 1,
-            delay: Span::micros(100_000_000, 100_000_000),
+            delay: DurationRange::micros(100_000_000, 100_000_000),
             lasts: Duration::from_secs(2),
         };
         let at = Duration::from_millis(10);

@@ -3,26 +3,28 @@
 
 use std::time::Duration;
 
-use quorate_core::{CheckpointPolicy, Doubt, Form, GroupEvent, PeerId, Purpose, Random};
-use quorate_sim::{Action, FaultKind, PeerPlan, Scenario, Storage, Told, World};
+use quorate_core::{
+    Bootstrap, CheckpointPolicy, DivergenceState, GroupEvent, PeerId, Purpose, Random,
+};
+use quorate_sim::{Action, ClientResult, FaultKind, PeerPlan, Scenario, Storage, World};
 
 use crate::cluster::{Load, events, restores, settle, sound, wait, world, write, write_at_last};
 
 /// Three voters and a learner with more than their logs keep; peer 4 comes when it is started.
 fn group(seed: u64, change: impl FnOnce(&mut Scenario)) -> (World, usize) {
-    let three = Form::Expect(3);
-    let mut world = world(seed, &[three, three, three, Form::Join], |scenario| {
+    let three = Bootstrap::Expect(3);
+    let mut world = world(seed, &[three, three, three, Bootstrap::Join], |scenario| {
         scenario.profile.reserve_entries = 32;
         scenario.profile.voters = 3;
         scenario.profile.replace_after = Duration::from_secs(600);
         scenario.peers.push(PeerPlan {
             start: Duration::from_secs(1_000_000),
-            ..PeerPlan::calm(Form::Join)
+            ..PeerPlan::calm(Bootstrap::Join)
         });
         change(scenario);
     });
     wait(&mut world, 10, "four members", |world| {
-        (0..4).all(|peer| world.view(peer).is_some_and(|view| view.is_level()))
+        (0..4).all(|peer| world.view(peer).is_some_and(|view| view.is_log_caught_up()))
     });
     write(&mut world, 0, 0..1_000, 100);
     let leader = world.leader().expect("it has written");
@@ -49,12 +51,12 @@ fn diverge(world: &mut World, peers: &[usize]) {
     world.start(4);
 }
 
-fn doubt(world: &World, peer: usize) -> Option<Doubt> {
-    Some(world.view(peer)?.doubt()?.0)
+fn doubt(world: &World, peer: usize) -> Option<DivergenceState> {
+    Some(world.view(peer)?.divergence()?.0)
 }
 
 fn all_dispute(world: &mut World, peers: &[usize]) {
-    let disputes = |world: &World, peer| doubt(world, peer) == Some(Doubt::Disputed);
+    let disputes = |world: &World, peer| doubt(world, peer) == Some(DivergenceState::Disputed);
     wait(world, 10, "dispute", |world| {
         peers.iter().all(|peer| disputes(world, *peer))
     });
@@ -72,7 +74,7 @@ fn whoever_differs_from_most_voters_fetches_the_difference_and_nobody_else_does(
         let member = world.member(odd).unwrap();
         diverge(&mut world, &[odd]);
         wait(&mut world, 10, "finding", |world| {
-            doubt(world, odd) == Some(Doubt::Outvoted)
+            doubt(world, odd) == Some(DivergenceState::Outvoted)
         });
         assert_ne!(world.leader(), Some(odd));
         Load::new(&[0, 1, 2]).until(&mut world, 10, "restore", |world| restores(world, odd) > 0);
@@ -105,7 +107,7 @@ fn a_start_from_a_checkpoint_of_the_wrong_state_does_not_make_it_the_right_one()
         let odd = (leader + seed as usize) % 3;
         diverge(&mut world, &[odd]);
         wait(&mut world, 10, "finding", |world| {
-            doubt(world, odd) == Some(Doubt::Outvoted)
+            doubt(world, odd) == Some(DivergenceState::Outvoted)
         });
         assert!(world.crash(odd, Duration::from_millis(300)));
         wait(&mut world, 10, "restore", |world| restores(world, odd) > 0);
@@ -130,7 +132,10 @@ fn without_a_majority_nobody_applies_until_the_missing_voter_has_spoken() {
         world.run_for(Duration::from_secs(20));
         sound(&world);
         assert_eq!(applied(&world), before);
-        assert!(!matches!(world.told(asked), Some(Told::Written(_))));
+        assert!(!matches!(
+            world.client_result(asked),
+            Some(ClientResult::Written(_))
+        ));
         assert_eq!(restores(&world, 4), 0, "one of the two was believed");
         world.mend(&ways);
         wait(&mut world, 20, "restores", |world| {
@@ -155,7 +160,7 @@ fn of_three_states_the_one_stays_that_an_operator_leaves() {
         world.run_for(Duration::from_secs(5));
         all_dispute(&mut world, &[0, 1, 2, 3]);
         for peer in wrong {
-            assert_eq!(doubt(&world, right), Some(Doubt::Disputed));
+            assert_eq!(doubt(&world, right), Some(DivergenceState::Disputed));
             let asked = world.leave(peer, false, Duration::from_secs(20)).unwrap();
             wait(&mut world, 30, "leave", |world| {
                 world.granted(asked).is_some()
@@ -188,7 +193,7 @@ fn an_old_dispute_stops_nobody_who_was_borne_out_since() {
         wait(&mut world, 30, "restore", |it| restores(it, 4) > round);
         assert!(world.crash(4, Duration::from_secs(4)));
     }
-    assert_eq!(doubt(&world, odd), Some(Doubt::Disputed));
+    assert_eq!(doubt(&world, odd), Some(DivergenceState::Disputed));
     world.mend(&ways);
     wait(&mut world, 20, "restore", |world| {
         assert_eq!([doubt(world, leader), doubt(world, other)], [None; 2]);
@@ -213,7 +218,7 @@ fn who_knows_the_majority_by_hearsay_lets_another_lead_and_restores_after_a_reco
         world.transfer(leader, Some(odd), Duration::from_millis(100));
         world.run_for(Duration::from_secs(3));
         write(&mut world, leader, 0..1, 100);
-        assert_eq!(doubt(&world, odd), Some(Doubt::Disputed));
+        assert_eq!(doubt(&world, odd), Some(DivergenceState::Disputed));
         wait(&mut world, 40, "restore", |world| restores(world, odd) > 0);
         write_at_last(&mut world, odd, 1);
         sound(&world);

@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, GroupEvent};
+use quorate_core::{Bootstrap, GroupEvent};
 use quorate_sim::World;
 
 use crate::cluster::{events, settle, sound, wait, world, write};
 
-const LOCKED: Form = Form::Auto { locked: true };
+const LOCKED: Bootstrap = Bootstrap::Auto { locked: true };
 
 /// When peers are started, in milliseconds: at once, a little later, within the time in which a
 /// founder looks around, and after it.
 const STARTS: [u64; 4] = [0, 3, 300, 800];
 
 /// Makes a world of these forms, started at these times.
-fn started(seed: u64, forms: &[Form], starts: &[u64]) -> World {
+fn started(seed: u64, forms: &[Bootstrap], starts: &[u64]) -> World {
     world(seed, forms, |scenario| {
         for (peer, start) in scenario.peers.iter_mut().zip(starts) {
             peer.start = Duration::from_millis(*start);
@@ -59,7 +59,7 @@ fn with_a_lock_one_group_forms_in_every_order_of_starts() {
 
 #[test]
 fn without_a_lock_the_lowest_in_sight_founds() {
-    let forms = [Form::Auto { locked: false }; 3];
+    let forms = [Bootstrap::Auto { locked: false }; 3];
     for (number, starts) in (0..).zip(all_starts(3)) {
         let mut world = started(number, &forms, &starts);
         settle(&mut world);
@@ -116,7 +116,7 @@ fn holders_that_die_one_after_the_other_do_not_found_twice() {
 #[test]
 fn a_holder_joins_founders_that_expect_each_other() {
     for (number, starts) in (0..).zip(all_starts(3)) {
-        let forms = [Form::Expect(2), LOCKED, Form::Expect(2)];
+        let forms = [Bootstrap::Expect(2), LOCKED, Bootstrap::Expect(2)];
         // Whoever is alone for longer than it looks around founds: start it within that time.
         if starts[1] + 300 < starts[0].max(starts[2]) {
             continue;
@@ -131,7 +131,7 @@ fn a_holder_joins_founders_that_expect_each_other() {
 
 #[test]
 fn founders_that_come_after_a_holder_has_founded_join_it() {
-    let forms = [LOCKED, Form::Expect(2), Form::Expect(2)];
+    let forms = [LOCKED, Bootstrap::Expect(2), Bootstrap::Expect(2)];
     let mut world = started(3, &forms, &[0, 2_000, 2_300]);
     settle(&mut world);
     one_genesis(&world);

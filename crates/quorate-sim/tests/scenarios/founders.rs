@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_core::Form;
+use quorate_core::Bootstrap;
 use quorate_sim::{FaultKind, Storage, World};
 
 use crate::cluster::{settle, sound, wait, world, write_at_last};
@@ -10,7 +10,7 @@ use crate::cluster::{settle, sound, wait, world, write_at_last};
 const BOTH: [Storage; 2] = [Storage::Memory, Storage::Disk];
 
 /// Founders of a group of three, all started at once, and joiners.
-fn founders(seed: u64, storage: Storage, forms: &[Form], apart: bool) -> World {
+fn founders(seed: u64, storage: Storage, forms: &[Bootstrap], apart: bool) -> World {
     world(seed, forms, |scenario| {
         scenario.storage = storage;
         scenario.profile.keep_log = storage == Storage::Disk;
@@ -18,14 +18,14 @@ fn founders(seed: u64, storage: Storage, forms: &[Form], apart: bool) -> World {
     })
 }
 
-const THREE: [Form; 3] = [Form::Expect(3); 3];
+const THREE: [Bootstrap; 3] = [Bootstrap::Expect(3); 3];
 
-const TWO_OF_FIVE: [Form; 5] = [
-    Form::Expect(2),
-    Form::Expect(2),
-    Form::Join,
-    Form::Join,
-    Form::Join,
+const TWO_OF_FIVE: [Bootstrap; 5] = [
+    Bootstrap::Expect(2),
+    Bootstrap::Expect(2),
+    Bootstrap::Join,
+    Bootstrap::Join,
+    Bootstrap::Join,
 ];
 
 fn millis(millis: u64) -> Duration {
@@ -119,7 +119,7 @@ fn proposers_that_see_different_peers_end_in_one_group() {
     let mut marks: BTreeMap<&str, u64> = BTreeMap::new();
     for storage in BOTH {
         for number in 0..60_u64 {
-            let forms = [Form::Expect(3); 5];
+            let forms = [Bootstrap::Expect(3); 5];
             let mut world = founders(number, storage, &forms, true);
             // Some pairs do not see each other for a while.
             let pairs = (0..5).flat_map(|one| (one + 1..5).map(move |two| (one, two)));
@@ -147,7 +147,11 @@ fn proposers_that_see_different_peers_end_in_one_group() {
 
 #[test]
 fn a_stored_genesis_overrides_the_form() {
-    for again in [Form::Alone, Form::Expect(3), Form::Auto { locked: false }] {
+    for again in [
+        Bootstrap::Alone,
+        Bootstrap::Expect(3),
+        Bootstrap::Auto { locked: false },
+    ] {
         let mut world = world(3, &THREE, |scenario| {
             scenario.storage = Storage::Disk;
             scenario.profile.keep_log = true;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, GroupEvent, Reply, Role};
-use quorate_sim::{Action, FaultKind, Told, World};
+use quorate_core::{Bootstrap, GroupEvent, Reply, Role};
+use quorate_sim::{Action, ClientResult, FaultKind, World};
 
 use crate::cluster::{Load, events, settle, sound, wait, world, write, write_at_last};
 
@@ -40,7 +40,7 @@ fn voters(world: &World) -> usize {
 #[test]
 fn the_leader_leaves_under_load_and_no_acknowledged_write_is_lost() {
     for seed in 0..6 {
-        let mut world = world(seed, &[Form::Expect(3); 3], |_| {});
+        let mut world = world(seed, &[Bootstrap::Expect(3); 3], |_| {});
         settle(&mut world);
         let leader = world.leader().expect("a settled group has one");
         let others: Vec<usize> = (0..3).filter(|peer| *peer != leader).collect();
@@ -72,8 +72,8 @@ fn the_leader_leaves_under_load_and_no_acknowledged_write_is_lost() {
 
 #[test]
 fn a_leaver_s_seat_goes_to_a_learner_that_is_ready() {
-    let mut world = world(4, &[Form::Expect(3); 4], |scenario| {
-        scenario.peers[3].form = Form::Join;
+    let mut world = world(4, &[Bootstrap::Expect(3); 4], |scenario| {
+        scenario.peers[3].form = Bootstrap::Join;
         scenario.profile.voters = 3;
     });
     settle(&mut world);
@@ -93,7 +93,7 @@ fn a_leaver_s_seat_goes_to_a_learner_that_is_ready() {
 #[test]
 fn three_peers_shrink_to_one_by_leaving_and_grow_again() {
     for seed in 0..6 {
-        let mut world = world(seed, &[Form::Expect(3); 3], |_| {});
+        let mut world = world(seed, &[Bootstrap::Expect(3); 3], |_| {});
         settle(&mut world);
         write(&mut world, 0, 0..50, 40);
         let first = seed as usize % 3;
@@ -129,7 +129,7 @@ fn three_peers_shrink_to_one_by_leaving_and_grow_again() {
 #[test]
 fn the_only_voter_gives_its_seat_to_a_learner_and_goes() {
     for seed in 0..6 {
-        let mut world = world(seed, &[Form::Alone, Form::Join], |_| {});
+        let mut world = world(seed, &[Bootstrap::Alone, Bootstrap::Join], |_| {});
         settle(&mut world);
         assert_eq!(voters(&world), 1);
         write(&mut world, 1, 0..50, 40);
@@ -145,9 +145,13 @@ fn the_only_voter_gives_its_seat_to_a_learner_and_goes() {
 fn an_only_voter_that_let_itself_go_is_elected_once_more_to_commit_that() {
     let mut elected = 0;
     for seed in 0..6 {
-        let mut world = world(seed, &[Form::Alone, Form::Join, Form::Join], |scenario| {
-            scenario.profile.voters = 1;
-        });
+        let mut world = world(
+            seed,
+            &[Bootstrap::Alone, Bootstrap::Join, Bootstrap::Join],
+            |scenario| {
+                scenario.profile.voters = 1;
+            },
+        );
         settle(&mut world);
         write(&mut world, 2, 0..20, 40);
         world.leave(0, false, PATIENCE).expect("it runs");
@@ -188,7 +192,7 @@ fn an_only_voter_that_let_itself_go_is_elected_once_more_to_commit_that() {
 
 #[test]
 fn the_last_voter_dissolves_the_group_only_when_told_to() {
-    let mut world = world(1, &[Form::Alone], |_| {});
+    let mut world = world(1, &[Bootstrap::Alone], |_| {});
     settle(&mut world);
     let refused = world.leave(0, false, PATIENCE).expect("it runs");
     wait(&mut world, 1, "answer", |world| {
@@ -209,7 +213,7 @@ fn the_last_voter_dissolves_the_group_only_when_told_to() {
 #[test]
 fn two_that_leave_at_once_do_not_pass_the_lead_to_and_fro() {
     for seed in 0..40 {
-        let mut world = world(seed, &[Form::Expect(2); 2], |_| {});
+        let mut world = world(seed, &[Bootstrap::Expect(2); 2], |_| {});
         settle(&mut world);
         let wishes: Vec<u64> = (0..2)
             .filter_map(|peer| world.leave(peer, false, PATIENCE))
@@ -232,7 +236,7 @@ fn two_that_leave_at_once_do_not_pass_the_lead_to_and_fro() {
 #[test]
 fn reads_that_began_before_a_voter_left_are_answered() {
     for seed in 0..10 {
-        let mut world = world(seed, &[Form::Expect(2); 2], |_| {});
+        let mut world = world(seed, &[Bootstrap::Expect(2); 2], |_| {});
         settle(&mut world);
         let leader = world.leader().expect("a settled group has one");
         let wish = world.leave(1 - leader, false, PATIENCE).expect("it runs");
@@ -247,7 +251,8 @@ fn reads_that_began_before_a_voter_left_are_answered() {
         }
         assert!(asked.len() > 100, "{} reads", asked.len());
         world.run_for(Duration::from_millis(5));
-        let answered = |number: &usize| matches!(world.told(*number), Some(Told::Read(_)));
+        let answered =
+            |number: &usize| matches!(world.client_result(*number), Some(ClientResult::Read(_)));
         assert!(asked.iter().all(answered), "seed {seed}");
     }
 }
@@ -256,7 +261,7 @@ fn reads_that_began_before_a_voter_left_are_answered() {
 fn a_leave_survives_the_death_of_its_leader_at_every_step() {
     let mut done = 0;
     for step in 0..70 {
-        let mut world = world(step % 5, &[Form::Expect(5); 5], |_| {});
+        let mut world = world(step % 5, &[Bootstrap::Expect(5); 5], |_| {});
         settle(&mut world);
         let leader = world.leader().expect("a settled group has one");
         let leaver = (leader + 1 + step as usize % 4) % 5;
@@ -280,7 +285,7 @@ fn a_leave_survives_the_death_of_its_leader_at_every_step() {
 #[test]
 fn a_leader_that_leaves_may_die_at_every_step() {
     for step in 0..60 {
-        let mut world = world(step % 5, &[Form::Expect(5); 5], |_| {});
+        let mut world = world(step % 5, &[Bootstrap::Expect(5); 5], |_| {});
         settle(&mut world);
         let leader = world.leader().expect("a settled group has one");
         world.leave(leader, false, PATIENCE).expect("it runs");
@@ -300,14 +305,14 @@ fn a_leader_that_leaves_may_die_at_every_step() {
 fn a_leave_gets_through_bad_weather() {
     let mut done = 0;
     for seed in 0..12 {
-        let mut world = world(seed, &[Form::Expect(5); 5], |_| {});
+        let mut world = world(seed, &[Bootstrap::Expect(5); 5], |_| {});
         settle(&mut world);
         world.inject(FaultKind::Storm {
-            weather: quorate_sim::Weather {
+            weather: quorate_sim::PacketFaults {
                 loss: 200_000,
                 duplication: 200_000,
                 reordering: 200_000,
-                lateness: quorate_sim::Span::micros(1_000, 300_000),
+                lateness: quorate_sim::DurationRange::micros(1_000, 300_000),
             },
             lasts: Duration::from_secs(8),
         });
@@ -326,7 +331,7 @@ fn a_leave_gets_through_bad_weather() {
 
 #[test]
 fn a_leave_without_a_quorum_is_unavailable_and_leaves_the_group_as_it_was() {
-    let mut world = world(3, &[Form::Expect(3); 3], |_| {});
+    let mut world = world(3, &[Bootstrap::Expect(3); 3], |_| {});
     settle(&mut world);
     let leader = world.leader().expect("a settled group has one");
     let ways = world.ways_of(leader);
@@ -344,7 +349,7 @@ fn a_leave_without_a_quorum_is_unavailable_and_leaves_the_group_as_it_was() {
 
 #[test]
 fn a_voter_does_not_leave_while_the_others_could_not_decide_without_it() {
-    let mut world = world(2, &[Form::Expect(3); 3], |scenario| {
+    let mut world = world(2, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.profile.replace_after = Duration::from_secs(60);
     });
     settle(&mut world);
@@ -368,7 +373,7 @@ fn a_voter_does_not_leave_while_the_others_could_not_decide_without_it() {
 
 #[test]
 fn a_peer_that_never_joined_anything_leaves_at_once() {
-    let mut world = world(1, &[Form::Join], |_| {});
+    let mut world = world(1, &[Bootstrap::Join], |_| {});
     world.run_for(Duration::from_millis(100));
     let wish = world.leave(0, false, PATIENCE).expect("it runs");
     wait(&mut world, 1, "answer", |world| {
@@ -380,7 +385,7 @@ fn a_peer_that_never_joined_anything_leaves_at_once() {
 #[test]
 fn a_goodbye_of_the_leader_is_heard_at_once() {
     for seed in 0..100 {
-        let mut world = world(seed, &[Form::Expect(3); 3], |scenario| {
+        let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
             // Memory peers that stop without leaving: their seats stay.
             scenario.profile.replace_after = Duration::from_secs(60);
         });

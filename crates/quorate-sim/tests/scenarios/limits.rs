@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, limits};
-use quorate_sim::{Action, Told, World};
+use quorate_core::{Bootstrap, limits};
+use quorate_sim::{Action, ClientResult, World};
 
 use crate::cluster::{settle, wait, world, write};
 
@@ -21,7 +21,7 @@ fn flood(world: &mut World, peer: usize, writes: u32) -> Vec<usize> {
 /// Floods a peer whose writes cannot commit; what is beyond the cap must be refused at once, and
 /// once the group decides again, so must writes go on.
 fn refuses_beyond_the_cap(leads: bool) {
-    let mut world = world(3, &[Form::Expect(3); 3], |_| {});
+    let mut world = world(3, &[Bootstrap::Expect(3); 3], |_| {});
     settle(&mut world);
     let leader = world.leader().expect("a settled group has one");
     let peer = if leads { leader } else { (leader + 1) % 3 };
@@ -31,8 +31,13 @@ fn refuses_beyond_the_cap(leads: bool) {
     let asked = flood(&mut world, peer, fit as u32 + 40);
     // Before a leader without a quorum steps down, and long before any deadline.
     world.run_for(Duration::from_millis(150));
-    let told: Vec<Option<Told>> = asked.iter().map(|number| world.told(*number)).collect();
-    let refused = told.iter().filter(|told| **told == Some(Told::Refused));
+    let told: Vec<Option<ClientResult>> = asked
+        .iter()
+        .map(|number| world.client_result(*number))
+        .collect();
+    let refused = told
+        .iter()
+        .filter(|told| **told == Some(ClientResult::Refused));
     let (refused, open) = (refused.count(), told.iter().filter(|t| t.is_none()).count());
     assert_eq!(refused + open, asked.len(), "{told:?}");
     assert!((30..=45).contains(&refused), "{refused} were refused");
@@ -44,7 +49,9 @@ fn refuses_beyond_the_cap(leads: bool) {
     );
 
     wait(&mut world, 5, "answers", |world| {
-        asked.iter().all(|number| world.told(*number).is_some())
+        asked
+            .iter()
+            .all(|number| world.client_result(*number).is_some())
     });
     world.mend(&ways);
     settle(&mut world);

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, GroupEvent};
-use quorate_sim::{Action, FaultKind, Scenario, Span, Storage, World};
+use quorate_core::{Bootstrap, GroupEvent};
+use quorate_sim::{Action, DurationRange, FaultKind, Scenario, Storage, World};
 
 use crate::cluster::{Load, events, restores, settle, sound, wait, world, write, write_at_last};
 
 /// How long clients and operators wait.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-const FOUNDERS: [Form; 3] = [Form::Expect(3); 3];
+const FOUNDERS: [Bootstrap; 3] = [Bootstrap::Expect(3); 3];
 
 /// Three voters with a leader.
 fn three(seed: u64, change: impl FnOnce(&mut Scenario)) -> World {
@@ -92,7 +92,7 @@ fn a_machine_does_not_fail_again_before_its_peer_has_heard_that_it_failed() {
     let slow = (leader + 1) % 3;
     world.inject(FaultKind::SlowPeer {
         peer: slow,
-        delay: Span::micros(20_000, 60_000),
+        delay: DurationRange::micros(20_000, 60_000),
         lasts: Duration::from_secs(10),
     });
     // More often than the peer looks: it would be poisoned, and nobody says that it should be.
@@ -155,7 +155,7 @@ fn whoever_has_no_state_lets_nobody_go_that_has_it() {
 
 #[test]
 fn the_only_peer_of_a_group_applies_its_log_once_more() {
-    let mut world = world(1, &[Form::Alone], on_disk);
+    let mut world = world(1, &[Bootstrap::Alone], on_disk);
     wait(&mut world, 10, "leader", |world| world.leader().is_some());
     write(&mut world, 0, 0..40, 100);
     fails(&mut world, 0, 1);

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use quorate_core::{Fate, Form, GenesisId, GroupEvent};
+use quorate_core::{Bootstrap, GenesisId, GroupEvent, HistoryStatus};
 use quorate_sim::{Storage, World};
 
 use crate::cluster::{events, settle, sound, wait, world, write};
 
 /// Two histories: peers 0 to 2 are on one side, the rest on the other, and each side settles.
-fn apart(seed: u64, forms: &[Form], storage: Storage) -> World {
+fn apart(seed: u64, forms: &[Bootstrap], storage: Storage) -> World {
     let mut world = world(seed, forms, |scenario| {
         scenario.apart = true;
         scenario.storage = storage;
@@ -56,10 +56,15 @@ fn marked(world: &World, mark: &str) -> bool {
 }
 
 /// Three founders on either side.
-const TWO_GROUPS: [Form; 6] = [Form::Expect(3); 6];
+const TWO_GROUPS: [Bootstrap; 6] = [Bootstrap::Expect(3); 6];
 
 /// One founder on either side; two joiners with the first.
-const TWO_ALONE: [Form; 4] = [Form::Alone, Form::Join, Form::Join, Form::Alone];
+const TWO_ALONE: [Bootstrap; 4] = [
+    Bootstrap::Alone,
+    Bootstrap::Join,
+    Bootstrap::Join,
+    Bootstrap::Alone,
+];
 
 #[test]
 fn of_two_empty_histories_the_higher_dissolves() {
@@ -90,7 +95,7 @@ fn an_empty_history_dissolves_into_one_that_is_used() {
         settle(&mut world);
         assert_eq!(history(&world, 3 - used), stays);
         assert!(marked(&world, "meeting.dissolve_into_used"));
-        assert_eq!(world.view(0).unwrap().fate(), Fate::Used);
+        assert_eq!(world.view(0).unwrap().history_status(), HistoryStatus::Used);
         write(&mut world, 3 - used, 0..5, 30);
     }
 }
@@ -172,7 +177,7 @@ fn whoever_crashes_while_its_history_dissolves_comes_back_into_the_other_one() {
 #[test]
 fn a_chain_of_histories_ends_in_one() {
     for seed in 0..10 {
-        let forms = [Form::Alone; 3];
+        let forms = [Bootstrap::Alone; 3];
         let mut world = world(seed, &forms, |scenario| scenario.apart = true);
         let alone = [(0, 1), (1, 0), (1, 2), (2, 1), (0, 2), (2, 0)];
         world.cut(&alone);

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use quorate_core::{Configuration, Form, Member};
+use quorate_core::{Bootstrap, Configuration, Member};
 
 use crate::cluster::{settle, sound, wait, world, write};
 
 #[test]
 fn a_peer_alone_forms_a_group_at_once() {
-    let mut world = world(1, &[Form::Alone], |_| {});
+    let mut world = world(1, &[Bootstrap::Alone], |_| {});
     wait(&mut world, 1, "leader", |world| world.leader() == Some(0));
     write(&mut world, 0, 0..10, 20);
     settle(&mut world);
@@ -18,7 +18,7 @@ fn a_peer_alone_forms_a_group_at_once() {
 fn founders_that_start_at_any_time_and_in_any_order_form_one_group() {
     for seed in 0..30_u64 {
         let count = [2, 3, 3, 5][seed as usize % 4];
-        let forms = vec![Form::Expect(count); count];
+        let forms = vec![Bootstrap::Expect(count); count];
         let mut world = world(seed, &forms, |scenario| {
             for (number, peer) in (0_u64..).zip(&mut scenario.peers) {
                 // Spread over 1.5 seconds, in another order for each seed.
@@ -36,7 +36,7 @@ fn founders_that_start_at_any_time_and_in_any_order_form_one_group() {
 
 #[test]
 fn nobody_founds_before_all_expected_peers_are_in_sight() {
-    let mut world = world(5, &[Form::Expect(3); 3], |scenario| {
+    let mut world = world(5, &[Bootstrap::Expect(3); 3], |scenario| {
         scenario.peers[2].start = Duration::from_secs(5);
     });
     world.run_for(Duration::from_secs(5));
@@ -46,9 +46,13 @@ fn nobody_founds_before_all_expected_peers_are_in_sight() {
 
 #[test]
 fn joiners_wait_for_a_founder_and_then_join() {
-    let mut world = world(2, &[Form::Join, Form::Join, Form::Alone], |scenario| {
-        scenario.peers[2].start = Duration::from_secs(3);
-    });
+    let mut world = world(
+        2,
+        &[Bootstrap::Join, Bootstrap::Join, Bootstrap::Alone],
+        |scenario| {
+            scenario.peers[2].start = Duration::from_secs(3);
+        },
+    );
     world.run_for(Duration::from_secs(3));
     assert!((0..2).all(|peer| world.view(peer).is_none_or(|view| view.genesis.is_none())));
     settle(&mut world);
@@ -66,7 +70,13 @@ fn joiners_wait_for_a_founder_and_then_join() {
 fn a_group_grows_from_one_to_three_to_five_voters() {
     let mut world = world(
         3,
-        &[Form::Alone, Form::Join, Form::Join, Form::Join, Form::Join],
+        &[
+            Bootstrap::Alone,
+            Bootstrap::Join,
+            Bootstrap::Join,
+            Bootstrap::Join,
+            Bootstrap::Join,
+        ],
         |scenario| {
             for (number, peer) in (0_u64..).zip(&mut scenario.peers) {
                 peer.start = Duration::from_millis(number * 400);
@@ -94,7 +104,7 @@ fn a_group_grows_from_one_to_three_to_five_voters() {
 #[test]
 fn a_memory_peer_started_again_becomes_learner_and_then_voter_again() {
     for seed in 1..5 {
-        let mut world = world(seed, &[Form::Expect(3); 3], |scenario| {
+        let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
             scenario.profile.reserve_entries = 32;
         });
         settle(&mut world);
@@ -131,8 +141,8 @@ fn a_memory_peer_started_again_becomes_learner_and_then_voter_again() {
 
 #[test]
 fn a_learner_that_never_comes_back_is_let_go() {
-    let mut world = world(6, &[Form::Expect(3); 4], |scenario| {
-        scenario.peers[3].form = Form::Join;
+    let mut world = world(6, &[Bootstrap::Expect(3); 4], |scenario| {
+        scenario.peers[3].form = Bootstrap::Join;
         scenario.profile.voters = 3;
         scenario.profile.replace_after = Duration::from_secs(1);
     });
@@ -149,8 +159,8 @@ fn a_learner_that_never_comes_back_is_let_go() {
 
 #[test]
 fn who_answers_every_heartbeat_keeps_its_seat_however_little_patience_is_asked_for() {
-    let mut world = world(7, &[Form::Expect(3); 4], |scenario| {
-        scenario.peers[3].form = Form::Join;
+    let mut world = world(7, &[Bootstrap::Expect(3); 4], |scenario| {
+        scenario.peers[3].form = Bootstrap::Join;
         scenario.profile.voters = 3;
         scenario.profile.replace_after = Duration::from_millis(1);
     });

@@ -1,23 +1,23 @@
 //! How a cluster comes back while some of it stays broken, and that this is really demanded.
 
-use quorate_core::{Form, Role};
-use quorate_sim::{Ailment, Canary, Scenario, StaysBroken, Storage, World};
+use quorate_core::{Bootstrap, Role};
+use quorate_sim::{Canary, PermanentFault, PermanentFaultKind, Scenario, Storage, World};
 
 use crate::cluster::{settle, sound, world, write};
 
-const AILMENTS: [Ailment; 7] = [
-    Ailment::Down,
-    Ailment::Paused,
-    Ailment::Apart,
-    Ailment::Deaf,
-    Ailment::Mute,
-    Ailment::NoSpace,
-    Ailment::SlowDisk,
+const AILMENTS: [PermanentFaultKind; 7] = [
+    PermanentFaultKind::Down,
+    PermanentFaultKind::Paused,
+    PermanentFaultKind::Apart,
+    PermanentFaultKind::Deaf,
+    PermanentFaultKind::Mute,
+    PermanentFaultKind::NoSpace,
+    PermanentFaultKind::SlowDisk,
 ];
 
 /// A settled group of five that has written something.
 fn five(seed: u64, storage: Storage, change: impl FnOnce(&mut Scenario)) -> World {
-    let mut world = world(seed, &[Form::Expect(5); 5], |scenario| {
+    let mut world = world(seed, &[Bootstrap::Expect(5); 5], |scenario| {
         scenario.storage = storage;
         scenario.profile.voters = 5;
         change(scenario);
@@ -34,7 +34,9 @@ fn a_majority_comes_back_beside_any_two_that_stay_broken() {
             for other in AILMENTS {
                 let broken = [(1, one), (3, other)];
                 let mut world = five(seed, storage, |scenario| {
-                    scenario.broken = broken.map(|(peer, how)| StaysBroken { peer, how }).into();
+                    scenario.broken = broken
+                        .map(|(peer, how)| PermanentFault { peer, how })
+                        .into();
                 });
                 world.come_back();
                 sound(&world);
@@ -52,7 +54,7 @@ fn a_leader_that_stays_broken_is_replaced() {
         let alike = five(5, Storage::Disk, |_| {});
         let leader = alike.leader().expect("a settled group has one");
         let mut world = five(5, Storage::Disk, |scenario| {
-            scenario.broken = vec![StaysBroken { peer: leader, how }];
+            scenario.broken = vec![PermanentFault { peer: leader, how }];
         });
         assert_eq!(world.leader(), Some(leader));
         world.come_back();
@@ -66,9 +68,9 @@ fn a_leader_that_stays_broken_is_replaced() {
 fn no_more_stay_broken_than_the_others_can_do_without() {
     let mut world = five(3, Storage::Disk, |scenario| {
         scenario.broken = (0..5)
-            .map(|peer| StaysBroken {
+            .map(|peer| PermanentFault {
                 peer,
-                how: Ailment::Down,
+                how: PermanentFaultKind::Down,
             })
             .collect();
     });
@@ -85,7 +87,7 @@ fn no_more_stay_broken_than_the_others_can_do_without() {
 
 #[test]
 fn a_group_that_waits_for_all_its_voters_comes_back_only_once_all_are_healed() {
-    let run = |broken: Vec<StaysBroken>| {
+    let run = |broken: Vec<PermanentFault>| {
         let mut world = five(4, Storage::Disk, |scenario| {
             scenario.bug = Canary::named("all-must-have-it");
             scenario.broken = broken;
@@ -94,7 +96,8 @@ fn a_group_that_waits_for_all_its_voters_comes_back_only_once_all_are_healed() {
         world.violation().map(|found| found.detail.clone())
     };
     assert_eq!(run(Vec::new()), None);
-    let (peer, how) = (2, Ailment::Down);
-    let detail = run(vec![StaysBroken { peer, how }]).expect("a group that waits for all stands");
+    let (peer, how) = (2, PermanentFaultKind::Down);
+    let detail =
+        run(vec![PermanentFault { peer, how }]).expect("a group that waits for all stands");
     assert!(detail.contains("a quorum"), "{detail}");
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate_core::{Form, GroupEvent, PeerId, Refusal};
+use quorate_core::{Bootstrap, GroupEvent, PeerId, Refusal};
 use quorate_sim::{FaultKind, Storage, World};
 
 use crate::cluster::{events, restores, settle, wait, world, write};
@@ -12,7 +12,7 @@ const LONG: Duration = Duration::from_secs(600);
 /// Five voters, of which one was off while `missed` entries were written, and the three that
 /// neither lead nor were.
 fn gap(seed: u64, missed: u32) -> (World, usize, [usize; 3]) {
-    let mut world = world(seed, &[Form::Expect(5); 5], |scenario| {
+    let mut world = world(seed, &[Bootstrap::Expect(5); 5], |scenario| {
         scenario.storage = Storage::Disk;
         scenario.profile.keep_log = true;
         scenario.profile.batch_bytes = 16 << 10;

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, Role};
-use quorate_sim::{Action, FaultKind, Span, Told, World};
+use quorate_core::{Bootstrap, Role};
+use quorate_sim::{Action, ClientResult, DurationRange, FaultKind, World};
 
 use crate::cluster::{settle, sound, wait, world, write};
 
-const FOUNDERS: [Form; 3] = [Form::Expect(3), Form::Expect(3), Form::Expect(3)];
+const FOUNDERS: [Bootstrap; 3] = [
+    Bootstrap::Expect(3),
+    Bootstrap::Expect(3),
+    Bootstrap::Expect(3),
+];
 
 /// How long a client waits.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -38,11 +42,14 @@ fn a_read_does_not_wait_behind_a_burst_of_writes_over_slow_ways() {
             world.now(),
             world.ask(peer, read, PATIENCE).expect("it runs"),
         );
-        wait(&mut world, 60, "read", |world| world.told(read).is_some());
+        wait(&mut world, 60, "read", |world| {
+            world.client_result(read).is_some()
+        });
         let took = world.now() - began;
         assert!(took < Duration::from_secs(1), "seed {seed}: {took:?}");
         wait(&mut world, 60, "acknowledged writes", |world| {
-            let written = |number| matches!(world.told(number), Some(Told::Written(_)));
+            let written =
+                |number| matches!(world.client_result(number), Some(ClientResult::Written(_)));
             asked.iter().all(|number| written(*number))
         });
         assert_eq!(leader(&world), Some((peer, term)), "seed {seed}");
@@ -56,9 +63,11 @@ fn timed_write(world: &mut World, peer: usize, key: u32, size: u32) -> Duration 
     let began = world.now();
     let asked = world.ask(peer, Action::Insert { key, size }, PATIENCE);
     let asked = asked.expect("the peer runs");
-    wait(world, 60, "answer", |world| world.told(asked).is_some());
-    let told = world.told(asked);
-    assert!(matches!(told, Some(Told::Written(_))), "{told:?}");
+    wait(world, 60, "answer", |world| {
+        world.client_result(asked).is_some()
+    });
+    let told = world.client_result(asked);
+    assert!(matches!(told, Some(ClientResult::Written(_))), "{told:?}");
     world.now() - began
 }
 
@@ -85,7 +94,7 @@ fn large_writes_on_a_thin_link_are_sent_once_and_keep_the_leader() {
 
 #[test]
 fn a_peer_restores_over_a_thin_link_while_large_writes_go_on() {
-    let forms = [FOUNDERS[0], FOUNDERS[1], FOUNDERS[2], Form::Join];
+    let forms = [FOUNDERS[0], FOUNDERS[1], FOUNDERS[2], Bootstrap::Join];
     let mut world = world(1, &forms, |scenario| {
         scenario.network.rate = 500_000;
         scenario.profile = quorate_core::GroupProfile::lan();
@@ -107,7 +116,7 @@ fn distant_peers_replace_their_leader_within_a_few_round_trips() {
     for round_trip in [100, 300, 600, 1_200] {
         for seed in 0..10 {
             let mut world = world(seed, &FOUNDERS, |scenario| {
-                scenario.network.delay = Span::micros(round_trip * 500, round_trip * 520);
+                scenario.network.delay = DurationRange::micros(round_trip * 500, round_trip * 520);
                 scenario.profile.replace_after = Duration::from_secs(600);
             });
             settle(&mut world);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, Reply};
-use quorate_sim::{Action, Told, World};
+use quorate_core::{Bootstrap, Reply};
+use quorate_sim::{Action, ClientResult, World};
 
 use crate::cluster::{Load, settle, sound, wait, world, write, write_at_last};
 
@@ -18,7 +18,7 @@ fn answer(world: &mut World, wish: u64) -> Reply {
 
 #[test]
 fn any_peer_has_the_lead_handed_to_any_voter_under_load() {
-    let mut world = world(1, &[Form::Expect(3); 3], |_| {});
+    let mut world = world(1, &[Bootstrap::Expect(3); 3], |_| {});
     settle(&mut world);
     let mut load = Load::new(&[0, 1, 2]);
     for round in 0..12 {
@@ -56,7 +56,7 @@ fn any_peer_has_the_lead_handed_to_any_voter_under_load() {
 #[test]
 fn without_a_name_the_lead_goes_to_another_voter() {
     for asked in 0..3 {
-        let mut world = world(asked as u64, &[Form::Expect(3); 3], |_| {});
+        let mut world = world(asked as u64, &[Bootstrap::Expect(3); 3], |_| {});
         settle(&mut world);
         let before = world.leader();
         let wish = world.transfer(asked, None, PATIENCE).expect("it runs");
@@ -68,7 +68,7 @@ fn without_a_name_the_lead_goes_to_another_voter() {
 
 #[test]
 fn what_cannot_be_is_refused_at_once() {
-    let forms = [Form::Alone, Form::Join];
+    let forms = [Bootstrap::Alone, Bootstrap::Join];
     let mut world = world(5, &forms, |_| {});
     settle(&mut world);
     for asked in 0..2 {
@@ -89,7 +89,7 @@ fn what_cannot_be_is_refused_at_once() {
 fn a_transfer_to_a_peer_that_dies_is_called_off_and_what_waited_goes_on() {
     let mut reached = 0;
     for step in 0..30 {
-        let mut world = world(step % 3, &[Form::Expect(3); 3], |scenario| {
+        let mut world = world(step % 3, &[Bootstrap::Expect(3); 3], |scenario| {
             scenario.profile.replace_after = Duration::from_secs(60);
         });
         settle(&mut world);
@@ -105,14 +105,16 @@ fn a_transfer_to_a_peer_that_dies_is_called_off_and_what_waited_goes_on() {
             .filter_map(|key| world.ask(other, insert(key), PATIENCE))
             .collect();
         wait(&mut world, 4, "answers", |world| {
-            let told = |number: &usize| world.told(*number).is_some();
+            let told = |number: &usize| world.client_result(*number).is_some();
             world.granted(wish).is_some() && asked.iter().all(told)
         });
         // What was passed on to a target that led already may be lost with it; what waited at the
         // leader is not.
         if world.marks().contains_key("transfer.called_off") {
             reached += 1;
-            let written = |number: &usize| matches!(world.told(*number), Some(Told::Written(_)));
+            let written = |number: &usize| {
+                matches!(world.client_result(*number), Some(ClientResult::Written(_)))
+            };
             assert!(asked.iter().all(written), "step {step}");
         }
         write_at_last(&mut world, other, 20);
@@ -124,7 +126,7 @@ fn a_transfer_to_a_peer_that_dies_is_called_off_and_what_waited_goes_on() {
 
 #[test]
 fn a_target_that_stands_still_costs_a_pause_and_not_the_group() {
-    let mut world = world(8, &[Form::Expect(3); 3], |_| {});
+    let mut world = world(8, &[Bootstrap::Expect(3); 3], |_| {});
     settle(&mut world);
     let leader = world.leader().expect("a settled group has one");
     let target = (leader + 1) % 3;

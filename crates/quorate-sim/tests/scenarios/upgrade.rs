@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_core::{Event, Form, GroupEvent, Versions, WhyLearner};
-use quorate_sim::{Action, FaultKind, Keep, Scenario, Storage, Told, World};
+use quorate_core::{Bootstrap, Event, GroupEvent, LearnerReason, Versions};
+use quorate_sim::{Action, ClientResult, FaultKind, Keep, Scenario, Storage, World};
 
 use crate::cluster::{settle, sound, wait, world, write, write_at_last};
 
@@ -17,7 +17,7 @@ fn reads(highest: &[u32]) -> Vec<Versions> {
 
 /// Three founders with disks, whose binaries read this at each start.
 fn founders(seed: u64, all: [&[u32]; 3]) -> World {
-    let mut scenario = Scenario::calm(seed, Storage::Disk, &[Form::Expect(3); 3]);
+    let mut scenario = Scenario::calm(seed, Storage::Disk, &[Bootstrap::Expect(3); 3]);
     for (plan, highest) in scenario.peers.iter_mut().zip(all) {
         plan.reads = reads(highest);
     }
@@ -52,7 +52,7 @@ fn all_at(world: &mut World, peers: &[usize], wanted: u32) {
 
 /// Tells whether a peer was told that its machine cannot run a version.
 fn cannot_run(world: &World, peer: usize, wanted: u32) -> bool {
-    world.heard().iter().any(|heard| {
+    world.observed_events().iter().any(|heard| {
         let Event::Group { event, .. } = &heard.event else {
             return false;
         };
@@ -84,8 +84,8 @@ fn the_last_restart_of_a_rolling_upgrade_upgrades_the_group() {
 
 #[test]
 fn a_joiner_that_no_longer_runs_the_first_version_gets_a_state_instead_of_the_log() {
-    let founder = Form::Expect(3);
-    let forms = [founder, founder, founder, Form::Join];
+    let founder = Bootstrap::Expect(3);
+    let forms = [founder, founder, founder, Bootstrap::Join];
     let mut scenario = Scenario::calm(4, Storage::Disk, &forms);
     for plan in &mut scenario.peers[..3] {
         plan.reads = reads(&[1, 2]);
@@ -138,8 +138,10 @@ fn a_peer_that_is_too_old_keeps_its_log_and_votes_and_says_why_it_does_not_apply
         linearizable: true,
     };
     let read = world.ask(2, action, PATIENCE).unwrap();
-    wait(&mut world, 4, "answer", |world| world.told(read).is_some());
-    assert_eq!(world.told(read), Some(Told::Refused));
+    wait(&mut world, 4, "answer", |world| {
+        world.client_result(read).is_some()
+    });
+    assert_eq!(world.client_result(read), Some(ClientResult::Refused));
     assert!(world.marks().contains_key("upgrade.read_refused"));
     sound(&world);
     wait(&mut world, 10, "start", |world| world.member(1).is_some());
@@ -174,7 +176,7 @@ fn a_leader_that_is_too_old_hands_over() {
 
 #[test]
 fn a_group_whose_members_do_not_read_the_first_version_begins_with_an_upgrade() {
-    let mut world = world(4, &[Form::Expect(3); 3], |scenario| {
+    let mut world = world(4, &[Bootstrap::Expect(3); 3], |scenario| {
         for plan in &mut scenario.peers {
             plan.reads = vec![Versions::new(2..=3).unwrap()];
         }
@@ -183,8 +185,13 @@ fn a_group_whose_members_do_not_read_the_first_version_begins_with_an_upgrade() 
     // Asked before there is a leader: no command may get into the log before the upgrade.
     let early = Action::Insert { key: 1, size: 16 };
     let early = world.ask(1, early, PATIENCE).unwrap();
-    wait(&mut world, 5, "answer", |world| world.told(early).is_some());
-    assert!(matches!(world.told(early), Some(Told::Written(_))));
+    wait(&mut world, 5, "answer", |world| {
+        world.client_result(early).is_some()
+    });
+    assert!(matches!(
+        world.client_result(early),
+        Some(ClientResult::Written(_))
+    ));
     all_at(&mut world, &[0, 1, 2], 3);
     write(&mut world, 0, 0..20, 64);
     settle(&mut world);
@@ -192,7 +199,7 @@ fn a_group_whose_members_do_not_read_the_first_version_begins_with_an_upgrade() 
 
 #[test]
 fn a_joiner_that_is_too_old_stays_a_learner() {
-    let forms = [Form::Alone, Form::Join, Form::Join];
+    let forms = [Bootstrap::Alone, Bootstrap::Join, Bootstrap::Join];
     let mut world = world(5, &forms, |scenario| {
         for (plan, highest) in scenario.peers.iter_mut().zip([[2], [2], [1]]) {
             plan.reads = reads(&highest);
@@ -211,7 +218,7 @@ fn a_joiner_that_is_too_old_stays_a_learner() {
     assert!(view.configuration.is_learner(old));
     let other = view.members().into_iter().find(|one| one.member == old);
     let why = other.and_then(|one| one.followed?.learner);
-    assert_eq!(why, Some(WhyLearner::OtherVersion));
+    assert_eq!(why, Some(LearnerReason::OtherVersion));
     write_at_last(&mut world, 2, 2);
     sound(&world);
 }

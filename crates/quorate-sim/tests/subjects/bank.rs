@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_core::Form;
+use quorate_core::Bootstrap;
 use quorate_sim::{
-    Action, Keep, Kinds, Scenario, ScenarioFile, Simulation, Storage, Subject, Told, Transition,
-    World,
+    Action, ClientResult, Keep, Kinds, Scenario, ScenarioFile, Simulation, Storage, Subject,
+    Transition, World,
 };
 use quorate_state::{ApplyContext, StateMachine, Table, View};
 use serde::{Deserialize, Serialize};
@@ -158,7 +158,7 @@ fn without_commands_nothing_is_asked_of_the_machine() {
 
 #[test]
 fn a_world_can_be_directed_by_hand() {
-    let scenario = Scenario::calm(3, Storage::Disk, &[Form::Expect(3); 3]);
+    let scenario = Scenario::calm(3, Storage::Disk, &[Bootstrap::Expect(3); 3]);
     let mut world = World::of(&subject(true), scenario, Keep::Nothing);
     let second = Duration::from_secs(1);
     assert!(world.run_until(10 * second, |world| world.leader().is_some()));
@@ -178,6 +178,9 @@ fn a_world_can_be_directed_by_hand() {
         (0..3).all(at)
     };
     assert!(world.run_until(10 * second, everywhere));
-    assert!(matches!(world.told(asked), Some(Told::Written(_))));
+    assert!(matches!(
+        world.client_result(asked),
+        Some(ClientResult::Written(_))
+    ));
     assert_eq!(world.violation(), None);
 }

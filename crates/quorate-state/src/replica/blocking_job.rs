@@ -3,7 +3,7 @@
 //! Whatever else a replica does is bounded or done in slices. A machine writes its state in one go,
 //! and for gigabytes that is seconds in which the group's writes would wait, and a leader's
 //! heartbeats. So three operations have two halves where the state is opaque: the replica forks it
-//! (or puts the parts together) and hands over an [`Errand`]; whoever drives it runs that wherever
+//! (or puts the parts together) and hands over an [`BlockingJob`]; whoever drives it runs that wherever
 //! it likes, gives it back, and has the answer then.
 //!
 //! | operation | what is done apart |
@@ -29,7 +29,7 @@ use crate::tree::{OpaqueKind, Tree};
 
 /// Work on an opaque state that is to be done beside whatever else a driver does.
 #[derive(Clone, Debug)]
-pub struct Errand {
+pub struct BlockingJob {
     number: u64,
     purpose: Purpose,
     kind: OpaqueKind,
@@ -51,7 +51,7 @@ pub(super) struct Errands {
     /// Whether whoever drives the replica runs them.
     apart: bool,
     /// What is to be run next.
-    next: Option<Errand>,
+    next: Option<BlockingJob>,
     /// How many there were.
     count: u64,
     /// What is still wanted, by number.
@@ -60,7 +60,7 @@ pub(super) struct Errands {
     bytes: u64,
 }
 
-impl Errand {
+impl BlockingJob {
     /// Does the work; blocks for as long as the machine takes to write or read its state.
     pub fn run(&mut self) {
         let work = || match self.purpose {
@@ -112,7 +112,7 @@ impl Errands {
 impl Replica {
     /// Has whoever drives this replica run its errands; else each operation runs its own.
     #[must_use]
-    pub fn with_errands(mut self) -> Self {
+    pub fn with_blocking_jobs(mut self) -> Self {
         self.errands.apart = true;
         self
     }
@@ -120,13 +120,13 @@ impl Replica {
     /// Takes the errand that the last operation has left, to be asked for after each.
     ///
     /// [`Replica::finish`] has the operation's answer once it was run.
-    pub fn take_errand(&mut self) -> Option<Errand> {
+    pub fn take_blocking_job(&mut self) -> Option<BlockingJob> {
         self.errands.next.take()
     }
 
     /// Takes an errand back that was run; returns the answer that waited for it, if anybody does.
-    pub fn finish(&mut self, errand: Errand) -> Option<StateDone> {
-        let Errand {
+    pub fn finish(&mut self, errand: BlockingJob) -> Option<StateDone> {
+        let BlockingJob {
             number,
             purpose,
             tree,
@@ -163,7 +163,7 @@ impl Replica {
                 Err(text) => self.fail(text),
             },
         });
-        self.graveyard.bury(tree);
+        self.graveyard.defer_drop(tree);
         answer
     }
 
@@ -172,7 +172,7 @@ impl Replica {
         if self.errands.apart {
             return done;
         }
-        match self.take_errand() {
+        match self.take_blocking_job() {
             Some(mut errand) => {
                 errand.run();
                 self.finish(errand)
@@ -200,7 +200,7 @@ impl Replica {
             weighing: None,
         };
         if let Some(before) = self.snapshots.insert(anchor, snapshot) {
-            self.graveyard.bury(before.tree);
+            self.graveyard.defer_drop(before.tree);
         }
         StateDone::Cut {
             anchor,
@@ -249,7 +249,7 @@ impl Replica {
         let awake = caught(|| kind.wake(&tree)).ok();
         let left = awake.as_ref().map_or(tree.bytes(), Tree::bytes);
         self.errands.bytes = tree.bytes() - left;
-        self.graveyard.bury(tree);
+        self.graveyard.defer_drop(tree);
         awake
     }
 
@@ -287,7 +287,7 @@ impl Replica {
         let errands = &mut self.errands;
         errands.count += 1;
         errands.wanted.push((errands.count, purpose));
-        errands.next = Some(Errand {
+        errands.next = Some(BlockingJob {
             number: errands.count,
             purpose,
             kind,

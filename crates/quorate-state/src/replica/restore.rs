@@ -5,7 +5,7 @@ use quorate_core::{Canary, Cursor, Part, SessionId, StateDone, Verdict};
 use super::Replica;
 use crate::{
     limits,
-    tree::{Assembly, Familiar, Tree, assembly::piece_of},
+    tree::{Assembly, LocalNodeIndex, Tree, assembly::piece_of},
     verdict,
 };
 
@@ -77,7 +77,7 @@ impl Replica {
     }
 
     /// Takes out what a session finds again; at first the state, and what is staged.
-    fn familiar_to(&mut self, session: SessionId) -> Familiar {
+    fn familiar_to(&mut self, session: SessionId) -> LocalNodeIndex {
         if let Some((of, familiar)) = self.familiar.take() {
             if of == session {
                 return familiar;
@@ -89,8 +89,8 @@ impl Replica {
     }
 
     /// Starts with the state, and with what is staged.
-    pub(super) fn familiar_from(&mut self, state: &Tree) -> Familiar {
-        let mut familiar = Familiar::new(state);
+    pub(super) fn familiar_from(&mut self, state: &Tree) -> LocalNodeIndex {
+        let mut familiar = LocalNodeIndex::new(state);
         let staged = std::mem::take(&mut self.staged);
         staged.into_iter().for_each(|begun| familiar.add(begun));
         familiar

@@ -22,7 +22,7 @@ use super::{
     codec::Reader,
     digest::Hash,
     leaf::Leaf,
-    local_index::Familiar,
+    local_index::LocalNodeIndex,
     node::{self, Child, Hashed, Kind},
     outline::{OUTLINE, OUTLINE_OF_NODE, Outlined},
     pieces::Pieces,
@@ -216,7 +216,7 @@ impl Assembly {
         &mut self,
         (start, end): (u64, u64),
         chunk: &[u8],
-        familiar: &mut Familiar,
+        familiar: &mut LocalNodeIndex,
     ) -> Result<Outlined, Rejected> {
         let nodes = match chunk {
             [VERSION, OUTLINE, rest @ ..] => verify_outline(rest, 0, |top| {

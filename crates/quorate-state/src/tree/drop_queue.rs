@@ -3,7 +3,7 @@
 use std::{collections::btree_map, sync::Arc, vec};
 
 use super::{
-    Assembly, Familiar, Tree,
+    Assembly, LocalNodeIndex, Tree,
     assembly::Remains,
     digest::Hash,
     node::{Child, Kind, Node},
@@ -14,7 +14,7 @@ use super::{
 /// Nodes that a living tree shares are only let go. Dropping the graveyard frees all the rest at
 /// once.
 #[derive(Default, Debug)]
-pub struct Graveyard {
+pub struct DropQueue {
     trees: Vec<Arc<Node>>,
     assemblies: Vec<Remains>,
     familiar: Vec<btree_map::IntoValues<Hash, Child>>,
@@ -25,9 +25,9 @@ pub struct Graveyard {
 /// Bytes that count for one node when they are freed.
 const NODE_BYTES: usize = 16 << 10;
 
-impl Graveyard {
+impl DropQueue {
     /// Takes over a tree nobody needs; O(1).
-    pub fn bury(&mut self, tree: Tree) {
+    pub fn defer_drop(&mut self, tree: Tree) {
         self.trees.push(tree.root.node);
     }
 
@@ -37,7 +37,7 @@ impl Graveyard {
     }
 
     /// Takes over what was gathered to be found again; a step for each few hundred items.
-    pub fn bury_familiar(&mut self, familiar: Familiar) {
+    pub fn bury_familiar(&mut self, familiar: LocalNodeIndex) {
         let (nodes, begun) = familiar.into_parts();
         self.familiar.push(nodes);
         begun.into_iter().for_each(|one| self.bury_assembly(one));

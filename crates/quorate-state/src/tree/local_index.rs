@@ -25,7 +25,7 @@ use super::{
 /// only where the other one has nodes above them that this one has not: there are dozens for each
 /// such node.
 #[derive(Clone, Debug)]
-pub struct Familiar {
+pub struct LocalNodeIndex {
     salt: Salt,
     len: u64,
     /// What is still to be hashed.
@@ -50,7 +50,7 @@ const FAR_AROUND: u64 = 1 << 16;
 /// Nodes whose leaves are gathered at once, whatever an outline says it is of.
 const LOOKED_INTO: usize = 1_024;
 
-impl Familiar {
+impl LocalNodeIndex {
     /// Starts with a tree; O(1).
     pub fn new(tree: &Tree) -> Self {
         Self {

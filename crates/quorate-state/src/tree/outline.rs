@@ -194,7 +194,7 @@ impl Outlined {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tree::{Assembly, Familiar, Salt, digest::Summary};
+    use crate::tree::{Assembly, LocalNodeIndex, Salt, digest::Summary};
 
     #[test]
     fn an_outline_of_a_made_up_tree_may_say_any_length() {
@@ -211,7 +211,7 @@ mod tests {
         for item in 0_u32..2_000 {
             own.insert(&item.to_be_bytes(), b"an item").unwrap();
         }
-        let mut familiar = Familiar::new(&own);
+        let mut familiar = LocalNodeIndex::new(&own);
         while familiar.advance(10_000) {}
         let outlined = assembly.offer_outline((0, u64::MAX), &chunk, &mut familiar);
         assert_eq!(outlined.unwrap().leaves, [(0, u64::MAX)]);

@@ -2,7 +2,7 @@
 //! reported durable is there after recovery, and nothing is there that was not submitted.
 
 use proptest::prelude::*;
-use quorate_core::{Ballot, DiskWrite, Entry, Genesis, GroupId, RecoveredGroup, Term};
+use quorate_core::{DiskWrite, Entry, Genesis, GroupId, HardState, RecoveredGroup, Term};
 use quorate_store::MemoryFiles;
 
 use crate::common::{
@@ -36,7 +36,7 @@ fn operation(driver: &Driver, step: Step, nonce: &mut u64) -> Option<(GroupId, D
         0..=15 => append(&log, step),
         16..=19 => {
             let higher = step.a.is_multiple_of(2);
-            DiskWrite::Ballot(Ballot {
+            DiskWrite::Ballot(HardState {
                 term: Term(ballot.term.0 + u64::from(higher)),
                 voted_for: if higher || ballot.voted_for.is_none() {
                     (step.b.is_multiple_of(2)).then(|| member(1 + (step.b % 3) as u8))
@@ -119,12 +119,12 @@ fn check(driver: &Driver, recovered: &[RecoveredGroup]) -> Result<(), TestCaseEr
             past.durable,
             past.ids.len(),
         );
-        let raised = Ballot {
+        let raised = HardState {
             term: log.end().term,
             voted_for: None,
         };
         let allowed =
-            |state: &Ballot| *state == ballot || (raised.term > state.term && raised == ballot);
+            |state: &HardState| *state == ballot || (raised.term > state.term && raised == ballot);
         prop_assert!(
             possible.iter().any(|(_, state)| allowed(state)),
             "{id:?}: recovered {ballot:?}, not one of {possible:?}",

@@ -4,7 +4,7 @@
 //! place where it ended.
 
 use proptest::prelude::*;
-use quorate_core::{Ballot, Body, Cursor, DiskWrite, Entry, Genesis, Index, Recovered, Term};
+use quorate_core::{Body, Cursor, DiskWrite, Entry, Genesis, HardState, Index, Recovered, Term};
 use quorate_store::{
     Damage, MemoryFiles, Opened, Position, RecoveryError,
     record::{BATCH_HEADER, BatchHeader},
@@ -32,7 +32,7 @@ pub(crate) fn directory() -> Directory {
     let mut driver = Driver::start(options(SEGMENT), MemoryFiles::new()).expect("it is new");
     for number in [1, 2] {
         driver.submit(group(number), DiskWrite::Genesis(genesis(group(number), 7)));
-        let ballot = Ballot {
+        let ballot = HardState {
             term: Term(3),
             voted_for: Some(member(number)),
         };

@@ -4,7 +4,7 @@
 //! longer be read. Then the format's version has to grow, and the old one stays readable.
 
 use quorate_core::{
-    Ballot, Body, Boot, ClientSequence, DiskWrite, Entry, Index, Named, Term, Wall,
+    Body, Boot, ClientSequence, DiskWrite, Entry, HardState, Index, SessionCommand, Term, Wall,
 };
 use quorate_store::{MemoryFiles, superblock::NAMES};
 
@@ -21,7 +21,7 @@ const FIRST: [&str; 2] = [
 
 /// The entries that the last base keeps: one of each kind that clients make.
 fn kept() -> Vec<Entry> {
-    let named = Named {
+    let named = SessionCommand {
         client: ClientSequence {
             client: Index(2),
             sequence: 300,
@@ -45,7 +45,7 @@ fn kept() -> Vec<Entry> {
 fn directory() -> MemoryFiles {
     let mut driver = Driver::start(options(1 << 20), MemoryFiles::new()).expect("it is new");
     let history = genesis(group(1), 0x0102_0304_0506_0708);
-    let ballot = Ballot {
+    let ballot = HardState {
         term: Term(3),
         voted_for: Some(member(2)),
     };

@@ -1,6 +1,6 @@
 //! Damage that a checkpoint covers costs no later entry, and other damage is never hidden.
 
-use quorate_core::{Ballot, Cursor, DiskWrite, Index, LogBase, RecoveredGroup, Term};
+use quorate_core::{Cursor, DiskWrite, HardState, Index, LogBase, RecoveredGroup, Term};
 use quorate_store::{LogGap, MemoryFiles, Opened, Recovery, recover_with_checkpoints};
 
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 /// The index of the last entry. Entry `i` is filled with the byte `i` and has a batch of its own.
 const LAST: u8 = 30;
 
-const BALLOT: Ballot = Ballot {
+const BALLOT: HardState = HardState {
     term: Term(3),
     voted_for: None,
 };
@@ -22,7 +22,7 @@ fn written() -> (MemoryFiles, Log) {
     let voted_for = Some(member(1));
     driver.submit(
         group(1),
-        DiskWrite::Ballot(Ballot {
+        DiskWrite::Ballot(HardState {
             voted_for,
             ..BALLOT
         }),

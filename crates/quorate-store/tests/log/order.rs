@@ -1,7 +1,7 @@
 //! When operations are reported durable, and when they fail.
 
 use quorate_core::{
-    Ballot, Cursor, DiskError, DiskId, DiskOp, DiskWrite, Genesis, GroupId, Incarnation, Index,
+    Cursor, DiskError, DiskId, DiskOp, DiskWrite, Genesis, GroupId, HardState, Incarnation, Index,
     Term,
 };
 use quorate_store::{
@@ -43,7 +43,7 @@ fn append(id: u64, number: u8, at: u64) -> DiskOp {
 }
 
 fn ballot(id: u64, number: u8, term: u64) -> DiskOp {
-    let ballot = Ballot {
+    let ballot = HardState {
         term: Term(term),
         voted_for: Some(member(1)),
     };
@@ -342,7 +342,7 @@ fn one_copy_of_the_superblock_is_enough_and_none_is_the_end_of_the_incarnation()
     for copy in NAMES {
         let mut driver =
             Driver::start(options(1 << 20), MemoryFiles::crashing()).expect("it is new");
-        let ballot = Ballot {
+        let ballot = HardState {
             term: Term(9),
             voted_for: Some(member(3)),
         };
@@ -443,7 +443,7 @@ fn tear(files: &mut MemoryFiles) {
 
 #[test]
 fn one_copy_of_the_superblock_survives_a_kill_and_then_a_power_loss() {
-    let ballot = |term| Ballot {
+    let ballot = |term| HardState {
         term: Term(term),
         voted_for: Some(member(1)),
     };

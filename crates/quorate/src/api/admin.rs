@@ -26,7 +26,7 @@ use crate::{
 /// It does nothing before it is first polled. Dropping it later does not take the wish back: it
 /// may or may not be fulfilled. The deadline counts from the first poll.
 #[must_use = "a wish does nothing unless it is awaited"]
-pub struct Wish<E, T = ()> {
+pub struct AdminRequest<E, T = ()> {
     ask: Ask<WishDraft>,
     judge: fn(Result<Reply, Unasked>) -> Result<T, E>,
 }
@@ -44,7 +44,7 @@ pub enum TransferError {
     /// Too many wishes are under way; try again later.
     #[error(
         "too many such requests are in progress (limit: {} per group): try again later",
-        quorate_core::limits::WISHES
+        quorate_core::limits::ADMIN_REQUESTS
     )]
     Busy,
     /// It did not come about until the deadline: no leader, no quorum, or the peer that was to
@@ -66,7 +66,7 @@ pub enum LeaveError {
     /// Too many wishes are under way; try again later.
     #[error(
         "too many such requests are in progress (limit: {} per group): try again later",
-        quorate_core::limits::WISHES
+        quorate_core::limits::ADMIN_REQUESTS
     )]
     Busy,
     /// It did not come about until the deadline: no leader or no quorum. It may still come about.
@@ -133,7 +133,7 @@ impl Draft for WishDraft {
     }
 }
 
-impl<E, T> Wish<E, T> {
+impl<E, T> AdminRequest<E, T> {
     pub(crate) fn new(
         hall: &Arc<Hall>,
         group: GroupId,
@@ -153,7 +153,7 @@ impl<E, T> Wish<E, T> {
     }
 }
 
-impl<E, T> Future for Wish<E, T> {
+impl<E, T> Future for AdminRequest<E, T> {
     type Output = Result<T, E>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
@@ -162,7 +162,7 @@ impl<E, T> Future for Wish<E, T> {
     }
 }
 
-impl<E, T> fmt::Debug for Wish<E, T> {
+impl<E, T> fmt::Debug for AdminRequest<E, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Wish").finish_non_exhaustive()
     }

@@ -37,7 +37,7 @@ use super::{
     write::{Committed, Write, WriteDraft, WriteError},
 };
 use crate::{
-    base::name::{ClientId, RequestName},
+    base::name::{ClientId, IdempotencyKey},
     mailbox::{
         call::{Ask, Unasked},
         group_shared::Seat,
@@ -166,9 +166,9 @@ impl Client {
 
 impl Number {
     /// Returns the name of the write, with the lowest number that is open now.
-    fn name(&self, client: ClientId) -> RequestName {
+    fn name(&self, client: ClientId) -> IdempotencyKey {
         let numbers = lock(&self.numbers);
-        RequestName {
+        IdempotencyKey {
             client,
             sequence: self.sequence,
             open: numbers.open.first().copied().unwrap_or(self.sequence),

@@ -8,7 +8,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    admin::{LeaveError, TransferError, Wish},
+    admin::{AdminRequest, LeaveError, TransferError},
     client::{Client, ClientError, register},
     map::Map,
     read::{Read, Reading},
@@ -174,9 +174,9 @@ impl<M> Group<M> {
     ///
     /// # Errors
     /// See [`TransferError`].
-    pub fn transfer_leader(&self, to: Option<PeerId>) -> Wish<TransferError> {
+    pub fn transfer_leader(&self, to: Option<PeerId>) -> AdminRequest<TransferError> {
         let (group, judge) = (self.seat.group, TransferError::judge);
-        Wish::new(&self.hall, group, judge, move |deadline| {
+        AdminRequest::new(&self.hall, group, judge, move |deadline| {
             ClientOp::Transfer { to, deadline }
         })
     }
@@ -190,9 +190,9 @@ impl<M> Group<M> {
     ///
     /// # Errors
     /// See [`LeaveError`].
-    pub fn leave(&self, dissolve: bool) -> Wish<LeaveError> {
+    pub fn leave(&self, dissolve: bool) -> AdminRequest<LeaveError> {
         let (group, judge) = (self.seat.group, LeaveError::judge);
-        Wish::new(&self.hall, group, judge, move |deadline| ClientOp::Leave {
+        AdminRequest::new(&self.hall, group, judge, move |deadline| ClientOp::Leave {
             dissolve,
             deadline,
         })
@@ -264,9 +264,9 @@ impl<M> Group<M> {
     ///
     /// # Errors
     /// See [`CheckpointError`]; the state is as it was.
-    pub fn checkpoint(&self) -> Wish<CheckpointError, Cursor> {
+    pub fn checkpoint(&self) -> AdminRequest<CheckpointError, Cursor> {
         let (group, judge) = (self.seat.group, CheckpointError::judge);
-        Wish::new(&self.hall, group, judge, |deadline| ClientOp::Checkpoint {
+        AdminRequest::new(&self.hall, group, judge, |deadline| ClientOp::Checkpoint {
             deadline,
         })
     }

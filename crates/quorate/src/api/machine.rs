@@ -55,14 +55,14 @@ impl<M: StateMachine> Group<M> {
     /// Ends when this peer has taken the command: it stands in line for the log, here or on its way
     /// to the leader, after all that was fed through this peer before. It says nothing about
     /// whether the command will be committed: if the leader is lost, or there is none until the
-    /// deadline, it is lost without a word. While [`crate::limits::FED_COMMANDS`] commands are fed
+    /// deadline, it is lost without a word. While [`crate::limits::SUBMITTED_COMMANDS`] commands are fed
     /// and not yet heard of, or the group has no room, it waits: whoever feeds too fast is held
     /// back. Cancel-safe: a command whose future is dropped was taken or was not.
     ///
     /// # Errors
     /// [`WriteError::Busy`] if there was no room until the deadline, [`WriteError::TooLarge`],
     /// [`WriteError::Closed`], [`WriteError::Encoding`]: the command was not taken.
-    pub fn feed(
+    pub fn submit(
         &self,
         command: M::Command,
     ) -> impl Future<Output = Result<(), WriteError<M::Command>>> + Send + use<M> {

@@ -132,7 +132,7 @@ where
     ///
     /// Peers compare encodings. If the stored value equals `expect` but has other bytes, as a
     /// `HashMap` or an older version of a `Cbor` struct may, the exchange is proposed again with
-    /// those bytes, which costs a second round trip. A [`Write::named`] exchange cannot be proposed
+    /// those bytes, which costs a second round trip. A [`Write::idempotency_key`] exchange cannot be proposed
     /// twice and fails with [`crate::WriteError::Incomparable`] in that case.
     pub fn compare_exchange(
         &self,
@@ -238,7 +238,7 @@ where
     /// Subscribes to the map's changes as this peer applies them.
     ///
     /// Begins at once, whether the stream is polled or not. A group remembers the last
-    /// [`crate::limits::REMEMBERED_CHANGES`] changes for those who resume from a cursor. A peer
+    /// [`crate::limits::BUFFERED_CHANGES`] changes for those who resume from a cursor. A peer
     /// with a data directory also replays older changes from its checkpoints and its log. For the
     /// errors in the stream, see [`crate::ChangesError`].
     pub fn changes(&self, since: Since) -> Changes<K, V> {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use iroh_metrics::{MetricsSource, Registry};
 use quorate_core::PeerId;
-use quorate_net::Carrier;
+use quorate_net::AnyTransport;
 
 use crate::{
     mailbox::shared::Hall,
@@ -53,11 +53,11 @@ struct Inner {
     registry: Registry,
     meters: Arc<Meters>,
     hall: Arc<Hall>,
-    carrier: Carrier,
+    carrier: AnyTransport,
 }
 
 impl Metrics {
-    pub(crate) fn new(meters: &Arc<Meters>, hall: &Arc<Hall>, carrier: &Carrier) -> Self {
+    pub(crate) fn new(meters: &Arc<Meters>, hall: &Arc<Hall>, carrier: &AnyTransport) -> Self {
         let mut registry = Registry::default();
         let ours = registry.sub_registry_with_prefix("quorate");
         ours.register(meters.group.clone());
@@ -101,7 +101,7 @@ impl Metrics {
         meters.driver.door_bytes.set(number(bytes));
         // Two links to one peer stand until one of them has won.
         let mut links = BTreeMap::<PeerId, (Option<u64>, usize)>::new();
-        for link in carrier.figures().iter().filter(|link| link.proven) {
+        for link in carrier.link_stats().iter().filter(|link| link.proven) {
             let micros = link.round_trip.map(|it| it.as_micros());
             let micros = micros.map(|it| u64::try_from(it).unwrap_or(u64::MAX));
             let of_peer = links.entry(link.peer).or_default();

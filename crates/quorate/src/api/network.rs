@@ -10,7 +10,7 @@ use std::{
 };
 
 use quorate_core::{GroupKey, NetworkId, PeerId};
-use quorate_net::{Address, Carrier, iroh::protocol::Router};
+use quorate_net::{Address, AnyTransport, iroh::protocol::Router};
 use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 
 use super::{group::request, metrics::Metrics, open::GroupBuilder};
@@ -39,7 +39,7 @@ pub struct Network {
 struct Inner {
     hall: Arc<Hall>,
     driver: JoinHandle<()>,
-    carrier: Carrier,
+    carrier: AnyTransport,
     metrics: Metrics,
     /// The router that was made for this network, unless the application has its own.
     router: Option<Router>,
@@ -220,7 +220,7 @@ impl Network {
 
     /// Allows no links to these peers until it is called again.
     pub(crate) fn bar(&self, peers: BTreeSet<PeerId>) {
-        self.inner.carrier.bar(peers);
+        self.inner.carrier.block_peers(peers);
     }
 
     /// Stops this peer as a crash would, although there may be other handles to it.

@@ -2,7 +2,9 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use quorate_core::{CheckpointPolicy, Form, GroupId, GroupKey, GroupProfile, OpenGroup, Versions};
+use quorate_core::{
+    Bootstrap, CheckpointPolicy, GroupId, GroupKey, GroupProfile, OpenGroup, Versions,
+};
 use quorate_state::{Collections, Machine, StateMachine, Typed};
 
 use super::group::{Group, request};
@@ -16,7 +18,7 @@ use crate::{
 pub struct GroupBuilder<M = Collections> {
     hall: Arc<Hall>,
     key: GroupKey,
-    form: Option<Form>,
+    form: Option<Bootstrap>,
     profile: GroupProfile,
     machine: Arc<M>,
     /// The same, as the driver runs it.
@@ -128,10 +130,10 @@ impl<M> GroupBuilder<M> {
     /// in a rendezvous directory one founds the group alone if it sees none for half a second, and
     /// the others join; it is picked by a lock, so there is never a second one. While another data
     /// directory of this machine has a history of the group, none founds it, and all wait for the
-    /// peer of that ([`crate::StandstillCause::HistoryElsewhere`]). Without a rendezvous directory
+    /// peer of that ([`crate::StallReason::HistoryElsewhere`]). Without a rendezvous directory
     /// it is the lowest peer in sight, which is a guess: a network that is split at that moment may
     /// found two groups.
-    pub fn form(mut self, form: Form) -> Self {
+    pub fn bootstrap(mut self, form: Bootstrap) -> Self {
         self.form = Some(form);
         self
     }
@@ -173,7 +175,7 @@ impl<M> GroupBuilder<M> {
 
     /// Sets how many applied entries, and how many bytes of them, the log keeps for peers that
     /// lag a little.
-    pub fn reserve(mut self, entries: u64, bytes: u64) -> Self {
+    pub fn log_retention(mut self, entries: u64, bytes: u64) -> Self {
         self.profile.reserve_entries = entries;
         self.profile.reserve_bytes = bytes;
         self
@@ -237,8 +239,10 @@ impl<M> GroupBuilder<M> {
     fn check(&self) -> Result<(), OpenError> {
         let most = quorate_core::limits::VOTERS;
         match self.form {
-            Some(Form::Expect(0)) => return Err(OpenError::NobodyExpected),
-            Some(Form::Expect(n)) if n > most => return Err(OpenError::TooManyExpected { most }),
+            Some(Bootstrap::Expect(0)) => return Err(OpenError::NobodyExpected),
+            Some(Bootstrap::Expect(n)) if n > most => {
+                return Err(OpenError::TooManyExpected { most });
+            }
             _ => {}
         }
         if let Some(flaw) = self.profile.flaw() {
@@ -252,15 +256,15 @@ impl<M> GroupBuilder<M> {
         Ok(())
     }
 
-    fn effective_form(&self) -> Form {
+    fn effective_form(&self) -> Bootstrap {
         // A lock that nobody takes would never pick anybody.
-        let auto = Form::Auto {
+        let auto = Bootstrap::Auto {
             locked: self.hall.meets,
         };
         match self.form {
-            Some(Form::Auto { .. }) => auto,
+            Some(Bootstrap::Auto { .. }) => auto,
             Some(form) => form,
-            None if self.hall.invited => Form::Join,
+            None if self.hall.invited => Bootstrap::Join,
             None => auto,
         }
     }

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 use super::exchange::Retry;
 use crate::{
-    base::name::RequestName,
+    base::name::IdempotencyKey,
     limits::COMMAND,
     mailbox::{
         call::{Ask, Draft, Unasked},
@@ -46,8 +46,8 @@ pub enum WriteError<I> {
          requests or {} MiB queued per peer): the write was not applied, try again later",
         quorate_core::limits::WAITING,
         quorate_core::limits::UNCOMMITTED_BYTES >> 20,
-        crate::limits::DOOR_REQUESTS,
-        crate::limits::DOOR_BYTES >> 20
+        crate::limits::MAILBOX_REQUESTS,
+        crate::limits::MAILBOX_BYTES >> 20
     )]
     Busy {
         /// What was to be written.
@@ -179,7 +179,7 @@ impl<I> From<Rejected> for WriteError<I> {
 ///
 /// It does nothing before it is first polled. Dropping it later does not take the write back: it
 /// may or may not be applied. The deadline counts from the first poll. Nothing is sent again once
-/// it may be in the log, unless it has a name: see [`Write::named`] and [`crate::Client`].
+/// it may be in the log, unless it has a name: see [`Write::idempotency_key`] and [`crate::Client`].
 #[must_use = "a write does nothing unless it is awaited"]
 pub struct Write<I, O> {
     ask: Result<Ask<WriteDraft>, Rejected>,
@@ -194,12 +194,12 @@ pub struct Write<I, O> {
 pub(crate) struct WriteDraft {
     group: GroupId,
     command: Bytes,
-    name: Option<Box<RequestName>>,
+    name: Option<Box<IdempotencyKey>>,
 }
 
 impl WriteDraft {
     /// Gives the command a name.
-    pub(crate) fn name(&mut self, name: RequestName) {
+    pub(crate) fn name(&mut self, name: IdempotencyKey) {
         self.name = Some(Box::new(name));
     }
 }
@@ -267,7 +267,7 @@ impl<I, O> Write<I, O> {
     /// leader is lost, it is sent again by itself until the deadline. For those who keep names
     /// beyond this process; for others [`crate::Client`] does. Two different writes of one name are
     /// one write: the first to be applied. A name once polled stays.
-    pub fn named(mut self, name: RequestName) -> Self {
+    pub fn idempotency_key(mut self, name: IdempotencyKey) -> Self {
         if let Ok(ask) = &mut self.ask
             && let Some(draft) = ask.draft_mut()
         {

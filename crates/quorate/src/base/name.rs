@@ -28,16 +28,16 @@ pub struct ClientId {
 /// shown:
 ///
 /// ```
-/// use quorate::RequestName;
+/// use quorate::IdempotencyKey;
 ///
 /// let text = "00112233445566778899aabbccddeeff/17/5/3";
-/// let name: RequestName = text.parse()?;
+/// let name: IdempotencyKey = text.parse()?;
 /// assert_eq!((name.client.index.0, name.sequence, name.open), (17, 5, 3));
 /// assert_eq!(name.to_string(), text);
 /// # Ok::<(), quorate::NameError>(())
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct RequestName {
+pub struct IdempotencyKey {
     /// Whose request it is.
     pub client: ClientId,
     /// The client's number for it, from 1 on.
@@ -65,7 +65,7 @@ pub enum NameError {
     Open,
 }
 
-impl RequestName {
+impl IdempotencyKey {
     /// Returns the name as the log has it; nothing if no request can have it.
     pub(crate) fn sequence(&self) -> Option<ClientSequence> {
         let possible =
@@ -108,7 +108,7 @@ impl FromStr for ClientId {
     }
 }
 
-impl fmt::Display for RequestName {
+impl fmt::Display for IdempotencyKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.client, self.sequence)?;
         if self.open != self.sequence {
@@ -118,7 +118,7 @@ impl fmt::Display for RequestName {
     }
 }
 
-impl FromStr for RequestName {
+impl FromStr for IdempotencyKey {
     type Err = NameError;
 
     fn from_str(text: &str) -> Result<Self, NameError> {
@@ -157,7 +157,7 @@ mod tests {
             let client = ClientId { genesis: GenesisId(genesis), index: Index(index) };
             prop_assert_eq!(client.to_string().parse(), Ok(client));
             let open = open.min(sequence);
-            let name = RequestName { client, sequence, open };
+            let name = IdempotencyKey { client, sequence, open };
             prop_assert_eq!(name.to_string().parse(), Ok(name));
             let all = format!("{client}/{sequence}/{open}");
             prop_assert_eq!(all.parse(), Ok(name));
@@ -166,11 +166,11 @@ mod tests {
 
         #[test]
         fn any_text_is_a_name_or_an_error(text in "[0-9a-f/]{0,60}|\\PC{0,20}") {
-            if let Ok(name) = text.parse::<RequestName>() {
+            if let Ok(name) = text.parse::<IdempotencyKey>() {
                 prop_assert!(name.sequence().is_some());
             }
             prop_assert_eq!(text.parse::<ClientId>().is_ok(), text.matches('/').count() == 1
-                && format!("{text}/1").parse::<RequestName>().is_ok());
+                && format!("{text}/1").parse::<IdempotencyKey>().is_ok());
         }
     }
 
@@ -195,7 +195,7 @@ mod tests {
             (format!("{genesis}/1/2/0"), NameError::Number),
             (format!("{genesis}/1/2/3"), NameError::Open),
         ] {
-            assert_eq!(text.parse::<RequestName>(), Err(expected), "{text}");
+            assert_eq!(text.parse::<IdempotencyKey>(), Err(expected), "{text}");
         }
         assert_eq!(
             format!("{genesis}/1/2").parse::<ClientId>(),
@@ -215,7 +215,7 @@ mod tests {
         };
         for (client, sequence, open) in [(nobody, 1, 1), (client, 1, 2), (client, 1, 0)] {
             assert_eq!(
-                RequestName {
+                IdempotencyKey {
                     client,
                     sequence,
                     open

@@ -12,8 +12,8 @@ use std::{
 
 use quorate_core::{Input, LinkId, Member, Now, PeerId};
 use quorate_net::{
-    Address, Carrier, Transport,
-    rendezvous::{Card, Registration, Rendezvous, Sighting, Sightings},
+    Address, AnyTransport, Transport,
+    rendezvous::{DiscoveryEvent, DiscoveryEvents, PeerRecord, Registration, Rendezvous},
 };
 
 use self::peer_exchange::Whereabouts;
@@ -27,9 +27,9 @@ use crate::{
 /// How a peer finds others, and is found.
 #[derive(Debug)]
 pub(crate) struct Finding {
-    pub(crate) sightings: Sightings,
+    pub(crate) sightings: DiscoveryEvents,
     /// The directory where they meet, and what keeps this peer's card in it; none at a switchboard.
-    pub(crate) place: Option<(Rendezvous, Registration, Card)>,
+    pub(crate) place: Option<(Rendezvous, Registration, PeerRecord)>,
 }
 
 impl Driver {
@@ -134,13 +134,15 @@ impl Driver {
 
     pub(super) fn take_sighting(&mut self, now: Now) {
         match self.sighted.take() {
-            Some(Sighting::Found(found)) => {
+            Some(DiscoveryEvent::Found(found)) => {
                 self.acquaintances.sighted(found.peer);
                 self.addresses.insert(found.peer, found.card.addresses);
                 self.sight.found(found.peer, Clock::date(now));
                 self.step(now, Input::Found(found.peer));
             }
-            Some(Sighting::Lost(peer)) if self.acquaintances.lost(peer) => self.forget(now, peer),
+            Some(DiscoveryEvent::Lost(peer)) if self.acquaintances.lost(peer) => {
+                self.forget(now, peer)
+            }
             _ => {}
         }
     }
@@ -165,7 +167,7 @@ pub(super) fn add_addresses(
 ///
 /// Without this a peer would stand still for good: nobody can reach it, and none of its dials comes
 /// through.
-pub(super) fn watch_endpoint(carrier: &Carrier, hall: &Arc<Hall>) {
+pub(super) fn watch_endpoint(carrier: &AnyTransport, hall: &Arc<Hall>) {
     let Some(closed) = carrier.transport().map(Transport::closed) else {
         return;
     };
@@ -182,7 +184,7 @@ pub(super) fn watch_endpoint(carrier: &Carrier, hall: &Arc<Hall>) {
 }
 
 /// Waits until a peer is seen, or is not any more.
-pub(super) async fn next_sighting(finding: Option<&mut Finding>) -> Sighting {
+pub(super) async fn next_sighting(finding: Option<&mut Finding>) -> DiscoveryEvent {
     if let Some(finding) = finding
         && let Some(sighting) = finding.sightings.recv().await
     {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_core::{Effects, LinkId, Now, Peer, Time};
-use quorate_net::Carrier;
+use quorate_net::AnyTransport;
 
 /// The shortest time between two reports.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -36,7 +36,7 @@ impl LinkReports {
     pub(super) fn report(
         &mut self,
         now: Now,
-        carrier: &Carrier,
+        carrier: &AnyTransport,
         peer: &mut Peer,
         effects: &mut Effects,
     ) {
@@ -45,7 +45,7 @@ impl LinkReports {
         }
         let before = std::mem::take(self);
         self.at = now.time;
-        for stats in carrier.figures() {
+        for stats in carrier.link_stats() {
             let Some(round_trip) = stats.round_trip else {
                 continue;
             };

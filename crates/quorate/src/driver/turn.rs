@@ -7,10 +7,10 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::{
-    CheckpointPolicy, ClientOp, Command, Cursor, Effect, Event, Form, Freshness, GroupEvent,
+    Bootstrap, CheckpointPolicy, ClientOp, Command, Cursor, Effect, Event, Freshness, GroupEvent,
     GroupId, Input, Now, OpenGroup, Reply, RequestId, Role, StateOp, Time,
 };
-use quorate_net::CarrierBatch;
+use quorate_net::AnyBatch;
 use quorate_state::Machine;
 use tokio::{sync::oneshot, time::Instant};
 
@@ -22,7 +22,7 @@ use super::{
     take_kept, trace,
 };
 use crate::{
-    base::{clock::Clock, name::RequestName},
+    base::{clock::Clock, name::IdempotencyKey},
     limits::{TURN_ROUNDS, TURN_STATE},
     mailbox::{
         group_shared::Seat,
@@ -161,7 +161,7 @@ impl Driver {
             .extend(self.log.take_cold().into_iter().map(Input::Cold));
     }
 
-    fn carry_out(&mut self, effect: Effect, batch: &mut CarrierBatch<'_>) {
+    fn carry_out(&mut self, effect: Effect, batch: &mut AnyBatch<'_>) {
         match effect {
             Effect::Send { link, lane, frame } => {
                 // A link that does not take a frame is down or going down: that comes as an event.
@@ -425,7 +425,7 @@ impl Driver {
         &self,
         group: GroupId,
         bytes: Bytes,
-        name: Option<&RequestName>,
+        name: Option<&IdempotencyKey>,
     ) -> Result<Command, Reply> {
         let Some(name) = name else {
             return Ok(Command::anonymous(bytes));
@@ -527,7 +527,7 @@ impl Driver {
         };
         let host = Host::new(&self.hall, errands, &open, machine, keeper);
         let seat = host.seat();
-        if let (Form::Auto { locked: true }, Some(finding)) = (open.form, &self.finding)
+        if let (Bootstrap::Auto { locked: true }, Some(finding)) = (open.form, &self.finding)
             && let Some((rendezvous, ..)) = &finding.place
         {
             bootstrap_lock::seek(rendezvous, &self.hall, &seat);

@@ -15,7 +15,7 @@ use std::{
 use tokio::sync::{Notify, futures::OwnedNotified};
 
 use super::request::Request;
-use crate::limits::{DOOR_BYTES, DOOR_REQUESTS};
+use crate::limits::{MAILBOX_BYTES, MAILBOX_REQUESTS};
 
 /// A bounded queue of requests with one reader.
 #[derive(Debug, Default)]
@@ -117,8 +117,8 @@ impl Door {
 
 impl Queue {
     fn has_room(&self, request: &Request) -> bool {
-        self.requests.len() < DOOR_REQUESTS
-            && (self.bytes == 0 || self.bytes + request.bytes() <= DOOR_BYTES)
+        self.requests.len() < MAILBOX_REQUESTS
+            && (self.bytes == 0 || self.bytes + request.bytes() <= MAILBOX_BYTES)
     }
 
     fn push(&mut self, request: Request) {
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn a_full_door_lets_in_when_it_has_been_emptied() {
         let door = Door::default();
-        for _ in 0..DOOR_REQUESTS {
+        for _ in 0..MAILBOX_REQUESTS {
             door.knock(write(1).0).unwrap();
         }
         let Err(Turned::Full(request, mut room)) = door.knock(write(1).0) else {
@@ -165,7 +165,7 @@ mod tests {
         assert!(room.as_mut().poll(&mut cx).is_pending());
         let mut batch = Vec::new();
         door.take(&mut batch);
-        assert_eq!(batch.len(), DOOR_REQUESTS);
+        assert_eq!(batch.len(), MAILBOX_REQUESTS);
         assert!(room.as_mut().poll(&mut cx).is_ready());
         door.knock(*request).unwrap();
     }
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn bytes_are_bounded_but_one_request_always_fits() {
         let door = Door::default();
-        door.knock(write(DOOR_BYTES + 1).0).unwrap();
+        door.knock(write(MAILBOX_BYTES + 1).0).unwrap();
         assert!(matches!(door.knock(write(1).0), Err(Turned::Full(..))));
     }
 

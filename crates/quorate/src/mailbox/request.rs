@@ -4,13 +4,13 @@ use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use quorate_core::{ClientOp, Event, Freshness, GroupId, OpenGroup, Reply, Time};
-use quorate_net::rendezvous::{FounderLock, Reminder};
+use quorate_net::rendezvous::{BootstrapGuard, BootstrapLock};
 use quorate_state::Machine;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::group_shared::Seat;
 use crate::{
-    base::name::RequestName,
+    base::name::IdempotencyKey,
     model::{
         changes::{Since, Subscribed},
         event::EventsTap,
@@ -43,12 +43,12 @@ pub(crate) enum Request {
         reply: oneshot::Sender<Option<Arc<Seat>>>,
     },
     /// This peer may found a group: it holds the lock.
-    Founder { group: GroupId, lock: FounderLock },
+    Founder { group: GroupId, lock: BootstrapLock },
     /// Another data directory has a history of a group that this peer might found, or none has one
     /// any more.
     Reminded {
         group: GroupId,
-        of: Option<Reminder>,
+        of: Option<BootstrapGuard>,
     },
     /// Subscribe to events: of one group, or of all.
     Events {
@@ -84,7 +84,7 @@ pub(crate) enum Request {
 pub(crate) struct WriteRequest {
     pub(crate) group: GroupId,
     pub(crate) command: Bytes,
-    pub(crate) name: Option<Box<RequestName>>,
+    pub(crate) name: Option<Box<IdempotencyKey>>,
     pub(crate) deadline: Time,
     pub(crate) reply: oneshot::Sender<Reply>,
 }

@@ -150,7 +150,7 @@ pub enum CheckpointError {
     /// Too many ask for one already.
     #[error(
         "too many requests wait for a checkpoint (limit: {} per group): try again later",
-        quorate_core::limits::WISHES
+        quorate_core::limits::ADMIN_REQUESTS
     )]
     Busy,
     /// The network is closed on this peer.

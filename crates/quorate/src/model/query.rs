@@ -37,7 +37,7 @@ pub enum ReadError {
         "too many requests are in progress (limits: {} waiting reads per group, {} queued \
          requests per peer): try again later",
         quorate_core::limits::WAITING,
-        crate::limits::DOOR_REQUESTS
+        crate::limits::MAILBOX_REQUESTS
     )]
     Busy,
     /// The state here did not become fresh enough until the deadline: no leader, no quorum, or

@@ -6,7 +6,9 @@
 use std::{fmt, path::PathBuf};
 
 use chrono::{DateTime, TimeDelta, Utc};
-use quorate_core::{CloseCode, Cursor, Doubt, Form, GenesisId, PeerId, Role, Versions};
+use quorate_core::{
+    Bootstrap, CloseCode, Cursor, DivergenceState, GenesisId, PeerId, Role, Versions,
+};
 
 use super::{
     peers::{LinkState, PeerStatus},
@@ -20,9 +22,9 @@ use crate::base::clock;
 /// `Display` says it in one line: why, since when, who is missing, and what would help.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub struct Standstill {
+pub struct Stall {
     /// Why.
-    pub cause: StandstillCause,
+    pub cause: StallReason,
     /// Since when it is so.
     pub since: DateTime<Utc>,
     /// The voters that are missing, if some are.
@@ -34,7 +36,7 @@ pub struct Standstill {
 /// Why a group does not decide, or this peer does not follow what it decides.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub enum StandstillCause {
+pub enum StallReason {
     /// The network was closed on this peer.
     Closed,
     /// This peer's own state contradicts itself, and it takes no part any more.
@@ -52,7 +54,7 @@ pub enum StandstillCause {
         /// The cursor.
         anchor: Cursor,
         /// Whether a majority of the voters has decided.
-        doubt: Doubt,
+        doubt: DivergenceState,
     },
     /// There is no group here, and no peer is in sight.
     NobodyInSight,
@@ -117,7 +119,7 @@ pub enum StandstillCause {
 const LIFE_OVER: &str =
     "the earlier life of this peer's directory is over, and nobody to join is in sight";
 
-impl StandstillCause {
+impl StallReason {
     /// Looks for what is in the way.
     pub(crate) fn of(status: &GroupStatus) -> Option<Self> {
         if status.closed {
@@ -178,8 +180,8 @@ impl StandstillCause {
             return Self::HistoryElsewhere { directory };
         }
         match status.form {
-            Form::Alone => Self::Founding { wanted: 1, here },
-            Form::Expect(wanted) if here < wanted => Self::Founding { wanted, here },
+            Bootstrap::Alone => Self::Founding { wanted: 1, here },
+            Bootstrap::Expect(wanted) if here < wanted => Self::Founding { wanted, here },
             _ if status.succeeds && in_sight == 0 => Self::EarlierLifeOver,
             _ if in_sight == 0 => Self::NobodyInSight,
             _ => Self::NoGroup { in_sight },
@@ -187,19 +189,19 @@ impl StandstillCause {
     }
 }
 
-impl Standstill {
-    pub(crate) fn new(cause: StandstillCause, since: DateTime<Utc>, status: &GroupStatus) -> Self {
+impl Stall {
+    pub(crate) fn new(cause: StallReason, since: DateTime<Utc>, status: &GroupStatus) -> Self {
         let missing = match cause {
-            StandstillCause::NoQuorum { .. }
-            | StandstillCause::OnlyLearner { .. }
-            | StandstillCause::NoLeader => status.missing(),
+            StallReason::NoQuorum { .. }
+            | StallReason::OnlyLearner { .. }
+            | StallReason::NoLeader => status.missing(),
             _ => Vec::new(),
         };
         let refused = match cause {
-            StandstillCause::NobodyInSight
-            | StandstillCause::Founding { .. }
-            | StandstillCause::NoGroup { .. }
-            | StandstillCause::NoQuorum { .. } => {
+            StallReason::NobodyInSight
+            | StallReason::Founding { .. }
+            | StallReason::NoGroup { .. }
+            | StallReason::NoQuorum { .. } => {
                 let refused = status.refused;
                 refused.filter(|(peer, _)| !status.reaches(*peer))
             }
@@ -219,58 +221,56 @@ impl Standstill {
             return "start all peers with one network name and one group key";
         }
         match self.cause {
-            StandstillCause::Closed => "open the network again",
-            StandstillCause::Left => "start this peer again to come back as a new member",
-            StandstillCause::Poisoned(_) => {
+            StallReason::Closed => "open the network again",
+            StallReason::Left => "start this peer again to come back as a new member",
+            StallReason::Poisoned(_) => {
                 "start this peer again: it comes back as a new member and fetches the state"
             }
-            StandstillCause::OtherVersion { version, runs } if version > runs.last() => {
+            StallReason::OtherVersion { version, runs } if version > runs.last() => {
                 "start this peer again with the program that the other members run"
             }
-            StandstillCause::OtherVersion { .. } => {
+            StallReason::OtherVersion { .. } => {
                 "the group upgrades once all of its members can run a version that this one can"
             }
-            StandstillCause::NobodyInSight => {
+            StallReason::NobodyInSight => {
                 "start another peer of this network, or give this one the address or ticket of one"
             }
-            StandstillCause::EarlierLifeOver => {
+            StallReason::EarlierLifeOver => {
                 "start the other members; if there were none, the log as it was is set aside in \
                  the data directory, as lost-*, and a new peer with another directory begins \
                  empty, once this one has stopped"
             }
-            StandstillCause::HistoryElsewhere { .. } => {
+            StallReason::HistoryElsewhere { .. } => {
                 "start that peer, with this group, and this one joins it; or remove the \
                  directory, if nothing in it is wanted any more; or found the group regardless, \
                  with the form `alone` (`--form alone`): then there are two histories, which do \
                  not mix"
             }
-            StandstillCause::Founding { .. } => {
-                "start the others, or found the group with fewer peers"
-            }
-            StandstillCause::NoGroup { .. } => {
+            StallReason::Founding { .. } => "start the others, or found the group with fewer peers",
+            StallReason::NoGroup { .. } => {
                 "it is joined as soon as one of them has it; one peer must be told to found it"
             }
-            StandstillCause::Dissolved { .. } => {
+            StallReason::Dissolved { .. } => {
                 "bring back the network to its members, or wake them; it is joined as soon as one \
                  of them is in sight"
             }
-            StandstillCause::NotAdmitted | StandstillCause::CatchingUp { .. } => {
+            StallReason::NotAdmitted | StallReason::CatchingUp { .. } => {
                 "this takes care of itself while the group decides"
             }
-            StandstillCause::NoQuorum { .. } | StandstillCause::OnlyLearner { .. } => {
+            StallReason::NoQuorum { .. } | StallReason::OnlyLearner { .. } => {
                 "bring back the network between them, wake those that hang, and start those that \
                  have stopped again with their data directories; a voter without one cannot come \
                  back as itself, and without a majority of the others the group must be founded \
                  anew, by a peer with the form `alone`"
             }
-            StandstillCause::Diverged { doubt, .. } => doubt_in_words(doubt).1,
-            StandstillCause::NoLeader => "an election is under way",
-            StandstillCause::LogCutShort => {
+            StallReason::Diverged { doubt, .. } => doubt_in_words(doubt).1,
+            StallReason::NoLeader => "an election is under way",
+            StallReason::LogCutShort => {
                 "if there were others, start them; the log as it was is set aside in the data \
                  directory, as lost-*; a new peer with another directory and the form `alone` \
                  begins empty, once this one has stopped"
             }
-            StandstillCause::NoState => {
+            StallReason::NoState => {
                 "it is read from a checkpoint, or fetched from the others; if it does not come, \
                  `quorate status` says behind `checkpoint` what is in the way"
             }
@@ -281,11 +281,11 @@ impl Standstill {
     fn describe(&self, f: &mut fmt::Formatter<'_>, now: DateTime<Utc>) -> fmt::Result {
         let ago = Ago(now - self.since);
         match &self.cause {
-            StandstillCause::Closed => write!(f, "the network is closed on this peer"),
-            StandstillCause::Poisoned(reason) => {
+            StallReason::Closed => write!(f, "the network is closed on this peer"),
+            StallReason::Poisoned(reason) => {
                 write!(f, "this peer takes no part for {ago}: {reason}")
             }
-            StandstillCause::OtherVersion { version, runs } => {
+            StallReason::OtherVersion { version, runs } => {
                 let old = *version > runs.last();
                 let how = if old { "old" } else { "new" };
                 write!(
@@ -294,34 +294,34 @@ impl Standstill {
                      program runs {runs}"
                 )
             }
-            StandstillCause::Diverged { anchor, doubt } => {
+            StallReason::Diverged { anchor, doubt } => {
                 let (what, _) = doubt_in_words(*doubt);
                 write!(f, "nothing is applied for {ago}: at cursor {anchor} {what}")
             }
-            StandstillCause::Left => write!(f, "this peer gave up its seat {ago} ago"),
-            StandstillCause::NotAdmitted => {
+            StallReason::Left => write!(f, "this peer gave up its seat {ago} ago"),
+            StallReason::NotAdmitted => {
                 write!(f, "the group has not admitted this peer for {ago}")
             }
-            StandstillCause::NoQuorum { voters } => {
+            StallReason::NoQuorum { voters } => {
                 let (missing, voters) = (self.missing.len(), Count(*voters, "voter"));
                 write!(f, "no quorum for {ago}: {missing} of {voters} missing")
             }
-            StandstillCause::OnlyLearner { voters } => {
+            StallReason::OnlyLearner { voters } => {
                 let voters = Count(*voters, "voter");
                 write!(
                     f,
                     "this peer only learns, and {voters} cannot be reached for {ago}"
                 )
             }
-            StandstillCause::NoLeader => write!(f, "no leader for {ago}"),
-            StandstillCause::LogCutShort => {
+            StallReason::NoLeader => write!(f, "no leader for {ago}"),
+            StallReason::LogCutShort => {
                 write!(
                     f,
                     "damage took the end of the log, and no other voter is known, for {ago}"
                 )
             }
-            StandstillCause::NoState => write!(f, "this peer has no state for {ago}"),
-            StandstillCause::CatchingUp {
+            StallReason::NoState => write!(f, "this peer has no state for {ago}"),
+            StallReason::CatchingUp {
                 phase,
                 items,
                 total,
@@ -329,25 +329,25 @@ impl Standstill {
                 write!(f, "catching up for {ago}: ")?;
                 describe_catch_up(f, *phase, (*items, *total))
             }
-            cause @ (StandstillCause::NobodyInSight
-            | StandstillCause::EarlierLifeOver
-            | StandstillCause::HistoryElsewhere { .. }
-            | StandstillCause::Founding { .. }
-            | StandstillCause::NoGroup { .. }
-            | StandstillCause::Dissolved { .. }) => describe_waiting(f, cause, &ago),
+            cause @ (StallReason::NobodyInSight
+            | StallReason::EarlierLifeOver
+            | StallReason::HistoryElsewhere { .. }
+            | StallReason::Founding { .. }
+            | StallReason::NoGroup { .. }
+            | StallReason::Dissolved { .. }) => describe_waiting(f, cause, &ago),
         }
     }
 }
 
 /// Says what is wrong with a state in doubt, and what helps.
-fn doubt_in_words(doubt: Doubt) -> (&'static str, &'static str) {
+fn doubt_in_words(doubt: DivergenceState) -> (&'static str, &'static str) {
     match doubt {
-        Doubt::Outvoted => (
+        DivergenceState::Outvoted => (
             "most voters have another state than this peer",
             "it fetches theirs by itself; look for what made them differ: a machine that is not \
              deterministic, another program, bad memory",
         ),
-        Doubt::Disputed => (
+        DivergenceState::Disputed => (
             "states differ, and none has a majority of the voters that this peer has heard",
             "bring back the voters that are missing; if all are there, choose a state by local \
              reads, have each peer with another one leave, and start it with an empty data \
@@ -357,28 +357,28 @@ fn doubt_in_words(doubt: Doubt) -> (&'static str, &'static str) {
 }
 
 /// Says what a peer without a history waits for.
-fn describe_waiting(f: &mut fmt::Formatter<'_>, cause: &StandstillCause, ago: &Ago) -> fmt::Result {
+fn describe_waiting(f: &mut fmt::Formatter<'_>, cause: &StallReason, ago: &Ago) -> fmt::Result {
     match cause {
-        StandstillCause::NobodyInSight => {
+        StallReason::NobodyInSight => {
             write!(f, "waiting for peers: none in sight for {ago}")
         }
-        StandstillCause::EarlierLifeOver => write!(f, "{LIFE_OVER} for {ago}"),
-        StandstillCause::HistoryElsewhere { directory } => write!(
+        StallReason::EarlierLifeOver => write!(f, "{LIFE_OVER} for {ago}"),
+        StallReason::HistoryElsewhere { directory } => write!(
             f,
             "waiting for {ago} for the peer of {}, which has a history of this group",
             directory.display()
         ),
-        StandstillCause::Founding { wanted, here } => {
+        StallReason::Founding { wanted, here } => {
             write!(
                 f,
                 "waiting for founders for {ago}: {here} of {wanted} are here"
             )
         }
-        StandstillCause::NoGroup { in_sight } => {
+        StallReason::NoGroup { in_sight } => {
             let peers = Count(*in_sight, "peer");
             write!(f, "no group found for {ago}, with {peers} in sight")
         }
-        StandstillCause::Dissolved { into } => {
+        StallReason::Dissolved { into } => {
             write!(
                 f,
                 "the group was founded twice; waiting for the history {into} for {ago}"
@@ -400,7 +400,7 @@ fn describe_catch_up(
     }
 }
 
-impl fmt::Display for Standstill {
+impl fmt::Display for Stall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let now = clock::today();
         self.describe(f, now)?;

@@ -4,15 +4,15 @@ use std::{mem::discriminant, sync::Arc};
 
 use chrono::{DateTime, Utc};
 use quorate_core::{
-    CloseCode, Configuration, Cursor, Doubt, Form, GenesisId, GroupId, GroupView, Member,
-    MemberView, PeerId, Role, SessionView, Term, Versions, WhyLearner,
+    Bootstrap, CloseCode, Configuration, Cursor, DivergenceState, GenesisId, GroupId, GroupView,
+    LearnerReason, Member, MemberView, PeerId, Role, SessionView, Term, Versions,
 };
-use quorate_net::rendezvous::Reminder;
+use quorate_net::rendezvous::BootstrapGuard;
 
 use super::{
     peers::{LinkState, PeerStatus},
     progress::SessionProgress,
-    stall::{Standstill, StandstillCause},
+    stall::{Stall, StallReason},
 };
 use crate::base::position::Position;
 
@@ -59,12 +59,12 @@ pub struct GroupStatus {
     /// How far it is.
     pub progress: Option<SessionProgress>,
     /// How the group was to come to be, where there is none yet.
-    pub form: Form,
+    pub form: Bootstrap,
     /// The other peers that this one knows of, in the order of their ids: members of its groups,
     /// seen or not, and peers in sight.
     pub peers: Arc<[PeerStatus]>,
     /// On the leader, the learners and why each does not vote.
-    pub learners: Vec<(PeerId, WhyLearner)>,
+    pub learners: Vec<(PeerId, LearnerReason)>,
     /// Where the snapshots that it keeps for others were cut.
     pub snapshots: Vec<Cursor>,
     /// About how many bytes they keep in memory that its state does not.
@@ -75,7 +75,7 @@ pub struct GroupStatus {
     /// cursor: somebody has other data than the group has decided. It stays until this peer ends.
     pub diverged: Option<(PeerId, Cursor)>,
     /// What speaks against the state here, and where digests differ: nothing is applied to it.
-    pub doubt: Option<(Doubt, Cursor)>,
+    pub doubt: Option<(DivergenceState, Cursor)>,
     /// Whether this peer has given up its seat, in this life.
     pub left: bool,
     /// Another history of the group that is in sight, if both have user commands: they do not mix,
@@ -95,13 +95,13 @@ pub struct GroupStatus {
     pub succeeds: bool,
     /// Another data directory of this machine that has a history of the group, and whose it is: as
     /// long as it is there, this peer founds no second one.
-    pub elsewhere: Option<Reminder>,
+    pub elsewhere: Option<BootstrapGuard>,
     /// Whether the network was closed here.
     pub closed: bool,
     /// Whether its log is known to be the leader's.
     level: bool,
     /// What is in the way of decisions, and since when.
-    stands: Option<(StandstillCause, DateTime<Utc>)>,
+    stands: Option<(StallReason, DateTime<Utc>)>,
 }
 
 /// What the driver shows of a group beside what the core does.
@@ -115,7 +115,7 @@ pub(crate) struct Shown<'a> {
 }
 
 impl GroupStatus {
-    pub(crate) fn new(peer: PeerId, group: GroupId, form: Form) -> Self {
+    pub(crate) fn new(peer: PeerId, group: GroupId, form: Bootstrap) -> Self {
         Self {
             peer,
             group,
@@ -198,9 +198,9 @@ impl GroupStatus {
     /// Returns true if this member follows no leader and reaches too few voters to elect one.
     ///
     /// Local reads and change streams then stay where they are, while the other peers may go on.
-    /// An election among reachable voters does not count. [`Self::standstill`] has the details.
+    /// An election among reachable voters does not count. [`Self::stall`] has the details.
     pub fn lacks_quorum(&self) -> bool {
-        use StandstillCause::{NoQuorum, OnlyLearner};
+        use StallReason::{NoQuorum, OnlyLearner};
         matches!(self.stands, Some((NoQuorum { .. } | OnlyLearner { .. }, _)))
     }
 
@@ -213,9 +213,9 @@ impl GroupStatus {
     /// Says why the group does not decide, or this peer does not follow it; nothing if it does.
     ///
     /// An election shows as a standstill while it lasts.
-    pub fn standstill(&self) -> Option<Standstill> {
+    pub fn stall(&self) -> Option<Stall> {
         let (cause, since) = self.stands.clone()?;
-        Some(Standstill::new(cause, since, self))
+        Some(Stall::new(cause, since, self))
     }
 
     /// Returns what is known of another peer.
@@ -269,7 +269,7 @@ impl GroupStatus {
             pinned_bytes: view.pinned_bytes(),
             refused: self.refused,
             diverged: self.diverged,
-            doubt: view.doubt(),
+            doubt: view.divergence(),
             succeeds: self.succeeds,
             elsewhere: self.elsewhere.clone().filter(|_| view.genesis.is_none()),
             left: view.has_left(),
@@ -278,7 +278,7 @@ impl GroupStatus {
             lacks_space: view.lacks_space(),
             log_cut_short: view.floor().is_some(),
             poisoned: view.poisoned,
-            level: view.is_level(),
+            level: view.is_log_caught_up(),
             stands: self.stands.clone(),
             ..Self::new(self.peer, self.group, self.form)
         };
@@ -302,7 +302,7 @@ impl GroupStatus {
     /// Looks what is in the way; what was there before is there since then.
     fn look(&mut self, now: DateTime<Utc>) {
         let before = self.stands.take();
-        self.stands = StandstillCause::of(self).map(|cause| {
+        self.stands = StallReason::of(self).map(|cause| {
             let same = before.filter(|(it, _)| discriminant(it) == discriminant(&cause));
             let since = same.map_or(now, |(_, since)| since);
             (cause, since)

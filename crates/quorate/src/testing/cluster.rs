@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, io, time::Duration};
 
 use futures::future::{select_all, try_join_all};
-use quorate_core::{Cursor, Form, GroupKey, GroupProfile, PeerId, Term};
-use quorate_net::{Switchboard, iroh::SecretKey};
+use quorate_core::{Bootstrap, Cursor, GroupKey, GroupProfile, PeerId, Term};
+use quorate_net::{MemoryNetwork, iroh::SecretKey};
 use tokio::sync::oneshot;
 
 use super::directory::Directory;
@@ -39,7 +39,7 @@ pub struct Cluster {
 #[derive(Debug)]
 enum Place {
     Directory(Directory),
-    Switchboard(Switchboard),
+    Switchboard(MemoryNetwork),
 }
 
 #[derive(Debug)]
@@ -201,7 +201,9 @@ impl Cluster {
     /// Starts peer `i`, on its side of the partition if there is one.
     async fn start(&self, i: usize, key: [u8; 32]) -> Result<Slot, ClusterError> {
         let barred = self.barred(i);
-        let starting = self.builder.spawn(&self.place, key, Form::Join, barred);
+        let starting = self
+            .builder
+            .spawn(&self.place, key, Bootstrap::Join, barred);
         starting.await
     }
 
@@ -466,11 +468,11 @@ impl ClusterBuilder {
             return Err(ClusterError::Empty);
         }
         let place = if self.memory {
-            Place::Switchboard(Switchboard::new())
+            Place::Switchboard(MemoryNetwork::new())
         } else {
             Place::Directory(Directory::new()?)
         };
-        let form = Form::Expect(self.peers);
+        let form = Bootstrap::Expect(self.peers);
         let founders = (0..self.peers).map(|i| {
             let (key, nobody) = (self.key_of(i), BTreeSet::new());
             self.spawn(&place, key, form, nobody)
@@ -490,13 +492,13 @@ impl ClusterBuilder {
         &self,
         place: &Place,
         key: [u8; 32],
-        form: Form,
+        form: Bootstrap,
         barred: BTreeSet<PeerId>,
     ) -> Result<Slot, ClusterError> {
         let net = Network::builder(&self.network).secret_key(key);
         let mut net = match place {
             Place::Directory(directory) => net.rendezvous(directory.path()),
-            Place::Switchboard(switchboard) => net.within(switchboard),
+            Place::Switchboard(switchboard) => net.in_process(switchboard),
         };
         if let Some(timeout) = self.timeout {
             net = net.timeout(timeout);
@@ -507,7 +509,7 @@ impl ClusterBuilder {
         let events = net.events().await?;
         let group = net
             .group(self.key.clone())
-            .form(form)
+            .bootstrap(form)
             .profile(self.profile.clone())
             .open()
             .await?;

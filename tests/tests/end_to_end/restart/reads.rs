@@ -6,7 +6,9 @@ use std::{
 };
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use quorate::{ApplyContext, Cursor, Form, GroupKey, Network, Read, ReadError, StateMachine, View};
+use quorate::{
+    ApplyContext, Bootstrap, Cursor, GroupKey, Network, Read, ReadError, StateMachine, View,
+};
 
 use crate::{
     common::{
@@ -101,7 +103,9 @@ async fn a_new_peer_does_not_answer_from_its_empty_state() {
 async fn a_machine_without_a_group_answers_no_local_query() {
     let net = Network::builder("none").without_rendezvous();
     let net = net.build().await.unwrap();
-    let group = net.group(GroupKey::named("bank")).form(Form::Join);
+    let group = net
+        .group(GroupKey::named("bank"))
+        .bootstrap(Bootstrap::Join);
     let group = group.machine(Bank).open().await.unwrap();
     let total = soon(group.query(Ask::Total, Read::Local).timeout(BRIEF)).await;
     assert_eq!(total, Err(ReadError::NotCaughtUp));
@@ -140,7 +144,9 @@ async fn local_reads_do_not_go_back_while_a_lost_state_is_rebuilt() {
     const WRITES: u64 = 8_000;
     let net = Network::builder("none").without_rendezvous();
     let net = net.timeout(PATIENCE).build().await.unwrap();
-    let group = net.group(GroupKey::named("panics")).form(Form::Alone);
+    let group = net
+        .group(GroupKey::named("panics"))
+        .bootstrap(Bootstrap::Alone);
     let group = group.machine(PanicsOnce::default()).open().await.unwrap();
     let writes = futures::stream::iter(0..WRITES).map(|_| group.execute(false));
     let _: Vec<_> = soon(writes.buffered(32).try_collect()).await.unwrap();

@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, fs, ops::Range, path::PathBuf};
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use quorate::{
-    Change, Changes, ChangesError, Cursor, Form, Map, Since,
-    limits::{QUEUED_REPLAYS, REMEMBERED_CHANGES, RUNNING_REPLAYS, SLICE_DIFFERENCES},
+    Bootstrap, Change, Changes, ChangesError, Cursor, Map, Since,
+    limits::{BUFFERED_CHANGES, QUEUED_REPLAYS, RUNNING_REPLAYS, SLICE_DIFFERENCES},
     testing::Cluster,
 };
 
@@ -27,7 +27,9 @@ impl Single {
     }
 
     async fn start(ground: Ground) -> Self {
-        let peer = ground.start_with(0, |group| group.form(Form::Alone)).await;
+        let peer = ground
+            .start_with(0, |group| group.bootstrap(Bootstrap::Alone))
+            .await;
         let map = peer.group.map("n");
         Self { ground, peer, map }
     }
@@ -149,7 +151,7 @@ async fn a_replay_from_the_older_checkpoint_yields_what_a_live_watch_saw() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replay_joins_the_live_feed_while_writes_overrun_the_buffer() {
     let one = Single::new().await;
-    let round = REMEMBERED_CHANGES as u64 + 100;
+    let round = BUFFERED_CHANGES as u64 + 100;
     let seen = one.write(0..1).await;
     one.write(1..round).await;
     let mut changes = one.map.changes(Since::Cursor(seen));
@@ -263,7 +265,7 @@ async fn a_watcher_learns_that_its_peer_is_cut_off() {
 
     cluster.partition(&[&[0, 1], &[2]]);
     let status = soon(group.when().quorum_lost()).await.unwrap();
-    assert_eq!(status.standstill().unwrap().missing.len(), 2);
+    assert_eq!(status.stall().unwrap().missing.len(), 2);
     soon(cluster.leader_among(&[0, 1])).await.unwrap();
     fill(&cluster.peer(0).group.map("n"), 0..1).await;
 

@@ -2,7 +2,7 @@
 
 use std::{fs, net::Ipv4Addr};
 
-use quorate_sim::{Drawing, Kinds, Scenario, ScenarioFile};
+use quorate_sim::{GenOptions, Kinds, Scenario, ScenarioFile};
 
 use crate::common::World;
 
@@ -39,7 +39,7 @@ fn peers_with_the_wan_profile_form_a_group() {
 
 #[test]
 fn a_scenario_is_read_as_windows_saves_it() {
-    let drawing = Drawing {
+    let drawing = GenOptions {
         nodes: 1,
         seconds: 1,
         faults: Kinds::Only([].into()),

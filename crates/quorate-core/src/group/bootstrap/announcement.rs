@@ -6,13 +6,13 @@ use crate::{
     outbox::Out,
     raft::Raft,
     time::Time,
-    wire::{Founding, Message, Standing},
+    wire::{BootstrapIntent, GroupAnnouncement, Message},
 };
 
 impl Group {
     /// Returns where this peer stands.
-    pub(in crate::group) fn standing(&self) -> Standing {
-        Standing {
+    pub(in crate::group) fn standing(&self) -> GroupAnnouncement {
+        GroupAnnouncement {
             genesis: self.lasting_genesis(),
             established: self.is_established(),
             used: self.fate.is_used(),
@@ -31,9 +31,9 @@ impl Group {
     }
 
     /// Returns whether and how this peer founds; never again after a group that it has ended.
-    fn founding(&self) -> Founding {
+    fn founding(&self) -> BootstrapIntent {
         if self.has_ended() {
-            Founding::Never
+            BootstrapIntent::Never
         } else {
             self.formation.founding()
         }
@@ -78,7 +78,7 @@ impl Group {
         &mut self,
         now: Time,
         from: Member,
-        standing: Standing,
+        standing: GroupAnnouncement,
         out: &mut Out,
     ) {
         // From a link that another one has replaced: nobody would take note of that peer's going.

@@ -10,7 +10,7 @@
 //! Nobody is asked before a genesis is proposed: everybody says unasked where it stands, and again
 //! whenever that changes, so the last word of each of the n is the answer.
 //!
-//! Messages: `Standing` says where a peer stands, to everybody who has proven the key; `Propose`,
+//! Messages: `GroupAnnouncement` says where a peer stands, to everybody who has proven the key; `Propose`,
 //! `Accept`, `Refuse`. A peer accepts at most one genesis, durably, before it says so; its log
 //! starts with it, and elections do the rest: the group exists once a quorum of the genesis'
 //! members holds it, because only then can a leader be elected. Whoever holds a genesis proposes it
@@ -72,12 +72,12 @@ use crate::{
     disk_op::{DiskId, DiskWrite},
     entry::Genesis,
     id::{GenesisId, GroupId, Member, PeerId},
-    input::Form,
+    input::Bootstrap,
     limits,
     outbox::Out,
     random::{Purpose, Random},
     time::Time,
-    wire::{Founding, Message, Standing},
+    wire::{BootstrapIntent, GroupAnnouncement, Message},
 };
 
 /// How often an unestablished genesis is proposed again, and a joiner asks again.
@@ -97,9 +97,9 @@ const TURN: Duration = Duration::from_secs(3);
 pub(crate) struct Formation {
     group: GroupId,
     me: Member,
-    form: Form,
+    form: Bootstrap,
     /// Where the peers in sight stand, and which life each is in.
-    sight: BTreeMap<PeerId, (Member, Standing)>,
+    sight: BTreeMap<PeerId, (Member, GroupAnnouncement)>,
     /// Histories that this peer never takes part in, the oldest refusal first.
     refused: VecDeque<GenesisId>,
     /// The first established history that was seen.
@@ -152,7 +152,7 @@ impl Formation {
     pub(crate) fn new(
         group: GroupId,
         me: Member,
-        (form, planted): (Form, Planted),
+        (form, planted): (Bootstrap, Planted),
         refused: impl IntoIterator<Item = GenesisId>,
     ) -> Self {
         Self {
@@ -173,14 +173,18 @@ impl Formation {
     }
 
     /// Returns whether and how this peer founds, if it sees nothing to join.
-    pub(crate) fn founding(&self) -> Founding {
+    pub(crate) fn founding(&self) -> BootstrapIntent {
         let by_sight = self.planted.has(Canary::FounderBySight);
         match self.form {
-            _ if self.met.is_some() => Founding::Never,
-            Form::Alone => Founding::Alone,
-            Form::Expect(count) => Founding::Together(u16::try_from(count).unwrap_or(u16::MAX)),
-            Form::Auto { locked } if self.founder || !locked || by_sight => Founding::Perhaps,
-            Form::Auto { .. } | Form::Join => Founding::Never,
+            _ if self.met.is_some() => BootstrapIntent::Never,
+            Bootstrap::Alone => BootstrapIntent::Alone,
+            Bootstrap::Expect(count) => {
+                BootstrapIntent::Together(u16::try_from(count).unwrap_or(u16::MAX))
+            }
+            Bootstrap::Auto { locked } if self.founder || !locked || by_sight => {
+                BootstrapIntent::Perhaps
+            }
+            Bootstrap::Auto { .. } | Bootstrap::Join => BootstrapIntent::Never,
         }
     }
 
@@ -196,13 +200,13 @@ impl Formation {
 
     /// Never founds from now on: this peer has left, or its history was given up for another one.
     pub(crate) fn retire(&mut self) {
-        self.form = Form::Join;
+        self.form = Bootstrap::Join;
         self.clear = None;
     }
 
     /// Tells whether this peer looks around, or will.
     pub(crate) fn looks_around(&self) -> bool {
-        self.held.is_none() && matches!(self.form, Form::Auto { .. })
+        self.held.is_none() && matches!(self.form, Bootstrap::Auto { .. })
     }
 
     /// Takes note of whether a peer with a known address has neither answered nor failed to.
@@ -236,7 +240,7 @@ impl Formation {
     }
 
     /// Takes note of where a peer stands.
-    pub(crate) fn on_standing(&mut self, from: Member, standing: Standing) {
+    pub(crate) fn on_standing(&mut self, from: Member, standing: GroupAnnouncement) {
         self.sight.insert(from.peer, (from, standing));
         let Some(held) = &mut self.held else {
             return;
@@ -275,7 +279,9 @@ impl Formation {
     }
 
     /// Returns a peer in sight that takes part in an established history.
-    pub(crate) fn established_peers(&self) -> impl Iterator<Item = (Member, Standing)> + '_ {
+    pub(crate) fn established_peers(
+        &self,
+    ) -> impl Iterator<Item = (Member, GroupAnnouncement)> + '_ {
         self.sight
             .values()
             .filter(|(_, standing)| standing.established)
@@ -472,7 +478,7 @@ impl Formation {
     /// Tells whether nobody can have given this peer a seat that it did not ask for: founders that
     /// expect each other may be in a genesis that has not reached them.
     pub(crate) fn is_unbound(&self) -> bool {
-        self.held.is_none() && !matches!(self.form, Form::Expect(_))
+        self.held.is_none() && !matches!(self.form, Bootstrap::Expect(_))
     }
 
     /// Tells whether a genesis is accepted here, or on its way to the disk.
@@ -494,15 +500,15 @@ impl Formation {
 
     /// Tells whether nothing has been in the way for long enough.
     fn has_looked_around(&mut self, now: Time) -> bool {
-        let in_the_way = |(member, standing): &(Member, Standing)| {
+        let in_the_way = |(member, standing): &(Member, GroupAnnouncement)| {
             let founds = match standing.founding {
-                Founding::Never => false,
-                Founding::Alone | Founding::Together(_) => true,
-                Founding::Perhaps => member.peer < self.me.peer,
+                BootstrapIntent::Never => false,
+                BootstrapIntent::Alone | BootstrapIntent::Together(_) => true,
+                BootstrapIntent::Perhaps => member.peer < self.me.peer,
             };
             standing.genesis.is_some() || founds
         };
-        let may = self.founding() == Founding::Perhaps && !self.unanswered;
+        let may = self.founding() == BootstrapIntent::Perhaps && !self.unanswered;
         if !may || self.sight.values().any(in_the_way) {
             self.clear = None;
             return false;
@@ -520,7 +526,7 @@ impl Formation {
     /// Returns the founders that expect each other, if they are enough and it is this peer's turn.
     fn expected(&mut self, now: Time, count: usize) -> Option<Vec<Member>> {
         let founders = self.sight.values().filter(|(_, standing)| {
-            standing.genesis.is_none() && matches!(standing.founding, Founding::Together(_))
+            standing.genesis.is_none() && matches!(standing.founding, BootstrapIntent::Together(_))
         });
         let mut voters: Vec<Member> = founders
             .map(|(member, _)| *member)
@@ -544,15 +550,15 @@ impl Formation {
     /// Accepts a genesis of its own, if it is this peer's turn to found.
     fn found(&mut self, now: Time, random: &mut Random, out: &mut Out) {
         let voters = match self.form {
-            Form::Join => return,
-            Form::Alone => vec![self.me],
-            Form::Auto { .. } => {
+            Bootstrap::Join => return,
+            Bootstrap::Alone => vec![self.me],
+            Bootstrap::Auto { .. } => {
                 if !self.has_looked_around(now) {
                     return;
                 }
                 vec![self.me]
             }
-            Form::Expect(count) => match self.expected(now, count) {
+            Bootstrap::Expect(count) => match self.expected(now, count) {
                 Some(voters) => voters,
                 None => return,
             },

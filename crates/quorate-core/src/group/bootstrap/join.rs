@@ -13,7 +13,7 @@ use crate::{
     outbox::Out,
     raft::Raft,
     time::Time,
-    wire::{Message, Standing},
+    wire::{GroupAnnouncement, Message},
 };
 
 /// How often a peer that nobody replicates to asks to join, and one that leaves to be let go.
@@ -49,7 +49,7 @@ impl Group {
             return;
         }
         let genesis = self.genesis;
-        let mut hosts: Vec<(Member, Standing)> = self
+        let mut hosts: Vec<(Member, GroupAnnouncement)> = self
             .formation
             .established_peers()
             .filter(|(_, standing)| match genesis {

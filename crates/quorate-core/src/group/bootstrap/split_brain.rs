@@ -14,7 +14,7 @@
 //!
 //! **Who decides.** The log of the history that is given up, and nothing else. Its leader proposes
 //! a dissolve entry; that takes effect when it is applied, if no user command precedes it there
-//! ([`Fate`]). So a command that is acknowledged has made its history stay, whoever had proposed
+//! ([`HistoryStatus`]). So a command that is acknowledged has made its history stay, whoever had proposed
 //! what; and a command behind the dissolve is answered *superseded*. Who is reachable decides only
 //! whether a leader proposes. It does so on the word of any member of the other history, or of its
 //! own that has met one, that the other history is established and has a leader just now: one that
@@ -67,14 +67,14 @@ use crate::{
     disk_op::{DiskId, DiskWrite},
     entry::Body,
     event::GroupEvent,
-    fate::Fate,
+    fate::HistoryStatus,
     group::{Group, applier::Applier, state_sync::Syncing},
     id::{GenesisId, Member},
     limits,
     outbox::Out,
     profile::GroupProfile,
     time::{Now, Time},
-    wire::{Message, Standing},
+    wire::{GroupAnnouncement, Message},
 };
 
 /// How often members of two histories that see each other say again where they stand.
@@ -211,7 +211,7 @@ impl Group {
         &mut self,
         now: Time,
         from: Member,
-        standing: Standing,
+        standing: GroupAnnouncement,
         out: &mut Out,
     ) {
         let Some(genesis) = standing
@@ -285,7 +285,7 @@ impl Group {
             }
             return;
         }
-        if self.fate != Fate::Empty {
+        if self.fate != HistoryStatus::Empty {
             return;
         }
         let Some(into) = self.meeting.better_than(mine) else {
@@ -324,7 +324,7 @@ impl Group {
     }
 
     /// Takes note of what has become of the history here, as its state says.
-    pub(in crate::group) fn on_fate(&mut self, now: Now, fate: Fate, out: &mut Out) {
+    pub(in crate::group) fn on_fate(&mut self, now: Now, fate: HistoryStatus, out: &mut Out) {
         let applied = self.applier.applied.index;
         let through = |cursor: &mut Cursor| cursor.index <= applied;
         if self.meeting.proposed.take_if(through).is_some() && fate.is_used() {
@@ -411,7 +411,7 @@ impl Group {
         self.syncing = Syncing::new(profile);
         self.applier = Applier::new(self.applier.versions(), self.planted);
         self.checkpoints.forget();
-        self.fate = Fate::Empty;
+        self.fate = HistoryStatus::Empty;
         self.begun = false;
         self.state_lost = None;
         self.markers.clear();
@@ -434,7 +434,7 @@ impl Group {
 /// that will stay.
 pub(in crate::group) fn preference(
     member: Member,
-    standing: &Standing,
+    standing: &GroupAnnouncement,
 ) -> (bool, bool, Option<GenesisId>, bool) {
     (
         standing.leader.is_none(),

@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     canary::Planted,
     id::{GroupKey, NetworkId},
-    input::{Form, OpenGroup},
+    input::{Bootstrap, OpenGroup},
     profile::GroupProfile,
     versions::Versions,
 };
@@ -49,7 +49,7 @@ impl Side {
             key,
             machine: machine.to_owned(),
             versions: Versions::ONLY_THE_FIRST,
-            form: Form::Join,
+            form: Bootstrap::Join,
             profile: GroupProfile::lan(),
         };
         self.keys.add(group, &open);

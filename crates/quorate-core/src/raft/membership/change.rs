@@ -32,7 +32,7 @@ use crate::{
         Raft,
         replication::progress::{Conversation, Mode},
         role::RoleState,
-        status::WhyLearner,
+        status::LearnerReason,
     },
     time::Time,
     wire::Message,
@@ -231,32 +231,33 @@ impl Raft {
         let why = |learner: &Member| {
             let conversation = leader.conversations.get(learner)?;
             let why = if self.leaves.contains_key(&learner.peer) {
-                WhyLearner::Leaving
+                LearnerReason::Leaving
             } else if conversation.reader {
-                WhyLearner::Reader
+                LearnerReason::Reader
             } else if self.strangers.contains(&learner.peer) {
-                WhyLearner::Stranger
+                LearnerReason::Stranger
             } else if conversation.versions.is_some() && !self.runs_what_is_in_effect(conversation)
             {
-                WhyLearner::OtherVersion
+                LearnerReason::OtherVersion
             } else if !self.is_caught_up(conversation) {
-                WhyLearner::NotCaughtUp
+                LearnerReason::NotCaughtUp
             } else if !self.is_steady(now, *learner, conversation) {
-                WhyLearner::NotSteady
+                LearnerReason::NotSteady
             } else if enough {
-                WhyLearner::Enough
+                LearnerReason::Enough
             } else if company {
-                WhyLearner::Next
+                LearnerReason::Next
             } else {
-                WhyLearner::Odd
+                LearnerReason::Odd
             };
             Some((*learner, why))
         };
-        let learners: BTreeMap<Member, WhyLearner> =
+        let learners: BTreeMap<Member, LearnerReason> =
             configuration.learners.iter().filter_map(why).collect();
-        let was_next = |learner: &Member| leader.learners.get(learner) == Some(&WhyLearner::Next);
+        let was_next =
+            |learner: &Member| leader.learners.get(learner) == Some(&LearnerReason::Next);
         for (learner, why) in &learners {
-            if was_next(learner) && *why == WhyLearner::NotCaughtUp {
+            if was_next(learner) && *why == LearnerReason::NotCaughtUp {
                 out.mark("membership.next_voter_starts_to_lag");
             }
         }

@@ -131,7 +131,7 @@ impl Raft {
             out.reply(request, Reply::Closed);
         } else if self.left && !self.is_seated_again() {
             out.reply(request, Reply::Done);
-        } else if self.leaving.len() >= limits::WISHES {
+        } else if self.leaving.len() >= limits::ADMIN_REQUESTS {
             out.reply(request, Reply::Busy);
         } else {
             if self.leaving.is_empty() {

@@ -83,7 +83,7 @@ impl Raft {
     ) {
         if self.poisoned.is_some() {
             out.reply(request, Reply::Closed);
-        } else if self.wishes.len() >= limits::WISHES {
+        } else if self.wishes.len() >= limits::ADMIN_REQUESTS {
             out.reply(request, Reply::Busy);
         } else {
             self.wishes.push(Wish {

@@ -46,14 +46,14 @@ use crate::{
     outbox::Out,
     raft::{Raft, role::RoleState},
     time::Time,
-    wire::{Message, Referral, Replayed, Replication, encode_entry, put_varint},
+    wire::{DelegatedAppend, Message, Replayed, Replication, encode_entry, put_varint},
 };
 
 /// What a peer was referred to, and what it has sent to others who were.
 #[derive(Clone, Hash, Debug, Default)]
 pub(in crate::raft) struct Referrals {
     /// By the index before them; with the entries, once they have come.
-    open: BTreeMap<Index, (Referral, Option<Entries>)>,
+    open: BTreeMap<Index, (DelegatedAppend, Option<Entries>)>,
     /// Since when bytes sent to others are counted, and how many they are.
     served: (Time, usize),
 }
@@ -117,7 +117,7 @@ impl Raft {
         now: Time,
         member: Member,
         providers: &[(Member, Index)],
-    ) -> Option<Referral> {
+    ) -> Option<DelegatedAppend> {
         // There is twice the way to go.
         let patience = self.patience() * 2;
         let RoleState::Leader(leader) = &mut self.role else {
@@ -142,7 +142,7 @@ impl Raft {
         let last = Cursor::new(entries.last()?.term, last);
         conversation.provider = Some(provider);
         conversation.sent(last.index, entries.bytes(), now, patience);
-        Some(Referral {
+        Some(DelegatedAppend {
             term: self.ballot.term,
             run: conversation.run,
             previous,
@@ -157,13 +157,13 @@ impl Raft {
         &mut self,
         now: Time,
         from: Member,
-        referral: Referral,
+        referral: DelegatedAppend,
         out: &mut Out,
     ) {
         if !self.hear_leader(now, from, referral.term, referral.run, out) {
             return;
         }
-        let Referral { previous, last, .. } = referral;
+        let DelegatedAppend { previous, last, .. } = referral;
         let open = &mut self.referrals.open;
         if last.index <= self.matched || open.contains_key(&previous.index) {
             return;
@@ -171,7 +171,7 @@ impl Raft {
         if last.term > referral.term {
             return out.misbehaved.push(from.peer);
         }
-        if open.len() >= limits::REFERRALS || !self.linked.contains(&referral.provider) {
+        if open.len() >= limits::DELEGATED_APPENDS || !self.linked.contains(&referral.provider) {
             out.mark("referral.provider_out_of_reach");
             return self.give_up_referrals(last, out);
         }
@@ -241,7 +241,7 @@ impl Raft {
             && *first.key() <= self.matched
             && let Some(entries) = first.get_mut().1.take()
         {
-            let (Referral { previous, last, .. }, _) = first.remove();
+            let (DelegatedAppend { previous, last, .. }, _) = first.remove();
             out.mark("referral.appended");
             self.take_entries(leader, previous, entries, last.index, out);
         }

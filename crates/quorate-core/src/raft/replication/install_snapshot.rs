@@ -304,7 +304,7 @@ impl Raft {
 mod tests {
     use crate::{
         canary::Planted,
-        disk_op::Ballot,
+        disk_op::HardState,
         entry::Body,
         event::Role,
         id::{GenesisId, Incarnation, PeerId},
@@ -344,7 +344,7 @@ mod tests {
             profile: GroupProfile::default(),
             versions: Versions::ONLY_THE_FIRST,
             random: Random::new(7, PeerId([1; 32])),
-            ballot: Ballot::default(),
+            ballot: HardState::default(),
             base: Cursor::ZERO,
             configuration: Configuration::default(),
             entries: vec![first],

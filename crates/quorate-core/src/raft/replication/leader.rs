@@ -22,7 +22,7 @@ use crate::{
         membership::transfer::Handover,
         planted::Progress,
         role::{Cause, RoleState},
-        status::{FollowerView, WhyLearner},
+        status::{FollowerView, LearnerReason},
     },
     random::Purpose,
     time::Time,
@@ -57,7 +57,7 @@ pub(crate) struct Leader {
     /// To whom the last one was that came to nothing.
     pub(in crate::raft) handover_failed: Option<Member>,
     /// Why learners do not vote, as of the last look at the membership.
-    pub(in crate::raft) learners: BTreeMap<Member, WhyLearner>,
+    pub(in crate::raft) learners: BTreeMap<Member, LearnerReason>,
     /// For a planted bug.
     pub(in crate::raft) progress: Progress,
 }

@@ -263,7 +263,7 @@ impl Conversation {
 
     /// Returns up to where it is referred to others, if another referral may be sent now.
     pub(crate) fn to_refer(&self) -> Option<Index> {
-        let room = self.window.has_room() && self.in_flight().0 < limits::REFERRALS;
+        let room = self.window.has_room() && self.in_flight().0 < limits::DELEGATED_APPENDS;
         match self.mode {
             Mode::Refer(upto) if room && self.next <= upto => Some(upto),
             _ => None,

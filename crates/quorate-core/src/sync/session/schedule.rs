@@ -8,7 +8,7 @@ use crate::{
     state_op::StateOp,
     sync::{
         SyncOut,
-        offers::{Choice, Terms},
+        offers::{Choice, SnapshotMeta},
         restore::{Around, Restore},
     },
     time::Time,
@@ -111,7 +111,7 @@ impl Session {
     }
 
     /// Tells whether a snapshot is more than one fetch brings, and the same for everybody.
-    pub(super) fn is_worth_sharing(&self, terms: Terms) -> bool {
+    pub(super) fn is_worth_sharing(&self, terms: SnapshotMeta) -> bool {
         let profile = &self.profile;
         let large = terms.items > profile.batch_items || terms.bytes > profile.batch_bytes;
         large && !profile.one_source

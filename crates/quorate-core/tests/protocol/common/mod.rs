@@ -14,10 +14,11 @@ use quorate_core::wire::{
     encode_control,
 };
 use quorate_core::{
-    Applied, Body, ClientOp, ClientSequence, Command, Cursor, DiskError, DiskWrite, Effect, Entry,
-    Event, Fate, Form, GroupId, GroupKey, GroupProfile, Incarnation, Index, Input, Lane, Lineage,
-    LinkId, Member, NetworkId, Now, OpenGroup, Peer, PeerConfig, PeerId, Planted, Recovered,
-    Remembered, Reply, RequestId, Role, StateDone, StateOp, Time, Versions, Wall, limits,
+    Applied, Body, Bootstrap, ClientOp, ClientSequence, Command, Cursor, DiskError, DiskWrite,
+    Effect, Entry, Event, GroupId, GroupKey, GroupProfile, HistoryStatus, Incarnation, Index,
+    Input, Lane, Lineage, LinkId, Member, NetworkId, Now, OpenGroup, Peer, PeerConfig, PeerId,
+    Planted, Recovered, Remembered, Reply, RequestId, Role, StateDone, StateOp, Time, Versions,
+    Wall, limits,
 };
 
 /// One peer and its state.
@@ -51,7 +52,7 @@ impl Node {
         StateDone::Applied {
             last,
             outcomes,
-            fate: Fate::Used,
+            fate: HistoryStatus::Used,
             items: 0,
             bytes: 0,
         }
@@ -143,7 +144,7 @@ pub fn member(number: u8) -> Member {
 }
 
 impl Wire {
-    pub fn new(count: usize, form: Form) -> Self {
+    pub fn new(count: usize, form: Bootstrap) -> Self {
         let mut wire = Self {
             now: Now {
                 time: Time(1),
@@ -174,12 +175,12 @@ impl Wire {
         wire
     }
 
-    pub fn add(&mut self, form: Form) -> usize {
+    pub fn add(&mut self, form: Bootstrap) -> usize {
         self.add_with(form, |_| {})
     }
 
     /// Adds a peer that has recovered something.
-    pub fn add_with(&mut self, form: Form, has: impl FnOnce(&mut Recovered)) -> usize {
+    pub fn add_with(&mut self, form: Bootstrap, has: impl FnOnce(&mut Recovered)) -> usize {
         let number = self.nodes.len();
         let mut id = [0; 32];
         id[0] = number as u8 + 1;
@@ -248,7 +249,7 @@ impl Wire {
             key: key(),
             machine: "count".to_owned(),
             versions: self.versions,
-            form: Form::Join,
+            form: Bootstrap::Join,
             profile: self.profile.clone(),
         };
         let gone = |(a, b): &(usize, usize)| [*a, *b].contains(&number);
@@ -421,7 +422,7 @@ impl Wire {
     }
 
     /// Has every peer open another group.
-    pub fn open_everywhere(&mut self, name: &str, form: Form) -> GroupId {
+    pub fn open_everywhere(&mut self, name: &str, form: Bootstrap) -> GroupId {
         let key = GroupKey::named(name);
         for node in &mut self.nodes {
             node.inbox.push_back(Input::Open(Box::new(OpenGroup {
@@ -579,7 +580,7 @@ fn applied_elsewhere(first: Cursor, entries: &[Entry]) -> StateDone {
     StateDone::Applied {
         last: Cursor::new(last.term, Index(first.index.0 + entries.len() as u64 - 1)),
         outcomes: vec![Applied::Silent; entries.len()],
-        fate: Fate::Used,
+        fate: HistoryStatus::Used,
         items: 0,
         bytes: 0,
     }

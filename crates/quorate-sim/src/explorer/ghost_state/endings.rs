@@ -15,16 +15,22 @@
 //! [`super::super::host`]; that a conflict is said, and that one history is left where there is
 //! none, is what the cluster must come to when left alone.
 
-use quorate_core::{Body, Entry, Fate, Genesis, GenesisId};
+use quorate_core::{Body, Entry, Genesis, GenesisId, HistoryStatus};
 
 use super::{Books, Facts};
-use crate::{check::dissolved, explorer::host::Told, util::violation::Found, workload::machine};
+use crate::{
+    check::dissolved, explorer::host::ClientResult, util::violation::Found, workload::machine,
+};
 
 impl Books {
     /// Returns what has become of a history; nothing if nobody is known to have been in it.
-    pub(in crate::explorer) fn fate(&self, genesis: GenesisId) -> Option<Fate> {
+    pub(in crate::explorer) fn fate(&self, genesis: GenesisId) -> Option<HistoryStatus> {
         let committed = self.histories.get(&genesis)?;
-        Some(committed.last().map_or(Fate::Empty, |last| last.fate))
+        Some(
+            committed
+                .last()
+                .map_or(HistoryStatus::Empty, |last| last.fate),
+        )
     }
 
     /// Returns the histories in which a write was acknowledged.
@@ -33,7 +39,7 @@ impl Books {
     }
 
     /// Takes what a client is told of its write.
-    pub(in crate::explorer) fn hear(&mut self, told: Told) -> Result<(), Found> {
+    pub(in crate::explorer) fn hear(&mut self, told: ClientResult) -> Result<(), Found> {
         let Some((genesis, cursor)) = told.stands else {
             self.superseded.insert(told.value);
             return self.judge_superseded();
@@ -52,10 +58,17 @@ impl Books {
     }
 
     /// Judges a history that was `fate` before, if that has changed.
-    pub(super) fn judge_end(&self, genesis: GenesisId, fate: Option<Fate>) -> Result<(), Found> {
+    pub(super) fn judge_end(
+        &self,
+        genesis: GenesisId,
+        fate: Option<HistoryStatus>,
+    ) -> Result<(), Found> {
         self.judge_superseded()?;
         let now = self.fate(genesis);
-        if let Some(into) = now.filter(|_| now != fate).and_then(Fate::dissolved_into) {
+        if let Some(into) = now
+            .filter(|_| now != fate)
+            .and_then(HistoryStatus::dissolved_into)
+        {
             dissolved::judge_end(genesis, into, self.fate(into))?;
         }
         Ok(())
@@ -83,7 +96,7 @@ impl Books {
 
     /// Judges what a host says its history is in conflict with.
     pub(super) fn judge_conflicts(&self, genesis: GenesisId, facts: &Facts) -> Result<(), Found> {
-        let used = |genesis| self.fate(genesis).is_some_and(Fate::is_used);
+        let used = |genesis| self.fate(genesis).is_some_and(HistoryStatus::is_used);
         let both = |other: &GenesisId| used(genesis) && used(*other);
         if facts.conflicts.iter().all(both) {
             return Ok(());
@@ -108,7 +121,7 @@ impl Books {
 }
 
 /// Returns what an entry writes, in a history that has become `fate` before it.
-pub(super) fn written(fate: Fate, entry: &Entry) -> Option<u8> {
+pub(super) fn written(fate: HistoryStatus, entry: &Entry) -> Option<u8> {
     let Body::Command(command) = &entry.body else {
         return None;
     };

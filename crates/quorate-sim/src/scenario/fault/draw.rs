@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use super::{FaultKind, Place};
 use crate::{
-    scenario::packet_faults::Weather,
-    util::rng::{Dice, MILLION, Span},
+    scenario::packet_faults::PacketFaults,
+    util::rng::{DurationRange, MILLION, Rng},
 };
 
 impl FaultKind {
     /// Draws a fault of the kind called `name` for a cluster of `peers`.
-    pub(crate) fn draw(name: &str, peers: usize, dice: &mut Dice) -> Self {
+    pub(crate) fn draw(name: &str, peers: usize, dice: &mut Rng) -> Self {
         let peer = dice.index(peers);
         let other = (peer + 1 + dice.index(peers.saturating_sub(1).max(1))) % peers;
-        let lasts = dice.span(Span::micros(5_000, 8_000_000));
+        let lasts = dice.span(DurationRange::micros(5_000, 8_000_000));
         match name {
             "crash-within" => Self::CrashWithin {
                 peer,
@@ -37,7 +37,7 @@ impl FaultKind {
             },
             "reset" => Self::Reset { one: peer, other },
             "storm" => Self::Storm {
-                weather: Weather::draw(dice),
+                weather: PacketFaults::draw(dice),
                 lasts,
             },
             "narrow" => Self::Narrow {
@@ -48,12 +48,12 @@ impl FaultKind {
             },
             "slow-disk" => Self::SlowDisk {
                 peer,
-                delay: Span::micros(1_000, dice.scaled(2_000, 1_000_000)),
+                delay: DurationRange::micros(1_000, dice.scaled(2_000, 1_000_000)),
                 lasts,
             },
             "slow-peer" => Self::SlowPeer {
                 peer,
-                delay: Span::micros(100, dice.scaled(200, 300_000)),
+                delay: DurationRange::micros(100, dice.scaled(200, 300_000)),
                 lasts,
             },
             "wall-jump" => Self::WallJump {
@@ -67,7 +67,7 @@ impl FaultKind {
             },
             "late-reports" => Self::LateReports {
                 peer,
-                delay: Span::micros(1, dice.scaled(1_000, 200_000)),
+                delay: DurationRange::micros(1, dice.scaled(1_000, 200_000)),
                 lasts,
             },
             name => Self::draw_stop(name, peer, other, lasts, dice),
@@ -75,17 +75,17 @@ impl FaultKind {
     }
 
     /// Draws what an operator does, or a crash.
-    fn draw_stop(name: &str, peer: usize, other: usize, lasts: Duration, dice: &mut Dice) -> Self {
+    fn draw_stop(name: &str, peer: usize, other: usize, lasts: Duration, dice: &mut Rng) -> Self {
         match name {
             "transfer" => Self::Transfer {
                 peer,
                 to: dice.coin().then_some(other),
-                patience: dice.span(Span::micros(50_000, 5_000_000)),
+                patience: dice.span(DurationRange::micros(50_000, 5_000_000)),
             },
             "leave" => Self::Leave {
                 peer,
                 away: lasts,
-                patience: dice.span(Span::micros(50_000, 5_000_000)),
+                patience: dice.span(DurationRange::micros(50_000, 5_000_000)),
             },
             "stop" => Self::Stop { peer, away: lasts },
             "machine-failure" => Self::MachineFailure {
@@ -98,7 +98,7 @@ impl FaultKind {
     }
 
     /// Draws what a hostile peer sends, or what befalls all.
-    fn draw_hostile(name: &str, peer: usize, lasts: Duration, dice: &mut Dice) -> Self {
+    fn draw_hostile(name: &str, peer: usize, lasts: Duration, dice: &mut Rng) -> Self {
         match name {
             "garbled-frames" => Self::GarbledFrames {
                 peer,
@@ -112,14 +112,14 @@ impl FaultKind {
             },
             "darkness" => Self::Darkness {
                 away: lasts,
-                apart: dice.span(Span::micros(1, 500_000)),
+                apart: dice.span(DurationRange::micros(1, 500_000)),
             },
             name => Self::draw_disk(name, peer, lasts, dice),
         }
     }
 
     /// Draws what a disk does wrong.
-    fn draw_disk(name: &str, peer: usize, lasts: Duration, dice: &mut Dice) -> Self {
+    fn draw_disk(name: &str, peer: usize, lasts: Duration, dice: &mut Rng) -> Self {
         let away = lasts;
         match name {
             "read-error" => Self::ReadError { peer, lasts },
@@ -139,7 +139,7 @@ impl FaultKind {
     }
 
     /// Draws what becomes of synced bytes, or a crash.
-    fn draw_damage(name: &str, peer: usize, away: Duration, dice: &mut Dice) -> Self {
+    fn draw_damage(name: &str, peer: usize, away: Duration, dice: &mut Rng) -> Self {
         let mut place = || dice.below(u64::from(MILLION)) as Place;
         match name {
             "bit-rot" => Self::BitRot {
@@ -174,14 +174,14 @@ impl FaultKind {
             "wiped-disk" => Self::WipedDisk { peer, away },
             "copied-directory" => Self::CopiedDirectory {
                 peer,
-                away: dice.span(Span::micros(5_000, 1_000_000)),
-                after: dice.span(Span::micros(1_000_000, 4_000_000)),
+                away: dice.span(DurationRange::micros(5_000, 1_000_000)),
+                after: dice.span(DurationRange::micros(1_000_000, 4_000_000)),
                 lasts: away,
             },
             "restored-directory" => Self::RestoredDirectory {
                 peer,
-                away: dice.span(Span::micros(5_000, 1_000_000)),
-                after: dice.span(Span::micros(1_000_000, 4_000_000)),
+                away: dice.span(DurationRange::micros(5_000, 1_000_000)),
+                after: dice.span(DurationRange::micros(1_000_000, 4_000_000)),
             },
             _ => Self::Crash { peer, away },
         }
@@ -189,7 +189,7 @@ impl FaultKind {
 }
 
 /// Draws one side of a partition: half the time a single peer, else any that leaves somebody out.
-fn draw_side(peers: usize, dice: &mut Dice) -> Vec<usize> {
+fn draw_side(peers: usize, dice: &mut Rng) -> Vec<usize> {
     let mut order: Vec<usize> = (0..peers).collect();
     dice.shuffle(&mut order);
     let size = if dice.coin() {
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_drawn_fault_has_the_name_it_was_drawn_by_and_names_peers_that_exist() {
-        let mut dice = Dice::new(1, "faults", 0);
+        let mut dice = Rng::new(1, "faults", 0);
         for name in FaultKind::NAMES {
             for peers in 1..6 {
                 let fault = FaultKind::draw(name, peers, &mut dice);

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use quorate_core::Form;
+use quorate_core::Bootstrap;
 
 use super::ScenarioError;
 use crate::{
@@ -19,7 +19,10 @@ const LEAST_BYTES: u128 = 256;
 /// Refuses a cluster that can never be one group that answers.
 pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
     check_founders(&scenario.peers)?;
-    let alone = scenario.peers.iter().filter(|it| it.form == Form::Alone);
+    let alone = scenario
+        .peers
+        .iter()
+        .filter(|it| it.form == Bootstrap::Alone);
     if alone.count() > 1 && !scenario.apart {
         let what = "several peers found \"alone\": let all but one \"join\", or set \"apart\"";
         return Err(ScenarioError::Unfit(what.to_owned()));
@@ -44,7 +47,7 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
 
 fn check_peer(number: usize, plan: &PeerPlan) -> Result<(), ScenarioError> {
     let unfit = |what: &str| Err(ScenarioError::Unfit(format!("peers[{number}]: {what}")));
-    if plan.reader && plan.form != Form::Join {
+    if plan.reader && plan.form != Bootstrap::Join {
         return unfit("whoever founds votes; a \"reader\" has the form \"join\"");
     }
     for (name, delay) in [
@@ -63,12 +66,12 @@ fn check_peer(number: usize, plan: &PeerPlan) -> Result<(), ScenarioError> {
 
 /// Refuses a cluster in which the group can never have a quorum.
 fn check_founders(peers: &[PeerPlan]) -> Result<(), ScenarioError> {
-    let expecting = |plan: &&PeerPlan| matches!(plan.form, Form::Expect(_));
+    let expecting = |plan: &&PeerPlan| matches!(plan.form, Bootstrap::Expect(_));
     let together = peers.iter().filter(expecting).count();
     let founds = peers.iter().any(|plan| match plan.form {
-        Form::Alone | Form::Auto { .. } => true,
-        Form::Expect(count) => (1..=together).contains(&count),
-        Form::Join => false,
+        Bootstrap::Alone | Bootstrap::Auto { .. } => true,
+        Bootstrap::Expect(count) => (1..=together).contains(&count),
+        Bootstrap::Join => false,
     });
     if founds {
         return Ok(());

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, GroupProfile};
+use quorate_core::{Bootstrap, GroupProfile};
 
 use super::{split_bootstrap::Apart, swarm::Features};
 use crate::{
@@ -15,10 +15,10 @@ use crate::{
         Scenario, Storage,
         fault::{Fault, FaultKind},
         operation::OperationPlan,
-        packet_faults::Weather,
+        packet_faults::PacketFaults,
         survivable,
     },
-    util::rng::{Dice, Span},
+    util::rng::{DurationRange, Rng},
 };
 
 /// A way of drawing scenarios.
@@ -77,7 +77,7 @@ impl Family {
     /// Draws the scenario of `seed` for `nodes` peers and `seconds` simulated seconds.
     pub fn draw(self, seed: u64, nodes: usize, seconds: u64) -> Scenario {
         let mut scenario = Scenario::draw(seed, nodes, seconds);
-        let mut dice = Dice::new(seed, self.name(), 0);
+        let mut dice = Rng::new(seed, self.name(), 0);
         if self == Self::General {
             return scenario;
         }
@@ -95,7 +95,7 @@ impl Family {
         }
         for plan in &mut scenario.peers {
             // Whoever founds by now votes.
-            plan.reader &= (plan.form, plan.again) == (Form::Join, Form::Join);
+            plan.reader &= (plan.form, plan.again) == (Bootstrap::Join, Bootstrap::Join);
         }
         scenario.faults.sort_by_key(|fault| fault.at);
         survivable::spare(&mut scenario);
@@ -103,16 +103,16 @@ impl Family {
     }
 }
 
-fn millis(dice: &mut Dice, low: u64, high: u64) -> Duration {
+fn millis(dice: &mut Rng, low: u64, high: u64) -> Duration {
     Duration::from_millis(dice.scaled(low, high))
 }
 
 /// Adds faults of one kind from `from` on: each `draw` makes one, every `every` on average.
 fn add(
     scenario: &mut Scenario,
-    dice: &mut Dice,
+    dice: &mut Rng,
     every: Duration,
-    mut draw: impl FnMut(&mut Dice, Duration) -> Vec<(Duration, FaultKind)>,
+    mut draw: impl FnMut(&mut Rng, Duration) -> Vec<(Duration, FaultKind)>,
 ) {
     let every = u64::try_from(every.as_millis()).unwrap_or(u64::MAX).max(1);
     let mut at = Duration::from_millis(dice.below(2 * every));
@@ -127,7 +127,7 @@ fn add(
 }
 
 /// Adds faults of the kind called `name` as they are drawn anywhere, every `every` on average.
-fn add_named(scenario: &mut Scenario, dice: &mut Dice, name: &str, every: Duration) {
+fn add_named(scenario: &mut Scenario, dice: &mut Rng, name: &str, every: Duration) {
     let peers = scenario.peers.len();
     add(scenario, dice, every, |dice, at| {
         vec![(at, FaultKind::draw(name, peers, dice))]
@@ -135,20 +135,20 @@ fn add_named(scenario: &mut Scenario, dice: &mut Dice, name: &str, every: Durati
 }
 
 /// Peers that find each other fast, on links that outlast a short cut.
-fn brisk(scenario: &mut Scenario, dice: &mut Dice) {
+fn brisk(scenario: &mut Scenario, dice: &mut Rng) {
     let network = &mut scenario.network;
-    network.discovery = Span::micros(500, dice.scaled(1_000, 20_000));
-    network.dial_timeout = Span::micros(20_000, 100_000);
-    network.idle = Span::micros(1_500_000, 3_000_000);
+    network.discovery = DurationRange::micros(500, dice.scaled(1_000, 20_000));
+    network.dial_timeout = DurationRange::micros(20_000, 100_000);
+    network.idle = DurationRange::micros(1_500_000, 3_000_000);
 }
 
 /// Single frames that are late by up to a second or two, as if they had waited somewhere.
-fn late_frames(scenario: &mut Scenario, dice: &mut Dice) {
-    scenario.network.weather = Weather {
+fn late_frames(scenario: &mut Scenario, dice: &mut Rng) {
+    scenario.network.weather = PacketFaults {
         loss: 0,
         duplication: dice.scaled(10_000, 400_000) as u32,
         reordering: dice.scaled(50_000, 500_000) as u32,
-        lateness: Span::micros(20_000, dice.scaled(100_000, 1_500_000)),
+        lateness: DurationRange::micros(20_000, dice.scaled(100_000, 1_500_000)),
     };
 }
 
@@ -157,8 +157,8 @@ fn found_together(scenario: &mut Scenario, founders: usize) {
     let founders = founders.min(scenario.peers.len());
     for (number, peer) in scenario.peers.iter_mut().enumerate() {
         let form = match number {
-            number if number < founders => Form::Expect(founders),
-            _ => Form::Join,
+            number if number < founders => Bootstrap::Expect(founders),
+            _ => Bootstrap::Join,
         };
         (peer.form, peer.again) = (form, form);
         peer.start = Duration::from_millis(number as u64);
@@ -166,7 +166,7 @@ fn found_together(scenario: &mut Scenario, founders: usize) {
     scenario.profile.voters = scenario.profile.voters.max(founders);
 }
 
-fn rejoin(scenario: &mut Scenario, dice: &mut Dice) {
+fn rejoin(scenario: &mut Scenario, dice: &mut Rng) {
     scenario.storage = Storage::Memory;
     scenario.profile.keep_log = false;
     scenario.faults.clear();
@@ -189,7 +189,7 @@ fn rejoin(scenario: &mut Scenario, dice: &mut Dice) {
     });
 }
 
-fn pause_reads(scenario: &mut Scenario, dice: &mut Dice) {
+fn pause_reads(scenario: &mut Scenario, dice: &mut Rng) {
     scenario.faults.clear();
     brisk(scenario, dice);
     let founders = if dice.coin() { 3 } else { 5 };
@@ -210,7 +210,7 @@ fn pause_reads(scenario: &mut Scenario, dice: &mut Dice) {
     });
 }
 
-fn churn(scenario: &mut Scenario, dice: &mut Dice) {
+fn churn(scenario: &mut Scenario, dice: &mut Rng) {
     scenario.faults.clear();
     brisk(scenario, dice);
     let founders = [3, 4, 5][dice.index(3)];
@@ -253,7 +253,7 @@ fn churn(scenario: &mut Scenario, dice: &mut Dice) {
     }
 }
 
-fn one_seat(scenario: &mut Scenario, dice: &mut Dice) {
+fn one_seat(scenario: &mut Scenario, dice: &mut Rng) {
     scenario.faults.clear();
     brisk(scenario, dice);
     found_together(scenario, 1);
@@ -261,7 +261,7 @@ fn one_seat(scenario: &mut Scenario, dice: &mut Dice) {
     let peers = scenario.peers.len();
     let every = millis(dice, 1_000, 3_000);
     add(scenario, dice, every, |dice, at| {
-        let leave = |dice: &mut Dice, at, peer| {
+        let leave = |dice: &mut Rng, at, peer| {
             let (away, patience) = (millis(dice, 1, 300), millis(dice, 500, 4_000));
             let kind = FaultKind::Leave {
                 peer,
@@ -283,7 +283,7 @@ fn one_seat(scenario: &mut Scenario, dice: &mut Dice) {
     });
 }
 
-fn lagging(scenario: &mut Scenario, dice: &mut Dice) {
+fn lagging(scenario: &mut Scenario, dice: &mut Rng) {
     scenario.storage = Storage::Memory;
     scenario.faults.clear();
     brisk(scenario, dice);
@@ -310,7 +310,7 @@ fn lagging(scenario: &mut Scenario, dice: &mut Dice) {
     }
 }
 
-fn replaying(scenario: &mut Scenario, dice: &mut Dice) {
+fn replaying(scenario: &mut Scenario, dice: &mut Rng) {
     scenario.faults.clear();
     brisk(scenario, dice);
     let (profile, long) = (&mut scenario.profile, GroupProfile::lan());
@@ -322,7 +322,7 @@ fn replaying(scenario: &mut Scenario, dice: &mut Dice) {
     }
 }
 
-fn lossy_disk(scenario: &mut Scenario, dice: &mut Dice) {
+fn lossy_disk(scenario: &mut Scenario, dice: &mut Rng) {
     scenario.storage = Storage::Disk;
     scenario.profile.keep_log = true;
     let peers = scenario.peers.len();
@@ -334,7 +334,7 @@ fn lossy_disk(scenario: &mut Scenario, dice: &mut Dice) {
     add_named(scenario, dice, "crash", every);
 }
 
-fn meeting(scenario: &mut Scenario, dice: &mut Dice) {
+fn meeting(scenario: &mut Scenario, dice: &mut Rng) {
     let nodes = scenario.peers.len();
     if nodes < 2 {
         return;

@@ -7,22 +7,22 @@
 
 use std::time::Duration;
 
-use quorate_core::Form;
+use quorate_core::Bootstrap;
 
 use crate::{
     scenario::{
         Scenario, Storage,
         fault::{Fault, FaultKind},
     },
-    util::rng::Dice,
+    util::rng::Rng,
 };
 
 /// How a group is founded apart.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Apart {
     /// How each peer opens the group at its first start, and at later ones.
-    pub(crate) forms: Vec<Form>,
-    pub(crate) again: Vec<Form>,
+    pub(crate) forms: Vec<Bootstrap>,
+    pub(crate) again: Vec<Bootstrap>,
     /// One of the two parts.
     side: Vec<usize>,
     /// How long they do not see each other.
@@ -37,7 +37,7 @@ impl Apart {
         nodes: usize,
         storage: Storage,
         safety: Duration,
-        dice: &mut Dice,
+        dice: &mut Rng,
     ) -> Option<Self> {
         if nodes < 2 || safety.is_zero() || dice.below(6) != 0 {
             return None;
@@ -50,7 +50,7 @@ impl Apart {
         nodes: usize,
         storage: Storage,
         safety: Duration,
-        dice: &mut Dice,
+        dice: &mut Rng,
     ) -> Self {
         let lasts = Duration::from_millis(dice.scaled(500, 4_000));
         let mut quiet = || lasts + Duration::from_millis(dice.scaled(1, 1_000));
@@ -62,7 +62,7 @@ impl Apart {
         }
     }
 
-    fn drawn(nodes: usize, storage: Storage, safety: Duration, dice: &mut Dice) -> Self {
+    fn drawn(nodes: usize, storage: Storage, safety: Duration, dice: &mut Rng) -> Self {
         let mut side: Vec<usize> = (0..nodes).collect();
         dice.shuffle(&mut side);
         let rest = side.split_off(1 + dice.index(nodes - 1));
@@ -71,7 +71,7 @@ impl Apart {
         let again = forms
             .iter()
             .map(|form| match form {
-                Form::Alone if storage == Storage::Memory => Form::Join,
+                Bootstrap::Alone if storage == Storage::Memory => Bootstrap::Join,
                 form => *form,
             })
             .collect();
@@ -110,26 +110,26 @@ impl Apart {
 }
 
 /// Draws who founds in each of the two parts.
-fn draw_forms(nodes: usize, side: &[usize], rest: &[usize], dice: &mut Dice) -> Vec<Form> {
+fn draw_forms(nodes: usize, side: &[usize], rest: &[usize], dice: &mut Rng) -> Vec<Bootstrap> {
     let how = dice.below(4);
     // Founders that expect each other: as many as the smaller part has, so that each part can.
     let smaller = side.len().min(rest.len());
-    let mut forms = vec![Form::Join; nodes];
+    let mut forms = vec![Bootstrap::Join; nodes];
     match how {
-        0 => forms.fill(Form::Auto { locked: false }),
-        1 => forms.fill(Form::Expect(smaller)),
+        0 => forms.fill(Bootstrap::Auto { locked: false }),
+        1 => forms.fill(Bootstrap::Expect(smaller)),
         // As many as there are, or fewer: the two parts may expect different numbers.
         2 => {
             for part in [side, rest] {
                 let count = 1 + dice.index(part.len());
                 for peer in part.iter().take(count) {
-                    forms[*peer] = Form::Expect(count);
+                    forms[*peer] = Bootstrap::Expect(count);
                 }
             }
         }
         _ => {
             for part in [side, rest] {
-                forms[part[dice.index(part.len())]] = Form::Alone;
+                forms[part[dice.index(part.len())]] = Bootstrap::Alone;
             }
         }
     }
@@ -144,7 +144,7 @@ mod tests {
     fn each_part_has_somebody_who_founds() {
         let mut drawn = 0;
         for seed in 0..300 {
-            let mut dice = Dice::new(seed, "apart", 0);
+            let mut dice = Rng::new(seed, "apart", 0);
             let safety = Duration::from_secs(20);
             let Some(apart) = Apart::draw(5, Storage::Memory, safety, &mut dice) else {
                 continue;
@@ -153,7 +153,7 @@ mod tests {
             for inside in [true, false] {
                 let founds = (0..5)
                     .filter(|peer| apart.side.contains(peer) == inside)
-                    .any(|peer| apart.forms[peer] != Form::Join);
+                    .any(|peer| apart.forms[peer] != Bootstrap::Join);
                 assert!(founds, "seed {seed}: {apart:?}");
             }
         }

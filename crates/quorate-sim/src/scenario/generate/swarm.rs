@@ -12,7 +12,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate_core::{Canary, CheckpointPolicy, Form, GroupProfile, Versions};
+use quorate_core::{Bootstrap, Canary, CheckpointPolicy, GroupProfile, Versions};
 use quorate_state::ClientLimits;
 
 use super::{
@@ -25,16 +25,16 @@ use crate::{
         fault::{Fault, FaultKind},
         network_plan::NetworkPlan,
         operation::OperationPlan,
-        packet_faults::Weather,
-        permanent::{self, StaysBroken},
+        packet_faults::PacketFaults,
+        permanent::{self, PermanentFault},
         survivable,
     },
-    util::rng::{Dice, Span},
+    util::rng::{DurationRange, Rng},
 };
 
 /// What seeds are drawn for.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Drawing {
+pub struct GenOptions {
     /// How many peers there are.
     pub nodes: usize,
     /// How many simulated seconds the safety phase lasts.
@@ -55,7 +55,7 @@ pub enum Kinds {
     Only(BTreeSet<&'static str>),
 }
 
-impl Drawing {
+impl GenOptions {
     /// Draws from all kinds of faults.
     pub fn new(nodes: usize, seconds: u64) -> Self {
         Self {
@@ -71,7 +71,7 @@ impl Kinds {
     /// Leaves out what the weather does to frames, unless storms are asked for.
     fn weathered(&self, mut plan: NetworkPlan) -> NetworkPlan {
         if matches!(self, Self::Only(names) if !names.contains("storm")) {
-            plan.weather = Weather::FAIR;
+            plan.weather = PacketFaults::FAIR;
         }
         plan
     }
@@ -97,7 +97,7 @@ enum Mood {
 }
 
 impl Mood {
-    fn draw(dice: &mut Dice) -> Self {
+    fn draw(dice: &mut Rng) -> Self {
         match dice.below(10) {
             0 => Self::Everything,
             1 => Self::NoFaults,
@@ -143,7 +143,7 @@ pub(crate) struct Features(BTreeSet<&'static str>);
 impl Features {
     fn draw(mood: Mood, seed: u64) -> Self {
         let on = |(number, name): (usize, &&'static str)| {
-            let coin = Dice::new(seed, "features", number as u64).coin();
+            let coin = Rng::new(seed, "features", number as u64).coin();
             match mood {
                 Mood::Everything => true,
                 Mood::Lite => LITE.contains(name),
@@ -169,11 +169,11 @@ impl Features {
 impl Scenario {
     /// Draws the scenario of `seed` for `nodes` peers and `seconds` simulated seconds.
     pub fn draw(seed: u64, nodes: usize, seconds: u64) -> Self {
-        Self::draw_for(seed, &Drawing::new(nodes, seconds))
+        Self::draw_for(seed, &GenOptions::new(nodes, seconds))
     }
 
     /// Draws the scenario of `seed` for a drawing.
-    pub fn draw_for(seed: u64, drawing: &Drawing) -> Self {
+    pub fn draw_for(seed: u64, drawing: &GenOptions) -> Self {
         if let Some(bug) = drawing.bug {
             let size = (drawing.nodes, drawing.seconds);
             let mut scenario = planted(bug, family_of(bug), seed, size);
@@ -183,7 +183,7 @@ impl Scenario {
             }
             return scenario;
         }
-        let mut dice = Dice::new(seed, "scenario", 0);
+        let mut dice = Rng::new(seed, "scenario", 0);
         let nodes = drawing.nodes.max(1);
         let safety = Duration::from_secs(drawing.seconds);
         let storage = if dice.coin() {
@@ -193,12 +193,12 @@ impl Scenario {
         };
         let mood = Mood::draw(&mut dice);
         let on = Features::draw(mood, seed);
-        let (forms, again) = draw_forms(nodes, storage, &mut Dice::new(seed, "forms", 0));
+        let (forms, again) = draw_forms(nodes, storage, &mut Rng::new(seed, "forms", 0));
         let parted = match &drawing.faults {
             Kinds::Only(names) => names.contains("partition"),
             Kinds::Swarm => matches!(mood, Mood::Everything | Mood::Swarm),
         };
-        let apart = Apart::draw(nodes, storage, safety, &mut Dice::new(seed, "apart", 0));
+        let apart = Apart::draw(nodes, storage, safety, &mut Rng::new(seed, "apart", 0));
         let apart = apart.filter(|_| parted);
         let (forms, again) = match &apart {
             Some(apart) => (apart.forms.clone(), apart.again.clone()),
@@ -209,7 +209,7 @@ impl Scenario {
             .zip(again)
             .zip(0..)
             .map(|(forms, number)| {
-                let mut dice = Dice::new(seed, "peer", number);
+                let mut dice = Rng::new(seed, "peer", number);
                 PeerPlan {
                     reader: draw_reader(forms, seed, number, &on),
                     reads: draw_reads(seed, number, &on),
@@ -225,10 +225,10 @@ impl Scenario {
             peers,
             apart: apart.is_some(),
             profile: draw_profile(storage, nodes, &on, seed),
-            client_limits: draw_client_limits(&on, &mut Dice::new(seed, "client limits", 0)),
+            client_limits: draw_client_limits(&on, &mut Rng::new(seed, "client limits", 0)),
             network: drawing.faults.weathered(draw_network(&on, seed)),
             faults: draw_faults(drawing, mood, safety, seed),
-            operations: OperationPlan::draw(&on, &mut Dice::new(seed, "load", 0))
+            operations: OperationPlan::draw(&on, &mut Rng::new(seed, "load", 0))
                 .operations(nodes, safety, seed),
             beside: Vec::new(),
             broken: draw_broken(drawing, mood, seed),
@@ -246,8 +246,8 @@ impl Scenario {
 }
 
 fn draw_profile(storage: Storage, nodes: usize, on: &Features, seed: u64) -> GroupProfile {
-    let dice = &mut Dice::new(seed, "profile", 0);
-    let millis = |dice: &mut Dice, low, high| Duration::from_millis(dice.scaled(low, high));
+    let dice = &mut Rng::new(seed, "profile", 0);
+    let millis = |dice: &mut Rng, low, high| Duration::from_millis(dice.scaled(low, high));
     let voters = [1, 3, 5, 5];
     let mut profile = GroupProfile {
         voters: voters[dice.index(voters.len())],
@@ -260,7 +260,7 @@ fn draw_profile(storage: Storage, nodes: usize, on: &Features, seed: u64) -> Gro
         request_timeout: millis(dice, 1_000, 5_000),
         fetch_timeout: millis(dice, 200, 2_000),
         keep_log: storage == Storage::Disk,
-        checkpoints: draw_checkpoints(storage, on, &mut Dice::new(seed, "checkpoints", 0)),
+        checkpoints: draw_checkpoints(storage, on, &mut Rng::new(seed, "checkpoints", 0)),
         ..GroupProfile::lan()
     };
     if are_far_apart(on, seed) {
@@ -298,11 +298,11 @@ fn draw_profile(storage: Storage, nodes: usize, on: &Features, seed: u64) -> Gro
     if nodes > 2 && profile.voters == 1 && dice.coin() {
         profile.voters = 3;
     }
-    let dice = &mut Dice::new(seed, "pinned", 0);
+    let dice = &mut Rng::new(seed, "pinned", 0);
     if dice.below(4) == 0 {
         profile.pinned_bytes = dice.scaled(1 << 10, 1 << 20);
     }
-    let dice = &mut Dice::new(seed, "pace", 0);
+    let dice = &mut Rng::new(seed, "pace", 0);
     for (rate, wait) in [
         (&mut profile.catch_up_rate, profile.snapshot_ttl),
         (&mut profile.serve_rate, profile.fetch_timeout),
@@ -319,22 +319,22 @@ const FAR: u32 = 12;
 /// Tells whether the peers of a seed are at the ends of the Internet; few are, since less happens
 /// there.
 fn are_far_apart(on: &Features, seed: u64) -> bool {
-    on.has("far-apart") && Dice::new(seed, "far apart", 0).below(4) == 0
+    on.has("far-apart") && Rng::new(seed, "far apart", 0).below(4) == 0
 }
 
 /// Returns true if a round trip between the peers of a seed takes 150 to 900 ms.
 fn has_satellite_links(on: &Features, seed: u64) -> bool {
-    are_far_apart(on, seed) && Dice::new(seed, "satellite", 0).coin()
+    are_far_apart(on, seed) && Rng::new(seed, "satellite", 0).coin()
 }
 
 /// Draws when peers with disks keep their states.
-fn draw_checkpoints(storage: Storage, on: &Features, dice: &mut Dice) -> Option<CheckpointPolicy> {
+fn draw_checkpoints(storage: Storage, on: &Features, dice: &mut Rng) -> Option<CheckpointPolicy> {
     let policy = CheckpointPolicy {
         entries: dice.coin().then(|| dice.scaled(4, 4_000)),
         bytes: dice.coin().then(|| dice.scaled(1 << 10, 1 << 20)),
         interval: dice
             .coin()
-            .then(|| dice.span(Span::micros(20_000, 20_000_000))),
+            .then(|| dice.span(DurationRange::micros(20_000, 20_000_000))),
         only_restored: false,
     };
     let policy = match on.has("checkpoints") {
@@ -346,7 +346,7 @@ fn draw_checkpoints(storage: Storage, on: &Features, dice: &mut Dice) -> Option<
 
 /// Draws the limits of the client table: small ones, or those of real groups, which a short run
 /// hardly reaches.
-fn draw_client_limits(on: &Features, dice: &mut Dice) -> ClientLimits {
+fn draw_client_limits(on: &Features, dice: &mut Rng) -> ClientLimits {
     if !on.has("small-client-table") {
         return ClientLimits::default();
     }
@@ -367,32 +367,32 @@ fn draw_client_limits(on: &Features, dice: &mut Dice) -> ClientLimits {
 }
 
 fn draw_network(on: &Features, seed: u64) -> NetworkPlan {
-    let dice = &mut Dice::new(seed, "network", 0);
+    let dice = &mut Rng::new(seed, "network", 0);
     let quickest = dice.scaled(20, 5_000) * if are_far_apart(on, seed) { 8 } else { 1 };
     let idle = dice.scaled(300_000, 3_000_000);
     let dial = dice.scaled(50_000, 2_000_000);
     let found = dice.scaled(1_000, 1_000_000);
     // Links do what QUIC's do, or they lose single frames all the time.
     let weather = if !on.has("weather") {
-        Weather::FAIR
+        PacketFaults::FAIR
     } else {
-        let mild = Weather::draw(dice);
-        Weather {
+        let mild = PacketFaults::draw(dice);
+        PacketFaults {
             loss: mild.loss / 4,
             duplication: mild.duplication / 4,
             reordering: mild.reordering / 4,
-            lateness: Span {
+            lateness: DurationRange {
                 low: mild.lateness.low,
                 high: mild.lateness.high.min(500_000_000),
             },
         }
     };
-    let mut delay = Span::micros(quickest, quickest * dice.between(1, 5));
+    let mut delay = DurationRange::micros(quickest, quickest * dice.between(1, 5));
     let mut rate = dice.scaled(1 << 20, 1 << 30);
-    let links = &mut Dice::new(seed, "slow links", 0);
+    let links = &mut Rng::new(seed, "slow links", 0);
     if has_satellite_links(on, seed) {
         let one_way = links.between(75_000, 400_000);
-        delay = Span::micros(one_way, one_way + one_way / 8);
+        delay = DurationRange::micros(one_way, one_way + one_way / 8);
     }
     if links.below(8) == 0 {
         // 4 to 10 Mbit/s.
@@ -401,27 +401,27 @@ fn draw_network(on: &Features, seed: u64) -> NetworkPlan {
     NetworkPlan {
         delay,
         rate,
-        idle: Span::micros(idle, idle + idle / 2),
-        dial_timeout: Span::micros(dial / 2, dial),
-        discovery: Span::micros(found / 10, found),
+        idle: DurationRange::micros(idle, idle + idle / 2),
+        dial_timeout: DurationRange::micros(dial / 2, dial),
+        discovery: DurationRange::micros(found / 10, found),
         weather,
     }
 }
 
 /// Draws who founds the group, and how each peer opens it at later starts.
-fn draw_forms(nodes: usize, storage: Storage, dice: &mut Dice) -> (Vec<Form>, Vec<Form>) {
+fn draw_forms(nodes: usize, storage: Storage, dice: &mut Rng) -> (Vec<Bootstrap>, Vec<Bootstrap>) {
     let founders = [1, 2, 3, 5][dice.index(4)].min(nodes);
     let alone = founders == 1 || dice.below(4) == 0;
     if dice.below(5) == 0 {
         // Nobody says anything: a lock picks the founder, at the first start and at every other.
-        let forms = vec![Form::Auto { locked: true }; nodes];
+        let forms = vec![Bootstrap::Auto { locked: true }; nodes];
         return (forms.clone(), forms);
     }
-    let first: Vec<Form> = (0..nodes)
+    let first: Vec<Bootstrap> = (0..nodes)
         .map(|number| match number {
-            0 if alone => Form::Alone,
-            number if !alone && number < founders => Form::Expect(founders),
-            _ => Form::Join,
+            0 if alone => Bootstrap::Alone,
+            number if !alone && number < founders => Bootstrap::Expect(founders),
+            _ => Bootstrap::Join,
         })
         .collect();
     // A memory peer that is started again has forgotten that it founded the group; told to found
@@ -429,7 +429,7 @@ fn draw_forms(nodes: usize, storage: Storage, dice: &mut Dice) -> (Vec<Form>, Ve
     let again = first
         .iter()
         .map(|form| match form {
-            Form::Alone if storage == Storage::Memory => Form::Join,
+            Bootstrap::Alone if storage == Storage::Memory => Bootstrap::Join,
             form => *form,
         })
         .collect();
@@ -437,16 +437,16 @@ fn draw_forms(nodes: usize, storage: Storage, dice: &mut Dice) -> (Vec<Form>, Ve
 }
 
 fn draw_peer(
-    (form, again): (Form, Form),
+    (form, again): (Bootstrap, Bootstrap),
     safety: Duration,
     on: &Features,
-    dice: &mut Dice,
+    dice: &mut Rng,
 ) -> PeerPlan {
     let latest = match form {
         // Founders at any time and in any order; joiners also in the middle of the run.
-        Form::Alone => 0,
-        Form::Expect(_) | Form::Auto { .. } => 2_000,
-        Form::Join => u64::try_from(safety.as_millis() / 2).unwrap_or(u64::MAX),
+        Bootstrap::Alone => 0,
+        Bootstrap::Expect(_) | Bootstrap::Auto { .. } => 2_000,
+        Bootstrap::Join => u64::try_from(safety.as_millis() / 2).unwrap_or(u64::MAX),
     };
     let slowest = dice.scaled(10, 500);
     let sync = dice.scaled(20, 20_000);
@@ -459,9 +459,9 @@ fn draw_peer(
         reads: Vec::new(),
         drift: dice.scaled(0, 50_000) as i32 * if dice.coin() { 1 } else { -1 },
         skew: dice.scaled(0, 100_000_000) as i64 * if dice.coin() { 1 } else { -1 },
-        step_delay: Span::micros(1, slowest),
-        disk_delay: Span::micros(sync / 4, sync),
-        state_delay: Span::micros(1, dice.scaled(2, 2_000)),
+        step_delay: DurationRange::micros(1, slowest),
+        disk_delay: DurationRange::micros(sync / 4, sync),
+        state_delay: DurationRange::micros(1, dice.scaled(2, 2_000)),
         load_delay: Duration::ZERO,
         segment_bytes: dice.scaled(4 << 10, 1 << 20),
     };
@@ -471,21 +471,21 @@ fn draw_peer(
     if !on.has("slow-disks") {
         plan.disk_delay = PeerPlan::calm(form).disk_delay;
     }
-    if !on.has("late-joiners") && form == Form::Join {
+    if !on.has("late-joiners") && form == Bootstrap::Join {
         plan.start = plan.start.min(EARLY);
     }
     plan
 }
 
 /// Draws whether a peer that joins never wants to vote: one in four of them.
-fn draw_reader(forms: (Form, Form), seed: u64, peer: u64, on: &Features) -> bool {
-    let joins = forms == (Form::Join, Form::Join);
-    joins && on.has("readers") && Dice::new(seed, "readers", peer).below(4) == 0
+fn draw_reader(forms: (Bootstrap, Bootstrap), seed: u64, peer: u64, on: &Features) -> bool {
+    let joins = forms == (Bootstrap::Join, Bootstrap::Join);
+    joins && on.has("readers") && Rng::new(seed, "readers", peer).below(4) == 0
 }
 
 /// Draws how long a peer takes to load a state: half of them no time, as if it were small.
 fn draw_load_delay(seed: u64, peer: u64, on: &Features) -> Duration {
-    let mut dice = Dice::new(seed, "slow states", peer);
+    let mut dice = Rng::new(seed, "slow states", peer);
     let slow = on.has("slow-states") && dice.coin();
     Duration::from_millis(if slow { dice.scaled(10, 8_000) } else { 0 })
 }
@@ -497,11 +497,11 @@ fn draw_load_delay(seed: u64, peer: u64, on: &Features) -> Duration {
 /// state of somebody who did. But all read the second one then: binaries that have no version in
 /// common are more than an upgrade apart, and a group of them can order nothing.
 fn draw_reads(seed: u64, peer: u64, on: &Features) -> Vec<Versions> {
-    let mut dice = Dice::new(seed, "first binary", 0);
+    let mut dice = Rng::new(seed, "first binary", 0);
     let least = if dice.below(3) == 0 { 2 } else { 1 };
     let mut last = dice.between(least, 2);
-    let mut dice = Dice::new(seed, "binaries", peer);
-    let mut forgets = Dice::new(seed, "versions no longer read", peer);
+    let mut dice = Rng::new(seed, "binaries", peer);
+    let mut forgets = Rng::new(seed, "versions no longer read", peer);
     let mut reads = Vec::new();
     for _ in 0..6 {
         let first = if forgets.coin() { least } else { 1 };
@@ -517,7 +517,7 @@ fn draw_reads(seed: u64, peer: u64, on: &Features) -> Vec<Versions> {
 }
 
 /// Draws who stays broken at the end, where anything may be.
-fn draw_broken(drawing: &Drawing, mood: Mood, seed: u64) -> Vec<StaysBroken> {
+fn draw_broken(drawing: &GenOptions, mood: Mood, seed: u64) -> Vec<PermanentFault> {
     match &drawing.faults {
         Kinds::Swarm if mood != Mood::NoFaults => permanent::draw(seed, drawing.nodes.max(1)),
         _ => Vec::new(),
@@ -527,15 +527,15 @@ fn draw_broken(drawing: &Drawing, mood: Mood, seed: u64) -> Vec<StaysBroken> {
 /// Draws what goes wrong.
 ///
 /// Each kind has its own dice, so which kinds are on does not re-roll what another one does.
-fn draw_faults(drawing: &Drawing, mood: Mood, safety: Duration, seed: u64) -> Vec<Fault> {
-    let mut which = Dice::new(seed, "fault kinds", 0);
-    let mut lite = Dice::new(seed, "lite", 0);
+fn draw_faults(drawing: &GenOptions, mood: Mood, safety: Duration, seed: u64) -> Vec<Fault> {
+    let mut which = Rng::new(seed, "fault kinds", 0);
+    let mut lite = Rng::new(seed, "lite", 0);
     let only = lite.index(FaultKind::NAMES.len());
     let mut faults = Vec::new();
     for (number, name) in FaultKind::NAMES.into_iter().enumerate() {
         // Drawn whether used or not, so that the kinds do not depend on each other.
         let coin = which.coin();
-        let mut dice = Dice::new(seed, "faults", number as u64);
+        let mut dice = Rng::new(seed, "faults", number as u64);
         // On average one of a kind in 0.7 to 60 seconds.
         let every = dice.scaled(700, 60_000);
         let on = match &drawing.faults {

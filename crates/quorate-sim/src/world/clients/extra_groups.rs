@@ -12,11 +12,11 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Form, GroupId, GroupKey, GroupView, Input, OpenGroup, Reply, RequestId, Role, Versions,
+    Bootstrap, GroupId, GroupKey, GroupView, Input, OpenGroup, Reply, RequestId, Role, Versions,
 };
 
 use crate::{
-    check::{Checkers, Told},
+    check::{Checkers, ClientResult},
     scenario::{PATIENCE, Scenario, extra_groups::OPERATIONS, operation::Action},
     util::{
         clock::nanos,
@@ -106,7 +106,11 @@ impl World {
                 key: self.beside[which].key.clone(),
                 machine: MACHINE.to_owned(),
                 versions: Versions::ONLY_THE_FIRST,
-                form: if number == 0 { Form::Alone } else { Form::Join },
+                form: if number == 0 {
+                    Bootstrap::Alone
+                } else {
+                    Bootstrap::Join
+                },
                 profile: self.scenario.profile.clone(),
             };
             let at = self.at + if self.calm { 0 } else { delay };
@@ -210,7 +214,9 @@ impl World {
                 .iter()
                 .all(|(_, number)| told(world, *number).is_some())
         });
-        let done = |told: Option<Told>| matches!(told, Some(Told::Written(_) | Told::Read(_)));
+        let done = |told: Option<ClientResult>| {
+            matches!(told, Some(ClientResult::Written(_) | ClientResult::Read(_)))
+        };
         let refused = asked.iter().find(|(_, number)| !done(told(self, *number)));
         if let Some((peer, number)) = refused {
             let why = format!("{action:?} through peer {peer}: {:?}", told(self, *number));

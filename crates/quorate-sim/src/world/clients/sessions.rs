@@ -16,11 +16,11 @@ use quorate_core::{ClientOp, ClientSequence, Command, GenesisId, Index, Input, R
 use quorate_state::ClientLimits;
 
 use crate::{
-    check::{Asked, Told},
+    check::{Asked, ClientResult},
     scenario::operation::Action,
     util::{
         clock::nanos,
-        rng::{Dice, Span},
+        rng::{DurationRange, Rng},
         violation::Found,
     },
     world::{Happening, World},
@@ -33,7 +33,7 @@ pub(crate) const TRIES: u64 = 1 << 60;
 const MOST_TRIES: u32 = 6;
 
 /// How long a client waits before it tries again.
-const PAUSE: Span = Span::micros(100, 1_000_000);
+const PAUSE: DurationRange = DurationRange::micros(100, 1_000_000);
 
 /// How long a client waits to be registered.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -63,7 +63,7 @@ pub(crate) struct NamedClients {
 #[derive(Debug)]
 struct Client {
     /// For when and where it asks to be registered.
-    dice: Dice,
+    dice: Rng,
     /// Its id: a history, and the index of its registration there.
     id: Option<(GenesisId, Index)>,
     /// Whether it has asked, or is about to ask, to be registered.
@@ -83,7 +83,7 @@ struct Client {
 struct Job {
     client: usize,
     /// For when and where it is tried; its own, so that leaving one out re-rolls no other.
-    dice: Dice,
+    dice: Rng,
     /// The client's id and the command's number.
     name: Option<((GenesisId, Index), u64)>,
     command: Bytes,
@@ -95,7 +95,7 @@ struct Job {
     pending: u32,
     /// Whether every try was surely not applied.
     refused: bool,
-    told: Option<Told>,
+    told: Option<ClientResult>,
 }
 
 impl NamedClients {
@@ -115,7 +115,7 @@ impl NamedClients {
     fn add_client(&mut self) -> usize {
         let number = self.clients.len();
         self.clients.push(Client {
-            dice: Dice::new(self.seed, "named client", number as u64),
+            dice: Rng::new(self.seed, "named client", number as u64),
             id: None,
             registering: false,
             refused: 0,
@@ -128,7 +128,7 @@ impl NamedClients {
     }
 
     /// Returns the dice of a plan.
-    fn dice(&mut self, plan: Plan) -> Option<&mut Dice> {
+    fn dice(&mut self, plan: Plan) -> Option<&mut Rng> {
         match plan {
             Plan::Register(client) => self.clients.get_mut(client).map(|one| &mut one.dice),
             Plan::Try(operation) => self.jobs.get_mut(&operation).map(|job| &mut job.dice),
@@ -161,7 +161,7 @@ impl World {
         }
         // An operation is known by when, where and who, which leaving others out does not change.
         let mark = self.at ^ ((client as u64) << 56) ^ ((peer as u64) << 48);
-        let mut dice = Dice::new(named.seed, "named operation", mark);
+        let mut dice = Rng::new(named.seed, "named operation", mark);
         let repeats = [0, 0, 0, 1, 3][dice.index(5)];
         named.jobs.insert(
             operation,
@@ -211,12 +211,12 @@ impl World {
         let done = |world: &Self| {
             asked
                 .iter()
-                .all(|(_, number)| world.told(*number).is_some())
+                .all(|(_, number)| world.client_result(*number).is_some())
         };
         self.run_until(limit, done);
         for (peer, number) in &asked {
-            let told = self.told(*number);
-            if !matches!(told, Some(Told::Written(_))) {
+            let told = self.client_result(*number);
+            if !matches!(told, Some(ClientResult::Written(_))) {
                 let detail = format!("a named write first through peer {peer} is told {told:?}");
                 self.found("liveness", detail);
             }
@@ -454,7 +454,7 @@ impl World {
             let client = &mut self.named.clients[job.client];
             client.id = client.id.filter(|present| *present != id);
         }
-        let repeats = matches!(told, Some(Told::Written(_))) && job.repeats > 0;
+        let repeats = matches!(told, Some(ClientResult::Written(_))) && job.repeats > 0;
         if repeats {
             job.repeats -= 1;
         }
@@ -550,9 +550,9 @@ impl World {
             }
         }
         let unanswered = if job.refused {
-            Told::Refused
+            ClientResult::Refused
         } else {
-            Told::Unknown
+            ClientResult::Unknown
         };
         let told = job.told.unwrap_or(unanswered);
         if let Err(found) = self.checkers.clients.settle(operation, told) {
@@ -591,6 +591,6 @@ enum Asking {
     Write(Command),
 }
 
-fn job_told(named: &NamedClients, operation: usize) -> Option<Told> {
+fn job_told(named: &NamedClients, operation: usize) -> Option<ClientResult> {
     named.jobs.get(&operation)?.told
 }

@@ -26,7 +26,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate_core::{Configuration, Form, Genesis, GenesisId, GroupView, Index, Member};
+use quorate_core::{Bootstrap, Configuration, Genesis, GenesisId, GroupView, Index, Member};
 
 use crate::{
     scenario::{Storage, fault::Damage},
@@ -324,7 +324,7 @@ impl World {
         let Some(living) = self.checkers.living_one() else {
             // Who alone is to found must not forget that before it has.
             let plan = &self.nodes[number].plan;
-            let once = plan.form == Form::Alone && plan.again == Form::Join;
+            let once = plan.form == Bootstrap::Alone && plan.again == Bootstrap::Join;
             return !once || self.checkers.committed() > Genesis::CURSOR.index;
         };
         let ignorant = |peer: usize| {
@@ -332,7 +332,7 @@ impl World {
             peer == number || !self.view(peer).is_some_and(knows)
         };
         let expecting = |peer: usize| match self.scenario.peers[peer].again {
-            Form::Expect(count) if ignorant(peer) => Some(count),
+            Bootstrap::Expect(count) if ignorant(peer) => Some(count),
             _ => None,
         };
         let counts: Vec<usize> = (0..self.peers()).filter_map(expecting).collect();

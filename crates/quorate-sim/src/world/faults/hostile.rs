@@ -24,7 +24,7 @@ use quorate_core::{
 use crate::{
     check::bounds,
     env::network::Sent,
-    util::rng::Dice,
+    util::rng::Rng,
     world::{World, turn::IDLE_TURNS},
 };
 
@@ -59,7 +59,7 @@ impl Hostile {
     }
 
     /// Returns what goes out instead of a frame.
-    fn alter(self, lane: Lane, frame: Bytes, dice: &mut Dice) -> Altered {
+    fn alter(self, lane: Lane, frame: Bytes, dice: &mut Rng) -> Altered {
         if lane == Lane::Bulk && dice.chance(self.lies) {
             return Altered::Goes(lie(&frame, dice).unwrap_or(frame));
         }
@@ -95,7 +95,7 @@ enum Altered {
 }
 
 /// Makes nonsense of a frame.
-fn garble(frame: &[u8], dice: &mut Dice) -> Bytes {
+fn garble(frame: &[u8], dice: &mut Rng) -> Bytes {
     let mut bytes = frame.to_vec();
     match dice.below(8) {
         0 => bytes.truncate(dice.index(bytes.len().max(1))),
@@ -115,7 +115,7 @@ fn garble(frame: &[u8], dice: &mut Dice) -> Bytes {
 }
 
 /// Puts one of the greatest numbers in the place of a number.
-fn exaggerate(bytes: &mut Vec<u8>, dice: &mut Dice) {
+fn exaggerate(bytes: &mut Vec<u8>, dice: &mut Rng) {
     let from = dice.index(bytes.len().max(1));
     let length = bytes.iter().skip(from).position(|byte| *byte < 0x80);
     let to = length.map_or(bytes.len(), |length| from + length + 1);
@@ -126,7 +126,7 @@ fn exaggerate(bytes: &mut Vec<u8>, dice: &mut Dice) {
 }
 
 /// Makes another chunk of a chunk's frame; nothing if it is none.
-fn lie(frame: &Bytes, dice: &mut Dice) -> Option<Bytes> {
+fn lie(frame: &Bytes, dice: &mut Rng) -> Option<Bytes> {
     let sent = decode_bulk(frame.clone()).ok()?;
     let mut chunk = sent.chunk.to_vec();
     match dice.below(4) {
@@ -140,7 +140,7 @@ fn lie(frame: &Bytes, dice: &mut Dice) -> Option<Bytes> {
 }
 
 /// Makes other entries of those that are replayed, by `chance`; nothing if it is another frame.
-fn other_entries(frame: &Bytes, chance: u32, dice: &mut Dice) -> Option<Bytes> {
+fn other_entries(frame: &Bytes, chance: u32, dice: &mut Rng) -> Option<Bytes> {
     let Ok((address, Replication::Replayed(mut sent))) = decode_replication(frame.clone()) else {
         return None;
     };
@@ -157,13 +157,13 @@ fn other_entries(frame: &Bytes, chance: u32, dice: &mut Dice) -> Option<Bytes> {
     Some(encode_replication(&address, &Replication::Replayed(sent)))
 }
 
-fn nonsense(dice: &mut Dice) -> impl Iterator<Item = u8> + '_ {
+fn nonsense(dice: &mut Rng) -> impl Iterator<Item = u8> + '_ {
     let length = dice.scaled(1, NONSENSE);
     (0..length).map(|_| dice.below(256) as u8)
 }
 
 /// Turns one bit around.
-fn flip(bytes: &mut [u8], dice: &mut Dice) {
+fn flip(bytes: &mut [u8], dice: &mut Rng) {
     let at = dice.index(bytes.len().max(1));
     if let Some(byte) = bytes.get_mut(at) {
         *byte ^= 1 << dice.below(8);
@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn a_lie_is_a_chunk_of_the_same_fetch_with_other_bytes() -> Result<(), Malformed> {
-        let mut dice = Dice::new(1, "hostile", 0);
+        let mut dice = Rng::new(1, "hostile", 0);
         let honest = decode_bulk(chunk())?;
         for _ in 0..200 {
             let lie = decode_bulk(lie(&chunk(), &mut dice).unwrap())?;
@@ -354,7 +354,7 @@ mod tests {
 
     #[test]
     fn what_stays_readable_does_not_arrive_but_for_chunks() {
-        let mut dice = Dice::new(1, "hostile", 0);
+        let mut dice = Rng::new(1, "hostile", 0);
         let all = Hostile {
             garbles: crate::util::rng::MILLION,
             ..Hostile::default()

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Form, Genesis};
+use quorate_core::{Bootstrap, Genesis};
 
 use super::inject::Lift;
 use crate::{env::disk::Loses, scenario::Storage, world::World};
@@ -44,7 +44,8 @@ impl World {
         let orderly = (0..self.peers()).all(|peer| {
             let node = &self.nodes[peer];
             // Whoever comes back first and is in no history sees none, and would found one.
-            let founds = matches!(node.plan.again, Form::Auto { .. }) && !self.comes_back(peer);
+            let founds =
+                matches!(node.plan.again, Bootstrap::Auto { .. }) && !self.comes_back(peer);
             node.kept.hurt().is_none() && self.at >= node.leaving_until && !founds
         });
         let Some(configuration) = self.checkers.configuration_in(living) else {

@@ -17,19 +17,19 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::{Configuration, Form, Genesis, GenesisId, Member, Role};
+use quorate_core::{Bootstrap, Configuration, Genesis, GenesisId, Member, Role};
 
 use crate::{
     scenario::{
         Storage,
-        permanent::{Ailment, StaysBroken},
+        permanent::{PermanentFault, PermanentFaultKind},
     },
-    util::rng::Span,
+    util::rng::DurationRange,
     world::{World, faults::inject::Lift, node::Life},
 };
 
 /// How long a disk that stays slow takes.
-const SLOW: Span = Span::micros(200_000, 2_000_000);
+const SLOW: DurationRange = DurationRange::micros(200_000, 2_000_000);
 
 impl World {
     /// Ends every fault for good and starts whoever does not run.
@@ -76,7 +76,7 @@ impl World {
 
     /// Returns who stays broken: of those that the scenario names each without which the others can
     /// decide.
-    fn stay_broken(&mut self) -> Vec<StaysBroken> {
+    fn stay_broken(&mut self) -> Vec<PermanentFault> {
         let mut broken = Vec::new();
         let Some(living) = self.checkers.living_one() else {
             return broken;
@@ -281,44 +281,47 @@ impl World {
     }
 
     /// Has a peer be broken from now on, whatever else was wrong with it.
-    fn break_for_good(&mut self, StaysBroken { peer, how }: StaysBroken) {
+    fn break_for_good(&mut self, PermanentFault { peer, how }: PermanentFault) {
         // Only those who are healed are asked for anything, and they may need it.
         self.nodes[peer].hostile.end();
         let here = self.view(peer).is_some_and(|view| view.genesis.is_some());
         let disk = self.scenario.storage == Storage::Disk;
         let how = match how {
-            _ if !here => Ailment::Down,
-            _ if self.nodes[peer].paused > 0 => Ailment::Paused,
-            Ailment::NoSpace if !disk => Ailment::Down,
+            _ if !here => PermanentFaultKind::Down,
+            _ if self.nodes[peer].paused > 0 => PermanentFaultKind::Paused,
+            PermanentFaultKind::NoSpace if !disk => PermanentFaultKind::Down,
             how => how,
         };
-        if !matches!(how, Ailment::NoSpace | Ailment::SlowDisk) {
+        if !matches!(
+            how,
+            PermanentFaultKind::NoSpace | PermanentFaultKind::SlowDisk
+        ) {
             self.gone.insert(peer);
         }
         let into = self.ways_into(&[peer]);
         match how {
-            Ailment::Down => self.end(peer, "dies", None),
-            Ailment::Paused => self.pause(peer),
-            Ailment::Apart => {
+            PermanentFaultKind::Down => self.end(peer, "dies", None),
+            PermanentFaultKind::Paused => self.pause(peer),
+            PermanentFaultKind::Apart => {
                 let ways = self.ways_of(peer);
                 self.cut(&ways);
             }
-            Ailment::Deaf => self.cut(&into),
-            Ailment::Mute => {
+            PermanentFaultKind::Deaf => self.cut(&into),
+            PermanentFaultKind::Mute => {
                 let from: Vec<_> = into.iter().map(|(from, to)| (*to, *from)).collect();
                 self.cut(&from);
             }
-            Ailment::NoSpace => self.nodes[peer].disk.set_full(true),
-            Ailment::SlowDisk => self.nodes[peer].slow_disk = Some(SLOW),
+            PermanentFaultKind::NoSpace => self.nodes[peer].disk.set_full(true),
+            PermanentFaultKind::SlowDisk => self.nodes[peer].slow_disk = Some(SLOW),
         }
         self.mark(match how {
-            Ailment::Down => "liveness: without one that is down",
-            Ailment::Paused => "liveness: without one that stands still",
-            Ailment::Apart => "liveness: without one that is cut off",
-            Ailment::Deaf => "liveness: without one that hears nobody",
-            Ailment::Mute => "liveness: without one that nobody hears",
-            Ailment::NoSpace => "liveness: beside one without space",
-            Ailment::SlowDisk => "liveness: beside one whose disk is slow",
+            PermanentFaultKind::Down => "liveness: without one that is down",
+            PermanentFaultKind::Paused => "liveness: without one that stands still",
+            PermanentFaultKind::Apart => "liveness: without one that is cut off",
+            PermanentFaultKind::Deaf => "liveness: without one that hears nobody",
+            PermanentFaultKind::Mute => "liveness: without one that nobody hears",
+            PermanentFaultKind::NoSpace => "liveness: beside one without space",
+            PermanentFaultKind::SlowDisk => "liveness: beside one whose disk is slow",
         });
     }
 
@@ -387,7 +390,7 @@ impl World {
         }
         // Who has founded nothing yet must not forget what it has agreed to.
         let founded = self.checkers.committed() > Genesis::CURSOR.index;
-        let joins = self.nodes[number].plan.form == Form::Join;
+        let joins = self.nodes[number].plan.form == Bootstrap::Join;
         let here = self.view(number).is_some_and(|view| view.genesis.is_some());
         let member = self.member(number);
         let votes = |peer| {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_core::{CheckpointPolicy, Form};
-use quorate_sim::{Action, FaultKind, Storage, Told, World};
+use quorate_core::{Bootstrap, CheckpointPolicy};
+use quorate_sim::{Action, ClientResult, FaultKind, Storage, World};
 
 use super::{AWAY, count};
 use crate::cluster::{settle, wait, world, write, write_at_last};
@@ -12,7 +12,7 @@ const VALUE: u32 = 32 << 10;
 
 /// Voters on volumes of `bytes`, with a policy that alone would never write a checkpoint here.
 fn on_volumes(seed: u64, peers: usize, bytes: u64) -> World {
-    let mut world = world(seed, &vec![Form::Expect(peers); peers], |scenario| {
+    let mut world = world(seed, &vec![Bootstrap::Expect(peers); peers], |scenario| {
         scenario.storage = Storage::Disk;
         scenario.profile.keep_log = true;
         scenario.profile.checkpoints = Some(CheckpointPolicy {
@@ -36,8 +36,10 @@ fn insist(world: &mut World, action: &Action) {
     for _ in 0..20 {
         let asked = world.ask(0, action.clone(), Duration::from_secs(4));
         let number = asked.expect("the peer runs");
-        wait(world, 10, "answer", |world| world.told(number).is_some());
-        if matches!(world.told(number), Some(Told::Written(_))) {
+        wait(world, 10, "answer", |world| {
+            world.client_result(number).is_some()
+        });
+        if matches!(world.client_result(number), Some(ClientResult::Written(_))) {
             return;
         }
     }

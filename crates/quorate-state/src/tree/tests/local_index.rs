@@ -7,10 +7,10 @@ use super::{
     transfer::{fetch, mixed, read},
     *,
 };
-use crate::tree::{Assembly, Familiar};
+use crate::tree::{Assembly, LocalNodeIndex};
 
 /// Looks into a tree as far as it differs from what is familiar; returns the bytes that took.
-fn look(assembly: &mut Assembly, tree: &Tree, familiar: &mut Familiar, nodes: u64) -> usize {
+fn look(assembly: &mut Assembly, tree: &Tree, familiar: &mut LocalNodeIndex, nodes: u64) -> usize {
     let (mut left, mut bytes) = (vec![((0, tree.len()), false)], 0);
     while let Some(((start, end), known)) = left.pop() {
         let outline = tree.read_outline((start, end), nodes, known).unwrap();
@@ -28,8 +28,8 @@ fn look(assembly: &mut Assembly, tree: &Tree, familiar: &mut Familiar, nodes: u6
     bytes
 }
 
-fn familiar_of(tree: &Tree) -> Familiar {
-    let mut familiar = Familiar::new(tree);
+fn familiar_of(tree: &Tree) -> LocalNodeIndex {
+    let mut familiar = LocalNodeIndex::new(tree);
     while familiar.advance(10_000) {}
     familiar
 }
@@ -79,7 +79,7 @@ fn what_came_of_a_snapshot_need_not_be_fetched_for_the_next() {
         begun.offer(&read(&old, part, 1, 1).unwrap()).unwrap();
     }
     let (there, _) = begun.items();
-    let mut familiar = Familiar::new(&Tree::new(SALT));
+    let mut familiar = LocalNodeIndex::new(&Tree::new(SALT));
     familiar.add(begun);
     while familiar.advance(1_000) {}
     let mut assembly = Assembly::new(new.digest(), new.len(), SALT);

@@ -4,7 +4,7 @@ use proptest::{prelude::*, sample::Index};
 
 use super::*;
 use crate::tree::{
-    Graveyard, InsertError, ValueRef,
+    DropQueue, InsertError, ValueRef,
     diff::Difference,
     node::{Child, Kind},
 };
@@ -375,8 +375,8 @@ fn a_buried_tree_is_freed_in_slices_and_a_living_one_stays() {
         Kind::Inner(inner) => std::sync::Arc::downgrade(&inner.children[0].node),
         Kind::Leaf(_) => unreachable!("tall enough"),
     };
-    let mut graveyard = Graveyard::default();
-    graveyard.bury(changed);
+    let mut graveyard = DropQueue::default();
+    graveyard.defer_drop(changed);
     let mut slices = 1;
     while graveyard.sweep(1) {
         slices += 1;

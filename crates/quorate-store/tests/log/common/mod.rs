@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_core::limits::COPIED_LOG;
 use quorate_core::wire::entry_size;
 use quorate_core::{
-    Ballot, Body, Boot, Configuration, Cursor, DiskId, DiskOp, DiskWrite, Entry, Genesis,
-    GenesisId, GroupId, Incarnation, Index, Lineage, LogBase, Member, PeerId, RecoveredGroup, Term,
+    Body, Boot, Configuration, Cursor, DiskId, DiskOp, DiskWrite, Entry, Genesis, GenesisId,
+    GroupId, HardState, Incarnation, Index, Lineage, LogBase, Member, PeerId, RecoveredGroup, Term,
 };
 use quorate_store::{
     DiskCompletion, Fate, FileError, FileOp, FileRequest, MemoryFiles, Opened, Recovery,
@@ -193,7 +193,7 @@ impl From<&RecoveredGroup> for Log {
 #[derive(Clone, Debug)]
 pub struct Past {
     /// The log and the ballot after each operation, the first before any.
-    pub states: Vec<(Log, Ballot)>,
+    pub states: Vec<(Log, HardState)>,
     /// How many of the operations were reported durable.
     pub durable: usize,
     pub ids: Vec<DiskId>,
@@ -201,12 +201,12 @@ pub struct Past {
 
 impl Default for Past {
     fn default() -> Self {
-        Self::of(Log::default(), Ballot::default())
+        Self::of(Log::default(), HardState::default())
     }
 }
 
 impl Past {
-    pub fn of(log: Log, ballot: Ballot) -> Self {
+    pub fn of(log: Log, ballot: HardState) -> Self {
         Self {
             states: vec![(log, ballot)],
             durable: 0,
@@ -214,7 +214,7 @@ impl Past {
         }
     }
 
-    pub fn now(&self) -> &(Log, Ballot) {
+    pub fn now(&self) -> &(Log, HardState) {
         self.states.last().expect("there is a first state")
     }
 }
@@ -280,7 +280,7 @@ impl Driver {
             .unwrap_or_default()
     }
 
-    pub fn ballot(&self, group: GroupId) -> Ballot {
+    pub fn ballot(&self, group: GroupId) -> HardState {
         self.pasts
             .get(&group)
             .map(|past| past.now().1)

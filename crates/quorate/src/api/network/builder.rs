@@ -9,10 +9,10 @@ use std::{
 use futures::future::BoxFuture;
 use quorate_core::{Incarnation, NetworkId, Peer, PeerConfig, PeerId, Planted, Recovered};
 use quorate_net::{
-    Address, Carrier, Switchboard, Transport, Tuning,
+    Address, AnyTransport, MemoryNetwork, Transport, Tuning,
     iroh::{Endpoint, SecretKey, protocol::Router},
     presets::Lan,
-    rendezvous::{Card, Rendezvous, RendezvousError},
+    rendezvous::{PeerRecord, Rendezvous, RendezvousError},
 };
 use quorate_store::{MemoryStore, Opened, StoreOptions};
 use tokio::{sync::Semaphore, time::Instant};
@@ -52,7 +52,7 @@ enum Listen {
     Loopback,
     On(std::net::SocketAddr),
     /// Not at all: links are within the process.
-    Within(Switchboard),
+    Within(MemoryNetwork),
 }
 
 #[derive(Clone, Debug)]
@@ -100,7 +100,7 @@ impl NetworkBuilder {
     /// use quorate::prelude::*;
     ///
     /// let net = Network::builder("shop").data_dir("shop-data").build().await?;
-    /// let group = net.group(GroupKey::named("orders")).form(Form::Expect(3)).open().await?;
+    /// let group = net.group(GroupKey::named("orders")).bootstrap(Bootstrap::Expect(3)).open().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -127,13 +127,13 @@ impl NetworkBuilder {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use quorate::{Switchboard, prelude::*};
+    /// use quorate::{MemoryNetwork, prelude::*};
     ///
-    /// let switchboard = Switchboard::new();
+    /// let switchboard = MemoryNetwork::new();
     /// let mut maps = Vec::new();
     /// for _ in 0..3 {
-    ///     let net = Network::builder("fleet").within(&switchboard).build().await?;
-    ///     let group = net.group(GroupKey::named("places")).form(Form::Expect(3)).open().await?;
+    ///     let net = Network::builder("fleet").in_process(&switchboard).build().await?;
+    ///     let group = net.group(GroupKey::named("places")).bootstrap(Bootstrap::Expect(3)).open().await?;
     ///     maps.push((net, group.map::<String, u64>("places")));
     /// }
     /// maps[0].1.insert("north".to_owned(), 4).await?;
@@ -142,7 +142,7 @@ impl NetworkBuilder {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn within(mut self, switchboard: &Switchboard) -> Self {
+    pub fn in_process(mut self, switchboard: &MemoryNetwork) -> Self {
         self.listen = Listen::Within(switchboard.clone());
         self
     }
@@ -155,20 +155,20 @@ impl NetworkBuilder {
     }
 
     /// Does not look for peers of this machine: only those are dialed that were named, by
-    /// [`Self::know`] or a ticket, and whom these and earlier acquaintances tell of.
+    /// [`Self::add_peer`] or a ticket, and whom these and earlier acquaintances tell of.
     pub fn without_rendezvous(mut self) -> Self {
         self.finding = Finding::Off;
         self
     }
 
     /// Adds a peer that need not be found.
-    pub fn know(mut self, peer: PeerId, addresses: Vec<Address>) -> Self {
+    pub fn add_peer(mut self, peer: PeerId, addresses: Vec<Address>) -> Self {
         self.known.push((peer, addresses));
         self
     }
 
     /// Adds the peer that a ticket names, and takes the ticket for a wish to join: groups that are
-    /// opened without a [`crate::Form`] are joined and never founded. May be called with several.
+    /// opened without a [`crate::Bootstrap`] are joined and never founded. May be called with several.
     ///
     /// A ticket of another network is refused by [`Self::build`] and [`Self::mount`], with
     /// [`BuildError::TicketOfAnotherNetwork`]. The groups' keys follow from it by
@@ -248,7 +248,7 @@ impl NetworkBuilder {
                 }
                 Listen::Within(switchboard) => {
                     let network = NetworkId::from_name(&self.name);
-                    let (plug, events) = switchboard.plug_in(network, &key)?;
+                    let (plug, events) = switchboard.attach(network, &key)?;
                     return self.start(plug.into(), events, None, directory).await;
                 }
             };
@@ -290,7 +290,11 @@ impl NetworkBuilder {
                 network: self.name.clone(),
             });
         }
-        if let Some((name, _)) = self.notes.iter().find(|(name, _)| !Card::is_note(name)) {
+        if let Some((name, _)) = self
+            .notes
+            .iter()
+            .find(|(name, _)| !PeerRecord::is_note(name))
+        {
             return Err(BuildError::Note { name: name.clone() });
         }
         Ok(())
@@ -313,7 +317,7 @@ impl NetworkBuilder {
     /// Puts this peer's card where others look, and begins to look for theirs.
     async fn meet(
         &self,
-        carrier: &Carrier,
+        carrier: &AnyTransport,
         network: NetworkId,
     ) -> Result<Option<driver::Finding>, BuildError> {
         let root = match (&self.finding, &self.listen) {
@@ -329,12 +333,10 @@ impl NetworkBuilder {
         };
         let rendezvous = Rendezvous::open(root, network)?;
         let me = carrier.peer();
-        let card = self
-            .notes
-            .iter()
-            .fold(Card::here(carrier.addresses()), |card, (name, text)| {
-                card.note(name, text)
-            });
+        let card = self.notes.iter().fold(
+            PeerRecord::here(carrier.addresses()),
+            |card, (name, text)| card.note(name, text),
+        );
         let until = Instant::now() + IDENTITY_TIME;
         let registration = loop {
             match rendezvous.register(me, &card) {
@@ -353,7 +355,7 @@ impl NetworkBuilder {
 
     async fn start(
         self,
-        carrier: Carrier,
+        carrier: AnyTransport,
         events: quorate_net::Events,
         router: Option<Router>,
         directory: Option<DataDir>,

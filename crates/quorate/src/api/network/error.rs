@@ -1,7 +1,7 @@
 //! Why a peer could not be made.
 
 use quorate_core::PeerId;
-use quorate_net::{AlreadyPluggedIn, BindError, rendezvous::RendezvousError};
+use quorate_net::{AlreadyAttached, BindError, rendezvous::RendezvousError};
 
 use crate::data_dir::DataDirError;
 
@@ -60,8 +60,8 @@ pub enum BuildError {
     },
 }
 
-impl From<AlreadyPluggedIn> for BuildError {
-    fn from(AlreadyPluggedIn(peer): AlreadyPluggedIn) -> Self {
+impl From<AlreadyAttached> for BuildError {
+    fn from(AlreadyAttached(peer): AlreadyAttached) -> Self {
         let pid = std::process::id();
         Self::IdentityInUse { peer, pid }
     }

@@ -31,10 +31,10 @@ use std::{
 use quorate_core::{CheckpointPolicy, Cursor, Digest, GenesisId, GroupId, Index};
 use quorate_net::with_causes;
 use quorate_state::{
-    Errand, Fork,
+    BlockingJob, Fork,
     limits::{HASH_SLICE, SWEEP_SLICE},
     replica::salt,
-    tree::{Assembly, Graveyard, OpaqueKind, Rebuild, Tree, section},
+    tree::{Assembly, DropQueue, OpaqueKind, Rebuild, Tree, section},
 };
 use quorate_vault::{
     About, ChangeError, Checkpointer, CreateError, ListedCheckpoint, Part, Parts, Progress,
@@ -55,7 +55,7 @@ use crate::{
     base::clock,
     data_dir::{STAGING, volume},
     driver::group::{jobs::written, staging},
-    limits::KEEPER_JOBS,
+    limits::CHECKPOINT_JOBS,
     model::{
         checkpoints::{Activity, CheckpointFailure, Checkpoints, Naming, Shelf, StartedFrom},
         meter::CheckpointMeter,
@@ -126,7 +126,7 @@ pub(in crate::driver) enum Outcome {
     /// It has kept a state, or not.
     Written { anchor: Cursor, kept: bool },
     /// None of a keeper's: an errand of the state was run.
-    Ran(Errand),
+    Ran(BlockingJob),
 }
 
 impl Keeper {
@@ -137,8 +137,8 @@ impl Keeper {
         wishes: Wishes,
         (meter, told): (CheckpointMeter, mpsc::Sender<Kept>),
     ) -> (Self, Shelf) {
-        let (jobs, asked) = mpsc::channel(KEEPER_JOBS);
-        let (names, to_name) = mpsc::channel(KEEPER_JOBS);
+        let (jobs, asked) = mpsc::channel(CHECKPOINT_JOBS);
+        let (names, to_name) = mpsc::channel(CHECKPOINT_JOBS);
         let (shown, status) = watch::channel(Checkpoints::of(wishes.policy));
         let era = Arc::new(AtomicU64::new(0));
         let writes = Arc::new(AtomicU64::new(0));
@@ -576,8 +576,8 @@ async fn digest_of(tree: &Tree, era: &Era) -> Result<Digest, Trouble> {
 
 /// Frees a state in slices.
 async fn free(tree: Tree) {
-    let mut graveyard = Graveyard::default();
-    graveyard.bury(tree);
+    let mut graveyard = DropQueue::default();
+    graveyard.defer_drop(tree);
     while graveyard.sweep(SWEEP_SLICE) {
         tokio::task::yield_now().await;
     }

@@ -27,7 +27,7 @@ use std::{
 };
 
 use quorate_core::GroupId;
-use quorate_net::rendezvous::{FounderLock, Reminder, Rendezvous};
+use quorate_net::rendezvous::{BootstrapGuard, BootstrapLock, Rendezvous};
 use tokio::{sync::watch, task::spawn_blocking, time::timeout};
 
 use crate::{
@@ -60,8 +60,8 @@ async fn wait(
     rendezvous: Rendezvous,
     (group, home): (GroupId, Option<PathBuf>),
     mut status: watch::Receiver<GroupStatus>,
-    tell: impl Fn(Option<Reminder>),
-) -> Option<FounderLock> {
+    tell: impl Fn(Option<BootstrapGuard>),
+) -> Option<BootstrapLock> {
     let me = status.borrow().peer;
     let mut told = None;
     loop {
@@ -72,7 +72,7 @@ async fn wait(
                     return None;
                 }
                 let (reading, home) = (rendezvous.clone(), home.clone());
-                let own = home.map(|directory| Reminder {
+                let own = home.map(|directory| BootstrapGuard {
                     peer: me,
                     directory,
                 });
@@ -102,7 +102,11 @@ async fn wait(
 
 /// Returns another data directory that has a history of the group; sweeps out reminders of those
 /// that are gone, or are somebody else's by now.
-fn elsewhere(rendezvous: &Rendezvous, group: GroupId, own: Option<&Reminder>) -> Option<Reminder> {
+fn elsewhere(
+    rendezvous: &Rendezvous,
+    group: GroupId,
+    own: Option<&BootstrapGuard>,
+) -> Option<BootstrapGuard> {
     let found = rendezvous.reminders(group).unwrap_or_else(|error| {
         tracing::warn!(%error, "what was founded on this machine cannot be looked up");
         Vec::new()
@@ -159,8 +163,8 @@ async fn knows_all(rendezvous: &Rendezvous, status: &mut watch::Receiver<GroupSt
 mod tests {
     use std::{fs, path::Path, time::Duration};
 
-    use quorate_core::{Form, GenesisId, NetworkId, PeerId};
-    use quorate_net::{iroh::SecretKey, rendezvous::Card};
+    use quorate_core::{Bootstrap, GenesisId, NetworkId, PeerId};
+    use quorate_net::{iroh::SecretKey, rendezvous::PeerRecord};
 
     use super::*;
     use crate::data_dir::DataDir;
@@ -168,7 +172,7 @@ mod tests {
     const GROUP: GroupId = GroupId([7; 16]);
 
     fn status() -> watch::Sender<GroupStatus> {
-        let form = Form::Auto { locked: true };
+        let form = Bootstrap::Auto { locked: true };
         watch::Sender::new(GroupStatus::new(PeerId([1; 32]), GROUP, form))
     }
 
@@ -231,7 +235,7 @@ mod tests {
         fs::write(directory.join("log").join("log-0000000001"), "").unwrap();
         let key = SecretKey::from_bytes(&made.secret());
         let peer = PeerId(*key.public().as_bytes());
-        let card = rendezvous.register(peer, &Card::default()).unwrap();
+        let card = rendezvous.register(peer, &PeerRecord::default()).unwrap();
         card.remind(GROUP, directory).unwrap();
         peer
     }
@@ -246,7 +250,7 @@ mod tests {
         let waiting = wait(rendezvous.clone(), (GROUP, None), status.subscribe(), tell);
         let removed = async {
             let found = told.wait_for(Option::is_some).await.unwrap().clone();
-            let expected = Reminder {
+            let expected = BootstrapGuard {
                 peer,
                 directory: directory.clone(),
             };
@@ -267,11 +271,11 @@ mod tests {
         let (place, rendezvous) = place();
         let directory = place.path().join("data");
         let peer = reminded(&rendezvous, &directory).await;
-        let own = |directory: &Path| Reminder {
+        let own = |directory: &Path| BootstrapGuard {
             peer,
             directory: directory.to_owned(),
         };
-        let found = |own: &Reminder| elsewhere(&rendezvous, GROUP, Some(own));
+        let found = |own: &BootstrapGuard| elsewhere(&rendezvous, GROUP, Some(own));
         assert_eq!(found(&own(&directory)), None);
         // One key, with two directories.
         assert!(found(&own(place.path())).is_some());

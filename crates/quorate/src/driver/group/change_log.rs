@@ -18,7 +18,7 @@ use crate::{
         broadcast::{Feed, Limit},
         replacement::Replacement,
     },
-    limits::{REMEMBERED_BYTES, REMEMBERED_CHANGES, SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
+    limits::{BUFFERED_CHANGE_BYTES, BUFFERED_CHANGES, SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
     model::changes::{Batch, ChangesError, ChangesTap, Since, Told},
 };
 pub(crate) use resume::{Pending, Recovery, Replays};
@@ -67,7 +67,7 @@ impl History {
             self.bytes += remembered.len() + OVERHEAD;
             self.past.push_back(remembered);
         }
-        while self.past.len() > REMEMBERED_CHANGES || self.bytes > REMEMBERED_BYTES {
+        while self.past.len() > BUFFERED_CHANGES || self.bytes > BUFFERED_CHANGE_BYTES {
             self.forget_oldest();
         }
     }
@@ -345,20 +345,20 @@ mod tests {
     #[test]
     fn what_is_forgotten_is_refused_and_said_where_to_begin() {
         let mut history = History::default();
-        let many = REMEMBERED_CHANGES as u64 + 10;
+        let many = BUFFERED_CHANGES as u64 + 10;
         for index in 1..=many {
             history.record(vec![change(index, "a1")]);
         }
         let refused = refused(&mut history, Since::Cursor(cursor(9)));
         assert_eq!(refused, forgotten(9, 10));
         let tap = subscribe(&mut history, Since::Cursor(cursor(10)));
-        assert_eq!(drain(&tap).len(), REMEMBERED_CHANGES);
+        assert_eq!(drain(&tap).len(), BUFFERED_CHANGES);
     }
 
     #[test]
     fn an_entry_is_remembered_whole_or_not_at_all() {
         let mut history = History::default();
-        history.record(vec![change(1, "a1"); REMEMBERED_CHANGES]);
+        history.record(vec![change(1, "a1"); BUFFERED_CHANGES]);
         history.record(vec![change(2, "a1")]);
         let tap = subscribe(&mut history, Since::Cursor(cursor(1)));
         assert_eq!(drain(&tap), [Ok((2, 1))]);

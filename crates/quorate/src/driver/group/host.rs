@@ -11,11 +11,11 @@ use std::{
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use quorate_core::{
-    Cursor, Doubt, Event, Form, GroupEvent, GroupView, Index, MemberView, Now, OpenGroup, Reply,
-    RequestId, StateDone, StateOp, Verdict,
+    Bootstrap, Cursor, DivergenceState, Event, GroupEvent, GroupView, Index, MemberView, Now,
+    OpenGroup, Reply, RequestId, StateDone, StateOp, Verdict,
 };
-use quorate_net::rendezvous::{FounderLock, Reminder};
-use quorate_state::{Errand, Fork, Machine, Replica, tree::Tree};
+use quorate_net::rendezvous::{BootstrapGuard, BootstrapLock};
+use quorate_state::{BlockingJob, Fork, Machine, Replica, tree::Tree};
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, watch},
@@ -40,7 +40,7 @@ use crate::{
         checkpoint::task::{Counted, Keeper, Outcome},
         trace,
     },
-    limits::{FED_COMMANDS, SUBSCRIBER_EVENTS},
+    limits::{SUBMITTED_COMMANDS, SUBSCRIBER_EVENTS},
     mailbox::{group_shared::Seat, shared::Hall},
     model::{
         changes::Subscription,
@@ -92,7 +92,7 @@ pub(in crate::driver) struct Host {
     /// Whether the log starts behind a state that only a checkpoint or the others have.
     pruned: bool,
     /// Held as long as this peer has the group open and its seat, if it may found it.
-    founder: Option<FounderLock>,
+    founder: Option<BootstrapLock>,
 }
 
 /// What a group's state waits for.
@@ -119,7 +119,7 @@ impl Host {
         let group = errands.group;
         let mut status = GroupStatus::new(hall.peer, group, form);
         if hall.succeeds {
-            (status.form, status.succeeds) = (Form::Join, true);
+            (status.form, status.succeeds) = (Bootstrap::Join, true);
         }
         let (sender, status) = watch::channel(status);
         let durable = hall.disk.clone().zip(checkpoints.as_ref());
@@ -138,10 +138,10 @@ impl Host {
             status,
             published: Published::default(),
             checkpoints,
-            feeding: Arc::new(Semaphore::new(FED_COMMANDS)),
+            feeding: Arc::new(Semaphore::new(SUBMITTED_COMMANDS)),
         };
         let machine = crate::model::alarm::RowAlarm::new(&hall.meters, label).watching(machine);
-        let mut replica = Replica::new(machine).with_errands();
+        let mut replica = Replica::new(machine).with_blocking_jobs();
         replica.watch(true);
         Self {
             seat: Arc::new(seat),
@@ -174,12 +174,12 @@ impl Host {
     }
 
     /// Keeps the right to found the group.
-    pub(in crate::driver) fn keep(&mut self, lock: FounderLock) {
+    pub(in crate::driver) fn keep(&mut self, lock: BootstrapLock) {
         self.founder = Some(lock);
     }
 
     /// Takes note of which other data directory has a history of the group, if one has.
-    pub(in crate::driver) fn reminded(&mut self, of: Option<Reminder>) {
+    pub(in crate::driver) fn reminded(&mut self, of: Option<BootstrapGuard>) {
         self.status.send_modify(|status| status.elsewhere = of);
     }
 
@@ -267,7 +267,7 @@ impl Host {
         if forks {
             judge_fork(&self.seat.label, began.elapsed());
         }
-        if let Some(errand) = self.replica.take_errand() {
+        if let Some(errand) = self.replica.take_blocking_job() {
             if errand.is_awaited() {
                 self.waits = Some(Waits::Read);
             }
@@ -301,7 +301,7 @@ impl Host {
     }
 
     /// Takes an errand back that was run; returns what the peer is told.
-    fn finish(&mut self, errand: Errand) -> Option<StateDone> {
+    fn finish(&mut self, errand: BlockingJob) -> Option<StateDone> {
         let (known, mut before) = (self.replica.applied(), None);
         if errand.is_awaited() {
             self.waits = None;
@@ -580,7 +580,7 @@ impl Host {
         peers: &Arc<[PeerStatus]>,
         now: DateTime<Utc>,
     ) {
-        self.outvoted = matches!(view.doubt(), Some((Doubt::Outvoted, _)));
+        self.outvoted = matches!(view.divergence(), Some((DivergenceState::Outvoted, _)));
         self.readiness.observe(view);
         if self.outvoted || !self.readiness.is_ready() {
             self.seat.published.take_back();

@@ -6,7 +6,7 @@
 use std::{io, time::Duration};
 
 use quorate_core::GroupId;
-use quorate_state::{Errand, tree::Tree};
+use quorate_state::{BlockingJob, tree::Tree};
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use crate::{
@@ -24,7 +24,7 @@ pub(in crate::driver) struct Errands {
 
 impl Errands {
     /// Starts an errand; the driver is told when it is run.
-    pub(in crate::driver) fn start(&self, mut errand: Errand) {
+    pub(in crate::driver) fn start(&self, mut errand: BlockingJob) {
         let (group, told) = (self.group, self.told.clone());
         spawn_blocking(move || {
             errand.run();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_core::{Configuration, GroupId, Incarnation, Member};
-use quorate_net::rendezvous::Reminder;
+use quorate_net::rendezvous::BootstrapGuard;
 
 use super::*;
 
@@ -26,7 +26,7 @@ fn seen(number: u8, link: LinkState, ended: Option<CloseCode>) -> PeerStatus {
 
 /// Peer 1 in a group of the voters 1, 2 and 3.
 fn status(peers: &[PeerStatus]) -> GroupStatus {
-    let mut status = GroupStatus::new(PeerId([1; 32]), GroupId([9; 16]), Form::Join);
+    let mut status = GroupStatus::new(PeerId([1; 32]), GroupId([9; 16]), Bootstrap::Join);
     status.genesis = Some(GenesisId([8; 16]));
     status.me = Some(member(1));
     status.configuration = Arc::new(Configuration::of_voters(vec![
@@ -40,8 +40,8 @@ fn status(peers: &[PeerStatus]) -> GroupStatus {
 
 fn said(status: &GroupStatus, seconds: i64) -> Option<String> {
     let since = Utc::now() - TimeDelta::seconds(seconds);
-    let cause = StandstillCause::of(status)?;
-    Some(Standstill::new(cause, since, status).to_string())
+    let cause = StallReason::of(status)?;
+    Some(Stall::new(cause, since, status).to_string())
 }
 
 #[test]
@@ -58,8 +58,8 @@ fn a_peer_whose_earlier_life_is_over_says_why_it_founds_nothing() {
 #[test]
 fn a_peer_that_founds_nothing_beside_another_history_names_its_directory_and_the_ways_out() {
     let mut status = status(&[seen(2, GONE, None)]);
-    (status.genesis, status.form) = (None, Form::Auto { locked: true });
-    status.elsewhere = Some(Reminder {
+    (status.genesis, status.form) = (None, Bootstrap::Auto { locked: true });
+    status.elsewhere = Some(BootstrapGuard {
         peer: PeerId([2; 32]),
         directory: "/data/shop-1".into(),
     });
@@ -118,7 +118,7 @@ fn whoever_waits_for_a_group_is_told_what_it_waits_for() {
         &["founded twice; waiting for the history 0707", "for 5 s"],
     );
     alone.awaits = None;
-    alone.form = Form::Expect(3);
+    alone.form = Bootstrap::Expect(3);
     assert_said(
         &alone,
         1,

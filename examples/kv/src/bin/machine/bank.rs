@@ -120,7 +120,7 @@ mod tests {
         let net = Network::builder("test").without_rendezvous();
         let net = net.build().await.unwrap();
         let bank = net.group(GroupKey::named("bank")).machine(Bank);
-        let bank = bank.form(Form::Alone).open().await.unwrap();
+        let bank = bank.bootstrap(Bootstrap::Alone).open().await.unwrap();
         for (owner, amount) in [("ada", 100), ("grace", 0), ("croesus", u64::MAX)] {
             let owner = owner.to_owned();
             let open = Command::Open { owner, amount };

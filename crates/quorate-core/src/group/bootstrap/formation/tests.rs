@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     cursor::{Cursor, Index, Term},
-    disk_op::{Ballot, RecoveredGroup},
+    disk_op::{HardState, RecoveredGroup},
     entry::{Body, Entry},
     group::Group,
     id::{GroupKey, Incarnation, SessionId},
@@ -22,8 +22,8 @@ fn member(peer: u8, life: u64) -> Member {
     }
 }
 
-fn standing(genesis: Option<GenesisId>, founding: Founding) -> Standing {
-    Standing {
+fn standing(genesis: Option<GenesisId>, founding: BootstrapIntent) -> GroupAnnouncement {
+    GroupAnnouncement {
         genesis,
         established: false,
         used: false,
@@ -48,7 +48,7 @@ impl Holder {
             nonce: 7,
             voters: vec![member(1, 1), member(2, 1), me],
         };
-        let form = (Form::Expect(3), Planted::default());
+        let form = (Bootstrap::Expect(3), Planted::default());
         let mut formation = Formation::new(genesis.group, me, form, []);
         formation.resume(genesis.clone());
         Self {
@@ -60,16 +60,16 @@ impl Holder {
 
     fn sees(&mut self, peer: u8, life: u64, takes_part: bool) {
         let genesis = takes_part.then(|| self.genesis.id());
-        let standing = standing(genesis, Founding::Never);
+        let standing = standing(genesis, BootstrapIntent::Never);
         self.formation.on_standing(member(peer, life), standing);
     }
 
     /// Sees a peer of another history that is established.
     fn sees_another_history(&mut self, peer: u8, leader: Option<Member>) {
-        let standing = Standing {
+        let standing = GroupAnnouncement {
             established: true,
             leader,
-            ..standing(Some(GenesisId([5; 16])), Founding::Never)
+            ..standing(Some(GenesisId([5; 16])), BootstrapIntent::Never)
         };
         self.formation.on_standing(member(peer, 1), standing);
     }
@@ -174,10 +174,10 @@ fn who_has_dropped_what_it_accepted_is_asked_once_more() {
 
 /// When peer `me` of those that expect three founders proposes, if it sees these; in seconds.
 fn proposes(me: u8, others: &[u8]) -> Option<u64> {
-    let form = (Form::Expect(3), Planted::default());
+    let form = (Bootstrap::Expect(3), Planted::default());
     let mut formation = Formation::new(GroupId([9; 16]), member(me, 1), form, []);
     for peer in others {
-        let expects = standing(None, Founding::Together(3));
+        let expects = standing(None, BootstrapIntent::Together(3));
         formation.on_standing(member(*peer, 1), expects);
     }
     let (mut out, mut random) = (Out::default(), Random::new(1, PeerId([me; 32])));
@@ -209,7 +209,7 @@ fn opened(holder: &Holder, floor: Option<Cursor>, out: &mut Out) -> Group {
         key: GroupKey::named("founders"),
         machine: "test".to_owned(),
         versions: Versions::ONLY_THE_FIRST,
-        form: Form::Expect(3),
+        form: Bootstrap::Expect(3),
         profile: GroupProfile::lan(),
     };
     let recovered = RecoveredGroup {
@@ -218,7 +218,7 @@ fn opened(holder: &Holder, floor: Option<Cursor>, out: &mut Out) -> Group {
         founding: Some(genesis.clone()),
         refused: Vec::new(),
         tombstones: Vec::new(),
-        ballot: Ballot::default(),
+        ballot: HardState::default(),
         base: Cursor::ZERO,
         configuration: genesis.configuration(),
         entries: vec![Entry {

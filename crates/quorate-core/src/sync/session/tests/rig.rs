@@ -11,7 +11,7 @@ use crate::{
     profile::GroupProfile,
     state_op::{FetchId, Part, Verdict},
     sync::{
-        Phase, Session, SessionStart, SyncOut, Terms,
+        Phase, Session, SessionStart, SnapshotMeta, SyncOut,
         testing::{at, digest, events, member, members, ms, sent},
     },
     time::Time,
@@ -78,7 +78,7 @@ impl Rig {
     }
 
     pub(super) fn offer_items(&mut self, from: u8, anchor: u64, hash: u8, items: u64) {
-        let terms = Terms {
+        let terms = SnapshotMeta {
             items,
             bytes: items * 100,
             digest: digest(hash),

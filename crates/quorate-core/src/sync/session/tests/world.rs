@@ -23,7 +23,7 @@ use crate::{
     state_op::{Restored, StateOp},
     sync::{
         FetchRequest, Leading, MarkerApplied, Phase, Provider, Requests, Session, SessionStart,
-        SyncOut, Terms, authorize, pass_on,
+        SnapshotMeta, SyncOut, authorize, pass_on,
         testing::{member, now as clocks},
     },
     time::Time,
@@ -359,7 +359,7 @@ impl World {
                 digest,
             } => {
                 self.offered.insert((from, anchor));
-                let terms = Terms {
+                let terms = SnapshotMeta {
                     items,
                     bytes,
                     digest,
@@ -479,7 +479,7 @@ impl World {
                 let restored = Restored {
                     anchor: *anchor,
                     configuration: Default::default(),
-                    fate: crate::Fate::Empty,
+                    fate: crate::HistoryStatus::Empty,
                     version: 1,
                     items: 0,
                     bytes: 0,

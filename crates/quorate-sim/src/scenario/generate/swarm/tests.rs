@@ -36,9 +36,9 @@ fn scenarios_differ_in_what_they_do() {
     }
     let memory = count(&|scenario| scenario.storage == Storage::Memory);
     assert!((30..70).contains(&memory), "{memory} of 100 in memory");
-    assert!(count(&|scenario| scenario.peers[0].form == Form::Alone) > 10);
-    assert!(count(&|scenario| scenario.peers[0].form == Form::Expect(3)) > 10);
-    let auto = Form::Auto { locked: true };
+    assert!(count(&|scenario| scenario.peers[0].form == Bootstrap::Alone) > 10);
+    assert!(count(&|scenario| scenario.peers[0].form == Bootstrap::Expect(3)) > 10);
+    let auto = Bootstrap::Auto { locked: true };
     assert!(count(&|scenario| scenario.peers[0].form == auto) > 10);
 }
 
@@ -58,9 +58,9 @@ fn every_peer_and_fault_starts_within_the_run() {
 
 #[test]
 fn kinds_that_are_named_are_there_and_do_what_they_would_do_among_all() {
-    let only = |name: &'static str| Drawing {
+    let only = |name: &'static str| GenOptions {
         faults: Kinds::Only([name].into()),
-        ..Drawing::new(5, 120)
+        ..GenOptions::new(5, 120)
     };
     for seed in 0..20 {
         let all = Scenario::draw(seed, 5, 120).faults;
@@ -72,12 +72,12 @@ fn kinds_that_are_named_are_there_and_do_what_they_would_do_among_all() {
             assert!(among.is_empty() || among == some.iter().collect::<Vec<_>>());
         }
     }
-    let none = Drawing {
+    let none = GenOptions {
         faults: Kinds::Only(BTreeSet::new()),
-        ..Drawing::new(5, 120)
+        ..GenOptions::new(5, 120)
     };
     let mut calm = (0..20).map(|seed| Scenario::draw_for(seed, &none));
-    assert!(calm.all(|it| it.faults.is_empty() && it.network.weather == Weather::FAIR));
+    assert!(calm.all(|it| it.faults.is_empty() && it.network.weather == PacketFaults::FAIR));
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn a_switch_re_rolls_nothing_else() {
     fewer.0.remove("exchanges");
     fewer.0.remove("named-clients");
     let operations = |on: &Features| {
-        let plan = OperationPlan::draw(on, &mut Dice::new(5, "load", 0));
+        let plan = OperationPlan::draw(on, &mut Rng::new(5, "load", 0));
         plan.operations(5, Duration::from_secs(5), 5)
     };
     let (one, other) = (operations(&all), operations(&fewer));

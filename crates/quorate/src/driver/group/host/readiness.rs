@@ -13,7 +13,7 @@
 //! quorum of other peers holds before its own fsync ends, so after a crash its log can end before
 //! the last entry that it served.
 
-use quorate_core::{Doubt, GenesisId, GroupView, Index};
+use quorate_core::{DivergenceState, GenesisId, GroupView, Index};
 
 /// Tracks whether the state may answer local reads.
 #[derive(Debug, Default)]
@@ -39,13 +39,13 @@ impl Readiness {
                 ..Self::default()
             };
         }
-        if !self.matched && view.is_level() {
+        if !self.matched && view.is_log_caught_up() {
             self.matched = true;
             self.floor = self.floor.max(view.commit);
         }
         self.floor = self.floor.max(view.applied.index);
         // A disputed state applies nothing more, and an operator needs local reads to choose one.
-        let disputed = matches!(view.doubt(), Some((Doubt::Disputed, _)));
+        let disputed = matches!(view.divergence(), Some((DivergenceState::Disputed, _)));
         self.ready = self.matched && (view.applied.index >= self.floor || disputed);
     }
 
