@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use quorate::{
-    ApplyContext, Bootstrap, Group, GroupProfile, ItemError, Network, StateMachine, Table, Ticket, View,
+    ApplyContext, Bootstrap, Group, GroupProfile, ItemError, Network, StateMachine, Table, Ticket,
+    View,
 };
 
 use crate::{catch_up, cluster, memory, process};
@@ -101,11 +102,14 @@ impl Peer {
         };
         let net = net.build().await?;
         let group = net.group(net.ticket(SECRET).group_key("filled"));
-        let group = group.machine(Filling).bootstrap(form).profile(GroupProfile {
-            // A few commands make all of the state: they must not be there to be replayed.
-            reserve_entries: 8,
-            ..cluster::short_log()
-        });
+        let group = group
+            .machine(Filling)
+            .bootstrap(form)
+            .profile(GroupProfile {
+                // A few commands make all of the state: they must not be there to be replayed.
+                reserve_entries: 8,
+                ..cluster::short_log()
+            });
         let group = group.open().await.context("a peer opens the group")?;
         Ok(Self { net, group })
     }

@@ -25,11 +25,11 @@ use self::{
     applier::Applier,
     bootstrap::{
         formation::{Formation, Step},
-        pending::Early,
-        split_brain::Meeting,
+        pending::PendingRequests,
+        split_brain::SplitBrainResolver,
     },
     checkpoints::Checkpoints,
-    state_sync::Syncing,
+    state_sync::StateSync,
 };
 use crate::{
     canary::{Canary, Planted},
@@ -42,7 +42,7 @@ use crate::{
     fate::HistoryStatus,
     id::{GenesisId, GroupId, Member, PeerId},
     input::OpenGroup,
-    outbox::Out,
+    outbox::Outbox,
     profile::GroupProfile,
     raft::{Raft, RaftStart},
     random::{Purpose, Random},
@@ -65,7 +65,7 @@ pub(crate) struct Group {
     pub(crate) genesis: Option<GenesisId>,
     pub(crate) raft: Option<Raft>,
     /// Other histories of the group, and those that are no more.
-    meeting: Meeting,
+    split_brain: SplitBrainResolver,
     /// What has become of the history here, as its state says.
     fate: HistoryStatus,
     /// After which entry the machine failed last, in this history.
@@ -73,7 +73,7 @@ pub(crate) struct Group {
     /// Whether the state answers for the history here: before, its answers are for another one.
     begun: bool,
     applier: Applier,
-    syncing: Syncing,
+    state_sync: StateSync,
     checkpoints: Checkpoints,
     /// The free bytes on the volume, if the driver reports them.
     pub(crate) free_space: Option<u64>,
@@ -90,11 +90,11 @@ pub(crate) struct Group {
     pub(crate) has_asked: bool,
     /// How often it was asked, through somebody who does not lead, to let this peer go.
     asked: usize,
-    early: Early,
+    early: PendingRequests,
     /// Since when each peer has a link, or has none any more.
     links: BTreeMap<PeerId, Time>,
     /// Those of them that may learn here, and not vote.
-    strangers: BTreeSet<PeerId>,
+    untrusted: BTreeSet<PeerId>,
     /// The round-trip times of linked peers that are not negligible.
     round_trips: BTreeMap<PeerId, Duration>,
     /// Whether this peer has left before there was a history to leave.
@@ -116,7 +116,7 @@ impl Group {
         (seed, planted): (u64, Planted),
         recovered: Option<RecoveredGroup>,
         now: Time,
-        out: &mut Out,
+        out: &mut Outbox,
     ) -> Self {
         let refused = recovered
             .iter()
@@ -125,7 +125,7 @@ impl Group {
             .iter()
             .flat_map(|group| group.tombstones.iter().copied())
             .filter(|_| !planted.has(Canary::TombstoneForgotten));
-        let meeting = Meeting::new(tombstones);
+        let split_brain = SplitBrainResolver::new(tombstones);
         // Each group of a peer has a stream of its own.
         let seed = seed ^ u64::from_le_bytes(id.0[..8].try_into().expect("eight bytes"));
         let mut group = Self {
@@ -138,12 +138,12 @@ impl Group {
             given_up: HardState::default(),
             genesis: None,
             raft: None,
-            meeting,
+            split_brain,
             fate: HistoryStatus::Empty,
             begun: false,
             state_lost: None,
             applier: Applier::new(open.versions, planted),
-            syncing: Syncing::new(&open.profile),
+            state_sync: StateSync::new(&open.profile),
             checkpoints: Checkpoints::default(),
             free_space: None,
             markers: BTreeMap::new(),
@@ -153,16 +153,16 @@ impl Group {
             found_nobody: false,
             has_asked: false,
             asked: 0,
-            early: Early::default(),
+            early: PendingRequests::default(),
             links: BTreeMap::new(),
-            strangers: BTreeSet::new(),
+            untrusted: BTreeSet::new(),
             round_trips: BTreeMap::new(),
             left: false,
             due: Time::NEVER,
             touched: false,
             seen: None,
         };
-        if group.meeting.has_buried() {
+        if group.split_brain.has_buried() {
             group.formation.retire();
         }
         if let Some(recovered) = recovered {
@@ -171,7 +171,7 @@ impl Group {
         group
     }
 
-    fn recover(&mut self, recovered: RecoveredGroup, now: Time, out: &mut Out) {
+    fn recover(&mut self, recovered: RecoveredGroup, now: Time, out: &mut Outbox) {
         let Some(genesis) = recovered.genesis else {
             self.given_up = recovered.ballot;
             return;
@@ -186,10 +186,10 @@ impl Group {
             base: recovered.base,
             configuration: recovered.configuration,
             entries: recovered.entries,
-            floor: recovered.floor,
+            vote_floor: recovered.floor,
             ..start
         });
-        self.syncing
+        self.state_sync
             .started_at(self.raft.as_ref().map_or(Index(0), Raft::commit));
     }
 
@@ -198,7 +198,7 @@ impl Group {
         &mut self,
         now: Time,
         genesis: GenesisId,
-        out: &mut Out,
+        out: &mut Outbox,
         with: impl FnOnce(RaftStart) -> RaftStart,
     ) {
         // Numbers of forwards and questions begin by chance. In a history that is entered once more
@@ -215,11 +215,11 @@ impl Group {
             base: Cursor::ZERO,
             configuration: Configuration::default(),
             entries: Vec::new(),
-            floor: None,
+            vote_floor: None,
         };
         self.genesis = Some(genesis);
         let mut raft = Raft::new(with(start), now);
-        raft.is_among(&self.peers, &self.strangers);
+        raft.is_among(&self.peers, &self.untrusted);
         raft.set_round_trips(&self.round_trips);
         self.raft = Some(raft);
         self.forget_history();
@@ -228,7 +228,7 @@ impl Group {
     }
 
     /// Starts the consensus of a genesis that is durable here.
-    fn start_genesis(&mut self, now: Time, genesis: &Genesis, first: bool, out: &mut Out) {
+    fn start_genesis(&mut self, now: Time, genesis: &Genesis, first: bool, out: &mut Outbox) {
         let entry = Entry {
             term: Genesis::CURSOR.term,
             body: Body::Configuration(Box::new(genesis.configuration())),
@@ -265,7 +265,7 @@ impl Group {
         now: Now,
         id: DiskId,
         result: Result<(), DiskError>,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if result.is_ok()
             && let Some(step) = self.formation.on_disk(id, out)
@@ -279,21 +279,21 @@ impl Group {
             raft.on_disk(now.time, id, result.is_err(), out);
             // The log is dropped in slices, and an idle follower has no tick for the next one.
             if raft.log().base().index < self.checkpoints.compaction.target {
-                self.prune(out);
+                self.compact_log(out);
             }
         }
         self.follow_up(now, out);
     }
 
     /// Takes note of whether there is space for what is to be written.
-    pub(crate) fn on_space(&mut self, now: Now, enough: bool, out: &mut Out) {
+    pub(crate) fn on_space(&mut self, now: Now, enough: bool, out: &mut Outbox) {
         if let Some(raft) = &mut self.raft {
             raft.on_space(now.time, enough, out);
         }
         self.follow_up(now, out);
     }
 
-    fn take_step(&mut self, now: Time, step: Step, out: &mut Out) {
+    fn take_step(&mut self, now: Time, step: Step, out: &mut Outbox) {
         match step {
             Step::Start { genesis, first } => self.start_genesis(now, &genesis, first, out),
             Step::Drop(genesis) => {
@@ -311,7 +311,7 @@ impl Group {
     }
 
     /// Takes the news that this peer, and no other of the machine, may found the group.
-    pub(crate) fn on_founder(&mut self, now: Now, out: &mut Out) {
+    pub(crate) fn on_founder(&mut self, now: Now, out: &mut Outbox) {
         self.formation.on_founder();
         self.follow_up(now, out);
     }
@@ -327,7 +327,7 @@ impl Group {
     }
 
     /// Takes a request of a client.
-    pub(crate) fn on_client(&mut self, request: RequestId, op: ClientOp, out: &mut Out) {
+    pub(crate) fn on_client(&mut self, request: RequestId, op: ClientOp, out: &mut Outbox) {
         // Until its history has begun, the state may still be that of the one before.
         let applied = self.begun.then_some(self.applier.applied);
         match (&mut self.raft, op) {
@@ -368,7 +368,7 @@ impl Group {
     }
 
     /// Does what is due.
-    pub(crate) fn tick(&mut self, now: Now, out: &mut Out) {
+    pub(crate) fn tick(&mut self, now: Now, out: &mut Outbox) {
         let log = (self.is_bare(), self.has_voted());
         let step = self
             .formation
@@ -385,14 +385,14 @@ impl Group {
         self.tick_compaction(now.time, out);
         // What was needed when the last entry was applied may be so no more: a follower has it
         // now, or a snapshot has just expired.
-        self.prune(out);
-        self.tick_meeting(now.time, out);
+        self.compact_log(out);
+        self.tick_split_brain(now.time, out);
         self.ask_the_group(now.time, out);
         self.follow_up(now, out);
     }
 
     /// Sends what the inputs since the last call have in common.
-    pub(crate) fn settle(&mut self, now: Now, out: &mut Out) {
+    pub(crate) fn settle(&mut self, now: Now, out: &mut Outbox) {
         self.throttle_appends();
         if let Some(raft) = &mut self.raft {
             let peers = &self.peers;
@@ -405,7 +405,7 @@ impl Group {
         self.keep_state(now, out);
         // A follower is throttled by the checkpoint that may have just begun.
         self.throttle_appends();
-        self.tell_standing(out);
+        self.announce(out);
     }
 
     /// Returns when [`Group::tick`] is due.
@@ -419,14 +419,14 @@ impl Group {
         };
         raft.min(ask)
             .min(self.formation.deadline())
-            .min(self.syncing.deadline(leads))
+            .min(self.state_sync.deadline(leads))
             .min(self.early.deadline())
             .min(self.checkpoint_deadline())
-            .min(self.meeting.deadline())
+            .min(self.split_brain.deadline())
     }
 
     /// Looks once at what follows from an input.
-    pub(crate) fn follow_up(&mut self, now: Now, out: &mut Out) {
+    pub(crate) fn follow_up(&mut self, now: Now, out: &mut Outbox) {
         if self.raft.is_some() && !self.early.is_empty() {
             for (request, op) in self.early.take() {
                 self.on_client(request, op, out);
@@ -451,7 +451,7 @@ impl Group {
             }
         }
         if self.is_poisoned() {
-            self.syncing.divergence.ask_at = None;
+            self.state_sync.divergence.ask_at = None;
             return;
         }
         self.judge_digests(now.time, out);
@@ -473,7 +473,7 @@ impl Group {
     }
 
     /// Answers everybody who waits: this peer takes no part any more.
-    pub(crate) fn close(&mut self, out: &mut Out) {
+    pub(crate) fn close(&mut self, out: &mut Outbox) {
         self.early.close(out);
         self.checkpoints.close(out);
         if let Some(raft) = &mut self.raft {

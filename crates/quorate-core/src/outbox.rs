@@ -15,7 +15,7 @@ use crate::{
 
 /// The wishes of one group; emptied by the peer after each call into the group.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Out {
+pub(crate) struct Outbox {
     /// Control messages, in order.
     pub(crate) messages: Vec<(Member, Option<GenesisId>, Message)>,
     /// Frames of the group's entries lane, in order.
@@ -49,7 +49,7 @@ pub(crate) struct Chunk {
     pub(crate) chunk: Bytes,
 }
 
-impl Out {
+impl Outbox {
     /// Tells whether nothing is asked for.
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {

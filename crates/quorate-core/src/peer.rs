@@ -22,7 +22,7 @@ use self::{
     boots::Boots,
     keys::{Identity, Keys},
     link::{Greeting, Links},
-    timers::Due,
+    timers::TimerQueue,
 };
 use crate::{
     canary::Planted,
@@ -34,7 +34,7 @@ use crate::{
     id::{GroupId, LinkId, Member, NetworkId, PeerId},
     input::{Bootstrap, Input, OpenGroup},
     limits,
-    outbox::Out,
+    outbox::Outbox,
     random::Random,
     scratch::Scratch,
     time::{Now, Time},
@@ -87,14 +87,14 @@ pub struct Peer {
     /// Groups that were touched since the last settle, each once.
     touched: Vec<GroupId>,
     /// When each group is due, as it says of itself.
-    due: Due,
+    due: TimerQueue,
     /// Which group each disk operation under way is for.
     writing: VecDeque<(DiskId, GroupId)>,
     /// Whether there is no space for what is to be written.
     full: bool,
     /// The free bytes on the volume, if the driver reports them.
     free_space: Option<u64>,
-    out: Out,
+    out: Outbox,
     scratch: Scratch,
 }
 
@@ -129,11 +129,11 @@ impl Peer {
             restarted: recovered.restarted,
             groups: BTreeMap::new(),
             touched: Vec::new(),
-            due: Due::default(),
+            due: TimerQueue::default(),
             writing: VecDeque::new(),
             full: false,
             free_space: None,
-            out: Out::default(),
+            out: Outbox::default(),
             scratch: Scratch::default(),
         }
     }
@@ -486,7 +486,7 @@ impl Peer {
         now: Now,
         id: GroupId,
         effects: &mut Effects,
-        call: impl FnOnce(&mut Group, &mut Out),
+        call: impl FnOnce(&mut Group, &mut Outbox),
     ) {
         let Some(group) = self.groups.get_mut(&id) else {
             return;

@@ -25,9 +25,9 @@
 //! | [`election`] | pre-votes and votes | 5.2, 5.4.1; D 9.6 |
 //! | [`timeouts`] | election timeouts by round-trip time, and backoff | 5.6 |
 //! | [`leader`], [`replication`], [`follower`] | the log, from the leader to the others | 5.3 |
-//! | [`conversation`] | one stream: modes, losses, late answers | D 10.2.2; run ids ours |
+//! | [`progress`] | one stream: modes, losses, late answers | D 10.2.2; run ids ours |
 //! | [`window`] | how much of a stream is on its way | D 10.2.2; its size as TCP Vegas |
-//! | [`referral`] | committed entries that others send in the leader's place | ours |
+//! | [`delegated`] | committed entries that others send in the leader's place | ours |
 //! | [`heartbeat`] | keeping the lead, and giving it up without a quorum | 5.2; D 6.2 |
 //! | [`commit`] | counting durable replicas | 5.4.2, figure 8 |
 //! | [`log`] | entries, and how much of them is durable | 5.3; D 10.2.1 |
@@ -44,7 +44,7 @@
 //! | [`planted`] | where planted bugs are asked about | - |
 //! | [`upgrade`] | by which version of the machine commands are applied | ours |
 //!
-//! What can go wrong is answered where it is handled: lost and late messages in [`conversation`],
+//! What can go wrong is answered where it is handled: lost and late messages in [`progress`],
 //! writes that finish out of order in [`log`], stale reads in [`read`], lost commands in
 //! [`proposal`], leaders that hand over in [`transfer`], members that go in [`leave`].
 
@@ -76,14 +76,14 @@ use self::{
     membership::{
         configurations::Configurations,
         leave::{Leaver, Waiting},
-        transfer::Wish,
+        transfer::TransferRequest,
     },
     proposal::queue::Proposals,
     read::Reads,
-    replication::{delegate::Referrals, install_snapshot::Staging},
+    replication::{delegate::Delegations, install_snapshot::Staging},
     role::RoleState,
     timeouts::Timeouts,
-    upgrade::InEffect,
+    upgrade::ActiveVersion,
 };
 use crate::{
     canary::{Canary, Planted},
@@ -93,7 +93,7 @@ use crate::{
     entry::Entry,
     event::GroupEvent,
     id::{GenesisId, Member, PeerId},
-    outbox::Out,
+    outbox::Outbox,
     profile::GroupProfile,
     random::{Purpose, Random},
     time::{Now, Time, Wall},
@@ -113,7 +113,7 @@ pub(crate) struct RaftStart {
     pub(crate) base: Cursor,
     pub(crate) configuration: Configuration,
     pub(crate) entries: Vec<Entry>,
-    pub(crate) floor: Option<Cursor>,
+    pub(crate) vote_floor: Option<Cursor>,
 }
 
 /// The consensus of one group on one peer.
@@ -128,8 +128,8 @@ pub(crate) struct Raft {
     random: Random,
     ballot: HardState,
     /// The newest ballot known to be durable, and the write that made it so.
-    durable_ballot: (DiskId, HardState),
-    ballots: BTreeMap<DiskId, HardState>,
+    durable_hard_state: (DiskId, HardState),
+    pending_hard_states: BTreeMap<DiskId, HardState>,
     votes_due: Vec<VoteDue>,
     log: Log,
     disk: disk::Disk,
@@ -137,7 +137,7 @@ pub(crate) struct Raft {
     commit: Index,
     role: RoleState,
     leader: Option<Member>,
-    leader_heard: Time,
+    leader_contact: Time,
     election_at: Time,
     /// How long this peer waits for a leader to be heard again before it campaigns, as last drawn.
     election_wait: u64,
@@ -147,12 +147,12 @@ pub(crate) struct Raft {
     matched: Index,
     /// The leader's commit index when this conversation began, or when it said last that this peer
     /// is behind: what there is to catch up with.
-    owed: Option<Index>,
+    catch_up_target: Option<Index>,
     /// The highest read sequence seen in this conversation.
     read_seen: u64,
     ack_due: bool,
     staging: Option<Staging>,
-    referrals: Referrals,
+    delegations: Delegations,
     proposals: Proposals,
     /// What the wall clock showed when this peer last settled: the stamp of entries.
     wall: Wall,
@@ -164,13 +164,13 @@ pub(crate) struct Raft {
     /// Who has a link to this peer, in its present life.
     linked: Vec<Member>,
     /// Those of them that may learn here, and not vote.
-    strangers: BTreeSet<PeerId>,
+    untrusted: BTreeSet<PeerId>,
     /// Clients here that wish that somebody else led.
-    wishes: Vec<Wish>,
+    transfer_requests: Vec<TransferRequest>,
     /// Clients here that wait until this peer has left.
     leaving: Vec<Waiting>,
     /// The number of this peer's last wish to leave.
-    leave_wish: u64,
+    leave_request: u64,
     /// Whether this peer has given up its seat, in this life.
     left: bool,
     /// Whether a candidate counts this peer as a voter, and only this peer can lead; until a leader
@@ -179,13 +179,13 @@ pub(crate) struct Raft {
     /// Up to which configuration it is known to be out, since it has left.
     out_upto: Index,
     /// Since when it has tried, in the lead, to hand over because it has to go.
-    aside_since: Option<Time>,
+    transfer_since: Option<Time>,
     /// Set when the leader says that the entries needed here are gone there.
     behind: Option<Behind>,
     /// Up to how many bytes of log the last look for what to drop holds.
-    prune_above: u64,
+    compact_above: u64,
     /// The version of the state machine that commands are applied by.
-    in_effect: InEffect,
+    active_version: ActiveVersion,
     /// Bytes of keys and values in the state here, once it has said so.
     state_bytes: Option<u64>,
     poisoned: Option<&'static str>,
@@ -195,7 +195,7 @@ pub(crate) struct Raft {
     /// Whether it lacks one for good, unless another peer brings it.
     state_is_gone: bool,
     /// Whether digests speak against the state here: nothing is ordered for it, or read of it.
-    in_doubt: bool,
+    diverged: bool,
     expiry_at: Time,
 }
 
@@ -224,47 +224,47 @@ impl Raft {
             profile: start.profile,
             random: start.random,
             ballot: start.ballot,
-            durable_ballot: (DiskId(0), start.ballot),
-            ballots: BTreeMap::new(),
+            durable_hard_state: (DiskId(0), start.ballot),
+            pending_hard_states: BTreeMap::new(),
             votes_due: Vec::new(),
             commit: start.base.index,
             log: Log::recovered(start.base, start.entries, start.planted),
-            disk: disk::Disk::new(start.floor),
+            disk: disk::Disk::new(start.vote_floor),
             configurations,
             role: RoleState::Follower,
             leader: None,
-            leader_heard: Time(0),
+            leader_contact: Time(0),
             election_at: Time::NEVER,
             election_wait: 0,
             run: 0,
             matched: Index(0),
-            owed: None,
+            catch_up_target: None,
             read_seen: 0,
             ack_due: false,
             staging: None,
-            referrals: Referrals::default(),
+            delegations: Delegations::default(),
             proposals: Proposals::starting_at(first_number, start.planted),
             wall: Wall(0),
             reads: Reads::starting_at(first_number, start.planted),
             joins: BTreeMap::new(),
             leaves: BTreeMap::new(),
             linked: Vec::new(),
-            strangers: BTreeSet::new(),
-            wishes: Vec::new(),
+            untrusted: BTreeSet::new(),
+            transfer_requests: Vec::new(),
             leaving: Vec::new(),
-            leave_wish: 0,
+            leave_request: 0,
             left: false,
             counted: false,
             out_upto: Index(0),
-            aside_since: None,
+            transfer_since: None,
             behind: None,
-            prune_above: 0,
-            in_effect: InEffect::new(start.versions),
+            compact_above: 0,
+            active_version: ActiveVersion::new(start.versions),
             state_bytes: None,
             poisoned: None,
             lacks_state: false,
             state_is_gone: false,
-            in_doubt: false,
+            diverged: false,
             expiry_at: Time::NEVER,
         };
         raft.reset_election(now);
@@ -277,18 +277,18 @@ impl Raft {
     }
 
     /// Takes the completion of a disk operation.
-    pub(crate) fn on_disk(&mut self, now: Time, id: DiskId, failed: bool, out: &mut Out) {
+    pub(crate) fn on_disk(&mut self, now: Time, id: DiskId, failed: bool, out: &mut Outbox) {
         if failed {
             self.poison("the durable log failed: what it holds is in doubt", out);
             return;
         }
-        if let Some(ballot) = self.ballots.remove(&id) {
-            self.ballot_is_durable(now, id, ballot, out);
+        if let Some(ballot) = self.pending_hard_states.remove(&id) {
+            self.on_hard_state_durable(now, id, ballot, out);
         } else {
             let before = self.log.durable();
             self.log.written(id);
             self.ack_due |= self.log.durable() > before;
-            self.lift_floor(out);
+            self.clear_vote_floor(out);
         }
         if self.is_leader() {
             self.advance_commit(now, out);
@@ -296,14 +296,14 @@ impl Raft {
     }
 
     /// Does what is due at `now`.
-    pub(crate) fn tick(&mut self, now: Time, out: &mut Out) {
+    pub(crate) fn tick(&mut self, now: Time, out: &mut Outbox) {
         if self.poisoned.is_some() {
             return;
         }
         if now >= self.expiry_at {
             self.proposals.expire(now, out);
             self.reads.expire(now, out);
-            self.expire_wishes(now, out);
+            self.expire_transfer_requests(now, out);
             self.expire_leaving(now, out);
             self.expiry_at = Time::NEVER;
         }
@@ -318,7 +318,12 @@ impl Raft {
     ///
     /// `reachable` tells whether there is a link to a member: what is meant for a leader without
     /// one waits, so that it is not lost on the way.
-    pub(crate) fn settle(&mut self, now: Now, reachable: impl Fn(Member) -> bool, out: &mut Out) {
+    pub(crate) fn settle(
+        &mut self,
+        now: Now,
+        reachable: impl Fn(Member) -> bool,
+        out: &mut Outbox,
+    ) {
         if self.poisoned.is_some() {
             return;
         }
@@ -326,7 +331,7 @@ impl Raft {
         let now = now.time;
         self.adapt_timeouts(out);
         self.flush_votes(out);
-        self.pursue_wishes(now, out);
+        self.drive_transfer_requests(now, out);
         if self.is_leader() {
             self.settle_leader(now, out);
         } else {
@@ -334,7 +339,7 @@ impl Raft {
         }
         let nobody_waits = self.proposals.is_empty()
             && self.reads.is_empty()
-            && self.wishes.is_empty()
+            && self.transfer_requests.is_empty()
             && self.leaving.is_empty();
         if self.expiry_at == Time::NEVER && !nobody_waits {
             self.expiry_at = now.after(EXPIRY);
@@ -363,9 +368,9 @@ impl Raft {
     }
 
     /// Takes note of who has a link, and which of those are strangers.
-    pub(crate) fn is_among(&mut self, linked: &[Member], strangers: &BTreeSet<PeerId>) {
+    pub(crate) fn is_among(&mut self, linked: &[Member], untrusted: &BTreeSet<PeerId>) {
         self.linked = linked.to_vec();
-        self.strangers.clone_from(strangers);
+        self.untrusted.clone_from(untrusted);
     }
 
     /// Notes that the link to `member` is new: what was on its way may be lost.
@@ -385,7 +390,7 @@ impl Raft {
     /// wait for an election timeout.
     ///
     /// A campaign at any time is safe; a peer that still hears a leader refuses its pre-vote.
-    pub(crate) fn on_goodbye(&mut self, now: Time, member: Member, out: &mut Out) {
+    pub(crate) fn on_goodbye(&mut self, now: Time, member: Member, out: &mut Outbox) {
         if self.leader != Some(member) || self.is_leader() {
             return;
         }
@@ -433,8 +438,11 @@ impl Raft {
     ///
     /// The commit index here says nothing of that: a checkpoint raises it, too. Nor does that of a
     /// leader, before it has reached an entry of its own term.
-    pub(crate) fn has_what_is_owed(&self) -> bool {
-        let has = self.is_leader() || self.owed.is_some_and(|owed| owed <= self.commit);
+    pub(crate) fn reached_catch_up_target(&self) -> bool {
+        let has = self.is_leader()
+            || self
+                .catch_up_target
+                .is_some_and(|catch_up_target| catch_up_target <= self.commit);
         has && self.log.term_at(self.commit) == Some(self.ballot.term)
     }
 
@@ -459,11 +467,11 @@ impl Raft {
         self.poisoned
     }
 
-    fn set_leader(&mut self, leader: Option<Member>, out: &mut Out) {
+    fn set_leader(&mut self, leader: Option<Member>, out: &mut Outbox) {
         if self.leader != leader {
             self.leader = leader;
             if let Some(leader) = leader.filter(|leader| *leader != self.me) {
-                self.aside_since = None;
+                self.transfer_since = None;
                 self.tell_leader_of_leave(leader, out);
             }
             self.proposals.resend();
@@ -475,7 +483,7 @@ impl Raft {
         }
     }
 
-    fn write_ballot(&mut self, out: &mut Out) -> DiskId {
+    fn write_hard_state(&mut self, out: &mut Outbox) -> DiskId {
         let id = match out.disk.last_mut() {
             // A new term and the vote in it are one write, not one after the other.
             Some((id, DiskWrite::Ballot(last))) => {
@@ -484,7 +492,7 @@ impl Raft {
             }
             _ => out.write(DiskWrite::Ballot(self.ballot)),
         };
-        self.ballots.insert(id, self.ballot);
+        self.pending_hard_states.insert(id, self.ballot);
         id
     }
 
@@ -503,7 +511,7 @@ impl Raft {
 
     /// Raises the commit index to `commit`, as far as the log is known to equal the leader's.
     fn raise_commit(&mut self, commit: Index) {
-        self.owed.get_or_insert(commit);
+        self.catch_up_target.get_or_insert(commit);
         let matched = self.known_to_match();
         self.commit = self.commit.max(commit.min(matched));
     }

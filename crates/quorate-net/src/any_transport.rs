@@ -13,7 +13,7 @@ use crate::{
     address::Address,
     link::{LinkStats, SendError},
     memory::MemoryTransport,
-    memory_link::Way,
+    memory_link::LinkEnd,
     transport::{self, TooManyDials, Transport},
 };
 
@@ -40,7 +40,7 @@ enum BatchWay<'a> {
     Switchboard {
         plug: &'a MemoryTransport,
         /// Links to flush at the end.
-        ways: Vec<Way>,
+        ways: Vec<LinkEnd>,
     },
 }
 
@@ -199,7 +199,7 @@ impl AnyBatch<'_> {
 impl Drop for AnyBatch<'_> {
     fn drop(&mut self) {
         if let BatchWay::Switchboard { ways, .. } = &self.way {
-            ways.iter().for_each(Way::flush);
+            ways.iter().for_each(LinkEnd::flush);
         }
     }
 }

@@ -9,9 +9,9 @@ const NEVER_POISONED: &str = "nothing panics while it holds the barred";
 
 /// Who is barred until it is said anew.
 #[derive(Debug, Default)]
-pub(crate) struct Barred(RwLock<BTreeSet<PeerId>>);
+pub(crate) struct Blocked(RwLock<BTreeSet<PeerId>>);
 
-impl Barred {
+impl Blocked {
     /// Bars these peers, and nobody else.
     pub(crate) fn set(&self, peers: BTreeSet<PeerId>) {
         *self.0.write().expect(NEVER_POISONED) = peers;

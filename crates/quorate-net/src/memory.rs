@@ -1,9 +1,9 @@
 //! Links between the peers of one process: no endpoint, no socket, no port.
 //!
-//! A [`MemoryNetwork`] is where such peers plug in; each sees the others of its network there, and a
-//! dial needs no address. What a [`MemoryTransport`] tells and takes is what [`crate::Transport`] does, with
-//! the same lanes, limits and ends, so a driver cannot tell them apart but by what they cost: a
-//! frame is handed over and not copied, encrypted, sent, received and put together again.
+//! A [`MemoryNetwork`] is where such peers plug in; each sees the others of its network there, and
+//! a dial needs no address. What a [`MemoryTransport`] tells and takes is what [`crate::Transport`]
+//! does, with the same lanes, limits and ends, so a driver cannot tell them apart but by what they
+//! cost: a frame is handed over and not copied, encrypted, sent, received and put together again.
 //!
 //! A peer is named by the public half of a key here too, and only whoever has the key can plug in
 //! as it. A key cannot be plugged in twice in one network. A peer that goes unplugs, and its links
@@ -33,13 +33,13 @@ use tracing::debug;
 
 use crate::{
     address::Address,
-    blocked::Barred,
+    blocked::Blocked,
     codes::Closing,
     inbox::{Event, Events, Inbox},
     introduction,
     limits::{DIALS, HANDSHAKE_TIMEOUT, SIGHTINGS, UNAUTHENTICATED_LINKS},
     link::{LinkStats, SendError},
-    memory_link::{self, Socket, Way},
+    memory_link::{self, LinkEnd, Socket},
     rendezvous::{self, DiscoveryEvent, DiscoveryEvents, Found, PeerRecord},
     transport::{TORN, TooManyDials},
 };
@@ -47,13 +47,13 @@ use crate::{
 /// Where peers of one process plug in; clones are the same switchboard.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryNetwork {
-    plugs: watch::Sender<Plugs>,
+    endpoints: watch::Sender<Endpoints>,
 }
 
-type Plugs = BTreeMap<(NetworkId, PeerId), Plugged>;
+type Endpoints = BTreeMap<(NetworkId, PeerId), Attached>;
 
 #[derive(Clone, Debug)]
-struct Plugged {
+struct Attached {
     plug: Weak<Inner>,
     card: PeerRecord,
 }
@@ -73,16 +73,16 @@ pub struct MemoryTransport {
 struct Inner {
     peer: PeerId,
     network: NetworkId,
-    switchboard: MemoryNetwork,
+    memory: MemoryNetwork,
     runtime: Handle,
     inbox: Inbox,
     /// Links by number; looked up, and swept at the end, never iterated to decide.
-    links: DashMap<LinkId, Way>,
+    links: DashMap<LinkId, LinkEnd>,
     next_link: AtomicU64,
     strangers: Arc<Semaphore>,
     dials: Arc<Semaphore>,
     /// Peers that there are to be no links to.
-    barred: Barred,
+    blocked: Blocked,
     stopping: AtomicBool,
 }
 
@@ -109,24 +109,24 @@ impl MemoryNetwork {
         let inner = Arc::new(Inner {
             peer,
             network,
-            switchboard: self.clone(),
+            memory: self.clone(),
             runtime: Handle::current(),
             inbox,
             links: DashMap::new(),
             next_link: AtomicU64::new(1),
             strangers: Arc::new(Semaphore::new(UNAUTHENTICATED_LINKS)),
             dials: Arc::new(Semaphore::new(DIALS)),
-            barred: Barred::default(),
+            blocked: Blocked::default(),
             stopping: AtomicBool::new(false),
         });
-        let plugged = Plugged {
+        let attached = Attached {
             plug: Arc::downgrade(&inner),
             card: PeerRecord::here(Vec::new()),
         };
-        let free = self.plugs.send_if_modified(|plugs| {
-            let free = !plugs.contains_key(&(network, peer));
+        let free = self.endpoints.send_if_modified(|endpoints| {
+            let free = !endpoints.contains_key(&(network, peer));
             if free {
-                plugs.insert((network, peer), plugged);
+                endpoints.insert((network, peer), attached);
             }
             free
         });
@@ -144,29 +144,29 @@ impl MemoryNetwork {
     /// Outside a tokio runtime.
     pub fn watch(&self, network: NetworkId, me: PeerId) -> DiscoveryEvents {
         let (tell, queue) = mpsc::channel(SIGHTINGS);
-        let watching = watch(self.plugs.subscribe(), network, me, tell);
+        let watching = watch(self.endpoints.subscribe(), network, me, tell);
         DiscoveryEvents::new(queue, tokio::spawn(watching).abort_handle())
     }
 
     fn find(&self, network: NetworkId, peer: PeerId) -> Option<MemoryTransport> {
-        let plugs = self.plugs.borrow();
-        let inner = plugs.get(&(network, peer))?.plug.upgrade()?;
+        let endpoints = self.endpoints.borrow();
+        let inner = endpoints.get(&(network, peer))?.plug.upgrade()?;
         Some(MemoryTransport { inner })
     }
 }
 
 async fn watch(
-    mut plugs: watch::Receiver<Plugs>,
+    mut endpoints: watch::Receiver<Endpoints>,
     network: NetworkId,
     me: PeerId,
     tell: mpsc::Sender<DiscoveryEvent>,
 ) {
     let mut known = BTreeMap::new();
     loop {
-        let there = plugs.borrow_and_update().clone();
+        let there = endpoints.borrow_and_update().clone();
         let there = there.into_iter().filter(|((of, _), _)| *of == network);
-        let found = there.map(|((_, peer), plugged)| {
-            let card = plugged.card;
+        let found = there.map(|((_, peer), attached)| {
+            let card = attached.card;
             Found { peer, card }
         });
         for sighting in rendezvous::compare(&mut known, found.collect(), me) {
@@ -174,7 +174,7 @@ async fn watch(
                 return;
             }
         }
-        if plugs.changed().await.is_err() {
+        if endpoints.changed().await.is_err() {
             return;
         }
     }
@@ -182,14 +182,14 @@ async fn watch(
 
 impl Inner {
     /// Is to be found no more. Somebody else with the same key may have plugged in since.
-    fn unplug(&self) {
-        self.switchboard.plugs.send_if_modified(|plugs| {
+    fn detach(&self) {
+        self.memory.endpoints.send_if_modified(|endpoints| {
             let name = (self.network, self.peer);
-            let here = plugs
+            let here = endpoints
                 .get(&name)
                 .is_some_and(|it| std::ptr::eq(it.plug.as_ptr(), self));
             if here {
-                plugs.remove(&name);
+                endpoints.remove(&name);
             }
             here
         });
@@ -198,7 +198,7 @@ impl Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.unplug();
+        self.detach();
     }
 }
 
@@ -251,7 +251,7 @@ impl MemoryTransport {
     }
 
     /// The link of this number.
-    pub(crate) fn way(&self, link: LinkId) -> Option<Way> {
+    pub(crate) fn way(&self, link: LinkId) -> Option<LinkEnd> {
         self.inner.links.get(&link).map(|way| way.clone())
     }
 
@@ -285,14 +285,14 @@ impl MemoryTransport {
 
     /// As [`crate::Transport::bar`].
     pub fn block_peers(&self, peers: BTreeSet<PeerId>) {
-        self.inner.barred.set(peers);
+        self.inner.blocked.set(peers);
         for way in &self.inner.links {
-            self.tear_if_barred(&way);
+            self.abort_if_blocked(&way);
         }
     }
 
-    fn tear_if_barred(&self, way: &Way) {
-        if self.inner.barred.holds(way.peer()) {
+    fn abort_if_blocked(&self, way: &LinkEnd) {
+        if self.inner.blocked.holds(way.peer()) {
             way.close(Closing::Torn, TORN.to_owned());
         }
     }
@@ -311,7 +311,7 @@ impl MemoryTransport {
 
     fn stop(&self, closing: Closing, reason: &str) {
         self.inner.stopping.store(true, Ordering::Release);
-        self.inner.unplug();
+        self.inner.detach();
         for way in &self.inner.links {
             way.close(closing, reason.to_owned());
         }
@@ -319,13 +319,13 @@ impl MemoryTransport {
 
     /// Draws a line to a peer; its end of it begins to run.
     fn connect(&self, peer: PeerId) -> Result<End, &'static str> {
-        let switchboard = &self.inner.switchboard;
-        let other = switchboard.find(self.inner.network, peer);
+        let memory = &self.inner.memory;
+        let other = memory.find(self.inner.network, peer);
         let other = other.ok_or("no such peer is plugged in")?;
         if peer == self.peer() {
             return Err("a peer does not dial itself");
         }
-        if self.inner.barred.holds(peer) || other.inner.barred.holds(self.peer()) {
+        if self.inner.blocked.holds(peer) || other.inner.blocked.holds(self.peer()) {
             return Err(TORN);
         }
         let stranger = Arc::clone(&other.inner.strangers).try_acquire_owned();
@@ -356,9 +356,9 @@ impl MemoryTransport {
     }
 
     /// Adds a link, unless this peer stops or has barred the other one meanwhile.
-    fn admit(&self, way: &Way) {
+    fn admit(&self, way: &LinkEnd) {
         self.inner.links.insert(way.link(), way.clone());
-        self.tear_if_barred(way);
+        self.abort_if_blocked(way);
         if self.inner.stopping.load(Ordering::Acquire) {
             way.close(Closing::Torn, TORN.to_owned());
         }
@@ -406,7 +406,7 @@ impl MemoryTransport {
 
 /// One end of a line, before it runs.
 struct End {
-    way: Way,
+    way: LinkEnd,
     /// Opens when the peer has proven itself.
     gate: oneshot::Receiver<()>,
     exporter: [u8; 32],
@@ -416,7 +416,7 @@ struct End {
 }
 
 /// Waits until the peer has proven itself or the link is closed; closes it if that takes too long.
-async fn prove(way: &Way, gate: oneshot::Receiver<()>, deadline: Instant) {
+async fn prove(way: &LinkEnd, gate: oneshot::Receiver<()>, deadline: Instant) {
     let proof = async {
         tokio::select! {
             _ = gate => {}

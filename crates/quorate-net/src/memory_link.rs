@@ -49,7 +49,7 @@ use crate::{
 
 /// What both ends share.
 #[derive(Debug)]
-struct Line {
+struct MemoryLink {
     ends: [End; 2],
     /// Which end closed it, and why: the first reason stands.
     closing: OnceLock<(usize, Closing, String)>,
@@ -108,8 +108,8 @@ enum Waiting {
 
 /// A line as the peer at one of its ends sees it.
 #[derive(Clone, Debug)]
-pub(crate) struct Way {
-    line: Arc<Line>,
+pub(crate) struct LinkEnd {
+    line: Arc<MemoryLink>,
     /// Which end is this peer's.
     side: usize,
 }
@@ -122,14 +122,14 @@ pub(crate) struct Socket {
 }
 
 /// Makes a line between two peers; each way comes with what opens once its peer has proof.
-pub(crate) fn draw(sockets: [Socket; 2]) -> [(Way, oneshot::Receiver<()>); 2] {
+pub(crate) fn draw(sockets: [Socket; 2]) -> [(LinkEnd, oneshot::Receiver<()>); 2] {
     let [(one, at_one), (other, at_other)] = sockets.map(End::new);
-    let line = Arc::new(Line {
+    let line = Arc::new(MemoryLink {
         ends: [one, other],
         closing: OnceLock::new(),
         over: watch::Sender::new(false),
     });
-    let way = |side| Way {
+    let way = |side| LinkEnd {
         line: Arc::clone(&line),
         side,
     };
@@ -307,7 +307,7 @@ impl From<Undelivered> for Fault {
     }
 }
 
-impl Way {
+impl LinkEnd {
     fn mine(&self) -> &End {
         &self.line.ends[self.side]
     }
@@ -427,7 +427,7 @@ impl Way {
     }
 }
 
-impl Line {
+impl MemoryLink {
     /// Changes an end and passes on what may pass then. If that cannot be, or must not, the peer
     /// at that end closes the line.
     fn change(&self, side: usize, change: impl FnOnce(&mut Intake)) {

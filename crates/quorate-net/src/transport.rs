@@ -33,7 +33,7 @@ use tracing::{debug, error};
 
 use crate::{
     address::Address,
-    blocked::Barred,
+    blocked::Blocked,
     causes::with_causes,
     codes::{self, Closing},
     inbox::{Event, Events, Inbox},
@@ -71,7 +71,7 @@ struct Inner {
     strangers: Arc<Semaphore>,
     dials: Arc<Semaphore>,
     /// Peers that there are to be no links to.
-    barred: Barred,
+    blocked: Blocked,
     stopping: AtomicBool,
 }
 
@@ -101,7 +101,7 @@ impl Transport {
             next_link: AtomicU64::new(1),
             strangers: Arc::new(Semaphore::new(UNAUTHENTICATED_LINKS)),
             dials: Arc::new(Semaphore::new(DIALS)),
-            barred: Barred::default(),
+            blocked: Blocked::default(),
             stopping: AtomicBool::new(false),
         };
         (
@@ -176,7 +176,7 @@ impl Transport {
             let dialed = timeout(DIAL_TIME, Box::pin(transport.connect(peer, addresses))).await;
             drop(permit);
             let error = match dialed {
-                _ if transport.inner.barred.holds(peer) => TORN.to_owned(),
+                _ if transport.inner.blocked.holds(peer) => TORN.to_owned(),
                 Ok(Ok((connection, send, recv))) => {
                     return transport.run(connection, Some((send, recv)), None).await;
                 }
@@ -253,14 +253,14 @@ impl Transport {
     /// Allows no links to these peers until it is called again: tears those that stand, refuses
     /// theirs, fails to dial. What a network does that is cut in two, for tests.
     pub fn block_peers(&self, peers: BTreeSet<PeerId>) {
-        self.inner.barred.set(peers);
+        self.inner.blocked.set(peers);
         for link in &self.inner.links {
-            self.tear_if_barred(&link);
+            self.abort_if_blocked(&link);
         }
     }
 
-    fn tear_if_barred(&self, link: &Link) {
-        if self.inner.barred.holds(link.peer) {
+    fn abort_if_blocked(&self, link: &Link) {
+        if self.inner.blocked.holds(link.peer) {
             link.close(Closing::Torn, TORN.to_owned());
         }
     }
@@ -332,7 +332,7 @@ impl Transport {
     async fn admit(&self, connection: Connection) {
         if self
             .inner
-            .barred
+            .blocked
             .holds(PeerId(*connection.remote_id().as_bytes()))
         {
             return connection.close(Closing::Torn.number(), TORN.as_bytes());
@@ -370,7 +370,7 @@ impl Transport {
         let (link, gate) = Link::new(id, connection);
         inner.links.insert(id, Arc::clone(&link));
         // They may have been barred since.
-        self.tear_if_barred(&link);
+        self.abort_if_blocked(&link);
         if inner.stopping.load(Ordering::Acquire) {
             link.part(CloseCode::Shutdown);
         }

@@ -39,23 +39,27 @@ use quorate_state::{ClientLimits, Replica};
 
 use self::{
     bounds::Bounds,
-    change_detector::Glance,
+    change_detector::ChangeDetector,
     commit_quorum::Copies,
     config_overlap::Succession,
     effective::Effective,
     election::Elections,
     matching::{Matching, Mirror},
-    message_rate::Chatter,
+    message_rate::MessageRate,
     snapshots::Snapshots,
     state_machine_safety::Fold,
     synced::DurableLog,
     upgrades::Upgrades,
 };
-pub(crate) use crate::util::violation::{Found, Spot};
-use crate::workload::{
-    machine,
-    subject::{NO_PANIC, Tested},
+use crate::{
+    util::violation::Violation,
+    workload::{
+        machine,
+        subject::{NO_PANIC, Tested},
+    },
 };
+
+pub(crate) use crate::util::violation::{Found, Spot};
 pub(crate) use amplification::Amplification;
 pub use clients::ClientResult;
 pub(crate) use clients::{Asked, Clients};
@@ -80,7 +84,7 @@ struct Life {
     /// The history that the replica is of: it follows the peer's.
     state: Option<GenesisId>,
     /// What it looked like when it was last looked at.
-    glance: Option<Glance>,
+    glance: Option<ChangeDetector>,
     bounds: Bounds,
     /// Where its log began then.
     base: Index,
@@ -88,7 +92,7 @@ struct Life {
     cursors: Cursors,
     copies: Copies,
     effective: Effective,
-    chatter: Chatter,
+    message_rate: MessageRate,
     /// Whether its disk failed under it.
     disk_failed: bool,
     /// Whether its machine is to fail more than once.
@@ -220,20 +224,20 @@ impl Checkers {
     /// Returns who votes in the genesis that is on its way to the disk of a peer, in this life.
     pub(crate) fn founding(&self, peer: usize, member: Member) -> Option<Configuration> {
         let copied = self.copied.get(&peer) == Some(&member);
-        let books = if copied { &self.twin } else { &self.synced };
-        let genesis = books.get(&member)?.founding(self.group)?;
+        let ghost = if copied { &self.twin } else { &self.synced };
+        let genesis = ghost.get(&member)?.founding(self.group)?;
         Some(genesis.configuration())
     }
 
     /// Returns what the disk of a machine holds for sure.
     fn book(&mut self, peer: usize, member: Member) -> &mut Synced {
         let copied = self.copied.get(&peer) == Some(&member);
-        let books = if copied {
+        let ghost = if copied {
             &mut self.twin
         } else {
             &mut self.synced
         };
-        books.entry(member).or_default()
+        ghost.entry(member).or_default()
     }
 
     /// Returns what the disk of a peer holds for sure, for when an older state of it comes back.
@@ -290,7 +294,7 @@ impl Checkers {
     /// Tells whether a peer has changed, at a glance, since this was asked last.
     #[inline(always)]
     pub(crate) fn has_changed(&mut self, peer: usize, view: &GroupView<'_>) -> bool {
-        let glance = Some(Glance::at(view));
+        let glance = Some(ChangeDetector::at(view));
         let before = &mut self.lives[peer].glance;
         let changed = *before != glance;
         if changed {
@@ -403,7 +407,7 @@ impl Checkers {
 
     /// Counts a frame that a peer sends.
     pub(crate) fn count_frame(&mut self, spot: Spot) {
-        let result = self.lives[spot.peer].chatter.count(spot.at);
+        let result = self.lives[spot.peer].message_rate.count(spot.at);
         self.note(spot, result);
     }
 
@@ -505,7 +509,9 @@ impl Checkers {
     /// Allows a peer only what one with nothing to do needs to say.
     pub(crate) fn rest(&mut self, peer: usize, profile: &GroupProfile) {
         let others = self.lives.len();
-        self.lives[peer].chatter.rest(others, profile.heartbeat);
+        self.lives[peer]
+            .message_rate
+            .rest(others, profile.heartbeat);
     }
 
     /// Looks at what a peer keeps after it had nothing to do for a while.

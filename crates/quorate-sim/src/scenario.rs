@@ -1,7 +1,8 @@
 //! A scenario: everything that will be done to a cluster, as plain data drawn before the run.
 //!
-//! The run adds nothing of its own but the draws of [`crate::util::rng`], so a scenario can be changed
-//! by hand (fewer peers, one fault less) and is still a scenario. [`crate::scenario::generate::swarm`] draws them.
+//! The run adds nothing of its own but the draws of [`crate::util::rng`], so a scenario can be
+//! changed by hand (fewer peers, one fault less) and is still a scenario.
+//! [`crate::scenario::generate::swarm`] draws them.
 
 pub(crate) mod extra_groups;
 pub(crate) mod fault;

@@ -28,14 +28,14 @@ use quorate_state::View;
 
 use self::{
     clients::{
-        extra_groups::Beside,
-        operator::Errand,
+        extra_groups::ExtraGroupState,
+        operator::AdminOp,
         sessions::{NamedClients, Plan},
     },
     events::ObservedEvent,
     faults::{
-        copied::{AtLarge, Image},
-        inject::Lift,
+        copied::{Image, LiveClone},
+        inject::FaultEnd,
     },
     lock::Lock,
     node::Node,
@@ -78,22 +78,22 @@ pub struct World {
     pub(crate) key: GroupKey,
     pub(crate) group: GroupId,
     /// The other groups that every peer has.
-    pub(crate) beside: Vec<Beside>,
+    pub(crate) beside: Vec<ExtraGroupState>,
     pub(crate) marks: BTreeMap<&'static str, u64>,
     pub(crate) faults: BTreeMap<&'static str, u64>,
     /// Faults that were not carried out.
     pub(crate) left_out: u64,
     pub(crate) heard: Option<Vec<ObservedEvent>>,
-    pub(crate) lifts: BTreeMap<u64, Lift>,
-    pub(crate) next_lift: u64,
+    pub(crate) fault_ends: BTreeMap<u64, FaultEnd>,
+    pub(crate) next_fault_end: u64,
     /// Operators' wishes that wait for an answer.
-    pub(crate) errands: BTreeMap<u64, Errand>,
-    pub(crate) next_errand: u64,
+    pub(crate) admin_ops: BTreeMap<u64, AdminOp>,
+    pub(crate) next_admin_op: u64,
     pub(crate) granted: BTreeMap<u64, Reply>,
     /// Disks as they once were.
     pub(crate) images: BTreeMap<u64, Image>,
     /// Who was copied, while the copy may not know of it.
-    pub(crate) at_large: Option<AtLarge>,
+    pub(crate) live_clone: Option<LiveClone>,
     /// When a process was killed last.
     pub(crate) killed_at: u64,
     pub(crate) lock: Lock,
@@ -110,7 +110,7 @@ pub struct World {
 
 /// One thing that is to happen.
 #[derive(Debug)]
-pub(crate) enum Happening {
+pub(crate) enum SimEvent {
     Network(NetworkEvent),
     /// A peer takes what is in its inbox.
     Turn {
@@ -161,11 +161,11 @@ pub(crate) enum Happening {
     /// The scenario's fault with this number.
     Fault(usize),
     /// The end of a fault.
-    Lift(u64),
+    FaultEnd(u64),
     /// The scenario's operation with this number.
     Operation(usize),
     /// The operation with this number in one of the other groups.
-    Beside {
+    ExtraGroupState {
         which: usize,
         number: usize,
     },
@@ -224,18 +224,18 @@ impl World {
             trace: Trace::new(keep, peers + 1),
             key,
             group,
-            beside: Beside::of(&scenario),
+            beside: ExtraGroupState::of(&scenario),
             marks: BTreeMap::new(),
             faults: BTreeMap::new(),
             left_out: 0,
             heard: None,
-            lifts: BTreeMap::new(),
-            next_lift: 0,
-            errands: BTreeMap::new(),
-            next_errand: 0,
+            fault_ends: BTreeMap::new(),
+            next_fault_end: 0,
+            admin_ops: BTreeMap::new(),
+            next_admin_op: 0,
             granted: BTreeMap::new(),
             images: BTreeMap::new(),
-            at_large: None,
+            live_clone: None,
             killed_at: 0,
             lock: Lock::new(seed),
             calm: false,
@@ -263,7 +263,7 @@ impl World {
         }
         for number in 0..self.peers() {
             let start = nanos(self.scenario.peers[number].start);
-            self.schedule(start, Happening::Start(number));
+            self.schedule(start, SimEvent::Start(number));
         }
         self.schedule_fault(0);
         self.schedule_operation(0);
@@ -289,7 +289,7 @@ impl World {
     /// Returns the first invariant that did not hold.
     pub fn violation(&self) -> Option<&Violation> {
         let first = self.checkers.violation.as_ref();
-        first.or_else(|| self.beside.iter().find_map(Beside::violation))
+        first.or_else(|| self.beside.iter().find_map(ExtraGroupState::violation))
     }
 
     /// Returns how often each named situation was reached.
@@ -360,12 +360,12 @@ impl World {
     /// Runs up to a point in time, or until an invariant does not hold.
     pub(crate) fn run_to(&mut self, end: u64) {
         while self.violation().is_none() {
-            let Some((at, happening)) = self.queue.pop_until(end) else {
+            let Some((at, sim_event)) = self.queue.pop_until(end) else {
                 break;
             };
             self.at = at;
             self.checkers.clients.at = at;
-            self.happen(happening);
+            self.happen(sim_event);
         }
         if self.violation().is_none() {
             self.at = self.at.max(end);
@@ -391,13 +391,13 @@ impl World {
     }
 
     /// Puts something on the queue.
-    pub(crate) fn schedule(&mut self, at: u64, happening: Happening) {
-        let tie = match happening.peer() {
-            Some(peer) => self.nodes[peer].dice.ties.draw(),
-            None if happening.is_planned() => self.plan_ties.draw(),
+    pub(crate) fn schedule(&mut self, at: u64, sim_event: SimEvent) {
+        let tie = match sim_event.peer() {
+            Some(peer) => self.nodes[peer].rng.ties.draw(),
+            None if sim_event.is_planned() => self.plan_ties.draw(),
             None => self.ties.draw(),
         };
-        self.queue.push(at.max(self.at), tie, happening);
+        self.queue.push(at.max(self.at), tie, sim_event);
     }
 
     /// Puts what the network wants on the queue.
@@ -407,7 +407,7 @@ impl World {
         }
         let mut later = std::mem::take(&mut self.later);
         for (at, event) in later.drain(..) {
-            self.schedule(at, Happening::Network(event));
+            self.schedule(at, SimEvent::Network(event));
         }
         self.later = later;
     }
@@ -424,50 +424,50 @@ impl World {
         if !life.awake && !paused {
             life.awake = true;
             let life = life.number;
-            self.schedule(self.at + delay(), Happening::Turn { peer: number, life });
+            self.schedule(self.at + delay(), SimEvent::Turn { peer: number, life });
         }
     }
 
     fn schedule_fault(&mut self, number: usize) {
         if let Some(fault) = self.scenario.faults.get(number) {
             let at = nanos(fault.at);
-            self.schedule(at, Happening::Fault(number));
+            self.schedule(at, SimEvent::Fault(number));
         }
     }
 
     fn schedule_operation(&mut self, number: usize) {
         if let Some(operation) = self.scenario.operations.get(number) {
             let at = nanos(operation.at);
-            self.schedule(at, Happening::Operation(number));
+            self.schedule(at, SimEvent::Operation(number));
         }
     }
 
-    fn happen(&mut self, happening: Happening) {
-        match happening {
-            Happening::Network(event) => self.happen_in_network(event),
-            Happening::Turn { peer, life } => self.turn(peer, life),
-            Happening::Wake { peer, life } => self.wake(peer, life),
-            Happening::Disk { peer, life } => self.work_disk(peer, life),
-            Happening::Seal { peer, life, busy } => self.seal_disk(peer, life, busy),
-            Happening::Space { peer, life } => self.retry_disk(peer, life),
-            Happening::State { peer, life, place } => self.work_state(peer, life, place),
-            Happening::Checkpoint { peer, life, place } => {
+    fn happen(&mut self, sim_event: SimEvent) {
+        match sim_event {
+            SimEvent::Network(event) => self.happen_in_network(event),
+            SimEvent::Turn { peer, life } => self.turn(peer, life),
+            SimEvent::Wake { peer, life } => self.wake(peer, life),
+            SimEvent::Disk { peer, life } => self.work_disk(peer, life),
+            SimEvent::Seal { peer, life, busy } => self.seal_disk(peer, life, busy),
+            SimEvent::Space { peer, life } => self.retry_disk(peer, life),
+            SimEvent::State { peer, life, place } => self.work_state(peer, life, place),
+            SimEvent::Checkpoint { peer, life, place } => {
                 self.finish_checkpoint(peer, life, place);
             }
-            Happening::Beside { which, number } => self.operate_beside(which, number),
-            Happening::Tell { peer, life, input } => self.give(peer, life, *input),
-            Happening::Start(peer) => self.carry_out_lift(Lift::Start(peer)),
-            Happening::Fault(number) => {
+            SimEvent::ExtraGroupState { which, number } => self.operate_beside(which, number),
+            SimEvent::Tell { peer, life, input } => self.give(peer, life, *input),
+            SimEvent::Start(peer) => self.end_fault(FaultEnd::Start(peer)),
+            SimEvent::Fault(number) => {
                 if !self.calm {
                     let kind = self.scenario.faults[number].kind.clone();
                     self.inject(kind);
                     self.schedule_fault(number + 1);
                 }
             }
-            Happening::Lift(number) => self.lift(number),
-            Happening::Named(plan) => self.carry_out_plan(plan),
-            Happening::Lock => self.try_lock(),
-            Happening::Operation(number) => {
+            SimEvent::FaultEnd(number) => self.lift(number),
+            SimEvent::Named(plan) => self.carry_out_plan(plan),
+            SimEvent::Lock => self.try_lock(),
+            SimEvent::Operation(number) => {
                 if !self.calm {
                     let operation = self.scenario.operations[number].clone();
                     self.operate(&operation);
@@ -480,7 +480,7 @@ impl World {
     /// Schedules an input of a peer.
     pub(crate) fn tell(&mut self, at: u64, peer: usize, life: u64, input: Input) {
         let input = Box::new(input);
-        self.schedule(at, Happening::Tell { peer, life, input });
+        self.schedule(at, SimEvent::Tell { peer, life, input });
     }
 
     fn happen_in_network(&mut self, event: NetworkEvent) {
@@ -563,16 +563,16 @@ impl World {
     }
 }
 
-impl Happening {
+impl SimEvent {
     /// Tells whether the scenario has it happen; what the network does must not be re-rolled when
     /// the scenario is cut down.
     fn is_planned(&self) -> bool {
         matches!(
             self,
             Self::Fault(_)
-                | Self::Lift(_)
+                | Self::FaultEnd(_)
                 | Self::Operation(_)
-                | Self::Beside { .. }
+                | Self::ExtraGroupState { .. }
                 | Self::Named(_)
         )
     }
@@ -594,9 +594,9 @@ impl Happening {
             }
             Self::Network(_)
             | Self::Fault(_)
-            | Self::Lift(_)
+            | Self::FaultEnd(_)
             | Self::Operation(_)
-            | Self::Beside { .. }
+            | Self::ExtraGroupState { .. }
             | Self::Named(_)
             | Self::Lock => None,
         }

@@ -66,7 +66,7 @@ impl Machine for Collections {
 fn execute(cx: &mut ApplyContext<'_>, command: &Command<'_>) -> Bytes {
     match command {
         Command::One(op) => match one(cx, op) {
-            Ok(_) if !cx.is_heard() => Bytes::new(),
+            Ok(_) if !cx.wants_outcome() => Bytes::new(),
             Ok(done) => Outcome::One(done.outcome()).encode(),
             Err(refusal) => Outcome::Refused(refusal).encode(),
         },
@@ -82,7 +82,7 @@ fn execute(cx: &mut ApplyContext<'_>, command: &Command<'_>) -> Bytes {
                     .collect::<Result<Vec<_>, _>>()
             });
             match all {
-                Ok(_) if !cx.is_heard() => Bytes::new(),
+                Ok(_) if !cx.wants_outcome() => Bytes::new(),
                 Ok(all) => Outcome::All(all.iter().map(map::Done::outcome).collect()).encode(),
                 Err(refusal) => Outcome::Refused(refusal).encode(),
             }

@@ -250,7 +250,7 @@ impl<'a> ApplyContext<'a> {
     ///
     /// Every peer applies a command, and one of them answers for it. Not for machines of
     /// applications: it differs from peer to peer, and what is done to the items must not.
-    pub(crate) fn is_heard(&self) -> bool {
+    pub(crate) fn wants_outcome(&self) -> bool {
         !self.unheard
     }
 

@@ -26,7 +26,7 @@ use quorate_core::{
     limits::WIDE_OUTLINE_NODES,
 };
 
-use self::blocking_job::Errands;
+use self::blocking_job::BlockingJobs;
 use crate::{
     clients::{self, Admission, ClientLimits, WriteBehind},
     limits,
@@ -54,13 +54,13 @@ pub struct Replica {
     snapshots: BTreeMap<Cursor, Snapshot>,
     restore: Option<Restore>,
     /// The state as a catch-up found it, to be found again in what it restores.
-    familiar: Option<(SessionId, LocalNodeIndex)>,
+    local_index: Option<(SessionId, LocalNodeIndex)>,
     /// What came in an earlier life for a catch-up that did not end, until the next one begins.
     staged: Vec<Assembly>,
     /// The state that is to be kept as a checkpoint, until whoever keeps it takes it.
     fork: Option<Fork>,
-    errands: Errands,
-    graveyard: DropQueue,
+    jobs: BlockingJobs,
+    drop_queue: DropQueue,
     /// Changes since they were last taken, if anybody watches.
     changes: Option<Vec<Change>>,
     /// Whether the machine failed: until a history begins, nothing is done.
@@ -90,11 +90,11 @@ impl Clone for Replica {
             clients: self.clients,
             snapshots: self.snapshots.clone(),
             restore: self.restore.clone(),
-            familiar: self.familiar.clone(),
+            local_index: self.local_index.clone(),
             staged: self.staged.clone(),
             fork: None,
-            errands: self.errands.clone(),
-            graveyard: DropQueue::default(),
+            jobs: self.jobs.clone(),
+            drop_queue: DropQueue::default(),
             changes: self.changes.clone(),
             failed: self.failed,
             planted: self.planted,
@@ -115,11 +115,11 @@ impl Replica {
             clients: ClientLimits::default(),
             snapshots: BTreeMap::new(),
             restore: None,
-            familiar: None,
+            local_index: None,
             staged: Vec::new(),
             fork: None,
-            errands: Errands::default(),
-            graveyard: DropQueue::default(),
+            jobs: BlockingJobs::default(),
+            drop_queue: DropQueue::default(),
             changes: None,
             failed: false,
             planted: Planted::default(),
@@ -213,9 +213,9 @@ impl Replica {
             return None;
         }
         let done = self.dispatch(op);
-        let done = self.run_errand(done);
+        let done = self.run_job(done);
         if !matches!(done, Some(StateDone::Swept { .. })) {
-            self.graveyard.sweep(limits::SWEEP_SLICE);
+            self.drop_queue.sweep(limits::SWEEP_SLICE);
         }
         done
     }
@@ -238,7 +238,7 @@ impl Replica {
                 None
             }
             StateOp::Sweep => Some(StateDone::Swept {
-                more: self.graveyard.sweep(limits::SWEEP_SLICE),
+                more: self.drop_queue.sweep(limits::SWEEP_SLICE),
             }),
             StateOp::Read {
                 fetch,
@@ -291,9 +291,9 @@ impl Replica {
         self.bury_familiar();
         self.unstage();
         for snapshot in std::mem::take(&mut self.snapshots).into_values() {
-            self.graveyard.defer_drop(snapshot.tree);
+            self.drop_queue.defer_drop(snapshot.tree);
         }
-        self.errands.begin();
+        self.jobs.begin();
         self.replace(self.beginning(genesis));
         self.failed = false;
         self.applied = Cursor::ZERO;
@@ -303,7 +303,7 @@ impl Replica {
 
     fn replace(&mut self, tree: Tree) {
         let before = std::mem::replace(&mut self.state, WriteBehind::new(tree));
-        self.graveyard.defer_drop(before.into_machines());
+        self.drop_queue.defer_drop(before.into_machines());
     }
 
     fn apply_or_fail(&mut self, first: Cursor, entries: &[Entry], wanted: bool) -> StateDone {
@@ -332,7 +332,7 @@ impl Replica {
             outcomes,
             fate: self.fate,
             items: self.state.len(),
-            bytes: self.state.bytes() + self.errands.bytes(),
+            bytes: self.state.bytes() + self.jobs.bytes(),
         }
     }
 
@@ -436,11 +436,11 @@ impl Replica {
     }
 
     fn forget(&mut self, anchor: Cursor) {
-        self.errands.forget(anchor);
+        self.jobs.forget(anchor);
         if let Some(snapshot) = self.snapshots.remove(&anchor) {
             // The digest under way shares the snapshot's nodes: it must not be their last owner.
             drop((snapshot.digesting, snapshot.weighing));
-            self.graveyard.defer_drop(snapshot.tree);
+            self.drop_queue.defer_drop(snapshot.tree);
         }
     }
 

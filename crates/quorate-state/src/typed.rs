@@ -218,7 +218,7 @@ impl<M: StateMachine> Machine for Typed<M> {
         let Some(outcome) = self.run(cx, command) else {
             return Bytes::from_static(&[MALFORMED]);
         };
-        if !cx.is_heard() {
+        if !cx.wants_outcome() {
             return Bytes::new();
         }
         match encode_value_after(&[DONE], &outcome) {

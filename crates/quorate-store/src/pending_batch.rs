@@ -15,7 +15,7 @@ use crate::{
 
 /// What is written, and what it changes once it is durable.
 #[derive(Debug)]
-pub(crate) struct Flown {
+pub(crate) struct WrittenBatch {
     /// Where it goes; at the beginning of a segment, the segment's header comes with it.
     pub(crate) at: Position,
     pub(crate) bytes: Bytes,
@@ -33,8 +33,8 @@ pub(crate) struct Flown {
 
 /// A batch under way.
 #[derive(Debug)]
-pub(crate) struct Flight {
-    pub(crate) batch: Flown,
+pub(crate) struct PendingBatch {
+    pub(crate) batch: WrittenBatch,
     awaited: Awaited,
     /// Which request is its sync.
     sync: FileOpId,
@@ -44,7 +44,7 @@ pub(crate) struct Flight {
 
 /// What a result meant for the batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Landed {
+pub(crate) enum CompletedBatch {
     /// It was not one of the batch's.
     Foreign,
     /// Others are missing, or there was no space.
@@ -55,7 +55,7 @@ pub(crate) enum Landed {
     Failed,
 }
 
-impl Flown {
+impl WrittenBatch {
     /// Returns where the next batch goes.
     pub(crate) fn end(&self) -> Position {
         Position {
@@ -65,23 +65,27 @@ impl Flown {
     }
 }
 
-impl Flight {
+impl PendingBatch {
     /// Asks for everything that makes a batch durable.
-    pub(crate) fn start(batch: Flown, requests: &mut Requests, out: &mut Vec<FileRequest>) -> Self {
-        let mut flight = Self {
+    pub(crate) fn start(
+        batch: WrittenBatch,
+        requests: &mut Requests,
+        out: &mut Vec<FileRequest>,
+    ) -> Self {
+        let mut pending_batch = Self {
             awaited: Awaited::since(requests.next(), requests),
             batch,
             sync: FileOpId(0),
             short: false,
         };
-        flight.send(requests, out);
-        flight
+        pending_batch.send(requests, out);
+        pending_batch
     }
 
     /// Takes a result.
-    pub(crate) fn note(&mut self, id: FileOpId, result: &FileResult) -> Landed {
+    pub(crate) fn note(&mut self, id: FileOpId, result: &FileResult) -> CompletedBatch {
         let Some(last) = self.awaited.note(id) else {
-            return Landed::Foreign;
+            return CompletedBatch::Foreign;
         };
         match result {
             Ok(_) => {}
@@ -89,12 +93,12 @@ impl Flight {
             // What could not be created for lack of space is not found afterwards.
             Err(FileError::NotFound) if self.short => {}
             Err(_) if self.batch.swallows && id == self.sync => {}
-            Err(_) => return Landed::Failed,
+            Err(_) => return CompletedBatch::Failed,
         }
         if last && !self.short {
-            Landed::Durable
+            CompletedBatch::Durable
         } else {
-            Landed::Not
+            CompletedBatch::Not
         }
     }
 

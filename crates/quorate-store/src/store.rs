@@ -47,7 +47,7 @@ use crate::{
     limits,
     link::Links,
     mirror::{Mirror, Progress},
-    pending_batch::{Flight, Flown, Landed},
+    pending_batch::{CompletedBatch, PendingBatch, WrittenBatch},
     record::{Base, Position, SEGMENT_HEADER, SegmentHeader},
     recovery::StoreOptions,
     segment::{self, Segments, end_of},
@@ -94,7 +94,7 @@ pub struct Store {
     next_sequence: u64,
     links: Links,
     gathered: VecDeque<Batch>,
-    flight: Option<Flight>,
+    pending_batch: Option<PendingBatch>,
     /// Whether a segment may be free.
     freed: bool,
     /// How many segments there are when it is seen next who holds the old ones.
@@ -166,7 +166,7 @@ impl Store {
             segments,
             links,
             gathered: VecDeque::new(),
-            flight: None,
+            pending_batch: None,
             freed: true,
             look_at: 0,
             unsealed: false,
@@ -205,15 +205,18 @@ impl Store {
         if self.failed.is_some() {
             return;
         }
-        let landed = self.flight.as_mut().map(|flight| flight.note(id, result));
-        if let Some(landed) = landed.filter(|landed| *landed != Landed::Foreign) {
-            if landed == Landed::Failed {
+        let landed = self
+            .pending_batch
+            .as_mut()
+            .map(|pending_batch| pending_batch.note(id, result));
+        if let Some(landed) = landed.filter(|landed| *landed != CompletedBatch::Foreign) {
+            if landed == CompletedBatch::Failed {
                 return self.fail(DiskError::Device, effects);
             }
-            if landed == Landed::Durable
-                && let Some(flight) = self.flight.take()
+            if landed == CompletedBatch::Durable
+                && let Some(pending_batch) = self.pending_batch.take()
             {
-                self.land(flight.batch, effects);
+                self.complete_batch(pending_batch.batch, effects);
             }
         } else {
             let progress =
@@ -239,9 +242,10 @@ impl Store {
 
     /// Tells whether there was no space for a write, which waits to be tried again.
     pub fn is_short_of_space(&self) -> bool {
-        let flight = self.flight.as_ref();
+        let pending_batch = self.pending_batch.as_ref();
         self.failed.is_none()
-            && (flight.is_some_and(Flight::is_short_of_space) || self.mirror.is_short_of_space())
+            && (pending_batch.is_some_and(PendingBatch::is_short_of_space)
+                || self.mirror.is_short_of_space())
     }
 
     /// Tells whether records are synced that the superblock does not seal yet, and nothing is under
@@ -284,7 +288,10 @@ impl Store {
 
     /// Tells whether every operation taken is finished.
     pub fn is_idle(&self) -> bool {
-        self.flight.is_none() && self.gathered.is_empty() && !self.mirror.is_busy() && !self.due
+        self.pending_batch.is_none()
+            && self.gathered.is_empty()
+            && !self.mirror.is_busy()
+            && !self.due
     }
 
     /// Returns how many bytes of records wait for the batch under way; for flow control.
@@ -459,10 +466,10 @@ impl Store {
         if self.failed.is_some() {
             return;
         }
-        if self.flight.is_none()
+        if self.pending_batch.is_none()
             && let Some(batch) = self.gathered.pop_front()
         {
-            self.launch(batch, effects);
+            self.submit_batch(batch, effects);
         }
         // Only segments before the sealed end of the log that both copies tell ever go: so a batch
         // that is missing and that they do not reflect is surely lost.
@@ -485,7 +492,7 @@ impl Store {
     }
 
     /// Hands a batch out to be written behind all others.
-    fn launch(&mut self, batch: Batch, effects: &mut StoreEffects) {
+    fn submit_batch(&mut self, batch: Batch, effects: &mut StoreEffects) {
         let (at, rolled) = self.place_for(&batch, &mut effects.files);
         let sequence = batch.sequence();
         let (records, changes) = batch.finish(self.superblock.seal);
@@ -501,7 +508,7 @@ impl Store {
             records
         };
         self.segments.set_end(at.offset + bytes.len() as u64);
-        let batch = Flown {
+        let batch = WrittenBatch {
             at,
             bytes,
             rolled: rolled.then_some(self.segment_bytes),
@@ -512,7 +519,7 @@ impl Store {
             changes,
         };
         let out = &mut effects.files;
-        self.flight = Some(Flight::start(batch, &mut self.requests, out));
+        self.pending_batch = Some(PendingBatch::start(batch, &mut self.requests, out));
     }
 
     /// Returns where a batch goes, and whether that is in a new segment.
@@ -538,16 +545,16 @@ impl Store {
     }
 
     /// A batch is synced.
-    fn land(&mut self, flight: Flown, effects: &mut StoreEffects) {
-        self.superblock.seal = flight.end();
-        self.superblock.sequence = flight.sequence;
+    fn complete_batch(&mut self, pending_batch: WrittenBatch, effects: &mut StoreEffects) {
+        self.superblock.seal = pending_batch.end();
+        self.superblock.sequence = pending_batch.sequence;
         self.unsealed = true;
-        for (group, change) in &flight.changes {
+        for (group, change) in &pending_batch.changes {
             let facts = self.superblock.groups.entry(*group).or_default();
             self.freed |= self.segments.apply(*group, *change, facts.sealed.index);
-            self.due |= change.note(flight.sequence, facts);
+            self.due |= change.note(pending_batch.sequence, facts);
         }
-        for (group, _) in &flight.changes {
+        for (group, _) in &pending_batch.changes {
             self.release(*group, effects);
         }
     }
@@ -587,7 +594,7 @@ impl Store {
     /// Ends the store: whatever was under way has failed.
     fn fail(&mut self, error: DiskError, effects: &mut StoreEffects) {
         self.failed = Some(error);
-        self.flight = None;
+        self.pending_batch = None;
         self.gathered.clear();
         let groups = self.groups.values_mut();
         let mut lost: Vec<DiskId> = groups

@@ -41,23 +41,23 @@ use tokio::{
 
 use self::{
     checkpoint::task::Kept,
-    discovery::{next_sighting, peer_exchange::Acquaintances},
+    discovery::{next_discovery_event, peer_exchange::PeerExchange},
     group::host::Host,
 };
 use crate::{
     base::{
-        broadcast::{Feed, Limit},
+        broadcast::{Broadcast, Limit},
         clock::Clock,
     },
     data_dir::AddressBook,
     limits::{CHECKPOINT_RESULTS, LONG_TURN, SUBSCRIBER_EVENTS},
-    mailbox::{request::Request, shared::Hall},
+    mailbox::{request::Request, shared::Shared},
     model::{
-        peers::Sight,
+        peers::PeerTable,
         query::{Answer, Query},
     },
 };
-pub(crate) use discovery::Finding;
+pub(crate) use discovery::Discovery;
 use link_reports::LinkReports;
 use log::Log;
 use waiters::Waiters;
@@ -65,19 +65,19 @@ use waiters::Waiters;
 /// One peer at work.
 #[derive(Debug)]
 pub(crate) struct Driver {
-    hall: Arc<Hall>,
+    shared: Arc<Shared>,
     peer: Peer,
     log: Log,
-    carrier: AnyTransport,
+    transport: AnyTransport,
     events: quorate_net::Events,
-    finding: Option<Finding>,
+    discovery: Option<Discovery>,
     /// Where peers can be dialed, as far as that is known.
     addresses: BTreeMap<PeerId, Vec<Address>>,
     /// Peers that the application has named, or a ticket.
     named: BTreeSet<PeerId>,
-    acquaintances: Acquaintances,
+    peer_exchange: PeerExchange,
     /// How the links to them stand, for people.
-    sight: Sight,
+    peer_table: PeerTable,
     hosts: BTreeMap<GroupId, Host>,
     /// The histories in the data directory that the peers of this machine are reminded of.
     reminded: BTreeMap<GroupId, GenesisId>,
@@ -87,14 +87,14 @@ pub(crate) struct Driver {
     kept: (mpsc::Sender<Kept>, mpsc::Receiver<Kept>),
     waiters: Waiters<Waiter>,
     /// Subscribers to the events of all groups.
-    feed: Feed<Event, ()>,
+    feed: Broadcast<Event, ()>,
     /// Work that is done, in order; inputs of the next round.
     done: VecDeque<Input>,
     /// How many requests were answered since the driver last waited.
     answered: usize,
     /// What woke the driver and was taken from its queue by it.
     first: Option<quorate_net::Event>,
-    sighted: Option<DiscoveryEvent>,
+    discovered: Option<DiscoveryEvent>,
     /// Ends when the driver may go on, if it is to do nothing now.
     pause: Option<oneshot::Receiver<()>>,
     /// Whether the peer has ended by itself: its endpoint has closed, or its incarnation is over.
@@ -139,12 +139,12 @@ enum Waiter {
 
 /// What a driver is made of.
 pub(crate) struct Parts {
-    pub(crate) hall: Arc<Hall>,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) peer: Peer,
     pub(crate) log: Log,
-    pub(crate) carrier: AnyTransport,
+    pub(crate) transport: AnyTransport,
     pub(crate) events: quorate_net::Events,
-    pub(crate) finding: Option<Finding>,
+    pub(crate) discovery: Option<Discovery>,
     /// Peers that the application has named.
     pub(crate) known: Vec<(PeerId, Vec<Address>)>,
     /// Where peers of other machines were when they last said so.
@@ -154,27 +154,27 @@ pub(crate) struct Parts {
 impl Driver {
     /// Puts a driver together; it does nothing before [`Self::run`].
     pub(crate) fn new(parts: Parts) -> Self {
-        let now = parts.hall.clock.now();
+        let now = parts.shared.clock.now();
         let named = parts.known.iter().map(|(peer, _)| *peer).collect();
         let mut addresses = parts.book.contacts().clone();
         for (peer, given) in parts.known {
             discovery::add_addresses(&mut addresses, peer, given);
         }
-        let mut sight = Sight::default();
+        let mut peer_table = PeerTable::default();
         for peer in addresses.keys() {
-            sight.found(*peer, Clock::date(now));
+            peer_table.found(*peer, Clock::date(now));
         }
         Self {
-            sight,
+            peer_table,
             now,
             done: addresses.keys().copied().map(Input::Found).collect(),
-            hall: parts.hall,
+            shared: parts.shared,
             peer: parts.peer,
             log: parts.log,
-            carrier: parts.carrier,
+            transport: parts.transport,
             events: parts.events,
-            finding: parts.finding,
-            acquaintances: Acquaintances::new(parts.book, &named),
+            discovery: parts.discovery,
+            peer_exchange: PeerExchange::new(parts.book, &named),
             named,
             addresses,
             hosts: BTreeMap::new(),
@@ -182,13 +182,13 @@ impl Driver {
             served_last: GroupId([0; 16]),
             kept: mpsc::channel(CHECKPOINT_RESULTS),
             waiters: Waiters::default(),
-            feed: Feed::new(Limit {
+            feed: Broadcast::new(Limit {
                 items: SUBSCRIBER_EVENTS,
                 bytes: usize::MAX,
             }),
             answered: 0,
             first: None,
-            sighted: None,
+            discovered: None,
             pause: None,
             over: false,
             link_reports: LinkReports::default(),
@@ -205,12 +205,12 @@ impl Driver {
     /// Dropping it is what a crash of the process would be to the other peers.
     pub(crate) async fn run(mut self) {
         let mut alarm = Alarm::new();
-        discovery::watch_endpoint(&self.carrier, &self.hall);
+        discovery::watch_endpoint(&self.transport, &self.shared);
         let stopped = loop {
             let began = Instant::now();
             if let Some(free) = self.log.take_free_space() {
                 // The turn executes the effects.
-                let now = self.hall.clock.now();
+                let now = self.shared.clock.now();
                 self.peer.set_free_space(now, free, &mut self.effects);
             }
             if let Some(done) = self.turn() {
@@ -218,7 +218,7 @@ impl Driver {
             }
             if self.over {
                 // That it is must be durable before anybody can know.
-                self.log.close(self.hall.clock.time()).await;
+                self.log.close(self.shared.clock.time()).await;
                 break None;
             }
             if let Some(until) = self.pause.take() {
@@ -244,14 +244,14 @@ impl Driver {
     /// Waits until there is something to do.
     async fn wait(&mut self, alarm: &mut Alarm) {
         let due = self.peer.deadline().into_iter().chain(self.log.deadline());
-        alarm.set(due.chain(self.link_reports.deadline()).min(), &self.hall);
-        let finding = self.finding.as_mut();
+        alarm.set(due.chain(self.link_reports.deadline()).min(), &self.shared);
+        let discovery = self.discovery.as_mut();
         tokio::select! {
-            () = poll_fn(|cx| self.hall.door.poll_ready(cx)) => {}
+            () = poll_fn(|cx| self.shared.mailbox.poll_ready(cx)) => {}
             event = self.events.recv() => self.first = event,
             () = self.log.ready() => {}
             Some(kept) = self.kept.1.recv() => take_kept(&mut self.hosts, &mut self.done, kept),
-            sighting = next_sighting(finding) => self.sighted = Some(sighting),
+            event = next_discovery_event(discovery) => self.discovered = Some(event),
             () = alarm.ring() => {}
         }
     }
@@ -262,34 +262,34 @@ impl Driver {
     /// turn would be taken for one request while the others, ready to run, wait behind it.
     async fn let_clients_speak(&mut self) {
         let answered = std::mem::take(&mut self.answered);
-        if self.hall.door.waiting().0 < answered {
+        if self.shared.mailbox.waiting().0 < answered {
             tokio::task::yield_now().await;
         }
     }
 
     /// Says goodbye to all: handles get their answers, peers a close with a reason.
     async fn stop(&mut self) {
-        self.hall.door.close();
+        self.shared.mailbox.close();
         let hosts = std::mem::take(&mut self.hosts).into_values();
-        let keepers: Vec<_> = hosts.filter_map(Host::close).collect();
+        let checkpoint_tasks: Vec<_> = hosts.filter_map(Host::close).collect();
         // Whoever waits for a reply learns from its dropped sender that there will be none.
         self.waiters = Waiters::default();
-        self.finding = None;
-        self.carrier.shutdown().await;
+        self.discovery = None;
+        self.transport.shutdown().await;
         self.kept.1.close();
-        for keeper in keepers {
+        for checkpoint_task in checkpoint_tasks {
             // One that failed has ended, too.
-            keeper.await.unwrap_or_default();
+            checkpoint_task.await.unwrap_or_default();
         }
-        std::mem::take(&mut self.acquaintances).close().await;
-        self.log.close(self.hall.clock.time()).await;
+        std::mem::take(&mut self.peer_exchange).close().await;
+        self.log.close(self.shared.clock.time()).await;
     }
 }
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        self.hall.finished.close();
-        self.hall.door.close();
+        self.shared.finished.close();
+        self.shared.mailbox.close();
         for host in std::mem::take(&mut self.hosts).into_values() {
             host.close();
         }
@@ -320,13 +320,13 @@ impl Alarm {
         }
     }
 
-    fn set(&mut self, at: Option<Time>, hall: &Hall) {
+    fn set(&mut self, at: Option<Time>, shared: &Shared) {
         let at = at.filter(|at| *at != Time::NEVER);
         if self.at == at {
             return;
         }
         self.at = at;
-        if let Some(instant) = at.and_then(|at| hall.clock.instant(at)) {
+        if let Some(instant) = at.and_then(|at| shared.clock.instant(at)) {
             self.sleep.as_mut().reset(instant);
         } else {
             self.at = None;

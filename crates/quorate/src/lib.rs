@@ -28,16 +28,16 @@
 //!
 //! A [`Network`] is one peer: a key, an endpoint, and a driver. On one machine peers meet in a
 //! directory of the user ([`NetworkBuilder::rendezvous`] names another). Beyond it a peer is let in
-//! by a [`Ticket`], or told of others by [`NetworkBuilder::add_peer`]. An application that has an iroh
-//! endpoint of its own mounts the network on it: [`NetworkBuilder::mount`].
+//! by a [`Ticket`], or told of others by [`NetworkBuilder::add_peer`]. An application that has an
+//! iroh endpoint of its own mounts the network on it: [`NetworkBuilder::mount`].
 //!
 //! # A group, and how it comes to be
 //!
-//! A [`Group`] is named by its key and its machine. Opened without a [`Bootstrap`], one peer founds it
-//! and the others join; [`Bootstrap::Expect`] has several found it together. A group grows by itself,
-//! from one voter to three to five, and replaces those that are gone for long. [`Group::when`] has
-//! its conditions as futures, [`Group::status`] says how it stands and why it may not decide, and
-//! [`Group::events`] what happens.
+//! A [`Group`] is named by its key and its machine. Opened without a [`Bootstrap`], one peer founds
+//! it and the others join; [`Bootstrap::Expect`] has several found it together. A group grows by
+//! itself, from one voter to three to five, and replaces those that are gone for long.
+//! [`Group::when`] has its conditions as futures, [`Group::status`] says how it stands and why it
+//! may not decide, and [`Group::events`] what happens.
 //!
 //! # Writing and reading
 //!

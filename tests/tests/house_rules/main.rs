@@ -10,6 +10,7 @@ mod commands;
 mod dependencies;
 mod examples;
 mod figures;
+mod layers;
 mod licences;
 mod links;
 mod places;

@@ -143,3 +143,16 @@ fn files_tell_their_story() {
         &violations,
     );
 }
+
+#[test]
+fn a_module_with_children_is_a_file_beside_its_folder() {
+    // Cargo would build `tests/common.rs` or `examples/common.rs` as a program of its own.
+    let shared = |path: &str| path.ends_with("/common/mod.rs");
+    let violations = files(|path| path.ends_with("/mod.rs") && !shared(path));
+    let violations: Vec<String> = violations.into_iter().map(|file| file.path).collect();
+    report(
+        "there is one module style",
+        "rename x/mod.rs to x.rs",
+        &violations,
+    );
+}

@@ -31,7 +31,7 @@ const OUTSIDE_WORLD: [&str; 19] = [
 /// Where one of these words may stand, and why.
 const ADMITTED: [(&str, &str, &str); 3] = [
     (
-        "crates/quorate-sim/src/panics.rs",
+        "crates/quorate-sim/src/util/panics.rs",
         "thread_local!",
         "whose panics are not printed, which no run can see",
     ),

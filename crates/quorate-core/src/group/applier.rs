@@ -13,7 +13,7 @@ use crate::{
     entry::{Body, Entry, Marker},
     event::GroupEvent,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     raft::Raft,
     state_op::StateOp,
     sync::one_batch,
@@ -74,10 +74,10 @@ impl Applier {
     /// Hands over the next batch; returns false if there is none, or the state is busy.
     ///
     /// A marker at the end of the batch is returned with its cursor.
-    pub(crate) fn hand_over(
+    pub(crate) fn start_transfer(
         &mut self,
         raft: &Raft,
-        out: &mut Out,
+        out: &mut Outbox,
     ) -> Option<Option<(Cursor, Marker)>> {
         if self.stuck
             || self.under_way >= AHEAD
@@ -147,7 +147,7 @@ impl Applier {
         entries.iter().position(cannot).unwrap_or(entries.len())
     }
 
-    fn note_upgrades(&mut self, entries: &Entries, out: &mut Out) {
+    fn note_upgrades(&mut self, entries: &Entries, out: &mut Outbox) {
         if entries.are_plain() {
             return;
         }
@@ -161,7 +161,7 @@ impl Applier {
         }
     }
 
-    fn get_stuck(&mut self, out: &mut Out) {
+    fn get_stuck(&mut self, out: &mut Outbox) {
         let (version, runs) = (self.version, self.versions);
         self.stuck = true;
         if version > runs.last() {
@@ -243,12 +243,12 @@ impl Applier {
 
 impl Group {
     /// Hands over what the state has room for.
-    pub(super) fn feed_state(&mut self, now: Now, out: &mut Out) {
+    pub(super) fn feed_state(&mut self, now: Now, out: &mut Outbox) {
         while let Some(raft) = &self.raft {
-            if self.syncing.is_installing() || self.awaits_checkpoint() || self.is_in_doubt() {
+            if self.state_sync.is_installing() || self.awaits_checkpoint() || self.is_diverged() {
                 break;
             }
-            let Some(marker) = self.applier.hand_over(raft, out) else {
+            let Some(marker) = self.applier.start_transfer(raft, out) else {
                 break;
             };
             if let Some((anchor, marker)) = marker {

@@ -9,12 +9,12 @@
 
 use std::time::Duration;
 
-use super::{Group, applier::Applier, state_sync::Syncing, view::SessionView};
+use super::{Group, applier::Applier, state_sync::StateSync, view::SessionView};
 use crate::{
     cursor::{Cursor, Index},
     event::GroupEvent,
     id::{Member, SessionId},
-    outbox::Out,
+    outbox::Outbox,
     raft::Raft,
     random::Purpose,
     state_op::{Restored, StateOp},
@@ -25,7 +25,7 @@ use crate::{
 
 /// A catch-up.
 #[derive(Clone, Hash, Debug)]
-pub(super) struct Catching {
+pub(super) struct CatchUp {
     pub(super) session: Session,
     /// How far the log matched the leader's when it began.
     matched: Index,
@@ -40,13 +40,13 @@ impl Group {
         now: Time,
         from: Member,
         message: Message,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
-        let Syncing {
-            session, wishes, ..
-        } = &mut self.syncing;
-        let Some(Catching {
-            session: catching, ..
+        let StateSync {
+            session, effects, ..
+        } = &mut self.state_sync;
+        let Some(CatchUp {
+            session: catch_up, ..
         }) = session
         else {
             out.mark("session.answer_without_session");
@@ -59,7 +59,7 @@ impl Group {
                 ..
             } => {
                 let wait = Duration::from_millis(u64::from(retry_after_ms));
-                catching.on_refused(now, from, session, wait, wishes);
+                catch_up.on_refused(now, from, session, wait, effects);
             }
             Message::Offer {
                 session,
@@ -73,7 +73,7 @@ impl Group {
                     bytes,
                     digest,
                 };
-                catching.on_offer(now, from, session, (anchor, terms), wishes);
+                catch_up.on_offer(now, from, session, (anchor, terms), effects);
             }
             Message::Authorized {
                 term,
@@ -82,21 +82,21 @@ impl Group {
                 good,
                 voters,
             } => {
-                catching.on_authorized(now, from, session, anchor, (term, good, &voters), wishes);
+                catch_up.on_authorized(now, from, session, anchor, (term, good, &voters), effects);
             }
             Message::FetchRefused {
                 session,
                 fetch,
                 reason,
             } => {
-                catching.on_fetch_refused(now, from, (session, fetch), reason, wishes);
+                catch_up.on_fetch_refused(now, from, (session, fetch), reason, effects);
             }
             _ => {}
         }
     }
 
     /// Takes a chunk for the session here.
-    pub(crate) fn on_chunk(&mut self, now: Now, from: Member, chunk: BulkChunk, out: &mut Out) {
+    pub(crate) fn on_chunk(&mut self, now: Now, from: Member, chunk: BulkChunk, out: &mut Outbox) {
         let BulkChunk {
             address,
             session,
@@ -107,19 +107,19 @@ impl Group {
         if self.is_poisoned() {
             return;
         }
-        let Syncing {
-            session: catching,
-            wishes,
+        let StateSync {
+            session: catch_up,
+            effects,
             ..
-        } = &mut self.syncing;
-        match catching
+        } = &mut self.state_sync;
+        match catch_up
             .as_mut()
             .filter(|_| self.genesis == Some(address.genesis))
         {
-            Some(Catching {
-                session: catching, ..
+            Some(CatchUp {
+                session: catch_up, ..
             }) => {
-                catching.on_chunk(now.time, from, (session, fetch, anchor), chunk, wishes);
+                catch_up.on_chunk(now.time, from, (session, fetch, anchor), chunk, effects);
             }
             None => out.mark("session.answer_without_session"),
         }
@@ -133,37 +133,37 @@ impl Group {
         now: Now,
         session: SessionId,
         restored: Option<Box<Restored>>,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
-        let Syncing {
-            session: catching,
-            wishes,
+        let StateSync {
+            session: catch_up,
+            effects,
             ..
-        } = &mut self.syncing;
+        } = &mut self.state_sync;
         let (mut terms, mut fellows) = (None, Vec::new());
-        if let Some(catching) = catching.as_mut().filter(|c| c.session.id() == session) {
-            (terms, fellows) = (catching.session.snapshot_meta(), catching.session.fellows());
-            catching
+        if let Some(catch_up) = catch_up.as_mut().filter(|c| c.session.id() == session) {
+            (terms, fellows) = (catch_up.session.snapshot_meta(), catch_up.session.fellows());
+            catch_up
                 .session
-                .on_installed(now.time, restored.as_deref(), wishes);
+                .on_installed(now.time, restored.as_deref(), effects);
         }
         let (Some(restored), Some(raft)) = (restored, &mut self.raft) else {
             return;
         };
-        raft.install(restored.anchor, restored.configuration.clone(), out);
+        raft.install_snapshot(restored.anchor, restored.configuration.clone(), out);
         self.state_is_kept(now, restored.anchor, out);
         if let Some(terms) = terms {
             self.on_restored_digest(restored.anchor, terms.digest, out);
         }
-        let Syncing {
-            provider, wishes, ..
-        } = &mut self.syncing;
-        provider.keep_for(now.time, restored.anchor, fellows, wishes);
+        let StateSync {
+            provider, effects, ..
+        } = &mut self.state_sync;
+        provider.keep_for(now.time, restored.anchor, fellows, effects);
         self.stand_at(now, *restored, out);
     }
 
     /// What follows when another state takes the place of the one here.
-    pub(super) fn stand_at(&mut self, now: Now, restored: Restored, out: &mut Out) {
+    pub(super) fn stand_at(&mut self, now: Now, restored: Restored, out: &mut Outbox) {
         let Some(raft) = &mut self.raft else { return };
         let Restored {
             anchor,
@@ -178,7 +178,7 @@ impl Group {
         if anchor.index < raft.log().base().index {
             // The log begins later: another state is needed, at a later anchor.
             out.mark("install.below_the_log");
-            self.syncing.session = None;
+            self.state_sync.session = None;
         }
         raft.passed_over(anchor, out);
         self.markers.retain(|index, _| *index > anchor.index);
@@ -186,18 +186,18 @@ impl Group {
     }
 
     /// Starts, moves on and ends the catch-up as the consensus asks for it.
-    pub(super) fn follow_sync(&mut self, now: Now, out: &mut Out) {
+    pub(super) fn follow_sync(&mut self, now: Now, out: &mut Outbox) {
         let awaits_checkpoint = self.awaits_checkpoint();
-        let (in_doubt, outvoted) = (self.is_in_doubt(), self.is_outvoted());
+        let (diverged, outvoted) = (self.is_diverged(), self.is_outvoted());
         let Some(raft) = &mut self.raft else { return };
-        raft.note_doubt(in_doubt);
+        raft.note_divergence(diverged);
         let leads = raft.is_leader();
-        match (self.syncing.was_leader, leads) {
-            (true, false) => self.syncing.requests.on_leadership_lost(),
-            (false, true) => self.syncing.requests.on_leadership(now.time),
+        match (self.state_sync.was_leader, leads) {
+            (true, false) => self.state_sync.requests.on_leadership_lost(),
+            (false, true) => self.state_sync.requests.on_leadership(now.time),
             _ => {}
         }
-        self.syncing.was_leader = leads;
+        self.state_sync.was_leader = leads;
         self.applier.look_ahead(raft);
         // The log cannot bring the state here on: it begins later, or with what cannot be run here,
         // or the state is the wrong one.
@@ -206,14 +206,14 @@ impl Group {
             || self.applier.is_passed_over();
         // Who waits for a checkpoint has no state either, and may wait for good: for one of a newer
         // program, say.
-        let lacks = begins_late || awaits_checkpoint || self.syncing.divergence.contradicted;
+        let lacks = begins_late || awaits_checkpoint || self.state_sync.divergence.contradicted;
         raft.note_lack(now.time, (lacks, begins_late && !awaits_checkpoint));
         if let Some(behind) = raft.take_behind() {
             self.on_behind(now, behind.first, out);
         } else if begins_late && !awaits_checkpoint && !leads {
             // What was restored may be of before the upgrade that this program needs.
-            let ended = |one: &Catching| one.session.phase() == Phase::Following;
-            if self.syncing.session.as_ref().is_none_or(ended) {
+            let ended = |one: &CatchUp| one.session.phase() == Phase::Following;
+            if self.state_sync.session.as_ref().is_none_or(ended) {
                 self.start_session(now);
             }
         }
@@ -222,21 +222,21 @@ impl Group {
     }
 
     /// The leader no longer has what is needed here.
-    fn on_behind(&mut self, now: Now, first: Index, out: &mut Out) {
-        match &mut self.syncing.session {
+    fn on_behind(&mut self, now: Now, first: Index, out: &mut Outbox) {
+        match &mut self.state_sync.session {
             None => self.start_session(now),
-            Some(Catching {
+            Some(CatchUp {
                 session, tail_gone, ..
             }) => match (session.phase(), session.anchor()) {
                 (Phase::Following, _) => {
-                    self.syncing.session = None;
+                    self.state_sync.session = None;
                     self.start_session(now);
                 }
                 (Phase::Fetching, Some(anchor)) if first > anchor.index.next() => {
                     if let Some(raft) = &mut self.raft {
                         raft.stop_staging();
                     }
-                    session.on_staging_lost(now.time, &mut self.syncing.wishes);
+                    session.on_staging_lost(now.time, &mut self.state_sync.effects);
                 }
                 (Phase::Installing, Some(anchor)) if *tail_gone || first > anchor.index.next() => {
                     // What follows is gone there, or more than can be staged here. Asking for it
@@ -274,10 +274,10 @@ impl Group {
             leader: raft.leader(),
             term: raft.ballot().term,
         };
-        let wishes = &mut self.syncing.wishes;
-        let mut session = Session::new(now.time, start, raft.profile(), wishes);
+        let effects = &mut self.state_sync.effects;
+        let mut session = Session::new(now.time, start, raft.profile(), effects);
         session.plant(self.planted);
-        self.syncing.session = Some(Catching {
+        self.state_sync.session = Some(CatchUp {
             session,
             matched: raft.matched(),
             tail_gone: false,
@@ -285,13 +285,13 @@ impl Group {
     }
 
     /// Tells the session who leads, and ends it when there is nothing to catch up with any more.
-    fn follow_session(&mut self, now: Now, out: &mut Out) {
+    fn follow_session(&mut self, now: Now, out: &mut Outbox) {
         let (
             Some(raft),
-            Some(Catching {
+            Some(CatchUp {
                 session, matched, ..
             }),
-        ) = (&self.raft, &mut self.syncing.session)
+        ) = (&self.raft, &mut self.state_sync.session)
         else {
             return;
         };
@@ -299,23 +299,24 @@ impl Group {
             now.time,
             raft.leader(),
             raft.ballot().term,
-            &mut self.syncing.wishes,
+            &mut self.state_sync.effects,
         );
-        let followed = is_followed(raft, &self.applier) && self.syncing.divergence.doubt.is_none();
+        let followed =
+            is_followed(raft, &self.applier) && self.state_sync.divergence.doubt.is_none();
         match session.phase() {
             Phase::Following if followed => {
                 let session = session.id();
                 let applied = self.applier.applied;
                 out.event(GroupEvent::CaughtUp { session, applied });
-                self.syncing.session = None;
+                self.state_sync.session = None;
             }
             Phase::Asking | Phase::Choosing | Phase::Fetching
                 if followed && raft.matched() > *matched =>
             {
                 out.mark("session.overtaken_by_replay");
-                if let Some(Catching { session, .. }) = self.syncing.session.take() {
+                if let Some(CatchUp { session, .. }) = self.state_sync.session.take() {
                     let (id, applied) = (session.id(), self.applier.applied);
-                    session.abandon(&mut self.syncing.wishes);
+                    session.abandon(&mut self.state_sync.effects);
                     out.event(GroupEvent::CaughtUp {
                         session: id,
                         applied,
@@ -330,15 +331,15 @@ impl Group {
     }
 
     /// Has the restored snapshot put in place, unless the state has passed its anchor meanwhile.
-    pub(super) fn install(&mut self, session: SessionId, out: &mut Out) {
+    pub(super) fn install(&mut self, session: SessionId, out: &mut Outbox) {
         let handed = self.applier.handed().index;
-        let Some(Catching {
-            session: catching, ..
-        }) = &self.syncing.session
+        let Some(CatchUp {
+            session: catch_up, ..
+        }) = &self.state_sync.session
         else {
             return;
         };
-        if catching
+        if catch_up
             .anchor()
             .is_some_and(|anchor| anchor.index > handed)
         {
@@ -346,8 +347,8 @@ impl Group {
             return;
         }
         out.mark("install.state_is_ahead");
-        if let Some(Catching { session, .. }) = self.syncing.session.take() {
-            session.abandon(&mut self.syncing.wishes);
+        if let Some(CatchUp { session, .. }) = self.state_sync.session.take() {
+            session.abandon(&mut self.state_sync.effects);
         }
         if let Some(raft) = &mut self.raft {
             raft.stop_staging();
@@ -356,7 +357,7 @@ impl Group {
 
     /// Returns what a catch-up here looks like.
     pub(super) fn session_view(&self) -> Option<SessionView> {
-        let Catching { session, .. } = self.syncing.session.as_ref()?;
+        let CatchUp { session, .. } = self.state_sync.session.as_ref()?;
         let progress = session.progress();
         Some(SessionView {
             session: session.id(),

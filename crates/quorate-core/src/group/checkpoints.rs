@@ -30,7 +30,7 @@ use crate::{
     cursor::{Cursor, Index},
     event::GroupEvent,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     profile::CheckpointPolicy,
     state_op::{Restored, StateOp},
     time::{Now, Time},
@@ -106,7 +106,7 @@ impl Checkpoints {
     }
 
     /// Answers everybody who waits.
-    pub(super) fn close(&mut self, out: &mut Out) {
+    pub(super) fn close(&mut self, out: &mut Outbox) {
         for asked in self.asked.drain(..) {
             out.reply(asked.request, Reply::Closed);
         }
@@ -132,7 +132,7 @@ impl Checkpoints {
     }
 
     /// Tells those who waited for what is now kept.
-    fn answer(&mut self, kept: bool, anchor: Cursor, out: &mut Out) {
+    fn answer(&mut self, kept: bool, anchor: Cursor, out: &mut Outbox) {
         self.asked.retain(|asked| {
             let answered = asked.applied <= anchor.index;
             if answered {
@@ -154,7 +154,12 @@ impl Group {
     }
 
     /// Takes the wish of a client that the state here be kept.
-    pub(super) fn ask_for_checkpoint(&mut self, request: RequestId, deadline: Time, out: &mut Out) {
+    pub(super) fn ask_for_checkpoint(
+        &mut self,
+        request: RequestId,
+        deadline: Time,
+        out: &mut Outbox,
+    ) {
         let applied = self.applier.applied.index.max(Index(1));
         let anchor = self.checkpoints.kept[1];
         let policy = self.profile.checkpoints;
@@ -178,13 +183,13 @@ impl Group {
     }
 
     /// Has the state kept as soon as it can be, so that the log need not go back so far.
-    pub(crate) fn want_checkpoint(&mut self, out: &mut Out) {
+    pub(crate) fn want_checkpoint(&mut self, out: &mut Outbox) {
         out.mark("checkpoint.wanted_for_a_long_log");
         self.checkpoints.wanted = Some(Index(0));
     }
 
     /// Has the state kept once it is where a checkpoint was cut that could not be taken.
-    pub(super) fn replace_checkpoint(&mut self, stepped_over: Index, out: &mut Out) {
+    pub(super) fn replace_checkpoint(&mut self, stepped_over: Index, out: &mut Outbox) {
         if stepped_over > Index(0) {
             out.mark("checkpoint.wanted_for_a_damaged_one");
             self.checkpoints.wanted = Some(stepped_over);
@@ -192,7 +197,7 @@ impl Group {
     }
 
     /// Has the state kept if that is due.
-    pub(super) fn keep_state(&mut self, now: Now, out: &mut Out) {
+    pub(super) fn keep_state(&mut self, now: Now, out: &mut Outbox) {
         let Some(policy) = self.profile.checkpoints else {
             return;
         };
@@ -230,8 +235,8 @@ impl Group {
             && writing.is_none()
             && retry_at.is_none()
             && (handed.index > kept[1].index || (handed == kept[1] && self.is_compacting()))
-            && !self.syncing.is_installing()
-            && !self.is_in_doubt()
+            && !self.state_sync.is_installing()
+            && !self.is_diverged()
             && !self.is_poisoned()
     }
 
@@ -250,7 +255,7 @@ impl Group {
     }
 
     /// Does what is due; whether a checkpoint is, is looked at when the group settles.
-    pub(super) fn tick_checkpoints(&mut self, now: Time, out: &mut Out) {
+    pub(super) fn tick_checkpoints(&mut self, now: Time, out: &mut Outbox) {
         let checkpoints = &mut self.checkpoints;
         checkpoints.retry_at = checkpoints.retry_at.filter(|at| *at > now);
         checkpoints.asked.retain(|asked| {
@@ -263,7 +268,13 @@ impl Group {
     }
 
     /// Takes the news that a checkpoint is kept, or that it was given up.
-    pub(super) fn on_checkpointed(&mut self, now: Now, anchor: Cursor, kept: bool, out: &mut Out) {
+    pub(super) fn on_checkpointed(
+        &mut self,
+        now: Now,
+        anchor: Cursor,
+        kept: bool,
+        out: &mut Outbox,
+    ) {
         let checkpoints = &mut self.checkpoints;
         if kept && anchor == checkpoints.kept[1] && checkpoints.writing != Some(anchor) {
             // The driver found no space for a new checkpoint and has duplicated the latest one.
@@ -271,7 +282,7 @@ impl Group {
             checkpoints.kept[0] = anchor;
             checkpoints.given_up = 0;
             checkpoints.compaction.target = checkpoints.compaction.target.max(anchor.index);
-            return self.prune(out);
+            return self.compact_log(out);
         }
         if checkpoints.writing != Some(anchor) {
             out.mark("checkpoint.passed_over");
@@ -284,7 +295,7 @@ impl Group {
             checkpoints.given_up = 0;
             out.event(GroupEvent::Checkpointed { anchor });
             if let Some(raft) = &mut self.raft {
-                raft.look_what_to_drop();
+                raft.force_compaction_check();
             }
         } else {
             out.mark("checkpoint.given_up");
@@ -293,11 +304,11 @@ impl Group {
             checkpoints.retry_at = Some(now.time.after(wait));
         }
         checkpoints.answer(kept, anchor, out);
-        self.prune(out);
+        self.compact_log(out);
     }
 
     /// Takes note that the state is one that is kept itself, where checkpoints are.
-    pub(super) fn state_is_kept(&mut self, now: Now, anchor: Cursor, out: &mut Out) {
+    pub(super) fn state_is_kept(&mut self, now: Now, anchor: Cursor, out: &mut Outbox) {
         if self.profile.checkpoints.is_some() {
             let checkpoints = &mut self.checkpoints;
             checkpoints.writing = None;
@@ -310,7 +321,7 @@ impl Group {
     }
 
     /// Takes the news that the state of the history stands, as a checkpoint held it or empty.
-    pub(super) fn on_begun(&mut self, now: Now, restored: Option<Box<Restored>>, out: &mut Out) {
+    pub(super) fn on_begun(&mut self, now: Now, restored: Option<Box<Restored>>, out: &mut Outbox) {
         self.begun = true;
         self.checkpoints.since.0 = now.time;
         let (Some(restored), Some(raft)) = (restored, &mut self.raft) else {
@@ -324,20 +335,20 @@ impl Group {
         out.mark("checkpoint.taken_up");
         // Markers up to there are nobody's any more.
         let commit = raft.commit();
-        self.syncing.started_at(commit);
+        self.state_sync.started_at(commit);
         self.state_is_kept(now, anchor, out);
         self.stand_at(now, *restored, out);
     }
 
     /// Drops what the log need not hold any more: all but a reserve of what the state has applied,
     /// and what checkpoints, live snapshots, sessions elsewhere and slow followers still need.
-    pub(crate) fn prune(&mut self, out: &mut Out) {
+    pub(crate) fn compact_log(&mut self, out: &mut Outbox) {
         if self.is_poisoned() || self.profile.needs_whole_log() {
             return;
         }
         let applied = self.applier.applied;
         let pins = !self.planted.has(Canary::TailPruned);
-        let oldest_anchor = self.syncing.oldest_anchor().filter(|_| pins);
+        let oldest_anchor = self.state_sync.oldest_anchor().filter(|_| pins);
         let most = if self.profile.keep_log {
             let trusted = self.planted.has(Canary::LatestCheckpointTrusted);
             self.checkpoints.kept[usize::from(trusted)].index
@@ -349,7 +360,7 @@ impl Group {
             return;
         };
         raft.limit_retention(retained, pinned, self.checkpoints.compaction.target);
-        raft.prune(applied, oldest_anchor, most, out);
+        raft.compact_log(applied, oldest_anchor, most, out);
         let base = raft.log().base().index;
         let first = self.markers.first_key_value();
         if first.is_some_and(|(first, _)| *first <= base) {

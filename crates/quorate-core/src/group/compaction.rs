@@ -23,7 +23,7 @@
 use std::time::Duration;
 
 use super::Group;
-use crate::{cursor::Index, outbox::Out, profile::CheckpointPolicy, raft::Raft, time::Time};
+use crate::{cursor::Index, outbox::Outbox, profile::CheckpointPolicy, raft::Raft, time::Time};
 
 /// The smallest budget. A checkpoint for fewer bytes of log would cost more space than it frees.
 const MIN_BUDGET: u64 = 64 << 10;
@@ -72,7 +72,7 @@ impl Group {
     }
 
     /// Starts or schedules a full compaction if the disk or the state calls for one.
-    pub(super) fn plan_compaction(&mut self, now: Time, out: &mut Out) {
+    pub(super) fn plan_compaction(&mut self, now: Time, out: &mut Outbox) {
         if self.free_space.is_none() {
             return;
         }
@@ -90,7 +90,7 @@ impl Group {
     }
 
     /// Starts the compaction that was scheduled after a shrink, unless the state has grown back.
-    pub(super) fn tick_compaction(&mut self, now: Time, out: &mut Out) {
+    pub(super) fn tick_compaction(&mut self, now: Time, out: &mut Outbox) {
         let due = self
             .checkpoints
             .compaction
@@ -103,7 +103,7 @@ impl Group {
 
     /// Turns a requested checkpoint into a full compaction if that would free space. A manual
     /// policy has no other way to start one.
-    pub(super) fn compact_on_request(&mut self, out: &mut Out) {
+    pub(super) fn compact_on_request(&mut self, out: &mut Outbox) {
         if self.is_low_on_space() || self.has_shrunk() {
             self.start_compaction(out);
         }
@@ -119,7 +119,7 @@ impl Group {
             self.checkpoints_automatically()
                 && hopeful
                 && self.begun
-                && !self.is_in_doubt()
+                && !self.is_diverged()
                 && !self.applier.is_stuck()
         } else {
             // A follower may need a new entry before it can commit, apply and compact the old
@@ -138,7 +138,7 @@ impl Group {
         policy.is_some_and(|policy| !policy.only_restored && policy != CheckpointPolicy::default())
     }
 
-    fn start_compaction(&mut self, out: &mut Out) {
+    fn start_compaction(&mut self, out: &mut Outbox) {
         let index = self.applier.handed().index;
         let base = self.raft.as_ref().map(|raft| raft.log().base().index);
         self.checkpoints.compaction.peak_bytes = self.applier.bytes;

@@ -6,7 +6,7 @@ use crate::{
     disk_op::{DiskWrite, HardState},
     entry::Genesis,
     id::{GenesisId, Member},
-    outbox::Out,
+    outbox::Outbox,
     raft::RaftStart,
     time::{Now, Time},
     wire::{Address, Message, Replication},
@@ -20,13 +20,15 @@ impl Group {
         from: Member,
         address: Address,
         message: Message,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if self.is_poisoned() {
             return;
         }
         match message {
-            Message::Standing(standing) => self.on_standing(now.time, from, standing, out),
+            Message::Standing(announcement) => {
+                self.on_announcement(now.time, from, announcement, out)
+            }
             Message::Met { genesis, used } => self.on_met(now.time, from, genesis, used),
             Message::Dissolved { genesis, into } => {
                 self.on_dissolved(now.time, from, (genesis, into), out);
@@ -65,7 +67,7 @@ impl Group {
     }
 
     /// Passes a message of this peer's own history to its owner.
-    fn dispatch(&mut self, now: Now, from: Member, message: Message, out: &mut Out) {
+    fn dispatch(&mut self, now: Now, from: Member, message: Message, out: &mut Outbox) {
         match message {
             Message::SnapshotRequest { .. }
             | Message::Authorize { .. }
@@ -91,7 +93,7 @@ impl Group {
         from: Member,
         address: Address,
         message: Replication,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         let leads = matches!(message, Replication::Append(_));
         if self.is_poisoned() {
@@ -113,8 +115,14 @@ impl Group {
     ///
     /// That it has refused the genesis does not matter then: a leader proves that a quorum of its
     /// members took part without this one, so that nobody gives it up on the refusal's account.
-    fn takes_part_in(&mut self, now: Time, genesis: GenesisId, leads: bool, out: &mut Out) -> bool {
-        let none = genesis == GenesisId([0; 16]) || self.meeting.is_dissolved(genesis);
+    fn takes_part_in(
+        &mut self,
+        now: Time,
+        genesis: GenesisId,
+        leads: bool,
+        out: &mut Outbox,
+    ) -> bool {
+        let none = genesis == GenesisId([0; 16]) || self.split_brain.is_dissolved(genesis);
         if self.genesis.is_some() || !leads || self.left || none {
             return self.genesis == Some(genesis);
         }

@@ -46,7 +46,7 @@ use crate::{
     event::GroupEvent,
     id::{Digest, Member, SessionId},
     limits,
-    outbox::Out,
+    outbox::Outbox,
     random::Purpose,
     sync::{DivergenceState, Tally},
     time::Time,
@@ -78,18 +78,18 @@ impl Group {
     /// Tells whether the state here is not the one that most voters have.
     pub(super) fn is_outvoted(&self) -> bool {
         matches!(
-            self.syncing.divergence.doubt,
+            self.state_sync.divergence.doubt,
             Some((DivergenceState::Outvoted, _))
         )
     }
 
     /// Tells whether the state here is to stay as it is, and nobody is to build on it.
-    pub(super) fn is_in_doubt(&self) -> bool {
-        self.syncing.divergence.doubt.is_some()
+    pub(super) fn is_diverged(&self) -> bool {
+        self.state_sync.divergence.doubt.is_some()
     }
 
     /// Takes the digest of a snapshot that was cut here.
-    pub(super) fn on_own_digest(&mut self, anchor: Cursor, digest: Digest, out: &mut Out) {
+    pub(super) fn on_own_digest(&mut self, anchor: Cursor, digest: Digest, out: &mut Outbox) {
         let tally = self.tally(anchor);
         if tally.is_some_and(|tally| tally.note_own(digest, false)) {
             self.state_digests(anchor, out);
@@ -97,12 +97,12 @@ impl Group {
     }
 
     /// Takes the digest of a state that has replaced the one here, and all doubt of that.
-    pub(super) fn on_restored_digest(&mut self, anchor: Cursor, digest: Digest, out: &mut Out) {
-        self.syncing
+    pub(super) fn on_restored_digest(&mut self, anchor: Cursor, digest: Digest, out: &mut Outbox) {
+        self.state_sync
             .divergence
             .tallies
             .retain(|at, _| *at >= anchor);
-        self.set_doubt(None, out);
+        self.set_divergence(None, out);
         if let Some(tally) = self.tally(anchor) {
             tally.note_own(digest, true);
             self.state_digests(anchor, out);
@@ -115,7 +115,7 @@ impl Group {
         from: Member,
         anchor: Cursor,
         (mut stated, asks): (Vec<(Member, Digest)>, bool),
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         let (me, raft) = (self.me, self.raft.as_ref());
         let then = raft.and_then(|raft| raft.configuration_at(anchor));
@@ -123,7 +123,7 @@ impl Group {
         stated.retain(|(member, _)| votes || *member == from);
         let Divergence {
             tallies, borne_out, ..
-        } = &self.syncing.divergence;
+        } = &self.state_sync.divergence;
         let moot = anchor < *borne_out;
         let differ = stated.windows(2).any(|two| two[0].1 != two[1].1);
         let withheld = tallies
@@ -153,9 +153,9 @@ impl Group {
     }
 
     /// Tells a peer with a new link where states differ, or could not be compared.
-    pub(super) fn tell_of_divergence(&self, member: Member, out: &mut Out) {
-        for (anchor, tally) in &self.syncing.divergence.tallies {
-            let moot = *anchor < self.syncing.divergence.borne_out;
+    pub(super) fn tell_of_divergence(&self, member: Member, out: &mut Outbox) {
+        for (anchor, tally) in &self.state_sync.divergence.tallies {
+            let moot = *anchor < self.state_sync.divergence.borne_out;
             if tally.is_open() && !(moot && tally.stops_bystander(member)) {
                 tell(member, *anchor, tally, true, out);
             }
@@ -164,20 +164,20 @@ impl Group {
 
     /// Looks what follows from the digests for the state here.
     #[inline]
-    pub(super) fn judge_digests(&mut self, now: Time, out: &mut Out) {
-        if self.syncing.divergence.suspect {
+    pub(super) fn judge_digests(&mut self, now: Time, out: &mut Outbox) {
+        if self.state_sync.divergence.suspect {
             self.judge_tallies(now, out);
         }
     }
 
-    fn judge_tallies(&mut self, now: Time, out: &mut Out) {
+    fn judge_tallies(&mut self, now: Time, out: &mut Outbox) {
         let Some(raft) = &self.raft else { return };
         let is_gone = |member: Member| {
             let succeeds = |other: &Member| other.peer == member.peer && *other != member;
             let mut all = self.peers.iter().chain([&self.me]);
             !raft.configuration().1.contains(member) || all.any(succeeds)
         };
-        let (divergence, mut gravest) = (&mut self.syncing.divergence, None);
+        let (divergence, mut gravest) = (&mut self.state_sync.divergence, None);
         divergence.suspect = false;
         for (&anchor, tally) in &mut divergence.tallies {
             for Member { peer, .. } in tally.name() {
@@ -199,17 +199,17 @@ impl Group {
         if self.is_outvoted() {
             return;
         }
-        self.set_doubt(gravest, out);
+        self.set_divergence(gravest, out);
         match gravest {
             Some((DivergenceState::Outvoted, _)) => {
-                self.syncing.forget_snapshots();
+                self.state_sync.forget_snapshots();
                 if let Some(raft) = &mut self.raft {
                     raft.lose_state(now, out);
                 }
             }
             Some((DivergenceState::Disputed, anchor)) => {
                 let next = now.after(self.profile.election_max);
-                let ask_at = self.syncing.divergence.ask_at.get_or_insert(next);
+                let ask_at = self.state_sync.divergence.ask_at.get_or_insert(next);
                 if *ask_at <= now {
                     *ask_at = next;
                     self.state_digests(anchor, out);
@@ -222,11 +222,11 @@ impl Group {
 
     fn ask_for_recount(&mut self) {
         let Some(raft) = &self.raft else { return };
-        let asked = &mut self.syncing.divergence.asked;
+        let asked = &mut self.state_sync.divergence.asked;
         *asked = (*asked + 1) % ASKS_PER_RECOUNT;
         let could_decide = raft.configuration().1.quorum(|it| self.peers.contains(&it));
         // An install ends the doubt anyway.
-        if *asked == 0 && could_decide && !self.syncing.is_restoring() {
+        if *asked == 0 && could_decide && !self.state_sync.is_restoring() {
             let requester = Requester {
                 member: self.me,
                 session: SessionId(self.random.draw(Purpose::Session)),
@@ -236,8 +236,8 @@ impl Group {
         }
     }
 
-    fn set_doubt(&mut self, doubt: Option<(DivergenceState, Cursor)>, out: &mut Out) {
-        let divergence = &mut self.syncing.divergence;
+    fn set_divergence(&mut self, doubt: Option<(DivergenceState, Cursor)>, out: &mut Outbox) {
+        let divergence = &mut self.state_sync.divergence;
         let tally = doubt.and_then(|(_, anchor)| divergence.tallies.get(&anchor));
         divergence.contradicted = tally.is_some_and(Tally::contradicts);
         if divergence.doubt != doubt {
@@ -250,8 +250,8 @@ impl Group {
     }
 
     /// Says what is known here of an anchor to those whom it concerns, and asks what they know.
-    fn state_digests(&self, anchor: Cursor, out: &mut Out) {
-        let Some(tally) = self.syncing.divergence.tallies.get(&anchor) else {
+    fn state_digests(&self, anchor: Cursor, out: &mut Outbox) {
+        let Some(tally) = self.state_sync.divergence.tallies.get(&anchor) else {
             return;
         };
         for peer in &self.peers {
@@ -269,7 +269,7 @@ impl Group {
             suspect,
             borne_out,
             ..
-        } = &mut self.syncing.divergence;
+        } = &mut self.state_sync.divergence;
         if !tallies.contains_key(&anchor) {
             let configuration = raft.configuration_at(anchor)?.clone();
             if tallies.len() >= limits::TALLIES {
@@ -286,7 +286,7 @@ impl Group {
     }
 }
 
-fn tell(to: Member, anchor: Cursor, tally: &Tally, asks: bool, out: &mut Out) {
+fn tell(to: Member, anchor: Cursor, tally: &Tally, asks: bool, out: &mut Outbox) {
     let stated = tally.stated_for(to);
     out.send(
         to,

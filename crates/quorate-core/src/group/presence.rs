@@ -10,7 +10,7 @@ use super::Group;
 use crate::{
     id::{Member, PeerId},
     limits,
-    outbox::Out,
+    outbox::Outbox,
     time::{Now, Time},
     wire::Message,
 };
@@ -19,16 +19,16 @@ impl Group {
     /// Takes note of a new route to a peer, or of one more group proven on it.
     ///
     /// One that is not `trusted` may learn here, and not vote.
-    pub(crate) fn on_peer(&mut self, now: Now, member: Member, trusted: bool, out: &mut Out) {
+    pub(crate) fn on_peer(&mut self, now: Now, member: Member, trusted: bool, out: &mut Outbox) {
         self.peers.retain(|other| other.peer != member.peer);
         self.peers.push(member);
         self.peers.sort_unstable();
         self.note_link(now.time, member.peer);
-        self.strangers.remove(&member.peer);
-        self.strangers.extend((!trusted).then_some(member.peer));
-        out.send(member, Message::Standing(self.standing()));
+        self.untrusted.remove(&member.peer);
+        self.untrusted.extend((!trusted).then_some(member.peer));
+        out.send(member, Message::Standing(self.announcement()));
         if let Some(raft) = &mut self.raft {
-            raft.is_among(&self.peers, &self.strangers);
+            raft.is_among(&self.peers, &self.untrusted);
             raft.on_link(now.time, member);
         }
         self.on_source_up(now, member, out);
@@ -62,17 +62,17 @@ impl Group {
     }
 
     /// Takes note that a peer has no route any more, and whether it said goodbye.
-    pub(crate) fn on_peer_gone(&mut self, now: Now, peer: PeerId, goodbye: bool, out: &mut Out) {
+    pub(crate) fn on_peer_gone(&mut self, now: Now, peer: PeerId, goodbye: bool, out: &mut Outbox) {
         let Some(place) = self.peers.iter().position(|other| other.peer == peer) else {
             return;
         };
         let member = self.peers.remove(place);
         self.note_link(now.time, peer);
-        self.strangers.remove(&peer);
+        self.untrusted.remove(&peer);
         self.set_round_trip(peer, Duration::ZERO);
         self.formation.on_gone(peer);
         if let Some(raft) = &mut self.raft {
-            raft.is_among(&self.peers, &self.strangers);
+            raft.is_among(&self.peers, &self.untrusted);
             if goodbye {
                 raft.on_goodbye(now.time, member, out);
             }

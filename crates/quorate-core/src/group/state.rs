@@ -27,7 +27,7 @@ use super::Group;
 use crate::{
     cursor::Cursor,
     event::GroupEvent,
-    outbox::Out,
+    outbox::Outbox,
     state_op::{StateDone, StateOp},
     time::Now,
 };
@@ -40,7 +40,7 @@ const MACHINE: &str = "the machine failed, and again before the state was beyond
 
 impl Group {
     /// Takes an answer of the state.
-    pub(crate) fn on_state(&mut self, now: Now, done: StateDone, out: &mut Out) {
+    pub(crate) fn on_state(&mut self, now: Now, done: StateDone, out: &mut Outbox) {
         match done {
             StateDone::Begun {
                 genesis,
@@ -61,13 +61,13 @@ impl Group {
                 bytes,
             } => {
                 self.applier.applied(last, items, bytes);
-                self.syncing.provider.on_applied(now.time, last);
+                self.state_sync.provider.on_applied(now.time, last);
                 if let Some(raft) = &mut self.raft {
                     raft.note_state(bytes);
                     raft.applied(last, outcomes, out);
                 }
                 self.on_fate(now, fate, out);
-                self.prune(out);
+                self.compact_log(out);
             }
             StateDone::Checkpointed { anchor, kept } => {
                 self.on_checkpointed(now, anchor, kept, out);
@@ -84,7 +84,7 @@ impl Group {
     }
 
     /// Stops taking part: what the durable log holds is in doubt.
-    pub(crate) fn on_disk_lost(&mut self, out: &mut Out) {
+    pub(crate) fn on_disk_lost(&mut self, out: &mut Outbox) {
         if let Some(raft) = &mut self.raft {
             raft.poison(LOG, out);
         }
@@ -97,7 +97,7 @@ impl Group {
     }
 
     /// Takes the news that the machine failed at the entry after `at`.
-    fn on_state_failed(&mut self, now: Now, at: Cursor, text: String, out: &mut Out) {
+    fn on_state_failed(&mut self, now: Now, at: Cursor, text: String, out: &mut Outbox) {
         let (Some(genesis), Some(raft)) = (self.genesis, &mut self.raft) else {
             return;
         };
@@ -111,7 +111,7 @@ impl Group {
         raft.lose_state(now.time, out);
         let commit = raft.commit();
         self.forget_history();
-        self.syncing.started_at(commit);
+        self.state_sync.started_at(commit);
         self.state_lost = Some(at);
         out.state.push(StateOp::Begin { genesis });
     }

@@ -3,13 +3,13 @@
 //! The parts (requests, provider, session) know nothing of each other; here what they want is
 //! turned into messages, operations and proposals, and what happens is told to them.
 
-use super::{Group, catch_up::Catching, divergence::Divergence};
+use super::{Group, catch_up::CatchUp, divergence::Divergence};
 use crate::{
     canary::Canary,
     cursor::{Cursor, Index},
     entry::{Body, Marker, Requester},
     id::{Digest, Member, SessionId},
-    outbox::{Chunk, Out},
+    outbox::{Chunk, Outbox},
     profile::GroupProfile,
     state_op::{StateDone, StateOp},
     sync::{
@@ -22,19 +22,19 @@ use crate::{
 
 /// The parts of state sync, and what ties them to the group.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct Syncing {
+pub(crate) struct StateSync {
     pub(super) requests: Requests,
     pub(super) provider: Provider,
-    pub(super) session: Option<Catching>,
+    pub(super) session: Option<CatchUp>,
     pub(super) divergence: Divergence,
     /// The commit index at which this peer started: older markers are nobody's any more.
     started_commit: Index,
     pub(super) was_leader: bool,
     /// Wishes of the parts, on their way to the group's.
-    pub(super) wishes: Vec<SyncOut>,
+    pub(super) effects: Vec<SyncOut>,
 }
 
-impl Syncing {
+impl StateSync {
     pub(crate) fn new(profile: &GroupProfile) -> Self {
         Self {
             requests: Requests::new(profile),
@@ -43,7 +43,7 @@ impl Syncing {
             divergence: Divergence::default(),
             started_commit: Index(0),
             was_leader: false,
-            wishes: Vec::new(),
+            effects: Vec::new(),
         }
     }
 
@@ -61,7 +61,7 @@ impl Syncing {
         let session = self
             .session
             .as_ref()
-            .and_then(|catching| catching.session.deadline());
+            .and_then(|catch_up| catch_up.session.deadline());
         let requests = leads.then(|| self.requests.deadline()).flatten();
         [
             session,
@@ -98,22 +98,22 @@ impl Syncing {
     /// Serves no more what was cut so far.
     pub(super) fn forget_snapshots(&mut self) {
         for anchor in self.provider.anchors().collect::<Vec<_>>() {
-            self.provider.forget(anchor, &mut self.wishes);
+            self.provider.forget(anchor, &mut self.effects);
         }
     }
 
     fn on_fetch(&mut self, now: Time, request: FetchRequest) {
-        let session = self.session.as_ref().map(|catching| &catching.session);
+        let session = self.session.as_ref().map(|catch_up| &catch_up.session);
         let session = session.filter(|it| it.phase() == Phase::Fetching);
         let restoring = session.and_then(|it| Some((it.anchor()?, it.snapshot_meta()?.items)));
         self.provider.note_restoring(restoring);
-        self.provider.on_fetch(now, request, &mut self.wishes);
+        self.provider.on_fetch(now, request, &mut self.effects);
     }
 
     fn phase(&self) -> Option<Phase> {
         self.session
             .as_ref()
-            .map(|catching| catching.session.phase())
+            .map(|catch_up| catch_up.session.phase())
     }
 }
 
@@ -124,7 +124,7 @@ impl Group {
         now: Now,
         from: Member,
         message: Message,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         match message {
             Message::SnapshotRequest {
@@ -152,9 +152,9 @@ impl Group {
                 digest,
                 ranks,
             } => {
-                if let Some(Catching { session, .. }) = &mut self.syncing.session {
-                    let wishes = &mut self.syncing.wishes;
-                    session.on_holds(now.time, from, (anchor, digest), &ranks, wishes);
+                if let Some(CatchUp { session, .. }) = &mut self.state_sync.session {
+                    let effects = &mut self.state_sync.effects;
+                    session.on_holds(now.time, from, (anchor, digest), &ranks, effects);
                 }
             }
             Message::Fetch {
@@ -174,7 +174,7 @@ impl Group {
                     max_items,
                     max_bytes,
                 };
-                self.syncing.on_fetch(now.time, request);
+                self.state_sync.on_fetch(now.time, request);
             }
             _ => return,
         }
@@ -184,16 +184,16 @@ impl Group {
     /// Takes a request for a marker, or passes it on to the leader.
     pub(super) fn on_snapshot_request(&mut self, from: Member, requester: Requester) {
         let Some(raft) = &self.raft else { return };
-        let Syncing {
-            requests, wishes, ..
-        } = &mut self.syncing;
+        let StateSync {
+            requests, effects, ..
+        } = &mut self.state_sync;
         let vouched = from == requester.member || raft.configuration().1.contains(from);
         if !vouched {
-            wishes.push(SyncOut::Mark("requests.nobody_vouches"));
+            effects.push(SyncOut::Mark("requests.nobody_vouches"));
         } else if raft.is_leader() {
-            requests.on_request(requester, wishes);
+            requests.on_request(requester, effects);
         } else {
-            pass_on(from, requester, raft.leader(), &self.profile, wishes);
+            pass_on(from, requester, raft.leader(), &self.profile, effects);
         }
     }
 
@@ -212,50 +212,50 @@ impl Group {
             raft.log().term_at(anchor.index),
             raft.commit(),
             leading,
-            &mut self.syncing.wishes,
+            &mut self.state_sync.effects,
         );
     }
 
     /// Returns the session with this name, if it is under way, and where its wishes go.
     fn session_of(&mut self, id: SessionId) -> Option<(&mut Session, &mut Vec<SyncOut>)> {
-        let Syncing {
-            session, wishes, ..
-        } = &mut self.syncing;
-        let catching = session.as_mut().filter(|c| c.session.id() == id)?;
-        Some((&mut catching.session, wishes))
+        let StateSync {
+            session, effects, ..
+        } = &mut self.state_sync;
+        let catch_up = session.as_mut().filter(|c| c.session.id() == id)?;
+        Some((&mut catch_up.session, effects))
     }
 
     /// Takes an answer of the state that concerns snapshots.
-    pub(super) fn on_sync_done(&mut self, now: Now, done: StateDone, out: &mut Out) {
+    pub(super) fn on_sync_done(&mut self, now: Now, done: StateDone, out: &mut Outbox) {
         let time = now.time;
-        let Syncing {
-            provider, wishes, ..
-        } = &mut self.syncing;
+        let StateSync {
+            provider, effects, ..
+        } = &mut self.state_sync;
         match done {
             StateDone::Cut {
                 anchor,
                 items,
                 bytes,
-            } => provider.on_cut(anchor, items, bytes, wishes),
-            StateDone::NotCut { anchor } => provider.forget(anchor, wishes),
+            } => provider.on_cut(anchor, items, bytes, effects),
+            StateDone::NotCut { anchor } => provider.forget(anchor, effects),
             StateDone::Hashed { anchor, digest } => self.on_hashed(time, anchor, digest, out),
-            StateDone::Read { fetch, chunk, .. } => provider.on_read(time, fetch, chunk, wishes),
+            StateDone::Read { fetch, chunk, .. } => provider.on_read(time, fetch, chunk, effects),
             StateDone::Weighed { anchor, pinned } => {
-                provider.on_weighed(time, anchor, pinned, wishes)
+                provider.on_weighed(time, anchor, pinned, effects)
             }
-            StateDone::Swept { more } => provider.on_swept(more, wishes),
+            StateDone::Swept { more } => provider.on_swept(more, effects),
             StateDone::Verified {
                 session,
                 fetch,
                 verdict,
             } => {
-                if let Some((session, wishes)) = self.session_of(session) {
-                    session.on_verified(time, fetch, verdict, wishes);
+                if let Some((session, effects)) = self.session_of(session) {
+                    session.on_verified(time, fetch, verdict, effects);
                 }
             }
             StateDone::Gathered { session, more, any } => {
-                if let Some((session, wishes)) = self.session_of(session) {
-                    session.on_gathered(time, more, any, wishes);
+                if let Some((session, effects)) = self.session_of(session) {
+                    session.on_gathered(time, more, any, effects);
                 }
             }
             StateDone::Installed { session, restored } => {
@@ -270,16 +270,16 @@ impl Group {
         self.carry_out(out);
     }
 
-    fn on_hashed(&mut self, time: Time, anchor: Cursor, digest: Option<Digest>, out: &mut Out) {
+    fn on_hashed(&mut self, time: Time, anchor: Cursor, digest: Option<Digest>, out: &mut Outbox) {
         let voters = self.leading_voters();
         let leading = voters.as_ref().map(|(term, voters)| Leading {
             term: *term,
             voters,
         });
-        let Syncing {
-            provider, wishes, ..
-        } = &mut self.syncing;
-        provider.on_hashed(time, anchor, digest, leading, wishes);
+        let StateSync {
+            provider, effects, ..
+        } = &mut self.state_sync;
+        provider.on_hashed(time, anchor, digest, leading, effects);
         if let Some(digest) = digest {
             self.on_own_digest(anchor, digest, out);
         }
@@ -291,53 +291,53 @@ impl Group {
     }
 
     /// Takes note of a peer that has a new route.
-    pub(super) fn on_source_up(&mut self, now: Now, member: Member, out: &mut Out) {
+    pub(super) fn on_source_up(&mut self, now: Now, member: Member, out: &mut Outbox) {
         let voters = self.leading_voters();
         let leading = voters.as_ref().map(|(term, voters)| Leading {
             term: *term,
             voters,
         });
-        let Syncing {
+        let StateSync {
             session,
             provider,
-            wishes,
+            effects,
             ..
-        } = &mut self.syncing;
-        provider.on_peer_up(member, leading, wishes);
-        if let Some(catching) = session {
-            catching.session.on_peer_up(now.time, member, wishes);
+        } = &mut self.state_sync;
+        provider.on_peer_up(member, leading, effects);
+        if let Some(catch_up) = session {
+            catch_up.session.on_peer_up(now.time, member, effects);
         }
         self.carry_out(out);
     }
 
     /// Takes note of a peer that has no route any more.
-    pub(super) fn on_source_gone(&mut self, now: Now, member: Member, out: &mut Out) {
-        let Syncing {
+    pub(super) fn on_source_gone(&mut self, now: Now, member: Member, out: &mut Outbox) {
+        let StateSync {
             session,
             provider,
-            wishes,
+            effects,
             ..
-        } = &mut self.syncing;
+        } = &mut self.state_sync;
         provider.on_peer_down(member.peer);
-        if let Some(catching) = session {
-            catching.session.on_peer_down(now.time, member, wishes);
+        if let Some(catch_up) = session {
+            catch_up.session.on_peer_down(now.time, member, effects);
         }
         self.carry_out(out);
     }
 
     /// Does what is due in state sync.
-    pub(super) fn tick_sync(&mut self, now: Now, out: &mut Out) {
+    pub(super) fn tick_sync(&mut self, now: Now, out: &mut Outbox) {
         let voters = self.leading_voters();
-        let offers = !self.syncing.is_installing() && !self.is_in_doubt();
+        let offers = !self.state_sync.is_installing() && !self.is_diverged();
         let handed = offers.then(|| self.applier.handed());
-        let Syncing {
+        let StateSync {
             requests,
             provider,
             session,
-            wishes,
+            effects,
             ..
-        } = &mut self.syncing;
-        provider.tick(now.time, wishes);
+        } = &mut self.state_sync;
+        provider.tick(now.time, effects);
         if let Some(raft) = &self.raft {
             requests.set_commit_timeout(raft.profile().election_max);
         }
@@ -346,30 +346,36 @@ impl Group {
                 term: *term,
                 voters,
             };
-            requests.tick(now, handed, leading, provider, wishes);
+            requests.tick(now, handed, leading, provider, effects);
         }
-        if let Some(catching) = session {
-            catching.session.tick(now.time, wishes);
+        if let Some(catch_up) = session {
+            catch_up.session.tick(now.time, effects);
         }
         self.carry_out(out);
     }
 
     /// Cuts a snapshot at a marker that was just handed to the state.
-    pub(super) fn on_marker(&mut self, now: Now, anchor: Cursor, marker: &Marker, out: &mut Out) {
+    pub(super) fn on_marker(
+        &mut self,
+        now: Now,
+        anchor: Cursor,
+        marker: &Marker,
+        out: &mut Outbox,
+    ) {
         let mut appended_at = self.markers.get(&anchor.index).copied().unwrap_or(now.time);
         if self.planted.has(Canary::TtlByWallClock) {
             let millis = now.wall.0.abs_diff(marker.requested_at.0);
             appended_at = Time(now.time.0.saturating_sub(millis.saturating_mul(1_000_000)));
         }
         let me = self.me;
-        let Syncing {
+        let StateSync {
             requests,
             provider,
-            wishes,
+            effects,
             started_commit,
             was_leader,
             ..
-        } = &mut self.syncing;
+        } = &mut self.state_sync;
         requests.on_applied(marker);
         let started_commit = *started_commit;
         let applied = MarkerApplied {
@@ -379,23 +385,23 @@ impl Group {
             started_commit,
             appended_at,
         };
-        let has_room = provider.on_marker_applied(now.time, &applied, wishes);
+        let has_room = provider.on_marker_applied(now.time, &applied, effects);
         if !has_room && *was_leader {
-            requests.refuse(marker, wishes);
+            requests.refuse(marker, effects);
         }
         self.carry_out(out);
     }
 
     /// Turns what the parts want into what the group wants; mostly that is nothing.
     #[inline]
-    pub(super) fn carry_out(&mut self, out: &mut Out) {
-        if !self.syncing.wishes.is_empty() {
-            self.carry_out_wishes(out);
+    pub(super) fn carry_out(&mut self, out: &mut Outbox) {
+        if !self.state_sync.effects.is_empty() {
+            self.carry_out_effects(out);
         }
     }
 
-    fn carry_out_wishes(&mut self, out: &mut Out) {
-        for wish in std::mem::take(&mut self.syncing.wishes) {
+    fn carry_out_effects(&mut self, out: &mut Outbox) {
+        for wish in std::mem::take(&mut self.state_sync.effects) {
             match wish {
                 SyncOut::State(StateOp::Install { session }) => self.install(session, out),
                 SyncOut::State(op) => out.state.push(op),
@@ -435,19 +441,19 @@ impl Group {
                 }
             }
         }
-        if !self.syncing.wishes.is_empty() {
+        if !self.state_sync.effects.is_empty() {
             self.carry_out(out);
         }
     }
 
-    fn propose_marker(&mut self, marker: Marker, out: &mut Out) {
+    fn propose_marker(&mut self, marker: Marker, out: &mut Outbox) {
         let body = Body::Marker(Box::new(marker.clone()));
         let proposed = self.raft.as_mut().and_then(|raft| raft.propose(body, out));
         if proposed.is_none() {
-            let Syncing {
-                requests, wishes, ..
-            } = &mut self.syncing;
-            requests.on_unproposable(&marker, wishes);
+            let StateSync {
+                requests, effects, ..
+            } = &mut self.state_sync;
+            requests.on_unproposable(&marker, effects);
         }
     }
 }

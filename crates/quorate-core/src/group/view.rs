@@ -77,7 +77,7 @@ impl<'a> GroupView<'a> {
     ///
     /// A peer that has just started hears a leader before it hears what it lacks.
     pub fn is_log_caught_up(&self) -> bool {
-        let level = |raft: &Raft| raft.matched() >= raft.commit() && raft.has_what_is_owed();
+        let level = |raft: &Raft| raft.matched() >= raft.commit() && raft.reached_catch_up_target();
         self.raft().is_some_and(level)
     }
 
@@ -106,7 +106,7 @@ impl<'a> GroupView<'a> {
 
     /// Returns, on a leader, to whom it is handing over.
     pub fn leader_transfer(&self) -> Option<Member> {
-        self.raft().and_then(Raft::handover_to)
+        self.raft().and_then(Raft::transferee)
     }
 
     /// Tells whether a client waits until this peer has left the group.
@@ -137,17 +137,17 @@ impl<'a> GroupView<'a> {
 
     /// Returns where live snapshots were cut, in order.
     pub fn snapshots(&self) -> impl ExactSizeIterator<Item = Cursor> + 'a {
-        self.group.syncing.anchors()
+        self.group.state_sync.anchors()
     }
 
     /// Returns how many bytes they keep in memory that the state does not, as last weighed.
     pub fn pinned_bytes(&self) -> u64 {
-        self.group.syncing.provider.pinned_bytes()
+        self.group.state_sync.provider.pinned_bytes()
     }
 
     /// Returns what speaks against the state here, and at which anchor: nothing is applied to it.
     pub fn divergence(&self) -> Option<(DivergenceState, Cursor)> {
-        self.group.syncing.divergence.doubt
+        self.group.state_sync.divergence.doubt
     }
 
     /// Returns where the two latest checkpoints were cut, the older one first; zero where there is
@@ -164,24 +164,24 @@ impl<'a> GroupView<'a> {
     /// Returns other histories of the group that this one is in conflict with: both have user
     /// commands.
     pub fn conflicts(&self) -> &'a BTreeSet<GenesisId> {
-        self.group.meeting.conflicts()
+        self.group.split_brain.conflicts()
     }
 
     /// Returns the history that this peer waits for since its own was given up for that one.
     pub fn awaits(&self) -> Option<GenesisId> {
-        let went_to = self.group.meeting.went_to();
+        let went_to = self.group.split_brain.went_to();
         went_to.filter(|_| self.genesis.is_none())
     }
 
     /// Returns histories that are no more, and what each dissolved into.
     pub fn tombstones(&self) -> &'a BTreeMap<GenesisId, GenesisId> {
-        self.group.meeting.tombstones()
+        self.group.split_brain.tombstones()
     }
 
     /// Returns where the log once ended, if damage has taken that part: until it ends there again,
     /// this peer votes as if it did, and does not campaign.
     pub fn floor(&self) -> Option<Cursor> {
-        self.raft().and_then(Raft::floor)
+        self.raft().and_then(Raft::vote_floor)
     }
 
     /// Tells whether there is no space for what is to be written.
@@ -299,7 +299,7 @@ impl Group {
                     member,
                     linked: self.peers.contains(&member),
                     since: link.copied(),
-                    heard: raft.heard(member),
+                    heard: raft.last_contact(member),
                     followed: raft.followed(member),
                 }
             })

@@ -13,7 +13,7 @@ use crate::{
     group::Group,
     id::GroupId,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     time::Now,
     wire::entry_size,
 };
@@ -54,7 +54,7 @@ fn log_bytes(closed: &RecoveredGroup) -> u64 {
     bytes.sum()
 }
 
-fn copy(closed: &RecoveredGroup, out: &mut Out) {
+fn copy(closed: &RecoveredGroup, out: &mut Outbox) {
     let Some(genesis) = closed.genesis.filter(|_| closed.founding.is_none()) else {
         return;
     };
@@ -81,7 +81,7 @@ impl Peer {
         for id in self.groups.keys().copied().collect::<Vec<_>>() {
             self.with_group(now, id, effects, |group, out| {
                 group.free_space = Some(bytes);
-                group.prune(out);
+                group.compact_log(out);
             });
         }
     }

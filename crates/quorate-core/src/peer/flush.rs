@@ -1,8 +1,8 @@
 //! Turns what groups ask for into effects.
 //!
-//! A call into a group leaves its wishes in [`crate::outbox::Out`]; they become effects at once, in a
-//! fixed order of kinds. Small messages wait on their link for the end of the turn instead, so that
-//! those of all groups share frames.
+//! A call into a group leaves its wishes in [`crate::outbox::Outbox`]; they become effects at once,
+//! in a fixed order of kinds. Small messages wait on their link for the end of the turn instead, so
+//! that those of all groups share frames.
 
 use crate::{
     disk_op::DiskOp,

@@ -41,10 +41,10 @@ const POLITENESS: Duration = Duration::from_millis(60);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LAST_PAUSE: Duration = Duration::from_secs(2);
 /// The last pause where each link has ended without a proof: the two have no group in common.
-const STRANGERS_PAUSE: Duration = Duration::from_secs(60);
+const UNAUTHENTICATED_BACKOFF: Duration = Duration::from_secs(60);
 
 /// How long a stranger may take to prove a group's key.
-const STRANGER_PATIENCE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a superseded link is still read: a round trip of a slow way, for what was sent on it
 /// and for the other side to know the link that survives.
@@ -102,7 +102,7 @@ impl Link {
         if let Some(since) = self.superseded {
             return Some((since.after(DRAINING), CloseCode::Duplicate));
         }
-        let ends = self.up_at.after(STRANGER_PATIENCE);
+        let ends = self.up_at.after(HANDSHAKE_TIMEOUT);
         self.is_idle().then_some((ends, CloseCode::Stranger))
     }
 
@@ -402,8 +402,12 @@ impl Links {
             self.routes.remove(&link.peer);
         }
         if link.superseded.is_none() && !self.linked().contains(&link.peer) {
-            let strange = link.proven.is_empty() && now.since(link.up_at) >= STRANGER_PATIENCE;
-            let most = if strange { STRANGERS_PAUSE } else { LAST_PAUSE };
+            let strange = link.proven.is_empty() && now.since(link.up_at) >= HANDSHAKE_TIMEOUT;
+            let most = if strange {
+                UNAUTHENTICATED_BACKOFF
+            } else {
+                LAST_PAUSE
+            };
             self.dial_later(link.peer, now, most, random);
         }
         self.plan();
@@ -588,9 +592,9 @@ impl Links {
     }
 
     fn reaches(&self, link: &Link, member: Member, group: GroupId) -> bool {
-        let right_life = link.incarnation == Some(member.incarnation)
+        let same_incarnation = link.incarnation == Some(member.incarnation)
             || self.identity.planted.has(Canary::KeyIsIdentity);
-        right_life && link.proven.contains(&group)
+        same_incarnation && link.proven.contains(&group)
     }
 
     /// Returns the link that carries messages to `peer`.

@@ -11,12 +11,12 @@ use crate::{id::GroupId, time::Time};
 ///
 /// Invariant: the first one comes before all others, and there are no others without it.
 #[derive(Clone, Hash, Debug, Default)]
-pub(super) struct Due {
+pub(super) struct TimerQueue {
     first: Option<(Time, GroupId)>,
     others: BTreeSet<(Time, GroupId)>,
 }
 
-impl Due {
+impl TimerQueue {
     /// Returns when the first group is due.
     pub(super) fn next(&self) -> Time {
         self.first.map_or(Time::NEVER, |(at, _)| at)
@@ -69,7 +69,7 @@ mod tests {
         fn the_first_is_always_the_first(
             moves in prop::collection::vec((0_u8..4, 0_u64..6), 0..60),
         ) {
-            let (mut due, mut plain) = (Due::default(), BTreeSet::new());
+            let (mut due, mut plain) = (TimerQueue::default(), BTreeSet::new());
             let mut times = [Time::NEVER; 4];
             for (group, at) in moves {
                 let (id, at) = (GroupId([group; 16]), Time(at.wrapping_sub(1)));

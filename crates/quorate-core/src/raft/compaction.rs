@@ -10,7 +10,7 @@ use crate::{
     disk_op::{DiskWrite, LogBase},
     entry::Genesis,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     wire::entry_size,
 };
 
@@ -34,7 +34,7 @@ impl Retention {
 }
 
 impl Raft {
-    /// Sets the limits for the next [`Raft::prune`]; see [`Retention`].
+    /// Sets the limits for the next [`Raft::compact_log`]; see [`Retention`].
     pub(crate) fn limit_retention(
         &mut self,
         retained_bytes: u64,
@@ -49,12 +49,12 @@ impl Raft {
     }
 
     /// Drops the entries up to `applied`, and not beyond `most`, that nothing needs any more.
-    pub(crate) fn prune(
+    pub(crate) fn compact_log(
         &mut self,
         applied: Cursor,
         oldest_anchor: Option<Index>,
         most: Index,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         let base = self.log.base().index;
         if most <= base {
@@ -70,14 +70,14 @@ impl Raft {
         let reserve_bytes = self.profile.reserve_bytes.min(retention.retained_bytes);
         let slack = reserve_bytes / 4;
         let over_bytes =
-            self.log.bytes() > reserve_bytes.saturating_add(slack).max(self.prune_above);
+            self.log.bytes() > reserve_bytes.saturating_add(slack).max(self.compact_above);
         let forced = retention.drop_upto > base;
         if !over_entries && !over_bytes && !forced {
             return;
         }
         // Looking for the place costs a walk over the log: what cannot go now is not looked at
         // again before the log has grown by as much as would be worth dropping.
-        self.prune_above = self.log.bytes().saturating_add(slack);
+        self.compact_above = self.log.bytes().saturating_add(slack);
         let mut keep_after =
             Index(applied.index.0.saturating_sub(reserve)).max(retention.drop_upto);
         if over_bytes {
@@ -111,14 +111,14 @@ impl Raft {
             genesis: self.genesis,
             keep: true,
         });
-        self.log.prune(base);
-        self.configurations.prune(keep_after);
-        self.prune_above = 0;
+        self.log.compact_log(base);
+        self.configurations.compact_log(keep_after);
+        self.compact_above = 0;
     }
 
     /// Writes the log once more, so that what was written of it before may go; false if it has
     /// grown too long for that. A genesis and nothing else is a record of its own.
-    pub(crate) fn copy_forward(&self, out: &mut Out) -> bool {
+    pub(crate) fn copy_forward(&self, out: &mut Outbox) -> bool {
         if self.log.last().index <= Genesis::CURSOR.index {
             return true;
         }
@@ -137,8 +137,8 @@ impl Raft {
     }
 
     /// Has the next look at what may go be a thorough one: more may than the last time.
-    pub(crate) fn look_what_to_drop(&mut self) {
-        self.prune_above = 0;
+    pub(crate) fn force_compaction_check(&mut self) {
+        self.compact_above = 0;
     }
 
     /// Returns the index after which at most `bytes` of the log lie, at most `most`.
@@ -161,9 +161,9 @@ impl Raft {
             return None;
         };
         leader
-            .conversations
+            .followers
             .values()
-            .filter_map(|conversation| conversation.needs())
+            .filter_map(|progress| progress.needs())
             .map(Index::previous)
             .min()
     }

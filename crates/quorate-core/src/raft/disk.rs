@@ -27,7 +27,7 @@ use crate::{
     canary::Canary,
     cursor::{Cursor, Index},
     disk_op::{DiskId, DiskWrite},
-    outbox::Out,
+    outbox::Outbox,
     time::Time,
 };
 
@@ -39,7 +39,7 @@ const STAYS: u32 = 64;
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Disk {
     /// Where the log once ended, if it does not any more.
-    floor: Option<Cursor>,
+    vote_floor: Option<Cursor>,
     /// Whether there is no space for what was to be written.
     full: bool,
     /// Bytes of entries that the free space allows on their way to the disk.
@@ -57,9 +57,9 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    pub(super) fn new(floor: Option<Cursor>) -> Self {
+    pub(super) fn new(vote_floor: Option<Cursor>) -> Self {
         Self {
-            floor,
+            vote_floor,
             full: false,
             append_limit: u64::MAX,
             retention: Retention::UNLIMITED,
@@ -72,7 +72,7 @@ impl Disk {
 
     /// Tells whether the disk speaks against asking for votes.
     pub(super) fn lets_campaign(&self) -> bool {
-        self.floor.is_none() && !self.full
+        self.vote_floor.is_none() && !self.full
     }
 
     /// Tells whether there is no space.
@@ -83,8 +83,8 @@ impl Disk {
 
 impl Raft {
     /// Returns where the log once ended, if damage has taken that part.
-    pub(crate) fn floor(&self) -> Option<Cursor> {
-        self.disk.floor
+    pub(crate) fn vote_floor(&self) -> Option<Cursor> {
+        self.disk.vote_floor
     }
 
     /// Tells whether there is no space for what is to be written here.
@@ -105,11 +105,11 @@ impl Raft {
     }
 
     /// Tells whether a candidate whose log ends at `last` is not behind this peer.
-    pub(super) fn is_level(&self, last: Cursor, out: &mut Out) -> bool {
-        if let Some(floor) = self.disk.floor
+    pub(super) fn is_up_to_date(&self, last: Cursor, out: &mut Outbox) -> bool {
+        if let Some(vote_floor) = self.disk.vote_floor
             && !self.planted.has(Canary::LimitedVoteIgnored)
         {
-            if last < floor {
+            if last < vote_floor {
                 out.mark("disk.limited_vote_refused");
                 return false;
             }
@@ -119,20 +119,22 @@ impl Raft {
     }
 
     /// Ends the limit on votes once the durable log ends where it once did.
-    pub(super) fn lift_floor(&mut self, out: &mut Out) {
-        let Some(floor) = self.disk.floor else { return };
+    pub(super) fn clear_vote_floor(&mut self, out: &mut Outbox) {
+        let Some(vote_floor) = self.disk.vote_floor else {
+            return;
+        };
         let upto = self.log.durable().index().min(self.log.last().index);
         let Some(term) = self.log.term_at(upto) else {
             return;
         };
-        if Cursor::new(term, upto) >= floor {
+        if Cursor::new(term, upto) >= vote_floor {
             out.mark("disk.damage_refilled");
-            self.disk.floor = None;
+            self.disk.vote_floor = None;
         }
     }
 
     /// Takes note of whether there is space for what is to be written.
-    pub(crate) fn on_space(&mut self, now: Time, enough: bool, out: &mut Out) {
+    pub(crate) fn on_space(&mut self, now: Time, enough: bool, out: &mut Outbox) {
         if self.poisoned.is_some() || self.disk.full != enough {
             return;
         }
@@ -163,9 +165,9 @@ impl Raft {
     }
 
     /// On a leader: hands over if its own disk is slow, or gives up.
-    pub(super) fn judge_disk(&mut self, now: Time, out: &mut Out) {
+    pub(super) fn judge_disk(&mut self, now: Time, out: &mut Outbox) {
         let took = self.hangs_for(now).max(self.lags_for(now));
-        if took < self.profile.election_max || self.is_handing_over() {
+        if took < self.profile.election_max || self.is_transferring() {
             return;
         }
         if !self.is_established_leader() {
@@ -175,9 +177,9 @@ impl Raft {
                 self.become_follower(now, cause, None, out);
             }
         } else if now >= self.disk.stays_until {
-            self.step_aside(now, out);
+            self.transfer_before_leave(now, out);
             // Nobody may be fit just now; then it is tried again with the next tick.
-            if self.is_handing_over() {
+            if self.is_transferring() {
                 out.mark("disk.slow_leader_hands_over");
                 self.disk.stays_until = now.after(self.profile.election_max * STAYS);
             }
@@ -219,16 +221,16 @@ impl Raft {
     /// younger than this start, so it counts nothing any more that this peer acknowledged before.
     /// And a leader that has committed an entry of its own term knows of everything that ever was
     /// committed: what this peer helped to commit is at or below that index, and is here again.
-    pub(super) fn lift_doubt(&mut self, commit: Index, out: &mut Out) {
+    pub(super) fn clear_divergence(&mut self, commit: Index, out: &mut Outbox) {
         let doubtful = self
             .disk
-            .floor
-            .is_some_and(|floor| floor.index == Index(u64::MAX));
+            .vote_floor
+            .is_some_and(|vote_floor| vote_floor.index == Index(u64::MAX));
         let here = self.matched.min(self.log.durable().index());
         let own = self.log.term_at(commit) == Some(self.ballot.term);
         if doubtful && self.run != 0 && own && here >= commit {
             out.mark("disk.doubt_lifted");
-            self.disk.floor = None;
+            self.disk.vote_floor = None;
             // Nothing waits for it: after a crash before that is durable, this is found out anew.
             out.write(DiskWrite::Whole);
         }

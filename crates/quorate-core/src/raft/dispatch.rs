@@ -9,15 +9,21 @@ use crate::{
     cursor::Term,
     id::Member,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     time::Time,
     wire::{Message, Replication},
 };
 
 impl Raft {
     /// Takes a control message from `from`.
-    pub(crate) fn on_message(&mut self, now: Time, from: Member, message: Message, out: &mut Out) {
-        if self.poisoned.is_some() || !self.believes(from, message_term(&message), out) {
+    pub(crate) fn on_message(
+        &mut self,
+        now: Time,
+        from: Member,
+        message: Message,
+        out: &mut Outbox,
+    ) {
+        if self.poisoned.is_some() || !self.is_plausible_term(from, message_term(&message), out) {
             return;
         }
         match message {
@@ -29,7 +35,7 @@ impl Raft {
             } => {
                 self.on_pre_voted(now, from, asked, term, granted, out);
             }
-            Message::Vote { term, last } => self.on_vote(now, from, term, last, out),
+            Message::Vote { term, last } => self.on_request_vote(now, from, term, last, out),
             Message::Voted { term, granted } => self.on_voted(now, from, term, granted, out),
             Message::Heartbeat {
                 term,
@@ -74,19 +80,25 @@ impl Raft {
                 self.on_stage_from(now, from, term, run, anchor, out);
             }
             Message::Staged { term, run, upto } => self.on_staged(now, from, term, run, upto, out),
-            Message::Refer(referral) => self.on_refer(now, from, *referral, out),
+            Message::Refer(delegated) => self.on_refer(now, from, *delegated, out),
             Message::FetchEntries { previous, last } => {
                 self.on_fetch_entries(now, from, (previous, last), out);
             }
             Message::TimeoutNow { term } => self.on_timeout_now(now, from, term, out),
             Message::ReadIndex { id } => self.on_read_index(from, id, out),
             Message::ReadAt { id, index } => self.on_read_at(id, index),
-            other => self.on_seat_message(now, from, other, out),
+            other => self.on_membership_message(now, from, other, out),
         }
     }
 
     /// Takes a message about who has which seat, and who leads.
-    fn on_seat_message(&mut self, now: Time, from: Member, message: Message, out: &mut Out) {
+    fn on_membership_message(
+        &mut self,
+        now: Time,
+        from: Member,
+        message: Message,
+        out: &mut Outbox,
+    ) {
         match message {
             Message::Join { member } => self.on_join(from, member, out),
             Message::Leave { member, wish } => self.on_leave(now, from, (member, wish), out),
@@ -111,7 +123,7 @@ impl Raft {
         now: Time,
         from: Member,
         message: Replication,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         let term = match &message {
             Replication::Append(append) => append.term,
@@ -119,11 +131,11 @@ impl Raft {
                 Term(0)
             }
         };
-        if self.poisoned.is_some() || !self.believes(from, term, out) {
+        if self.poisoned.is_some() || !self.is_plausible_term(from, term, out) {
             return;
         }
         match message {
-            Replication::Append(append) => self.on_append(now, from, append, out),
+            Replication::Append(append) => self.on_append_entries(now, from, append, out),
             Replication::Replayed(replayed) => self.on_replayed(from, replayed, out),
             Replication::Forward(forward) => self.on_forward(from, forward, out),
             Replication::Outcomes(outcomes) => self.on_outcomes(from, outcomes, out),
@@ -134,7 +146,7 @@ impl Raft {
     ///
     /// Terms grow by elections. One that is out of reach of elections would leave no term to
     /// campaign in; whoever names it costs itself its link, not the group its elections.
-    fn believes(&mut self, from: Member, term: Term, out: &mut Out) -> bool {
+    fn is_plausible_term(&mut self, from: Member, term: Term, out: &mut Outbox) -> bool {
         let believed = term.0.saturating_sub(self.ballot.term.0) <= limits::TERM_JUMP;
         if !believed {
             out.mark("raft.unbelievable_term");
@@ -159,7 +171,7 @@ fn message_term(message: &Message) -> Term {
         | Message::StageFrom { term, .. }
         | Message::Staged { term, .. }
         | Message::TimeoutNow { term } => *term,
-        Message::Refer(referral) => referral.term,
+        Message::Refer(delegated) => delegated.term,
         _ => Term(0),
     }
 }

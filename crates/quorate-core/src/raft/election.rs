@@ -32,7 +32,7 @@ use crate::{
     disk_op::{DiskId, HardState},
     event::GroupEvent,
     id::Member,
-    outbox::Out,
+    outbox::Outbox,
     random::Purpose,
     time::Time,
     wire::Message,
@@ -60,9 +60,9 @@ pub(crate) struct VoteDue {
 }
 
 /// A ballot that a finished disk operation made durable; nothing else makes one.
-struct DurableBallot(HardState);
+struct DurableHardState(HardState);
 
-impl DurableBallot {
+impl DurableHardState {
     /// Builds the answer that grants the vote the ballot holds.
     fn grant(&self) -> Message {
         Message::Voted {
@@ -74,7 +74,7 @@ impl DurableBallot {
 
 impl Raft {
     /// Campaigns when the time for it has come, and asks again while a campaign is under way.
-    pub(super) fn tick_campaign(&mut self, now: Time, out: &mut Out) {
+    pub(super) fn tick_campaign(&mut self, now: Time, out: &mut Outbox) {
         if !self.may_campaign() {
             if matches!(
                 self.role,
@@ -91,7 +91,7 @@ impl Raft {
             return;
         }
         if now >= self.election_at {
-            if self.ballots.is_empty() {
+            if self.pending_hard_states.is_empty() {
                 self.pre_campaign(now, out);
             } else {
                 out.mark("raft.election_waits_for_a_ballot");
@@ -107,7 +107,7 @@ impl Raft {
     }
 
     /// Asks whether a campaign would be won, without disturbing anybody's term.
-    fn pre_campaign(&mut self, now: Time, out: &mut Out) {
+    fn pre_campaign(&mut self, now: Time, out: &mut Outbox) {
         if self.planted.has(Canary::Openraft1220) {
             self.change_role(Cause::ElectionTimeout, out);
             return self.campaign(now, Cause::PreVotes, out);
@@ -126,13 +126,13 @@ impl Raft {
     }
 
     /// Campaigns in the next term; the vote for oneself counts once it is durable.
-    fn campaign(&mut self, now: Time, cause: Cause, out: &mut Out) {
+    fn campaign(&mut self, now: Time, cause: Cause, out: &mut Outbox) {
         let term = self.ballot.term.next();
         self.ballot = HardState {
             term,
             voted_for: Some(self.me),
         };
-        self.write_ballot(out);
+        self.write_hard_state(out);
         self.note_campaign(now);
         self.reset_election(now);
         self.set_leader(None, out);
@@ -140,7 +140,7 @@ impl Raft {
     }
 
     /// Campaigns at once: the leader hands over.
-    pub(super) fn on_timeout_now(&mut self, now: Time, from: Member, term: Term, out: &mut Out) {
+    pub(super) fn on_timeout_now(&mut self, now: Time, from: Member, term: Term, out: &mut Outbox) {
         if term == self.ballot.term && self.leader == Some(from) && self.may_campaign() {
             out.mark("raft.told_to_campaign");
             self.campaign(now, Cause::ToldTo, out);
@@ -148,7 +148,7 @@ impl Raft {
     }
 
     /// Asks those voters that have not answered.
-    fn ask(&mut self, now: Time, out: &mut Out) {
+    fn ask(&mut self, now: Time, out: &mut Outbox) {
         let last = self.log.last();
         let voters = self.configurations.latest().1.all_voters();
         let again = now.after(self.profile.heartbeat * 2);
@@ -178,19 +178,19 @@ impl Raft {
         from: Member,
         term: Term,
         last: Cursor,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
-        let hears_leader = self.is_leader()
+        let leader_active = self.is_leader()
             || (self.leader.is_some_and(|leader| leader != from)
                 && now.since(self.last_leader_contact()) < self.profile.election_min);
-        let whole = self.is_level(last, out) || self.planted.has(Canary::VoteByTermAlone);
+        let whole = self.is_up_to_date(last, out) || self.planted.has(Canary::VoteByTermAlone);
         // A vote would wait behind what the disk has no space for, and the candidate for the vote:
         // it would raise its term again and again.
         let writes = !self.disk.is_full();
-        let granted = term > self.ballot.term && whole && !hears_leader && writes;
+        let granted = term > self.ballot.term && whole && !leader_active && writes;
         if !writes {
             out.mark("disk.no_space_no_pre_vote");
-        } else if hears_leader {
+        } else if leader_active {
             out.mark("raft.pre_vote_refused_under_a_leader");
         } else if !whole {
             out.mark("raft.pre_vote_refused_to_a_shorter_log");
@@ -207,7 +207,7 @@ impl Raft {
     }
 
     /// Takes note that a candidate which cannot win without this peer's vote does not get it.
-    fn be_counted(&mut self, now: Time, out: &mut Out) {
+    fn be_counted(&mut self, now: Time, out: &mut Outbox) {
         if !self.configurations.votes() && !self.counted {
             out.mark("raft.counted_as_a_voter");
             self.counted = !self.planted.has(Canary::RemovedIsSilent);
@@ -223,7 +223,7 @@ impl Raft {
         asked: Term,
         term: Term,
         granted: bool,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if term > self.ballot.term {
             out.mark("raft.term_learned_from_a_refusal");
@@ -247,13 +247,13 @@ impl Raft {
     }
 
     /// Votes, if this term's vote is free and the candidate's log is not behind (section 5.4.1).
-    pub(super) fn on_vote(
+    pub(super) fn on_request_vote(
         &mut self,
         now: Time,
         from: Member,
         term: Term,
         last: Cursor,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         let unread = (self.is_leader() && self.planted.has(Canary::Openraft1220))
             || self.planted.has(Canary::VoteByTermAlone);
@@ -265,7 +265,7 @@ impl Raft {
         let granted = term == self.ballot.term
             && free
             && matches!(self.role, RoleState::Follower | RoleState::PreCandidate(_))
-            && (unread || self.is_level(last, out));
+            && (unread || self.is_up_to_date(last, out));
         if !granted {
             if term == self.ballot.term && !free {
                 out.mark("raft.vote_was_given_away");
@@ -288,15 +288,15 @@ impl Raft {
         let write = if self.ballot.voted_for != Some(from) {
             self.reset_election(now);
             self.ballot.voted_for = Some(from);
-            self.write_ballot(out)
+            self.write_hard_state(out)
         } else {
             // The vote was given before; its ballot may still be on its way.
             out.mark("raft.vote_asked_for_again");
-            self.ballots
+            self.pending_hard_states
                 .keys()
                 .next_back()
                 .copied()
-                .unwrap_or(self.durable_ballot.0)
+                .unwrap_or(self.durable_hard_state.0)
         };
         self.votes_due.push(VoteDue {
             write,
@@ -306,21 +306,21 @@ impl Raft {
     }
 
     /// Sends the votes whose ballots are durable.
-    pub(super) fn flush_votes(&mut self, out: &mut Out) {
+    pub(super) fn flush_votes(&mut self, out: &mut Outbox) {
         if self.votes_due.is_empty() {
             return;
         }
-        let (durable_id, durable) = self.durable_ballot;
+        let (durable_id, durable) = self.durable_hard_state;
         let ballot = self.ballot;
         self.votes_due.retain(|due| {
             if self.planted.has(Canary::VoteBeforeSync) {
-                out.send(due.to, DurableBallot(ballot).grant());
+                out.send(due.to, DurableHardState(ballot).grant());
                 return false;
             }
             if due.write > durable_id {
                 return true;
             }
-            let token = DurableBallot(durable);
+            let token = DurableHardState(durable);
             if durable == ballot && due.term == durable.term && durable.voted_for == Some(due.to) {
                 out.send(due.to, token.grant());
             }
@@ -329,21 +329,21 @@ impl Raft {
     }
 
     /// Takes note of a durable ballot; a candidate now counts its own vote and asks for others'.
-    pub(super) fn ballot_is_durable(
+    pub(super) fn on_hard_state_durable(
         &mut self,
         now: Time,
         id: DiskId,
         ballot: HardState,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
-        if id < self.durable_ballot.0 {
+        if id < self.durable_hard_state.0 {
             return;
         }
-        self.durable_ballot = (id, ballot);
+        self.durable_hard_state = (id, ballot);
         // Who was voted for gets its time, from when it can have the vote. A term alone is no
         // reason: a candidate that cannot win would keep the one that can from ever asking.
         let voted = ballot.voted_for.is_some();
-        if voted && self.ballots.is_empty() && !self.is_leader() {
+        if voted && self.pending_hard_states.is_empty() && !self.is_leader() {
             self.put_off_election(now);
         }
         let me = self.me;
@@ -369,7 +369,7 @@ impl Raft {
         from: Member,
         term: Term,
         granted: bool,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if term > self.ballot.term {
             self.become_follower(now, (Cause::HigherTerm, term), None, out);
@@ -435,7 +435,7 @@ impl Raft {
     }
 
     /// Starts to lead: an entry of the new term first, whose commit commits all before it.
-    fn lead(&mut self, now: Time, out: &mut Out) {
+    fn lead(&mut self, now: Time, out: &mut Outbox) {
         let term = self.ballot.term;
         self.election_at = Time::NEVER;
         if self.configurations.latest().1.is_joint() {
@@ -443,7 +443,7 @@ impl Raft {
         }
         self.change_role(Cause::Votes, out);
         self.count_uncommitted();
-        self.aside_since = None;
+        self.transfer_since = None;
         self.staging = None;
         self.leader = Some(self.me);
         self.reads.ask_again();
@@ -452,7 +452,7 @@ impl Raft {
             leader: self.leader,
         });
         self.append_noop(out);
-        self.refresh_conversations(now);
+        self.refresh_followers(now);
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     disk_op::{DiskId, DiskWrite},
     entries::{Entries, LogEntries},
     entry::{Body, Entry},
-    outbox::Out,
+    outbox::Outbox,
     wire::entry_size,
 };
 
@@ -174,7 +174,7 @@ impl Log {
     }
 
     /// Appends entries and writes them to the durable log.
-    pub(crate) fn append(&mut self, entries: Entries, out: &mut Out) {
+    pub(crate) fn append(&mut self, entries: Entries, out: &mut Outbox) {
         if entries.is_empty() {
             return;
         }
@@ -205,7 +205,7 @@ impl Log {
     }
 
     /// Drops the entries up to `base`, which the log holds.
-    pub(crate) fn prune(&mut self, base: Cursor) {
+    pub(crate) fn compact_log(&mut self, base: Cursor) {
         let gone = usize::try_from(base.index.since(self.base.index)).unwrap_or(usize::MAX);
         if gone > 0 {
             self.bytes -= self.entries.drop_first(gone) as u64;

@@ -10,18 +10,18 @@ use crate::{
     configuration::Configuration,
     cursor::Index,
     id::Member,
-    outbox::Out,
+    outbox::Outbox,
     time::Time,
 };
 
 /// Match indexes kept in an order of their own, as a planted bug does.
 #[derive(Clone, Hash, Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct PlantedProgress {
     values: Vec<(Member, Index)>,
     reached: Index,
 }
 
-impl Progress {
+impl PlantedProgress {
     /// Takes a new match index; returns what a quorum has reached.
     ///
     /// Values above what is reached are meant to be in descending order, so that a prefix of them
@@ -129,17 +129,21 @@ impl Raft {
 
     /// Returns the voters that were heard within an election timeout, this peer among them.
     pub(super) fn visible(&self, now: Time) -> Vec<Member> {
-        let heard = |voter: Member| {
+        let last_contact = |voter: Member| {
             voter == self.me
                 || self
-                    .heard(voter)
-                    .is_some_and(|heard| now.since(heard) < self.profile.election_max)
+                    .last_contact(voter)
+                    .is_some_and(|last_contact| now.since(last_contact) < self.profile.election_max)
         };
         let voters = self.configurations.latest().1.all_voters();
-        voters.into_iter().filter(|voter| heard(*voter)).collect()
+        voters
+            .into_iter()
+            .filter(|voter| last_contact(*voter))
+            .collect()
     }
 
-    /// Returns what a leader that keeps its match indexes in order commits; see [`Progress`].
+    /// Returns what a leader that keeps its match indexes in order commits; see
+    /// [`PlantedProgress`].
     pub(super) fn commit_in_order(&mut self) -> Option<Index> {
         if !self.planted.has(Canary::Openraft1802) {
             return None;
@@ -154,16 +158,20 @@ impl Raft {
         }
         let voters = &configuration.voters;
         let mut reached = self.commit;
-        leader.progress.reached = leader.progress.reached.max(self.commit);
+        leader.planted_progress.reached = leader.planted_progress.reached.max(self.commit);
         for voter in voters {
-            let value = match leader.conversations.get(voter) {
-                Some(conversation) => conversation.matched,
+            let value = match leader.followers.get(voter) {
+                Some(progress) => progress.matched,
                 None if *voter == self.me => own,
                 None => continue,
             };
-            let known = leader.progress.values.iter().find(|(one, _)| one == voter);
+            let known = leader
+                .planted_progress
+                .values
+                .iter()
+                .find(|(one, _)| one == voter);
             if known.is_none_or(|(_, known)| *known != value) {
-                reached = leader.progress.update(voters, *voter, value);
+                reached = leader.planted_progress.update(voters, *voter, value);
             }
         }
         Some(reached)
@@ -184,18 +192,18 @@ impl Raft {
         if let RoleState::Leader(leader) = &mut self.role
             && self.planted.has(Canary::Etcd20418)
         {
-            for conversation in leader.conversations.values_mut() {
-                conversation.read = 0;
+            for progress in leader.followers.values_mut() {
+                progress.read = 0;
             }
         }
     }
 
     /// Makes a term durable that was heard of; with the bug, takes it for durable at once.
-    pub(super) fn write_term(&mut self, out: &mut Out) {
+    pub(super) fn write_term(&mut self, out: &mut Outbox) {
         if self.planted.has(Canary::TermNotWritten) {
-            self.durable_ballot.1 = self.ballot;
+            self.durable_hard_state.1 = self.ballot;
         } else {
-            self.write_ballot(out);
+            self.write_hard_state(out);
         }
     }
 

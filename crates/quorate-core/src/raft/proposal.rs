@@ -43,7 +43,7 @@ use crate::{
     entry::{Body, ClientSequence, Entry, SessionCommand},
     id::Member,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     state_op::{Applied, Recalled, StateOp},
     time::Time,
     wire::{Forward, ForwardOutcome, Outcomes, Proposal},
@@ -56,7 +56,7 @@ impl Raft {
         request: RequestId,
         proposal: Proposal,
         deadline: Time,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if self.poisoned.is_some() {
             out.reply(request, Reply::Closed);
@@ -90,7 +90,7 @@ impl Raft {
     }
 
     /// On the leader: appends what waits.
-    pub(super) fn order(&mut self, out: &mut Out) {
+    pub(super) fn append_proposals(&mut self, out: &mut Outbox) {
         if !self.proposals.has_queued() {
             return;
         }
@@ -121,7 +121,7 @@ impl Raft {
     }
 
     /// On the leader: takes proposals that a follower passes on.
-    pub(super) fn on_forward(&mut self, from: Member, mut forward: Forward, out: &mut Out) {
+    pub(super) fn on_forward(&mut self, from: Member, mut forward: Forward, out: &mut Outbox) {
         self.proposals.skip_taken(from, &mut forward);
         let refusal = if !self.is_leader() || forward.term != self.ballot.term {
             Some(ForwardOutcome::NotLeader)
@@ -157,7 +157,7 @@ impl Raft {
     /// Who says that it does not lead this term any more will not lead it again. What it has not
     /// taken waits here for the next leader: sent back at once it would be refused at once, as
     /// often as the network carries it.
-    pub(super) fn on_outcomes(&mut self, from: Member, outcomes: Outcomes, out: &mut Out) {
+    pub(super) fn on_outcomes(&mut self, from: Member, outcomes: Outcomes, out: &mut Outbox) {
         let refuses = |(_, outcome): &(u64, ForwardOutcome)| *outcome == ForwardOutcome::NotLeader;
         let leads_no_more = self.leader == Some(from)
             && outcomes.term >= self.ballot.term
@@ -175,17 +175,17 @@ impl Raft {
     }
 
     /// Takes note of what the state has applied.
-    pub(crate) fn applied(&mut self, last: Cursor, applied: Vec<Applied>, out: &mut Out) {
+    pub(crate) fn applied(&mut self, last: Cursor, applied: Vec<Applied>, out: &mut Outbox) {
         self.proposals.applied(last, applied, &self.log, out);
         self.answer_reads(last, out);
     }
 
     /// Takes note of a snapshot that replaced the state, and asks its client table what became of
     /// the commands in doubt here.
-    pub(crate) fn passed_over(&mut self, anchor: Cursor, out: &mut Out) {
+    pub(crate) fn passed_over(&mut self, anchor: Cursor, out: &mut Outbox) {
         self.proposals.passed_over(anchor.index, out);
         self.answer_reads(anchor, out);
-        let names = self.proposals.in_doubt();
+        let names = self.proposals.diverged();
         if !names.is_empty() {
             out.mark("raft.asks_client_table");
             out.state.push(StateOp::Recall { names });
@@ -193,7 +193,7 @@ impl Raft {
     }
 
     /// Takes what the client table knows of commands in doubt.
-    pub(crate) fn recalled(&mut self, recalled: &[(ClientSequence, Recalled)], out: &mut Out) {
+    pub(crate) fn recalled(&mut self, recalled: &[(ClientSequence, Recalled)], out: &mut Outbox) {
         self.proposals.recalled(recalled, out);
     }
 
@@ -203,8 +203,8 @@ impl Raft {
     }
 
     /// Appends a body of the leader's own; returns where it stands, or nothing without the lead.
-    pub(crate) fn propose(&mut self, body: Body, out: &mut Out) -> Option<Cursor> {
-        if !self.is_established_leader() || self.is_handing_over() {
+    pub(crate) fn propose(&mut self, body: Body, out: &mut Outbox) -> Option<Cursor> {
+        if !self.is_established_leader() || self.is_transferring() {
             return None;
         }
         let term = self.ballot.term;

@@ -15,7 +15,7 @@ use crate::{
     cursor::{Cursor, Index},
     id::Member,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     time::Time,
     wire::Message,
 };
@@ -130,7 +130,7 @@ impl Reads {
 
     /// Asks the leader on behalf of the reads that wait, one question for all of them; a question
     /// without an answer is put again, as the same.
-    pub(super) fn ask(&mut self, now: Time, leader: Member, patience: Duration, out: &mut Out) {
+    pub(super) fn ask(&mut self, now: Time, leader: Member, patience: Duration, out: &mut Outbox) {
         if self.asked.is_empty() && self.unasked.is_empty() {
             return;
         }
@@ -166,7 +166,7 @@ impl Reads {
     }
 
     /// Answers reads for which the state is fresh enough now.
-    pub(super) fn applied(&mut self, applied: Cursor, out: &mut Out) {
+    pub(super) fn applied(&mut self, applied: Cursor, out: &mut Outbox) {
         while let Some(entry) = self.until.first_entry() {
             if *entry.key() > applied.index {
                 break;
@@ -179,19 +179,19 @@ impl Reads {
     }
 
     /// Answers those whose deadline has passed.
-    pub(super) fn expire(&mut self, now: Time, out: &mut Out) {
+    pub(super) fn expire(&mut self, now: Time, out: &mut Outbox) {
         self.end(|read| read.deadline <= now, &Reply::Unavailable, out);
     }
 
     /// Answers all clients here; what other peers ask goes on.
-    pub(super) fn refuse(&mut self, reply: &Reply, out: &mut Out) {
+    pub(super) fn refuse(&mut self, reply: &Reply, out: &mut Outbox) {
         if !self.is_empty() {
             self.end(|_| true, reply, out);
         }
     }
 
     /// Answers the clients here whose reads are over.
-    fn end(&mut self, over: impl Fn(&Local) -> bool, reply: &Reply, out: &mut Out) {
+    fn end(&mut self, over: impl Fn(&Local) -> bool, reply: &Reply, out: &mut Outbox) {
         let mut ended = Vec::new();
         let mut keep = |read: &Local| {
             let stays = !over(read);
@@ -223,7 +223,7 @@ impl Reads {
     }
 
     /// Gives the reads of clients here to the next leader; tells others that this one is none.
-    pub(super) fn lose_leadership(&mut self, out: &mut Out) {
+    pub(super) fn lose_leadership(&mut self, out: &mut Outbox) {
         let round = self
             .round
             .take()
@@ -240,7 +240,7 @@ impl Reads {
     }
 
     /// Answers everybody for the last time.
-    pub(super) fn close(&mut self, reply: &Reply, out: &mut Out) {
+    pub(super) fn close(&mut self, reply: &Reply, out: &mut Outbox) {
         self.ask_again();
         self.lose_leadership(out);
         let until = std::mem::take(&mut self.until).into_values().flatten();
@@ -259,7 +259,7 @@ impl Raft {
         freshness: Freshness,
         deadline: Time,
         applied: Option<Cursor>,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if self.poisoned.is_some() {
             out.reply(request, Reply::Closed);
@@ -291,7 +291,7 @@ impl Raft {
     }
 
     /// On the leader: takes a question of another peer.
-    pub(super) fn on_read_index(&mut self, from: Member, id: u64, out: &mut Out) {
+    pub(super) fn on_read_index(&mut self, from: Member, id: u64, out: &mut Outbox) {
         if self.is_leader() && !self.is_established_leader() {
             out.mark("read.waits_for_own_term");
         }
@@ -316,14 +316,14 @@ impl Raft {
     }
 
     /// Answers reads whose index the state has reached.
-    pub(crate) fn answer_reads(&mut self, applied: Cursor, out: &mut Out) {
+    pub(crate) fn answer_reads(&mut self, applied: Cursor, out: &mut Outbox) {
         if !self.reads.until.is_empty() && self.serves_clients() {
             self.reads.applied(applied, out);
         }
     }
 
     /// On the leader: ends the round if a quorum has confirmed its sequence.
-    pub(super) fn confirm_reads(&mut self, out: &mut Out) {
+    pub(super) fn confirm_reads(&mut self, out: &mut Outbox) {
         let Some(round) = &self.reads.round else {
             return;
         };
@@ -334,9 +334,9 @@ impl Raft {
             voter == self.me
                 || self.planted.has(Canary::ReadWithoutRound)
                 || leader
-                    .conversations
+                    .followers
                     .get(&voter)
-                    .is_some_and(|conversation| conversation.read >= round.sequence)
+                    .is_some_and(|progress| progress.read >= round.sequence)
         });
         if !confirmed {
             return;

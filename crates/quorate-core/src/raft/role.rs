@@ -51,7 +51,7 @@ use crate::{
     disk_op::HardState,
     event::{GroupEvent, Role},
     id::Member,
-    outbox::Out,
+    outbox::Outbox,
     time::Time,
 };
 
@@ -171,7 +171,7 @@ pub(super) fn next_role(from: Role, cause: Cause) -> Option<Role> {
 
 impl Raft {
     /// Changes the role as the table has it; tells whether there is a way.
-    pub(super) fn change_role(&mut self, cause: Cause, out: &mut Out) -> bool {
+    pub(super) fn change_role(&mut self, cause: Cause, out: &mut Outbox) -> bool {
         let was = self.role();
         let Some(to) = next_role(was, cause) else {
             return false;
@@ -205,7 +205,7 @@ impl Raft {
         now: Time,
         (cause, term): (Cause, Term),
         leader: Option<Member>,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         // Who only asked whether it would be elected goes on with the conversation that it was in:
         // its leader knows how far it has got, and says nothing of it again until the next write.

@@ -24,11 +24,11 @@ use super::{
     Raft,
     role::{Cause, RoleState},
 };
-use crate::{cursor::Index, outbox::Out, time::Time};
+use crate::{cursor::Index, outbox::Outbox, time::Time};
 
 impl Raft {
     /// Leads no more: the state here is lost and begins anew.
-    pub(crate) fn lose_state(&mut self, now: Time, out: &mut Out) {
+    pub(crate) fn lose_state(&mut self, now: Time, out: &mut Outbox) {
         if !matches!(self.role, RoleState::Follower) {
             self.become_follower(now, (Cause::StateLost, self.ballot.term), None, out);
         }
@@ -53,24 +53,24 @@ impl Raft {
     }
 
     /// Takes note of whether digests speak against the state here.
-    pub(crate) fn note_doubt(&mut self, in_doubt: bool) {
-        self.in_doubt = in_doubt;
+    pub(crate) fn note_divergence(&mut self, diverged: bool) {
+        self.diverged = diverged;
     }
 
     /// Tells whether commands can be applied to the state here, and reads be answered from it.
     pub(super) fn serves_clients(&self) -> bool {
-        !self.in_doubt && !self.is_at_a_loss()
+        !self.diverged && !self.is_version_unsupported()
     }
 
     /// On a leader: hands over if only a snapshot can bring the state here on, or gives up.
-    pub(super) fn judge_state(&mut self, now: Time, out: &mut Out) {
-        if self.lacks_state && !self.is_handing_over() {
+    pub(super) fn judge_state(&mut self, now: Time, out: &mut Outbox) {
+        if self.lacks_state && !self.is_transferring() {
             out.mark("raft.leader_without_a_state_hands_over");
-            self.step_aside(now, out);
+            self.transfer_before_leave(now, out);
             let stuck = !self.is_established_leader() && self.has_tried_to_step_aside(now);
             if stuck && self.another_serves(now) {
                 out.mark("raft.leader_without_a_state_gives_up");
-                self.aside_since = None;
+                self.transfer_since = None;
                 let cause = (Cause::StateLost, self.ballot.term);
                 self.become_follower(now, cause, None, out);
             }

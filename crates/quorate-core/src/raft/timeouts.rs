@@ -25,7 +25,7 @@ use super::Raft;
 use crate::{
     cursor::Term,
     id::{Member, PeerId},
-    outbox::Out,
+    outbox::Outbox,
     profile::GroupProfile,
     time::Time,
 };
@@ -79,7 +79,7 @@ impl Raft {
     pub(crate) fn on_bulk_traffic(&mut self, peer: PeerId, at: Time) {
         let from_leader = self.leader.is_some_and(|leader| leader.peer == peer);
         let limit = self.profile.election_max.saturating_mul(BULK_TIMEOUTS);
-        if from_leader && at > self.last_leader_contact() && at.since(self.leader_heard) < limit {
+        if from_leader && at > self.last_leader_contact() && at.since(self.leader_contact) < limit {
             self.timeouts.leader_traffic = at;
             self.put_off_election(at);
         }
@@ -87,7 +87,7 @@ impl Raft {
 
     /// Returns when the leader was last known to be sending.
     pub(super) fn last_leader_contact(&self) -> Time {
-        self.leader_heard.max(self.timeouts.leader_traffic)
+        self.leader_contact.max(self.timeouts.leader_traffic)
     }
 
     /// Returns the profile with the election timeouts that are in effect.
@@ -96,7 +96,7 @@ impl Raft {
     }
 
     /// Recomputes the election timeouts, and moves a running election timer by the difference.
-    pub(super) fn adapt_timeouts(&mut self, out: &mut Out) {
+    pub(super) fn adapt_timeouts(&mut self, out: &mut Outbox) {
         let term = self.ballot.term;
         if term != self.timeouts.stable_term && self.log.term_at(self.commit) == Some(term) {
             self.timeouts.stable_term = term;

@@ -45,20 +45,20 @@
 //! What stands in a log must be read by whoever starts from it: a binary that no longer runs a
 //! version cannot replay commands of that version, and needs a snapshot of a peer that could.
 
-use super::{Raft, replication::progress::Conversation, role::RoleState};
+use super::{Raft, replication::progress::Progress, role::RoleState};
 use crate::{
     canary::Canary,
     client::{Reply, RequestId},
     cursor::{Cursor, Index},
     entry::Body,
-    outbox::Out,
+    outbox::Outbox,
     time::Time,
     versions::Versions,
 };
 
 /// What a peer knows of the version in effect.
 #[derive(Clone, Copy, Hash, Debug)]
-pub(super) struct InEffect {
+pub(super) struct ActiveVersion {
     /// What the machine here reads.
     pub(super) versions: Versions,
     /// The version after the entry at `upto`.
@@ -70,7 +70,7 @@ pub(super) struct InEffect {
     proposed: Cursor,
 }
 
-impl InEffect {
+impl ActiveVersion {
     /// Starts at the beginning of a history.
     pub(super) fn new(versions: Versions) -> Self {
         Self {
@@ -84,9 +84,9 @@ impl InEffect {
 
 impl Raft {
     /// Takes note of the version in effect after the last entry that the state was given.
-    pub(crate) fn note_version(&mut self, upto: Index, version: u32, out: &mut Out) {
-        self.in_effect.upto = upto;
-        self.in_effect.version = version;
+    pub(crate) fn note_version(&mut self, upto: Index, version: u32, out: &mut Outbox) {
+        self.active_version.upto = upto;
+        self.active_version.version = version;
         if self.is_too_old() {
             self.reads.refuse(&Reply::TooOld, out);
         }
@@ -94,24 +94,24 @@ impl Raft {
 
     /// Returns the version in effect, if the state here is of this log: else it is not known.
     fn version_in_effect(&self) -> Option<u32> {
-        let known = !self.lacks_state && self.in_effect.upto >= self.log.base().index;
-        known.then_some(self.in_effect.version)
+        let known = !self.lacks_state && self.active_version.upto >= self.log.base().index;
+        known.then_some(self.active_version.version)
     }
 
     /// Tells whether the machine here cannot run what comes next, for all that is known.
-    pub(super) fn is_at_a_loss(&self) -> bool {
+    pub(super) fn is_version_unsupported(&self) -> bool {
         let version = self.version_in_effect();
-        version.is_some_and(|version| !self.in_effect.versions.contains(version))
+        version.is_some_and(|version| !self.active_version.versions.contains(version))
     }
 
     /// Tells whether the version in effect is newer than all that the machine here reads.
     pub(crate) fn is_too_old(&self) -> bool {
         let version = self.version_in_effect();
-        version.is_some_and(|version| version > self.in_effect.versions.last())
+        version.is_some_and(|version| version > self.active_version.versions.last())
     }
 
     /// Refuses a read of a state that the machine here does not read.
-    pub(super) fn refuse_too_old(&self, request: RequestId, out: &mut Out) -> bool {
+    pub(super) fn refuse_too_old(&self, request: RequestId, out: &mut Outbox) -> bool {
         let refused = self.is_too_old();
         if refused {
             out.mark("upgrade.read_refused");
@@ -122,7 +122,7 @@ impl Raft {
 
     /// Tells whether a follower has said that it runs the version in effect; any does if nobody
     /// knows which that is.
-    pub(super) fn runs_what_is_in_effect(&self, follower: &Conversation) -> bool {
+    pub(super) fn runs_what_is_in_effect(&self, follower: &Progress) -> bool {
         self.version_in_effect().is_none_or(|version| {
             let stated = follower.versions;
             stated.is_some_and(|versions| versions.contains(version))
@@ -131,33 +131,33 @@ impl Raft {
 
     /// On the leader: proposes the next upgrade if it is due, or steps back if it cannot run what
     /// is in effect.
-    pub(super) fn tick_upgrade(&mut self, now: Time, out: &mut Out) {
-        if !self.is_established_leader() || self.is_handing_over() {
+    pub(super) fn tick_upgrade(&mut self, now: Time, out: &mut Outbox) {
+        if !self.is_established_leader() || self.is_transferring() {
             return;
         }
         if let Some(version) = self.next_version(now).filter(|_| !self.is_too_old()) {
             if let Some(cursor) = self.propose(Body::Upgrade { version }, out) {
                 out.mark("upgrade.proposed");
-                self.in_effect.proposed = cursor;
+                self.active_version.proposed = cursor;
             }
-        } else if self.stays_at_a_loss() {
+        } else if self.stays_version_unsupported() {
             out.mark(if self.is_too_old() {
                 "upgrade.leader_is_too_old"
             } else {
                 "upgrade.leader_is_too_new"
             });
-            self.step_aside(now, out);
+            self.transfer_before_leave(now, out);
         }
     }
 
     /// Tells whether the machine here cannot run what comes next, and will not either.
-    pub(super) fn stays_at_a_loss(&self) -> bool {
-        self.is_at_a_loss() && !self.upgrades()
+    pub(super) fn stays_version_unsupported(&self) -> bool {
+        self.is_version_unsupported() && !self.upgrades()
     }
 
     /// Tells whether an upgrade that this peer has proposed is still to come.
     fn upgrades(&self) -> bool {
-        let InEffect { upto, proposed, .. } = self.in_effect;
+        let ActiveVersion { upto, proposed, .. } = self.active_version;
         let stands = self.log.term_at(proposed.index) == Some(proposed.term);
         upto < proposed.index && stands
     }
@@ -167,7 +167,7 @@ impl Raft {
         let RoleState::Leader(leader) = &self.role else {
             return None;
         };
-        let InEffect { versions, upto, .. } = self.in_effect;
+        let ActiveVersion { versions, upto, .. } = self.active_version;
         let version = self.version_in_effect()?;
         let (changed_at, configuration) = self.configurations.latest();
         if upto < leader.first || self.upgrades() || changed_at > self.commit {
@@ -179,8 +179,8 @@ impl Raft {
         let mut common = versions;
         for member in configuration.members() {
             if member != self.me {
-                let other = leader.conversations.get(&member)?;
-                if now.since(other.heard) >= self.profile.election_min {
+                let other = leader.followers.get(&member)?;
+                if now.since(other.last_contact) >= self.profile.election_min {
                     return None;
                 }
                 common = common.common_with(other.versions?)?;

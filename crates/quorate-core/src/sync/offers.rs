@@ -52,7 +52,7 @@ pub(super) struct Offers {
     /// Anchors at or below this are of no use.
     have: Cursor,
     /// How long the leader's word waits for a second one.
-    patience: Duration,
+    timeout: Duration,
     /// Whether equal states have equal digests.
     canonical: bool,
     pub(super) planted: Planted,
@@ -79,10 +79,10 @@ struct Authority {
 }
 
 impl Offers {
-    pub(super) fn new(have: Cursor, patience: Duration, canonical: bool) -> Self {
+    pub(super) fn new(have: Cursor, timeout: Duration, canonical: bool) -> Self {
         Self {
             have,
-            patience,
+            timeout,
             canonical,
             planted: Planted::default(),
             anchors: BTreeMap::new(),
@@ -261,7 +261,7 @@ impl Offers {
             });
             let differs = |voter| entry.stated.get(voter).is_some_and(|it| it.0 != terms);
             let contested = self.canonical && authority.voters.iter().any(differs);
-            (second || (!contested && since.after(self.patience) <= now)).then_some((terms, second))
+            (second || (!contested && since.after(self.timeout) <= now)).then_some((terms, second))
         })?;
         let providers = self.who_state(anchor, terms).filter(|m| usable(*m)).count();
         Some(Choice {
@@ -321,7 +321,7 @@ impl Offers {
                     .authority
                     .as_ref()
                     .and_then(|authority| entry.leaders_word(leader, authority))
-                    .map(|(_, since)| since.after(self.patience));
+                    .map(|(_, since)| since.after(self.timeout));
                 let again = leader
                     .filter(|_| entry.is_open(*cursor, term, chosen))
                     .map(|_| {

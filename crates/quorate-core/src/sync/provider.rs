@@ -15,7 +15,7 @@ use std::{
 };
 
 use self::{fetches::refuse, pinned::Weighing};
-use super::{Leading, SyncOut, rate_limiter::Paces};
+use super::{Leading, SyncOut, rate_limiter::RateLimiters};
 use crate::{
     cursor::{Cursor, Index},
     entry::{Marker, Requester},
@@ -74,7 +74,7 @@ pub struct Provider {
     queue: VecDeque<FetchRequest>,
     reading: BTreeMap<FetchId, FetchRequest>,
     next_read: u64,
-    paces: Paces,
+    limiters: RateLimiters,
     /// The snapshot of which a slice is being hashed.
     hashing: Option<Cursor>,
     sweep: Sweep,
@@ -119,7 +119,7 @@ impl Provider {
             queue: VecDeque::new(),
             reading: BTreeMap::new(),
             next_read: 0,
-            paces: Paces::new(profile.serve_rate),
+            limiters: RateLimiters::new(profile.serve_rate),
             hashing: None,
             sweep: Sweep::Idle,
             restoring: None,
@@ -298,7 +298,7 @@ impl Provider {
         let expire = self.kept.keys().filter_map(|anchor| self.expires(*anchor));
         // Whoever waits for a read alone goes on when one is done.
         let waiting = self.queue.iter().filter(|_| self.reading.is_empty());
-        let open = waiting.filter_map(|request| self.paces.opens(request.from.peer));
+        let open = waiting.filter_map(|request| self.limiters.opens(request.from.peer));
         expire.chain(open).chain(self.weighs_at()).min()
     }
 

@@ -10,12 +10,12 @@ use crate::{id::PeerId, time::Time};
 
 /// How many bytes a second may go by; any number, unless one is set.
 #[derive(Clone, Copy, Hash, Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct RateLimiter {
     rate: Option<u64>,
     free_at: Time,
 }
 
-impl Pace {
+impl RateLimiter {
     pub(super) fn new(rate: Option<u64>) -> Self {
         Self {
             rate,
@@ -64,13 +64,13 @@ impl Pace {
 
 /// The same for each of many peers.
 #[derive(Clone, Hash, Debug)]
-pub(super) struct Paces {
+pub(super) struct RateLimiters {
     rate: Option<u64>,
     /// Those who have to wait.
-    waiting: BTreeMap<PeerId, Pace>,
+    waiting: BTreeMap<PeerId, RateLimiter>,
 }
 
-impl Paces {
+impl RateLimiters {
     pub(super) fn new(rate: Option<u64>) -> Self {
         let waiting = BTreeMap::new();
         Self { rate, waiting }
@@ -78,12 +78,14 @@ impl Paces {
 
     /// Tells whether something may go to this peer now.
     pub(super) fn is_open(&self, peer: PeerId, now: Time) -> bool {
-        self.waiting.get(&peer).is_none_or(|pace| pace.is_open(now))
+        self.waiting
+            .get(&peer)
+            .is_none_or(|limiter| limiter.is_open(now))
     }
 
     /// Returns when something may go to this peer again.
     pub(super) fn opens(&self, peer: PeerId) -> Option<Time> {
-        self.waiting.get(&peer).map(Pace::opens)
+        self.waiting.get(&peer).map(RateLimiter::opens)
     }
 
     /// Takes note that so many bytes go to this peer.
@@ -91,9 +93,12 @@ impl Paces {
         if self.rate.is_none() {
             return;
         }
-        self.waiting.retain(|_, pace| !pace.is_open(now));
-        let pace = self.waiting.entry(peer).or_insert(Pace::new(self.rate));
-        pace.spend(now, bytes);
+        self.waiting.retain(|_, limiter| !limiter.is_open(now));
+        let limiter = self
+            .waiting
+            .entry(peer)
+            .or_insert(RateLimiter::new(self.rate));
+        limiter.spend(now, bytes);
     }
 }
 
@@ -103,24 +108,24 @@ mod tests {
 
     #[test]
     fn no_second_lets_more_by_than_its_rate_and_nothing_is_saved_up() {
-        let mut pace = Pace::new(Some(1_000_000));
+        let mut limiter = RateLimiter::new(Some(1_000_000));
         let mut now = Time(0).after(Duration::from_secs(100));
         let until = now.after(Duration::from_secs(1));
         let mut sent = 0;
         while now < until {
-            assert!(pace.is_open(now));
-            let portion = pace.portion(1 << 20);
-            pace.spend(now, portion);
+            assert!(limiter.is_open(now));
+            let portion = limiter.portion(1 << 20);
+            limiter.spend(now, portion);
             sent += portion;
-            now = pace.opens();
+            now = limiter.opens();
         }
         assert_eq!(sent, 1_000_000);
         // What was expected and did not come may come later, and the other way round.
-        pace.settle(now, 1_000, 400);
-        assert_eq!(pace.opens(), Time(now.0 - 600_000));
-        pace.settle(now, 400, 1_000);
-        assert_eq!(pace.opens(), Time(now.0 + 600_000));
-        let free = Pace::default();
+        limiter.settle(now, 1_000, 400);
+        assert_eq!(limiter.opens(), Time(now.0 - 600_000));
+        limiter.settle(now, 400, 1_000);
+        assert_eq!(limiter.opens(), Time(now.0 + 600_000));
+        let free = RateLimiter::default();
         assert_eq!(
             (free.portion(1 << 20), free.is_open(Time(0))),
             (1 << 20, true)
@@ -130,12 +135,12 @@ mod tests {
     #[test]
     fn each_peer_has_its_own_and_who_may_go_on_is_forgotten() {
         let (one, other) = (PeerId([1; 32]), PeerId([2; 32]));
-        let mut paces = Paces::new(Some(1_000));
-        paces.spend(Time(0), one, 1_000);
-        assert!(!paces.is_open(one, Time(5)) && paces.is_open(other, Time(5)));
+        let mut limiters = RateLimiters::new(Some(1_000));
+        limiters.spend(Time(0), one, 1_000);
+        assert!(!limiters.is_open(one, Time(5)) && limiters.is_open(other, Time(5)));
         let later = Time(0).after(Duration::from_secs(1));
-        assert_eq!(paces.opens(one), Some(later));
-        paces.spend(later, other, 1);
-        assert_eq!(paces.waiting.len(), 1);
+        assert_eq!(limiters.opens(one), Some(later));
+        limiters.spend(later, other, 1);
+        assert_eq!(limiters.waiting.len(), 1);
     }
 }

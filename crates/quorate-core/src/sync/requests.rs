@@ -32,7 +32,7 @@ const LEAST_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Clone, Hash, Debug)]
 pub struct Requests {
     interval: Duration,
-    patience: Duration,
+    timeout: Duration,
     /// To be named in the next marker, in order of arrival.
     waiting: Vec<Requester>,
     /// To be offered the leader's own state.
@@ -57,7 +57,7 @@ impl Requests {
     pub fn new(profile: &GroupProfile) -> Self {
         Self {
             interval: profile.heartbeat.max(LEAST_INTERVAL),
-            patience: profile.election_max,
+            timeout: profile.election_max,
             waiting: Vec::new(),
             own: Vec::new(),
             under_way: Vec::new(),
@@ -68,7 +68,7 @@ impl Requests {
 
     /// Sets how long a marker may take to commit, which depends on the round-trip time.
     pub(crate) fn set_commit_timeout(&mut self, timeout: Duration) {
-        self.patience = timeout;
+        self.timeout = timeout;
     }
 
     /// Takes a request; the caller has checked that its origin is its member, or a member of the
@@ -118,7 +118,7 @@ impl Requests {
     /// on any peer alike.
     pub fn refuse(&self, marker: &Marker, out: &mut Vec<SyncOut>) {
         for requester in &marker.requesters {
-            let wait = (Refusal::Busy, self.patience);
+            let wait = (Refusal::Busy, self.timeout);
             refuse_request(requester.member, requester.session, wait, out);
         }
     }
@@ -156,7 +156,7 @@ impl Requests {
     ) {
         let mut late = Vec::new();
         for u in &mut self.under_way {
-            if !u.overdue && u.proposed.after(self.patience) <= now.time {
+            if !u.overdue && u.proposed.after(self.timeout) <= now.time {
                 u.overdue = true;
                 late.extend_from_slice(&u.marker.requesters);
                 out.push(SyncOut::Mark("requests.marker_overdue"));
@@ -193,7 +193,7 @@ impl Requests {
             .under_way
             .iter()
             .filter(|u| !u.overdue)
-            .map(|u| u.proposed.after(self.patience));
+            .map(|u| u.proposed.after(self.timeout));
         overdue
             .chain(self.marker_due(Time(0)))
             .chain(self.cut_due(Time(0)))
@@ -259,7 +259,7 @@ impl Requests {
                     after: requester.have,
                 });
             }
-            let wait = (Refusal::Busy, self.patience);
+            let wait = (Refusal::Busy, self.timeout);
             refuse_request(requester.member, requester.session, wait, out);
         }
     }

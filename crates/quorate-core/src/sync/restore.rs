@@ -17,7 +17,7 @@ use super::{
     offers::SnapshotMeta,
     ranges::Ranges,
     sources::{Source, Sources},
-    swarm::Fellows,
+    swarm::SwarmPeers,
 };
 use crate::{
     cursor::Cursor,
@@ -49,7 +49,7 @@ pub(super) struct Restore {
     pub(super) terms: SnapshotMeta,
     /// Whether enough voters state the digest.
     pub(super) confirmed: bool,
-    pub(super) fellows: Fellows,
+    pub(super) fellows: SwarmPeers,
     missing: Missing,
     under_way: BTreeMap<u64, Fetch>,
     late: BTreeMap<u64, Fetch>,
@@ -71,7 +71,7 @@ struct Fetch {
 }
 
 /// What the session knows that the schedule depends on.
-pub(super) struct Around<'a> {
+pub(super) struct ScheduleContext<'a> {
     pub(super) session: SessionId,
     pub(super) leader: Option<Member>,
     pub(super) me: Member,
@@ -87,7 +87,7 @@ impl Restore {
             anchor,
             terms,
             confirmed,
-            fellows: Fellows::new(now),
+            fellows: SwarmPeers::new(now),
             missing: Missing::new(terms.items),
             under_way: BTreeMap::new(),
             late: BTreeMap::new(),
@@ -134,27 +134,27 @@ impl Restore {
     pub(super) fn schedule(
         &mut self,
         now: Time,
-        around: &Around<'_>,
+        around: &ScheduleContext<'_>,
         sources: &mut Sources,
         next: &mut u64,
         out: &mut Vec<SyncOut>,
     ) {
         self.steal_at = None;
         let unspent = std::mem::take(&mut self.unspent);
-        sources.pace.settle(now, unspent, 0);
+        sources.limiter.settle(now, unspent, 0);
         let stripe = self
             .fellows
             .stripe(now, (around.me, self.terms.items), sources);
         while self.missing.has_work() && self.may_ask(now, sources) {
             let Some(work) = self.next_work(now, around, sources, stripe.as_ref()) else {
-                let of_fellows = |fetch: &Fetch| self.fellows.holds(fetch.from).is_some();
-                if stripe.is_some() && self.under_way.values().all(of_fellows) {
+                let of_swarm = |fetch: &Fetch| self.fellows.holds(fetch.from).is_some();
+                if stripe.is_some() && self.under_way.values().all(of_swarm) {
                     self.fellows.stripe_is_here(now, around.snapshot_ttl / 2);
                 }
                 return;
             };
             let asked = self.ask(now, work, around, next, out);
-            sources.pace.spend(now, asked);
+            sources.limiter.spend(now, asked);
         }
         while self.may_ask(now, sources) {
             let Some((member, part, batch)) = self.steal(now, around, sources) else {
@@ -162,7 +162,7 @@ impl Restore {
             };
             out.push(SyncOut::Mark("session.stole_work"));
             let asked = self.ask(now, (member, part, batch), around, next, out);
-            sources.pace.spend(now, asked);
+            sources.limiter.spend(now, asked);
         }
     }
 
@@ -170,7 +170,7 @@ impl Restore {
     fn next_work(
         &mut self,
         now: Time,
-        around: &Around<'_>,
+        around: &ScheduleContext<'_>,
         sources: &Sources,
         stripe: Option<&Ranges>,
     ) -> Option<(Member, Part, (u64, u64))> {
@@ -326,13 +326,13 @@ impl Restore {
             .map(|f| f.due(sources, fetch_timeout))
             .chain(self.steal_at)
             .chain(self.fellows.deadline(now))
-            .chain(Some(sources.pace.opens()).filter(|at| *at > now))
+            .chain(Some(sources.limiter.opens()).filter(|at| *at > now))
             .min()
     }
 
     /// Tells whether more may be asked for now, whoever is free.
     fn may_ask(&self, now: Time, sources: &Sources) -> bool {
-        self.asked_bytes() < limits::ASKED_BYTES && sources.pace.is_open(now)
+        self.asked_bytes() < limits::ASKED_BYTES && sources.limiter.is_open(now)
     }
 
     /// Asks for a part; returns about how many bytes will come.
@@ -340,7 +340,7 @@ impl Restore {
         &mut self,
         now: Time,
         (to, part, batch): (Member, Part, (u64, u64)),
-        around: &Around<'_>,
+        around: &ScheduleContext<'_>,
         next: &mut u64,
         out: &mut Vec<SyncOut>,
     ) -> u64 {
@@ -385,7 +385,7 @@ impl Restore {
     fn free<'s>(
         &self,
         now: Time,
-        around: &Around<'_>,
+        around: &ScheduleContext<'_>,
         sources: &'s Sources,
     ) -> Vec<(Member, &'s Source)> {
         let open = |member: &Member| sources.get(*member).filter(|s| s.is_open(now));
@@ -421,12 +421,18 @@ impl Restore {
 
     /// Returns how many items to ask `source` for: what fits its batch, but no more than leaves
     /// something for everybody else.
-    fn share(&self, now: Time, around: &Around<'_>, sources: &Sources, source: &Source) -> u64 {
+    fn share(
+        &self,
+        now: Time,
+        around: &ScheduleContext<'_>,
+        sources: &Sources,
+        source: &Source,
+    ) -> u64 {
         let open = |member: &&Member| sources.get(**member).is_some_and(|s| s.is_open(now));
         let helpers = around.providers.iter().filter(open).count().max(1) as u64;
         let fair = (self.missing.waiting() / (2 * helpers)).max(LEAST_SHARE);
         let (items, bytes) = source.batch;
-        let bytes = sources.pace.portion(bytes);
+        let bytes = sources.limiter.portion(bytes);
         items.min((bytes / self.average()).max(1)).min(fair)
     }
 
@@ -439,7 +445,7 @@ impl Restore {
     fn steal(
         &mut self,
         now: Time,
-        around: &Around<'_>,
+        around: &ScheduleContext<'_>,
         sources: &Sources,
     ) -> Option<(Member, Part, (u64, u64))> {
         let mut soonest: Option<Time> = None;
@@ -455,7 +461,7 @@ impl Restore {
                 let Some(rest) = rest.filter(|_| !owed.verifying) else {
                     continue;
                 };
-                let at = owed.asked.after(patience(source, around.fetch_timeout));
+                let at = owed.asked.after(timeout(source, around.fetch_timeout));
                 if at <= now {
                     let batch = match rest {
                         Part::Outline { .. } => (limits::OUTLINE_NODES, limits::OUTLINE_BYTES),
@@ -506,7 +512,7 @@ impl Fetch {
 
 /// Returns how old a fetch must be before `thief` is asked for it too: twice what the thief's own
 /// answers take.
-fn patience(thief: &Source, fetch_timeout: Duration) -> Duration {
+fn timeout(thief: &Source, fetch_timeout: Duration) -> Duration {
     let own = match thief.typical {
         0 => fetch_timeout / 4,
         typical => Duration::from_nanos(typical.saturating_mul(2)),
@@ -518,7 +524,7 @@ fn patience(thief: &Source, fetch_timeout: Duration) -> Duration {
 }
 
 /// Names why a provider was set aside.
-pub(super) fn set_aside(
+pub(super) fn back_off(
     now: Time,
     member: Member,
     reason: Refusal,
@@ -526,7 +532,7 @@ pub(super) fn set_aside(
     out: &mut Vec<SyncOut>,
 ) {
     if let Some(source) = sources.get_mut(member) {
-        source.set_aside(now, reason);
+        source.back_off(now, reason);
         if reason == Refusal::Busy {
             out.push(SyncOut::Mark("session.provider_busy"));
         } else {

@@ -24,7 +24,7 @@ use std::time::Duration;
 use super::{
     Progress, SourceProgress, SyncOut,
     offers::{Offers, SnapshotMeta},
-    restore::{Restore, set_aside},
+    restore::{Restore, back_off},
     sources::Sources,
 };
 use crate::{
@@ -133,7 +133,7 @@ impl Session {
             session: start.session,
         }));
         let mut session = Self {
-            offers: Offers::new(start.have, confirm_patience(profile), !profile.one_source),
+            offers: Offers::new(start.have, confirm_timeout(profile), !profile.one_source),
             leader: start.leader,
             term: start.term,
             start,
@@ -357,7 +357,7 @@ impl Session {
             restore.release(member);
             restore.fellows.forget(member);
         }
-        set_aside(now, member, Refusal::TimedOut, &mut self.sources, out);
+        back_off(now, member, Refusal::TimedOut, &mut self.sources, out);
         self.advance(out);
     }
 
@@ -411,7 +411,7 @@ impl Session {
         if let Some(restore) = self.restore.take() {
             let suspects = self.offers.who_state(restore.anchor, restore.terms);
             for member in suspects.collect::<Vec<_>>() {
-                set_aside(now, member, Refusal::WrongChunk, &mut self.sources, out);
+                back_off(now, member, Refusal::WrongChunk, &mut self.sources, out);
             }
         }
         self.offers.clear();
@@ -439,7 +439,7 @@ impl Session {
         {
             for member in restore.overdue(now, &self.sources, self.profile.fetch_timeout) {
                 restore.release(member);
-                set_aside(now, member, Refusal::TimedOut, &mut self.sources, out);
+                back_off(now, member, Refusal::TimedOut, &mut self.sources, out);
             }
         }
         if self.gather_again().is_some_and(|at| at <= now) {
@@ -462,9 +462,9 @@ impl Session {
         let retry = self.profile.election_max;
         let leader = (self.leader, self.term);
         let offers = self.offers.deadline(self.now, leader, retry, self.anchor());
-        let patience = self.profile.fetch_timeout;
+        let timeout = self.profile.fetch_timeout;
         let restore = self.restore.as_ref();
-        let fetches = restore.and_then(|it| it.deadline(self.now, &self.sources, patience));
+        let fetches = restore.and_then(|it| it.deadline(self.now, &self.sources, timeout));
         let returns = self.sources.next_return(self.now);
         [self.ask_at, offers, fetches, returns, self.gather_again()]
             .into_iter()
@@ -500,7 +500,7 @@ impl Session {
 /// How long the leader's word waits for a second one: others learn of the commit within a
 /// heartbeat and hash the same state in about the same time. It never waits until the snapshot is
 /// forgotten: where the leader alone has the state, no other word would ever come.
-fn confirm_patience(profile: &GroupProfile) -> Duration {
+fn confirm_timeout(profile: &GroupProfile) -> Duration {
     if profile.one_source {
         // There will be none.
         return Duration::ZERO;

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::rate_limiter::Pace;
+use super::rate_limiter::RateLimiter;
 use crate::{event::Refusal, id::Member, limits, profile::GroupProfile, time::Time};
 
 /// How long a provider whose chunk was wrong is set aside at first, and at most.
@@ -61,7 +61,7 @@ struct Strikes {
 pub(super) struct Sources {
     known: BTreeMap<Member, Source>,
     /// How much may be asked for, of all of them together.
-    pub(super) pace: Pace,
+    pub(super) limiter: RateLimiter,
 }
 
 impl Sources {
@@ -69,7 +69,7 @@ impl Sources {
     pub(super) fn new(profile: &GroupProfile) -> Self {
         Self {
             known: BTreeMap::new(),
-            pace: Pace::new(profile.catch_up_rate),
+            limiter: RateLimiter::new(profile.catch_up_rate),
         }
     }
 
@@ -154,7 +154,7 @@ impl Source {
     }
 
     /// Sets it aside for a time that doubles with each repetition.
-    pub(super) fn set_aside(&mut self, now: Time, reason: Refusal) {
+    pub(super) fn back_off(&mut self, now: Time, reason: Refusal) {
         let (strikes, (first, most)) = match reason {
             Refusal::WrongChunk => (&mut self.strikes.wrong, WRONG),
             Refusal::Busy => (&mut self.strikes.busy, BUSY),
@@ -237,7 +237,7 @@ mod tests {
         let mut now = Time(0);
         let mut last = Duration::ZERO;
         for _ in 0..40 {
-            source.set_aside(now, Refusal::WrongChunk);
+            source.back_off(now, Refusal::WrongChunk);
             let until = source.aside_until(now).unwrap();
             let time = until.since(now);
             assert!(time >= last && time <= WRONG.1);
@@ -251,13 +251,13 @@ mod tests {
     fn a_new_offer_brings_the_silent_back_but_not_the_liar() {
         let mut sources = one();
         let source = sources.get_mut(member(1)).unwrap();
-        source.set_aside(Time(0), Refusal::TimedOut);
+        source.back_off(Time(0), Refusal::TimedOut);
         assert!(!source.is_open(Time(1)));
         assert!(sources.admit(member(1), false, &GroupProfile::lan()));
         let source = sources.get_mut(member(1)).unwrap();
         assert!(source.is_open(Time(1)));
-        source.set_aside(Time(1), Refusal::WrongChunk);
-        source.set_aside(Time(1), Refusal::Busy);
+        source.back_off(Time(1), Refusal::WrongChunk);
+        source.back_off(Time(1), Refusal::Busy);
         assert!(sources.admit(member(1), false, &GroupProfile::lan()));
         assert!(!sources.get(member(1)).unwrap().is_open(Time(1)));
         assert_eq!(sources.next_return(Time(1)), Some(Time(1).after(WRONG.0)));
@@ -266,16 +266,16 @@ mod tests {
     #[test]
     fn a_liar_returns_soon_if_nobody_else_is_left() {
         let mut sources = one();
-        let set_aside = |sources: &mut Sources, now| {
+        let back_off = |sources: &mut Sources, now| {
             let source = sources.get_mut(member(1)).unwrap();
-            source.set_aside(now, Refusal::WrongChunk);
+            source.back_off(now, Refusal::WrongChunk);
         };
-        set_aside(&mut sources, Time(0));
+        back_off(&mut sources, Time(0));
         sources.pardon(Time(0));
         let back = Time(0).after(PAROLE);
         assert_eq!(sources.next_return(Time(0)), Some(back));
         // It is no pardon for the next lie, nor does it keep anybody away for longer.
-        set_aside(&mut sources, back);
+        back_off(&mut sources, back);
         assert_eq!(sources.next_return(back), Some(back.after(2 * WRONG.0)));
         sources.pardon(back);
         sources.pardon(back.after(PAROLE / 2));

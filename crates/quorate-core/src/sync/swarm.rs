@@ -24,14 +24,14 @@ use crate::{id::Member, limits, time::Time, wire::Message};
 
 /// Those who restore the same snapshot as one session.
 #[derive(Clone, Hash, Debug)]
-pub(super) struct Fellows {
+pub(super) struct SwarmPeers {
     holds: BTreeMap<Member, Ranges>,
     began: Time,
     /// Until when their stripes are left to them; known once the own one is here.
     until: Option<Time>,
 }
 
-impl Fellows {
+impl SwarmPeers {
     pub(super) fn new(now: Time) -> Self {
         Self {
             holds: BTreeMap::new(),
@@ -41,25 +41,25 @@ impl Fellows {
     }
 
     /// Takes note of what a fellow holds; tells whether it is a new one.
-    pub(super) fn note(&mut self, fellow: Member, ranks: &[(u64, u64)]) -> bool {
-        if self.holds.len() >= limits::SWARM_PEERS && !self.holds.contains_key(&fellow) {
+    pub(super) fn note(&mut self, swarm_peer: Member, ranks: &[(u64, u64)]) -> bool {
+        if self.holds.len() >= limits::SWARM_PEERS && !self.holds.contains_key(&swarm_peer) {
             return false;
         }
         let mut holds = Ranges::default();
         for (start, end) in ranks.iter().take(limits::HELD_RANGES) {
             holds.insert(*start, *end);
         }
-        self.holds.insert(fellow, holds).is_none()
+        self.holds.insert(swarm_peer, holds).is_none()
     }
 
     /// Forgets one that has lost its link.
-    pub(super) fn forget(&mut self, fellow: Member) {
-        self.holds.remove(&fellow);
+    pub(super) fn forget(&mut self, swarm_peer: Member) {
+        self.holds.remove(&swarm_peer);
     }
 
     /// Asks one for nothing until it speaks again: it puts its state in place, or has moved on.
-    pub(super) fn pause(&mut self, fellow: Member) {
-        if let Some(holds) = self.holds.get_mut(&fellow) {
+    pub(super) fn pause(&mut self, swarm_peer: Member) {
+        if let Some(holds) = self.holds.get_mut(&swarm_peer) {
             *holds = Ranges::default();
         }
     }

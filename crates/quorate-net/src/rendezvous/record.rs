@@ -133,7 +133,8 @@ mod tests {
         fn any_text_is_a_card_or_an_error(text in "\\PC{0,200}") {
             let whole = format!("{VERSION}\n{text}");
             prop_assert!(whole.parse::<PeerRecord>().is_ok());
-            prop_assert_eq!(text.parse::<PeerRecord>().is_ok(), text.lines().next() == Some(VERSION));
+            let parses = text.parse::<PeerRecord>().is_ok();
+            prop_assert_eq!(parses, text.lines().next() == Some(VERSION));
         }
     }
 

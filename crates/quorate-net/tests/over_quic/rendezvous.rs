@@ -224,13 +224,11 @@ async fn a_watcher_tells_who_comes_and_goes() {
     let mut sightings = me.watch();
     let mut next = async || next(&mut sightings).await;
     let at = |port| card(port).addresses;
-    assert!(
-        matches!(next().await, DiscoveryEvent::Found(f) if f.peer == BOB && f.card.addresses == at(2))
-    );
+    assert!(matches!(next().await, DiscoveryEvent::Found(f)
+            if f.peer == BOB && f.card.addresses == at(2)));
     bob.update(&card(3)).unwrap();
-    assert!(
-        matches!(next().await, DiscoveryEvent::Found(f) if f.peer == BOB && f.card.addresses == at(3))
-    );
+    assert!(matches!(next().await, DiscoveryEvent::Found(f)
+            if f.peer == BOB && f.card.addresses == at(3)));
     drop(bob);
     assert_eq!(next().await, DiscoveryEvent::Lost(BOB));
 }

@@ -9,7 +9,7 @@ use quorate_core::{Cursor, GenesisId, GroupView, HardState, Index, Role};
 
 /// The numbers of a view.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Glance {
+pub(super) struct ChangeDetector {
     base: Cursor,
     last: Cursor,
     entries: usize,
@@ -28,7 +28,7 @@ pub(super) struct Glance {
     poisoned: bool,
 }
 
-impl Glance {
+impl ChangeDetector {
     #[inline(always)]
     pub(super) fn at(view: &GroupView<'_>) -> Self {
         Self {

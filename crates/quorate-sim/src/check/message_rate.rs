@@ -16,14 +16,14 @@ const FRAMES_PER_HEARTBEAT: u64 = 4;
 
 /// The frames of one start of a peer in the present second.
 #[derive(Debug)]
-pub(crate) struct Chatter {
+pub(crate) struct MessageRate {
     second: u64,
     frames: u64,
     /// How many there may be.
     most: u64,
 }
 
-impl Default for Chatter {
+impl Default for MessageRate {
     fn default() -> Self {
         Self {
             second: 0,
@@ -33,7 +33,7 @@ impl Default for Chatter {
     }
 }
 
-impl Chatter {
+impl MessageRate {
     /// From here on the peer has nothing to do but to be there, for so many others.
     pub(crate) fn rest(&mut self, others: usize, heartbeat: Duration) {
         let heartbeats = 1_000_000_000 / nanos(heartbeat).max(1) + 1;
@@ -64,17 +64,17 @@ mod tests {
 
     #[test]
     fn a_second_has_its_share_and_the_next_one_a_new_share() {
-        let mut chatter = Chatter::default();
+        let mut message_rate = MessageRate::default();
         for second in 0..3 {
             for frame in 0..FRAMES_PER_SECOND {
-                chatter.count(second * 1_000_000_000 + frame).unwrap();
+                message_rate.count(second * 1_000_000_000 + frame).unwrap();
             }
         }
-        assert!(chatter.count(2_999_999_999).is_err());
-        chatter.rest(2, Duration::from_millis(500));
+        assert!(message_rate.count(2_999_999_999).is_err());
+        message_rate.rest(2, Duration::from_millis(500));
         for _ in 0..24 {
-            chatter.count(2_999_999_999).unwrap();
+            message_rate.count(2_999_999_999).unwrap();
         }
-        assert!(chatter.count(2_999_999_999).is_err());
+        assert!(message_rate.count(2_999_999_999).is_err());
     }
 }

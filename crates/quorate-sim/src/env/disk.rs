@@ -104,18 +104,18 @@ impl Disk {
     pub(crate) fn open(
         &mut self,
         nonce: u64,
-        dice: &mut Rng,
+        rng: &mut Rng,
     ) -> Result<(Recovered, Report), RecoveryError> {
         // Drawn at every start and used at the first, so that no start re-rolls another's draws.
         let options = StoreOptions {
-            incarnation: Incarnation(dice.draw()),
-            marker: dice.draw(),
+            incarnation: Incarnation(rng.draw()),
+            marker: rng.draw(),
             nonce,
             segment_bytes: self.segment_bytes,
             lived_in: false,
             planted: self.planted,
         };
-        let mut patience = dice.coin().then(|| dice.below(12));
+        let mut patience = rng.coin().then(|| rng.below(12));
         loop {
             match self.recover(options, patience.take()) {
                 Some(Ok(opened)) => {
@@ -130,7 +130,7 @@ impl Disk {
                     return Ok((opened.recovered, opened.report));
                 }
                 Some(Err(error)) => return Err(error),
-                None => self.crash(Loses::Any, dice),
+                None => self.crash(Loses::Any, rng),
             }
         }
     }
@@ -356,7 +356,7 @@ impl Disk {
     }
 
     /// Ends what runs; what was not synced is lost as far as `loses` says.
-    pub(crate) fn crash(&mut self, loses: Loses, dice: &mut Rng) {
+    pub(crate) fn crash(&mut self, loses: Loses, rng: &mut Rng) {
         self.running = None;
         match self.storage {
             Storage::Memory => self.files = empty(Storage::Memory),
@@ -366,7 +366,7 @@ impl Disk {
                 let mut place = 0;
                 self.files.crash(|one| {
                     place += 1;
-                    loses.fate(one, place == unsynced, dice)
+                    loses.fate(one, place == unsynced, rng)
                 });
             }
         }
@@ -390,15 +390,15 @@ pub(crate) enum Loses {
 }
 
 impl Loses {
-    fn fate(self, unsynced: Unsynced<'_>, last: bool, dice: &mut Rng) -> Fate {
+    fn fate(self, unsynced: Unsynced<'_>, last: bool, rng: &mut Rng) -> Fate {
         match (self, unsynced) {
-            (Self::Any, unsynced) => draw_fate(unsynced, dice),
+            (Self::Any, unsynced) => draw_fate(unsynced, rng),
             (Self::PartOfLast, Unsynced::Write { length, .. }) if last => {
-                Fate::Torn(0..dice.index(length.max(1)))
+                Fate::Torn(0..rng.index(length.max(1)))
             }
             (Self::Nothing | Self::PartOfLast, _) => Fate::Kept,
             (Self::All, _) => Fate::Lost,
-            (Self::Earlier, _) if last || dice.below(4) == 0 => Fate::Kept,
+            (Self::Earlier, _) if last || rng.below(4) == 0 => Fate::Kept,
             (Self::Earlier, _) => Fate::Lost,
         }
     }
@@ -448,14 +448,14 @@ fn empty(storage: Storage) -> MemoryFiles {
 }
 
 /// Draws what a crash makes of something unsynced.
-fn draw_fate(unsynced: Unsynced<'_>, dice: &mut Rng) -> Fate {
-    match (dice.below(3), unsynced) {
+fn draw_fate(unsynced: Unsynced<'_>, rng: &mut Rng) -> Fate {
+    match (rng.below(3), unsynced) {
         (0, _) => Fate::Kept,
         (1, Unsynced::Write { length, .. }) => {
-            let from = dice.index(length + 1);
-            let to = from + dice.index(length + 1 - from);
+            let from = rng.index(length + 1);
+            let to = from + rng.index(length + 1 - from);
             // Half of the tears leave the beginning, as a write that was cut short does.
-            let from = if dice.coin() { 0 } else { from };
+            let from = if rng.coin() { 0 } else { from };
             Fate::Torn(from..to)
         }
         _ => Fate::Lost,

@@ -124,7 +124,7 @@ pub(crate) struct Network {
     next: u64,
     cuts: Vec<Vec<u32>>,
     rates: Vec<Vec<u64>>,
-    dice: Vec<Vec<Rng>>,
+    rng: Vec<Vec<Rng>>,
     /// When each peer is told the round-trip times of its links next.
     reports_due: Vec<u64>,
     /// When the last frame arrives that has lost its place, is garbled, or stood before a slow way,
@@ -140,7 +140,7 @@ impl Network {
         let peers = machines.len();
         let way = |from, to| Rng::new(seed, "way", from * 1_000 + to);
         let ways = |from: &u64| machines.iter().map(|to| way(*from, *to)).collect();
-        let dice = machines.iter().map(ways).collect();
+        let rng = machines.iter().map(ways).collect();
         Self {
             weather: plan.weather,
             no_dials: 0,
@@ -148,7 +148,7 @@ impl Network {
             next: 0,
             cuts: vec![vec![0; peers]; peers],
             rates: vec![vec![plan.rate; peers]; peers],
-            dice,
+            rng,
             reports_due: vec![0; peers],
             astray_until: 0,
             was_foul: plan.weather != PacketFaults::FAIR,
@@ -224,7 +224,7 @@ impl Network {
         for (number, link) in &mut self.links {
             if link.joins(from, to) {
                 link.silence += 1;
-                let idle = self.dice[from][to].span(self.plan.idle);
+                let idle = self.rng[from][to].span(self.plan.idle);
                 later.push((
                     now + nanos(idle),
                     NetworkEvent::Idle {
@@ -270,8 +270,8 @@ impl Network {
 
     /// Starts a dial.
     pub(crate) fn dial(&mut self, now: u64, from: usize, life: u64, to: usize, later: &mut Later) {
-        let there = self.dice[from][to].span(self.plan.delay);
-        let back = self.dice[to][from].span(self.plan.delay);
+        let there = self.rng[from][to].span(self.plan.delay);
+        let back = self.rng[to][from].span(self.plan.delay);
         later.push((
             now + nanos(there + back),
             NetworkEvent::Dial { from, life, to },
@@ -286,11 +286,11 @@ impl Network {
         to: (usize, Option<u64>),
         later: &mut Later,
     ) {
-        let dice = &mut self.dice[from.0][to.0];
-        let unlucky = dice.chance(self.no_dials);
+        let rng = &mut self.rng[from.0][to.0];
+        let unlucky = rng.chance(self.no_dials);
         let apart = self.cuts[from.0][to.0] + self.cuts[to.0][from.0] > 0;
         let (Some(to_life), false, false) = (to.1, unlucky, apart) else {
-            let wait = dice.nanos(self.plan.dial_timeout);
+            let wait = rng.nanos(self.plan.dial_timeout);
             later.push((
                 now + wait,
                 NetworkEvent::Failed {
@@ -303,7 +303,7 @@ impl Network {
         };
         let number = self.next;
         self.next += 1;
-        let delay = dice.nanos(self.plan.delay);
+        let delay = rng.nanos(self.plan.delay);
         let end = |node, life| End {
             node,
             life,
@@ -394,8 +394,8 @@ impl Network {
         };
         let (from, to) = (link.ends[side].node, link.ends[1 - side].node);
         let weather = self.weather;
-        let dice = &mut self.dice[from][to];
-        if dice.chance(weather.loss) && !is_said_once(lane, &sent.frame) {
+        let rng = &mut self.rng[from][to];
+        if rng.chance(weather.loss) && !is_said_once(lane, &sent.frame) {
             return;
         }
         let rate = self.rates[from][to].max(1);
@@ -411,14 +411,14 @@ impl Network {
             self.overflow(now, number, later);
             return;
         }
-        let arrival = (leaves + dice.nanos(self.plan.delay)).max(way.opens);
+        let arrival = (leaves + rng.nanos(self.plan.delay)).max(way.opens);
         let Sent { frame, garbled } = sent;
         if garbled {
             // On the lanes that keep an order it may arrive a little later still.
             self.astray_until = self.astray_until.max(arrival + self.plan.delay.high);
         }
-        let twice = dice.chance(weather.duplication);
-        let astray = dice.chance(weather.reordering);
+        let twice = rng.chance(weather.duplication);
+        let astray = rng.chance(weather.reordering);
         let side = 1 - side;
         let link = number;
         let mut arrive = |at: u64, frame: Bytes| {
@@ -430,17 +430,17 @@ impl Network {
             };
             later.push((at, event));
         };
-        let mut late = |dice: &mut Rng| {
-            let lateness = dice.nanos(weather.lateness);
+        let mut late = |rng: &mut Rng| {
+            let lateness = rng.nanos(weather.lateness);
             // Without the queue in front of a slow way: that is nobody's fault.
             self.astray_until = (self.astray_until).max(now + self.plan.delay.high + lateness);
             arrival + lateness
         };
         if twice {
-            arrive(late(dice), frame.clone());
+            arrive(late(rng), frame.clone());
         }
         if astray {
-            arrive(late(dice), frame);
+            arrive(late(rng), frame);
         } else if lane == Lane::Bulk {
             arrive(arrival, frame);
         } else {
@@ -469,12 +469,12 @@ impl Network {
             return;
         }
         let (from, to) = (link.ends[side].node, other.node);
-        let dice = &mut self.dice[from][to];
+        let rng = &mut self.rng[from][to];
         // A process that dies says nothing, and a cut way brings nothing: silence tells.
         let (wait, code) = if code.is_some() && self.cuts[from][to] == 0 {
-            (dice.span(self.plan.delay), code)
+            (rng.span(self.plan.delay), code)
         } else {
-            (dice.span(self.plan.idle), None)
+            (rng.span(self.plan.idle), None)
         };
         later.push((
             now + nanos(wait),
@@ -558,7 +558,7 @@ impl Network {
         };
         let (from, to) = (link.ends[0].node, link.ends[1].node);
         for side in 0..2 {
-            let wait = nanos(self.dice[from][to].span(self.plan.delay));
+            let wait = nanos(self.rng[from][to].span(self.plan.delay));
             later.push((
                 now + wait,
                 NetworkEvent::Down {

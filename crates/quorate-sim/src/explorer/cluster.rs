@@ -13,8 +13,8 @@ use quorate_core::Lane;
 
 use super::{
     action::{Action, Bounds, HOSTS, PAIRS, Queue, Way},
-    ghost_state::{Books, Facts, Models},
-    host::{ClientResult, Ground, Happening, Host, Sent},
+    ghost_state::{Facts, GhostState, Models},
+    host::{ClientResult, Config, Host, Sent, SimEvent},
     model_disk::Place,
     stable::Stable,
 };
@@ -51,7 +51,7 @@ pub(super) struct State {
     held: Vec<Queue>,
     /// Which host runs, where hosts take all that there is for them.
     running: Option<u8>,
-    books: u32,
+    ghost: u32,
 }
 
 impl State {
@@ -78,7 +78,7 @@ impl State {
 
 /// A host with what is often asked of it.
 #[derive(Debug)]
-struct Seat {
+struct Hosted {
     host: Host,
     facts: Rc<Facts>,
     runs: bool,
@@ -98,12 +98,12 @@ struct Step {
 
 /// Every host, frame and book met so far, and what became of them.
 pub(super) struct Cluster {
-    pub(super) ground: Ground,
-    seats: Vec<Rc<Seat>>,
+    pub(super) config: Config,
+    hosted: Vec<Rc<Hosted>>,
     seat_names: BTreeMap<u128, u32>,
     frames: Vec<Bytes>,
     frame_names: BTreeMap<u128, u32>,
-    books: Vec<Rc<Books>>,
+    ghost: Vec<Rc<GhostState>>,
     book_names: BTreeMap<u128, u32>,
     steps: BTreeMap<(u32, u128), Step>,
     judged: BTreeMap<u128, u32>,
@@ -114,14 +114,14 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Makes a cluster of machines on which nothing runs yet.
-    pub(super) fn new(ground: Ground) -> (Self, State) {
+    pub(super) fn new(config: Config) -> (Self, State) {
         let mut cluster = Self {
-            ground,
-            seats: Vec::new(),
+            config,
+            hosted: Vec::new(),
             seat_names: BTreeMap::new(),
             frames: Vec::new(),
             frame_names: BTreeMap::new(),
-            books: Vec::new(),
+            ghost: Vec::new(),
             book_names: BTreeMap::new(),
             steps: BTreeMap::new(),
             judged: BTreeMap::new(),
@@ -129,7 +129,7 @@ impl Cluster {
             marks: BTreeMap::new(),
         };
         let hosts = std::array::from_fn(|number| {
-            let host = Host::new(number, &cluster.ground);
+            let host = Host::new(number, &cluster.config);
             cluster.seat(host)
         });
         let state = State {
@@ -140,31 +140,31 @@ impl Cluster {
             left: Bounds::default(),
             held: Vec::new(),
             running: None,
-            books: cluster.book(Books::default()),
+            ghost: cluster.book(GhostState::default()),
         };
         (cluster, state)
     }
 
     /// Returns how many hosts that differ were met.
-    pub(super) fn seats(&self) -> usize {
-        self.seats.len()
+    pub(super) fn hosted(&self) -> usize {
+        self.hosted.len()
     }
 
     /// Looks at a host of a state.
     pub(super) fn host(&self, state: &State, number: usize) -> &Host {
-        &self.seats[state.hosts[number] as usize].host
+        &self.hosted[state.hosts[number] as usize].host
     }
 
     /// Looks at the books of a state.
-    pub(super) fn books(&self, state: &State) -> &Books {
-        &self.books[state.books as usize]
+    pub(super) fn ghost(&self, state: &State) -> &GhostState {
+        &self.ghost[state.ghost as usize]
     }
 
     /// Tells whether no host goes by a configuration of which a quorum has lost its disks.
     pub(super) fn has_quorums(&self, state: &State) -> bool {
         let facts = state
             .hosts
-            .map(|seat| self.seats[seat as usize].facts.clone());
+            .map(|seat| self.hosted[seat as usize].facts.clone());
         let lives = |member| facts.iter().any(|one| one.me == member);
         facts
             .iter()
@@ -173,17 +173,17 @@ impl Cluster {
 
     /// Returns a cluster that knows nothing but one state, to go on from there aside.
     pub(super) fn aside(&self, state: &State) -> (Self, State) {
-        let (mut cluster, mut start) = Self::new(self.ground.clone());
+        let (mut cluster, mut start) = Self::new(self.config.clone());
         start.hosts = state
             .hosts
-            .map(|seat| cluster.seat(self.seats[seat as usize].host.clone()));
+            .map(|seat| cluster.seat(self.hosted[seat as usize].host.clone()));
         for flight in &state.flights {
             let frame = cluster.frame(&self.frames[flight.frame as usize]);
             start.flights.push(Flight { frame, ..*flight });
         }
         start.links = state.links;
         start.apart = state.apart;
-        start.books = cluster.book(self.books(state).clone());
+        start.ghost = cluster.book(self.ghost(state).clone());
         cluster.models = self.models.clone();
         (cluster, start)
     }
@@ -208,7 +208,7 @@ impl Cluster {
     fn lane(&self, way: Way) -> Lane {
         match way {
             Way::Control => Lane::Control,
-            Way::Entries => Lane::Entries(self.ground.group),
+            Way::Entries => Lane::Entries(self.config.group),
             Way::Bulk => Lane::Bulk,
         }
     }
@@ -218,10 +218,10 @@ impl Cluster {
         if let Some(known) = self.seat_names.get(&name) {
             return *known;
         }
-        let count = |place| u8::try_from(host.shelf.under_way(place)).unwrap_or(u8::MAX);
-        let view = host.view(&self.ground);
-        let seat = Seat {
-            facts: Rc::new(Facts::of(&host, &self.ground)),
+        let count = |place| u8::try_from(host.model_disk.under_way(place)).unwrap_or(u8::MAX);
+        let view = host.view(&self.config);
+        let seat = Hosted {
+            facts: Rc::new(Facts::of(&host, &self.config)),
             runs: host.peer.is_some(),
             log: count(Place::Log),
             ballots: count(Place::Ballot),
@@ -230,8 +230,8 @@ impl Cluster {
             leads: view.is_some_and(|view| view.role == quorate_core::Role::Leader),
             host,
         };
-        let id = number(self.seats.len());
-        self.seats.push(Rc::new(seat));
+        let id = number(self.hosted.len());
+        self.hosted.push(Rc::new(seat));
         self.seat_names.insert(name, id);
         id
     }
@@ -246,12 +246,12 @@ impl Cluster {
         id
     }
 
-    fn book(&mut self, books: Books) -> u32 {
-        let name = Stable::of(&books);
-        let next = number(self.books.len());
+    fn book(&mut self, ghost: GhostState) -> u32 {
+        let name = Stable::of(&ghost);
+        let next = number(self.ghost.len());
         let id = *self.book_names.entry(name).or_insert(next);
         if id == next {
-            self.books.push(Rc::new(books));
+            self.ghost.push(Rc::new(ghost));
         }
         id
     }
@@ -308,7 +308,7 @@ impl Cluster {
     fn queued(&self, state: &State) -> Vec<Action> {
         let mut actions = Vec::new();
         for host in 0..HOSTS as u8 {
-            let seat = &self.seats[state.hosts[usize::from(host)] as usize];
+            let seat = &self.hosted[state.hosts[usize::from(host)] as usize];
             for (place, count) in [(Place::Log, seat.log), (Place::Ballot, seat.ballots)] {
                 if count > 0 && seat.runs {
                     actions.push(Action::Finish { host, place });
@@ -342,7 +342,7 @@ impl Cluster {
         for (pair, (one, other)) in (0_u8..).zip(PAIRS) {
             let run = [one, other]
                 .into_iter()
-                .all(|number| self.seats[state.hosts[number] as usize].runs);
+                .all(|number| self.hosted[state.hosts[number] as usize].runs);
             if state.links & (1 << pair) == 0 {
                 if run && state.apart & (1 << pair) == 0 {
                     actions.push(Action::Join { pair });
@@ -358,7 +358,7 @@ impl Cluster {
 
     /// Lists what may happen to a host that nothing under way asked for.
     fn unasked_of(&self, state: &State, host: u8, actions: &mut Vec<Action>) {
-        let seat = &self.seats[state.hosts[usize::from(host)] as usize];
+        let seat = &self.hosted[state.hosts[usize::from(host)] as usize];
         let left = state.left;
         if !seat.runs {
             actions.push(Action::Start { host });
@@ -402,28 +402,26 @@ impl Cluster {
                 self.deliver(&mut state, flight)?;
             }
             Action::Finish { host, place } => {
-                self.happen(&mut state, usize::from(host), &Happening::Finish(place))?;
+                self.happen(&mut state, usize::from(host), &SimEvent::Finish(place))?;
             }
-            Action::Work { host } => {
-                self.happen(&mut state, usize::from(host), &Happening::Work)?
-            }
+            Action::Work { host } => self.happen(&mut state, usize::from(host), &SimEvent::Work)?,
             Action::Wake { host } => {
                 left.wakes[usize::from(host)] -= 1;
-                self.happen(&mut state, usize::from(host), &Happening::Wake)?;
+                self.happen(&mut state, usize::from(host), &SimEvent::Wake)?;
             }
             Action::Elapse => {
                 left.elapses -= 1;
-                self.pass(&mut state, self.ground.profile.election_max)?;
+                self.pass(&mut state, self.config.profile.election_max)?;
             }
             Action::Write { host } => {
                 let value = left.writes;
                 left.writes -= 1;
-                self.happen(&mut state, usize::from(host), &Happening::Write(value))?;
+                self.happen(&mut state, usize::from(host), &SimEvent::Write(value))?;
             }
             Action::Crash { host, log, ballots } => {
                 left.crashes -= 1;
                 let (log, ballots) = (usize::from(log), usize::from(ballots));
-                let crash = Happening::Crash { log, ballots };
+                let crash = SimEvent::Crash { log, ballots };
                 self.stop(&mut state, usize::from(host), &crash)?;
             }
             Action::Wipe { host } => {
@@ -431,7 +429,7 @@ impl Cluster {
                 self.wipe(&mut state, usize::from(host))?;
             }
             Action::Start { host } => {
-                self.happen(&mut state, usize::from(host), &Happening::Start)?;
+                self.happen(&mut state, usize::from(host), &SimEvent::Start)?;
             }
             Action::Cut { pair } => {
                 left.cuts -= 1;
@@ -456,17 +454,17 @@ impl Cluster {
 
     /// Has a process die and its disk lost.
     pub(super) fn wipe(&mut self, state: &mut State, host: usize) -> Result<(), Found> {
-        let facts = self.seats[state.hosts[host] as usize].facts.clone();
-        let mut books = self.books(state).clone();
-        books.lose(&facts);
-        state.books = self.book(books);
-        self.stop(state, host, &Happening::Wipe)
+        let facts = self.hosted[state.hosts[host] as usize].facts.clone();
+        let mut ghost = self.ghost(state).clone();
+        ghost.lose(&facts);
+        state.ghost = self.book(ghost);
+        self.stop(state, host, &SimEvent::Wipe)
     }
 
     /// Lets time pass everywhere.
     pub(super) fn pass(&mut self, state: &mut State, time: Duration) -> Result<(), Found> {
         for host in 0..HOSTS {
-            self.happen(state, host, &Happening::Pass(time))?;
+            self.happen(state, host, &SimEvent::Pass(time))?;
         }
         Ok(())
     }
@@ -476,14 +474,14 @@ impl Cluster {
         &mut self,
         state: &mut State,
         number: usize,
-        happening: &Happening,
+        sim_event: &SimEvent,
     ) -> Result<(), Found> {
         let before = state.hosts[number];
-        let key = (before, Stable::of(happening));
+        let key = (before, Stable::of(sim_event));
         let step = match self.steps.get(&key) {
             Some(step) => step.clone(),
             None => {
-                let step = self.work_out(before, happening.clone())?;
+                let step = self.work_out(before, sim_event.clone())?;
                 self.steps.insert(key, step.clone());
                 step
             }
@@ -496,18 +494,18 @@ impl Cluster {
         }
         self.judge(state, number, before)?;
         if !step.told.is_empty() {
-            let mut books = self.books(state).clone();
+            let mut ghost = self.ghost(state).clone();
             for told in step.told.iter() {
-                books.hear(*told)?;
+                ghost.hear(*told)?;
             }
-            state.books = self.book(books);
+            state.ghost = self.book(ghost);
         }
         Ok(())
     }
 
-    fn work_out(&mut self, seat: u32, happening: Happening) -> Result<Step, Found> {
-        let seat = self.seats[seat as usize].clone();
-        let outcome = seat.host.after(&self.ground, happening);
+    fn work_out(&mut self, seat: u32, sim_event: SimEvent) -> Result<Step, Found> {
+        let seat = self.hosted[seat as usize].clone();
+        let outcome = seat.host.after(&self.config, sim_event);
         if let Some(found) = outcome.found {
             return Err(found);
         }
@@ -536,36 +534,36 @@ impl Cluster {
     }
 
     fn judge(&mut self, state: &mut State, changed: usize, before: u32) -> Result<(), Found> {
-        let facts = |seat: u32| &self.seats[seat as usize].facts;
+        let facts = |seat: u32| &self.hosted[seat as usize].facts;
         let was = facts(before).clone();
         if was.name == facts(state.hosts[changed]).name {
             return Ok(());
         }
         let all = state.hosts.map(|seat| facts(seat).clone());
         let names = [all[0].name, all[1].name, all[2].name];
-        let key = Stable::of(&(state.books, changed, was.name, names));
-        if let Some(books) = self.judged.get(&key) {
-            state.books = *books;
+        let key = Stable::of(&(state.ghost, changed, was.name, names));
+        if let Some(ghost) = self.judged.get(&key) {
+            state.ghost = *ghost;
             return Ok(());
         }
-        let mut books = (*self.books[state.books as usize]).clone();
+        let mut ghost = (*self.ghost[state.ghost as usize]).clone();
         let all = [&*all[0], &*all[1], &*all[2]];
-        books.judge(changed, &was, &all, &mut self.models)?;
-        if !self.ground.apart {
-            books.judge_histories()?;
+        ghost.judge(changed, &was, &all, &mut self.models)?;
+        if !self.config.apart {
+            ghost.judge_histories()?;
         }
-        state.books = self.book(books);
-        self.judged.insert(key, state.books);
+        state.ghost = self.book(ghost);
+        self.judged.insert(key, state.ghost);
         Ok(())
     }
 
     fn deliver(&mut self, state: &mut State, flight: Flight) -> Result<(), Found> {
-        let happening = Happening::Frame {
+        let sim_event = SimEvent::Frame {
             from: usize::from(flight.from),
             lane: self.lane(flight.way),
             frame: self.frames[flight.frame as usize].clone(),
         };
-        self.happen(state, usize::from(flight.to), &happening)
+        self.happen(state, usize::from(flight.to), &sim_event)
     }
 }
 

@@ -8,7 +8,7 @@ use super::{
     action::{Bounds, HOSTS},
     cluster::{Cluster, State},
     fault_free::{self, Ended},
-    host::{Ground, Happening},
+    host::{Config, SimEvent},
     split_bootstrap,
 };
 use crate::util::violation::Found;
@@ -196,7 +196,7 @@ pub(super) fn profile() -> GroupProfile {
 /// All three run, follow one leader in one history, vote in their present lives, and have applied
 /// the same.
 pub(super) fn is_whole(cluster: &Cluster, state: &State) -> bool {
-    let view = |number| cluster.host(state, number).view(&cluster.ground);
+    let view = |number| cluster.host(state, number).view(&cluster.config);
     let Some(first) = view(0) else { return false };
     (0..HOSTS).filter_map(view).count() == HOSTS
         && (0..HOSTS).filter_map(view).all(|one| {
@@ -211,7 +211,7 @@ pub(super) fn is_whole(cluster: &Cluster, state: &State) -> bool {
 /// All run; who has not left follows one leader, is a member, and has applied the same.
 fn is_led(cluster: &Cluster, state: &State) -> bool {
     let views: Vec<_> = (0..HOSTS)
-        .filter_map(|number| cluster.host(state, number).view(&cluster.ground))
+        .filter_map(|number| cluster.host(state, number).view(&cluster.config))
         .collect();
     let Some(leader) = views.iter().find(|view| view.role == Role::Leader) else {
         return false;
@@ -237,7 +237,7 @@ fn nothing_runs(
     forms: [(Bootstrap, Bootstrap); HOSTS],
     planted: Planted,
 ) -> (Cluster, Result<State, Found>) {
-    let (cluster, state) = Cluster::new(Ground::new(profile(), &forms, planted));
+    let (cluster, state) = Cluster::new(Config::new(profile(), &forms, planted));
     (cluster, Ok(state))
 }
 
@@ -257,9 +257,9 @@ fn expect_two(planted: Planted) -> (Cluster, Result<State, Found>) {
 
 fn nobody_said_how(planted: Planted) -> (Cluster, Result<State, Found>) {
     let form = Bootstrap::Auto { locked: true };
-    let mut ground = Ground::new(profile(), &[(form, form); HOSTS], planted);
-    ground.founder = Some(0);
-    let (cluster, state) = Cluster::new(ground);
+    let mut config = Config::new(profile(), &[(form, form); HOSTS], planted);
+    config.founder = Some(0);
+    let (cluster, state) = Cluster::new(config);
     (cluster, Ok(state))
 }
 
@@ -281,7 +281,7 @@ pub(super) fn go(
 
 fn leader_of(cluster: &Cluster, state: &State) -> Option<usize> {
     (0..HOSTS).find(|number| {
-        let view = cluster.host(state, *number).view(&cluster.ground);
+        let view = cluster.host(state, *number).view(&cluster.config);
         view.is_some_and(|view| view.role == Role::Leader)
     })
 }
@@ -311,7 +311,7 @@ fn brink_of(
 }
 
 fn is_joint(cluster: &Cluster, state: &State, number: usize) -> bool {
-    let view = cluster.host(state, number).view(&cluster.ground);
+    let view = cluster.host(state, number).view(&cluster.config);
     view.is_some_and(|view| view.configuration.is_joint())
 }
 
@@ -319,7 +319,7 @@ fn is_joint(cluster: &Cluster, state: &State, number: usize) -> bool {
 fn one_founds(profile: GroupProfile, planted: Planted) -> (Cluster, State) {
     let forms =
         [Bootstrap::Alone, Bootstrap::Join, Bootstrap::Join].map(|form| (form, Bootstrap::Join));
-    Cluster::new(Ground::new(profile, &forms, planted))
+    Cluster::new(Config::new(profile, &forms, planted))
 }
 
 fn about_to_grow(planted: Planted) -> (Cluster, Result<State, Found>) {
@@ -335,18 +335,18 @@ fn about_to_leave(planted: Planted) -> (Cluster, Result<State, Found>) {
     };
     let (mut cluster, state) = one_founds(profile, planted);
     let admitted = |cluster: &Cluster, state: &State| {
-        let view = cluster.host(state, 0).view(&cluster.ground);
+        let view = cluster.host(state, 0).view(&cluster.config);
         let learners = view.map(|view| view.configuration.learners.len());
         is_led(cluster, state) && learners == Some(HOSTS - 1)
     };
     let state = go(&mut cluster, state, admitted).and_then(|mut state| {
-        cluster.happen(&mut state, 0, &Happening::Leave)?;
+        cluster.happen(&mut state, 0, &SimEvent::Leave)?;
         let all_joint = |cluster: &Cluster, state: &State| {
             (0..HOSTS).all(|number| is_joint(cluster, state, number))
         };
         let mut state = go(&mut cluster, state, all_joint)?;
         let heir = heir(&cluster, &state).unwrap_or(1);
-        cluster.happen(&mut state, heir, &Happening::Leave)?;
+        cluster.happen(&mut state, heir, &SimEvent::Leave)?;
         brink_of(&mut cluster, state, |cluster, state| {
             !is_joint(cluster, state, 0)
         })
@@ -356,14 +356,14 @@ fn about_to_leave(planted: Planted) -> (Cluster, Result<State, Found>) {
 
 /// Returns which host is to take the seat of host 0.
 fn heir(cluster: &Cluster, state: &State) -> Option<usize> {
-    let view = cluster.host(state, 0).view(&cluster.ground)?;
+    let view = cluster.host(state, 0).view(&cluster.config)?;
     let one = *view.configuration.voters.first()?;
     (0..HOSTS).find(|number| cluster.host(state, *number).member() == one)
 }
 
 fn about_to_replace(planted: Planted) -> (Cluster, Result<State, Found>) {
     let forms = [(Bootstrap::Expect(3), Bootstrap::Join); HOSTS];
-    let (mut cluster, state) = Cluster::new(Ground::new(profile(), &forms, planted));
+    let (mut cluster, state) = Cluster::new(Config::new(profile(), &forms, planted));
     let state = go(&mut cluster, state, is_whole)
         .and_then(|mut state| {
             let leader = leader_of(&cluster, &state).unwrap_or(0);
@@ -381,19 +381,19 @@ fn about_to_install(planted: Planted) -> (Cluster, Result<State, Found>) {
         keep_log: false,
         ..profile()
     };
-    let mut ground = Ground::new(profile, &forms, planted);
-    ground.instant_disk = true;
-    let (mut cluster, state) = Cluster::new(ground);
+    let mut config = Config::new(profile, &forms, planted);
+    config.instant_disk = true;
+    let (mut cluster, state) = Cluster::new(config);
     let state = go(&mut cluster, state, is_whole).and_then(|mut state| {
         let leader = leader_of(&cluster, &state).unwrap_or(0);
         let late = (leader + 2) % HOSTS;
         cluster.isolate(&mut state, late)?;
-        cluster.happen(&mut state, leader, &Happening::Register)?;
+        cluster.happen(&mut state, leader, &SimEvent::Register)?;
         for value in 101..107 {
-            cluster.happen(&mut state, leader, &Happening::Write(value))?;
+            cluster.happen(&mut state, leader, &SimEvent::Write(value))?;
         }
         let mut state = go(&mut cluster, state, |cluster, state| {
-            let view = |number| cluster.host(state, number).view(&cluster.ground);
+            let view = |number| cluster.host(state, number).view(&cluster.config);
             let base = view(leader).map(|view| view.base.index);
             base > view(late).map(|view| view.last.index)
         })?;

@@ -31,7 +31,7 @@ use quorate_core::{
 use quorate_state::{ClientLimits, Replica};
 
 use super::{
-    host::{Ground, Host},
+    host::{Config, Host},
     stable::Stable,
 };
 use crate::{check::synced::DurableLog, util::violation::Found, workload::machine};
@@ -77,10 +77,10 @@ pub(super) struct Facts {
 
 impl Facts {
     /// Reads them off a host.
-    pub(super) fn of(host: &Host, ground: &Ground) -> Self {
-        let durable = DurableLog::of(host.shelf.kept());
+    pub(super) fn of(host: &Host, config: &Config) -> Self {
+        let durable = DurableLog::of(host.model_disk.kept());
         let replica = &host.kept.replica;
-        let view = host.view(ground);
+        let view = host.view(config);
         let mut facts = Self {
             name: 0,
             me: host.member(),
@@ -162,7 +162,7 @@ struct Committed {
 
 /// What is remembered of the way to a state.
 #[derive(Clone, Hash, Debug, Default)]
-pub(super) struct Books {
+pub(super) struct GhostState {
     leaders: BTreeMap<(GenesisId, Term), Member>,
     histories: BTreeMap<GenesisId, Vec<Committed>>,
     /// What disks held that are lost: a life kept its word as long as it could.
@@ -204,7 +204,7 @@ impl Models {
     }
 }
 
-impl Books {
+impl GhostState {
     /// Takes note that a host's disk is lost.
     pub(super) fn lose(&mut self, facts: &Facts) {
         self.lost.insert(facts.me, facts.durable.clone());

@@ -21,7 +21,7 @@ use quorate_core::{
 use quorate_state::{ClientLimits, Replica};
 
 use super::{
-    model_disk::{Place, Shelf},
+    model_disk::{ModelDisk, Place},
     stable::Stable,
 };
 use crate::{
@@ -33,7 +33,7 @@ use crate::{
 
 /// What all hosts of an exploration have in common.
 #[derive(Clone, Debug)]
-pub(super) struct Ground {
+pub(super) struct Config {
     pub(super) key: GroupKey,
     pub(super) group: GroupId,
     /// The operational parameters of every peer.
@@ -54,7 +54,7 @@ pub(super) struct Ground {
     pub(super) planted: Planted,
 }
 
-impl Ground {
+impl Config {
     /// Makes the ground for peers that open the group with these forms.
     pub(super) fn new(
         profile: GroupProfile,
@@ -84,7 +84,7 @@ impl Ground {
 
 /// One thing that happens to a host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Happening {
+pub(super) enum SimEvent {
     /// The process is started.
     Start,
     /// The process dies; of what its disk had under way, that many operations are done.
@@ -191,7 +191,7 @@ pub(super) struct Host {
     pub(super) number: usize,
     pub(super) peer: Option<Peer>,
     pub(super) now: Time,
-    pub(super) shelf: Shelf,
+    pub(super) model_disk: ModelDisk,
     pub(super) kept: Kept,
     /// What the state is still to do.
     pub(super) asked: VecDeque<StateOp>,
@@ -207,13 +207,13 @@ pub(super) struct Host {
 
 impl Host {
     /// Makes a machine on which nothing runs yet.
-    pub(super) fn new(number: usize, ground: &Ground) -> Self {
+    pub(super) fn new(number: usize, config: &Config) -> Self {
         Self {
             number,
             peer: None,
             now: Time(1_000_000_000),
-            shelf: Shelf::new(ground.group),
-            kept: Kept::new(ground.planted),
+            model_disk: ModelDisk::new(config.group),
+            kept: Kept::new(config.planted),
             asked: VecDeque::new(),
             disks: 1,
             boots: 0,
@@ -227,7 +227,7 @@ impl Host {
     /// Returns the life that it is in, or would be in.
     pub(super) fn member(&self) -> Member {
         Member {
-            peer: Ground::peer(self.number),
+            peer: Config::peer(self.number),
             incarnation: Incarnation(self.number as u64 * 0x100 + self.disks),
         }
     }
@@ -238,14 +238,14 @@ impl Host {
     }
 
     /// Looks into the group.
-    pub(super) fn view(&self, ground: &Ground) -> Option<GroupView<'_>> {
-        self.peer.as_ref()?.view(ground.group)
+    pub(super) fn view(&self, config: &Config) -> Option<GroupView<'_>> {
+        self.peer.as_ref()?.view(config.group)
     }
 
     /// Works out what becomes of it.
-    pub(super) fn after(&self, ground: &Ground, happening: Happening) -> Outcome {
+    pub(super) fn after(&self, config: &Config, sim_event: SimEvent) -> Outcome {
         let mut turn = Turn {
-            ground,
+            config,
             outcome: Outcome {
                 host: self.clone(),
                 sent: Vec::new(),
@@ -254,7 +254,7 @@ impl Host {
                 found: None,
             },
         };
-        turn.happen(happening);
+        turn.happen(sim_event);
         turn.outcome
     }
 
@@ -263,9 +263,9 @@ impl Host {
         links.find_map(|(link, to)| (*to == other).then_some(*link))
     }
 
-    fn die(&mut self, ground: &Ground) {
+    fn die(&mut self, config: &Config) {
         self.peer = None;
-        self.kept = Kept::new(ground.planted);
+        self.kept = Kept::new(config.planted);
         self.asked.clear();
         self.links.clear();
         self.genesis = None;
@@ -278,53 +278,53 @@ const AT_ONCE: usize = 10_000;
 
 /// One happening under way.
 struct Turn<'a> {
-    ground: &'a Ground,
+    config: &'a Config,
     outcome: Outcome,
 }
 
 impl Turn<'_> {
-    fn happen(&mut self, happening: Happening) {
+    fn happen(&mut self, sim_event: SimEvent) {
         let host = &mut self.outcome.host;
-        match happening {
-            Happening::Start => self.start(),
-            Happening::Crash { log, ballots } => {
-                host.die(self.ground);
-                host.shelf.crash(log, ballots);
+        match sim_event {
+            SimEvent::Start => self.start(),
+            SimEvent::Crash { log, ballots } => {
+                host.die(self.config);
+                host.model_disk.crash(log, ballots);
             }
-            Happening::Wipe => {
-                host.die(self.ground);
-                host.shelf = Shelf::new(self.ground.group);
+            SimEvent::Wipe => {
+                host.die(self.config);
+                host.model_disk = ModelDisk::new(self.config.group);
                 host.disks += 1;
                 host.boots = 0;
             }
-            Happening::Up(other) => self.link_up(other),
-            Happening::Down(other) => {
+            SimEvent::Up(other) => self.link_up(other),
+            SimEvent::Down(other) => {
                 if let Some(link) = host.link_to(other) {
                     host.links.remove(&link);
                     self.give(Input::LinkDown { link, code: None });
                 }
             }
-            Happening::Frame { from, lane, frame } => {
+            SimEvent::Frame { from, lane, frame } => {
                 if let Some(link) = host.link_to(from) {
                     let bytes = frame;
                     self.give(Input::Frame { link, lane, bytes });
                 }
             }
-            Happening::Finish(place) => self.finish(place),
-            Happening::Work => self.work(),
-            Happening::Wake => {
+            SimEvent::Finish(place) => self.finish(place),
+            SimEvent::Work => self.work(),
+            SimEvent::Wake => {
                 if let Some(due) = host.deadline() {
                     host.now = host.now.max(due);
                     self.give(Input::Wake);
                 }
             }
-            Happening::Pass(time) => host.now = host.now.after(time),
-            Happening::Write(value) => {
+            SimEvent::Pass(time) => host.now = host.now.after(time),
+            SimEvent::Write(value) => {
                 let command = Command::anonymous(machine::insert(&[value], &[value]));
                 self.ask(value, |deadline| ClientOp::Write { command, deadline });
             }
-            Happening::Register => self.ask(0, |deadline| ClientOp::Register { deadline }),
-            Happening::Leave => self.ask(0, |deadline| ClientOp::Leave {
+            SimEvent::Register => self.ask(0, |deadline| ClientOp::Register { deadline }),
+            SimEvent::Leave => self.ask(0, |deadline| ClientOp::Leave {
                 dissolve: false,
                 deadline,
             }),
@@ -337,10 +337,10 @@ impl Turn<'_> {
             let places = [Place::Ballot, Place::Log];
             let place = places
                 .into_iter()
-                .find(|place| self.ground.instant_disk && host.shelf.under_way(*place) > 0);
+                .find(|place| self.config.instant_disk && host.model_disk.under_way(*place) > 0);
             if let Some(place) = place {
                 self.finish(place);
-            } else if self.ground.instant_state && !host.asked.is_empty() {
+            } else if self.config.instant_state && !host.asked.is_empty() {
                 self.work();
             } else {
                 return;
@@ -349,11 +349,11 @@ impl Turn<'_> {
     }
 
     fn start(&mut self) {
-        let Ground { key, profile, .. } = self.ground;
+        let Config { key, profile, .. } = self.config;
         let host = &mut self.outcome.host;
         host.boots += 1;
         let member = host.member();
-        let (first, again) = self.ground.forms[host.number];
+        let (first, again) = self.config.forms[host.number];
         let form = if host.disks == 1 && host.boots == 1 {
             first
         } else {
@@ -369,17 +369,17 @@ impl Turn<'_> {
         let config = PeerConfig {
             peer: member.peer,
             network: NetworkId::from_name("explored"),
-            seed: (member.incarnation.0 * 0x100 + host.boots) ^ self.ground.salt,
-            planted: self.ground.planted,
+            seed: (member.incarnation.0 * 0x100 + host.boots) ^ self.config.salt,
+            planted: self.config.planted,
         };
         let recovered = Recovered {
             incarnation: member.incarnation,
             lineage,
             restarted: known,
-            remembered: host.shelf.remembered().to_vec(),
+            remembered: host.model_disk.remembered().to_vec(),
             succeeds: false,
             groups: known
-                .then(|| host.shelf.kept().clone())
+                .then(|| host.model_disk.kept().clone())
                 .into_iter()
                 .collect(),
         };
@@ -391,7 +391,7 @@ impl Turn<'_> {
             form,
             profile: profile.clone(),
         })));
-        let Ground { founder, group, .. } = self.ground;
+        let Config { founder, group, .. } = self.config;
         if *founder == Some(self.outcome.host.number) {
             self.give(Input::Founder(*group));
         }
@@ -408,7 +408,7 @@ impl Turn<'_> {
         let dialed = host.number < other;
         self.give(Input::LinkUp {
             link,
-            peer: Ground::peer(other),
+            peer: Config::peer(other),
             dialed,
             invited: true,
             exporter,
@@ -416,7 +416,7 @@ impl Turn<'_> {
     }
 
     fn finish(&mut self, place: Place) {
-        if let Some(id) = self.outcome.host.shelf.finish(place) {
+        if let Some(id) = self.outcome.host.model_disk.finish(place) {
             self.give(Input::Disk { id, result: Ok(()) });
         }
     }
@@ -428,7 +428,7 @@ impl Turn<'_> {
         };
         host.kept.note(&op);
         if let Some(done) = host.kept.replica.execute(op) {
-            let group = self.ground.group;
+            let group = self.config.group;
             self.give(Input::State { group, done });
         }
     }
@@ -436,7 +436,7 @@ impl Turn<'_> {
     fn ask(&mut self, number: u8, op: impl FnOnce(Time) -> ClientOp) {
         let deadline = self.outcome.host.now.after(Duration::from_secs(3_600));
         self.give(Input::Client {
-            group: self.ground.group,
+            group: self.config.group,
             request: RequestId(u64::from(number)),
             op: op(deadline),
         });
@@ -454,7 +454,7 @@ impl Turn<'_> {
             peer.step(now, input, &mut effects);
             peer.settle(now, &mut effects);
         }
-        let durable = DurableLog::of(self.outcome.host.shelf.kept());
+        let durable = DurableLog::of(self.outcome.host.model_disk.kept());
         for effect in effects {
             self.carry_out(effect, &durable);
         }
@@ -484,10 +484,10 @@ impl Turn<'_> {
             }
             Effect::Disk(op) => {
                 let judged = dissolved::judge_founding(host.member(), &op.write, Some(durable));
-                host.shelf.submit(op);
+                host.model_disk.submit(op);
                 self.note(judged);
             }
-            Effect::Remember(boots) => host.shelf.remember(boots),
+            Effect::Remember(boots) => host.model_disk.remember(boots),
             Effect::EndIncarnation => {
                 let detail = "nothing was copied, and an incarnation is told to end".to_owned();
                 self.note(Err(Found::new("boots-follow", detail)));
@@ -537,13 +537,13 @@ impl Turn<'_> {
         let Some(view) = host
             .peer
             .as_ref()
-            .and_then(|peer| peer.view(self.ground.group))
+            .and_then(|peer| peer.view(self.config.group))
         else {
             return Ok(());
         };
         bounds::judge(&view, 0)?;
         let buried = |(one, _): &(GenesisId, GenesisId)| view.genesis == Some(*one);
-        if host.shelf.kept().tombstones.iter().any(buried) {
+        if host.model_disk.kept().tombstones.iter().any(buried) {
             let detail = format!(
                 "{:?} is in {:?}, which it has buried",
                 view.me, view.genesis
@@ -562,7 +562,7 @@ impl Turn<'_> {
 }
 
 fn judge(from: Member, to: usize, frame: &Bytes, durable: &DurableLog) -> Result<(), Found> {
-    let to = Ground::peer(to);
+    let to = Config::peer(to);
     match wire::decode_control(frame) {
         Ok(messages) => messages.iter().try_for_each(|message| {
             dissolved::judge_promise(from, message, Some(durable))?;

@@ -24,7 +24,7 @@ pub(super) enum Place {
 
 /// One group's durable log and ballot, and what is on its way there.
 #[derive(Clone, Hash, Debug)]
-pub(super) struct Shelf {
+pub(super) struct ModelDisk {
     kept: RecoveredGroup,
     /// The boots of others; written at once.
     remembered: Vec<(Member, Boot)>,
@@ -32,7 +32,7 @@ pub(super) struct Shelf {
     ballots: VecDeque<(DiskId, HardState)>,
 }
 
-impl Shelf {
+impl ModelDisk {
     /// Makes an empty one.
     pub(super) fn new(group: GroupId) -> Self {
         Self {

@@ -108,7 +108,7 @@ pub(super) fn explore(
         bounds,
         states: search.trail.len(),
         transitions: search.transitions,
-        hosts: search.cluster.seats(),
+        hosts: search.cluster.hosted(),
         depth: search.depth,
         complete: violation.is_none() && search.frontier.is_empty(),
         came_back: search.came_back,

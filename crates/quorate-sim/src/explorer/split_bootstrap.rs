@@ -13,7 +13,7 @@ use super::{
     action::HOSTS,
     cluster::{Cluster, State},
     explorations::{go, is_whole, profile},
-    host::{Ground, Happening},
+    host::{Config, SimEvent},
 };
 use crate::util::violation::Found;
 
@@ -39,7 +39,7 @@ pub(super) fn two_meet_a_used_one(planted: Planted) -> (Cluster, Result<State, F
     let state = state.and_then(|mut state| {
         let aside = state.apart();
         cluster.isolate(&mut state, LONE)?;
-        cluster.happen(&mut state, LONE, &Happening::Write(100))?;
+        cluster.happen(&mut state, LONE, &SimEvent::Write(100))?;
         let mut state = go(&mut cluster, state, |cluster, state| {
             is_settled(cluster, state)
                 && view(cluster, state, LONE).is_some_and(|view| view.history_status().is_used())
@@ -59,11 +59,11 @@ fn founded_apart(
     let forms = [together, together, (Bootstrap::Alone, Bootstrap::Alone)];
     let mut salt = 0;
     loop {
-        let mut ground = Ground::new(profile(), &forms, planted);
-        ground.apart = true;
-        ground.instant_state = false;
-        ground.salt = salt << 32;
-        let (mut cluster, mut state) = Cluster::new(ground);
+        let mut config = Config::new(profile(), &forms, planted);
+        config.apart = true;
+        config.instant_state = false;
+        config.salt = salt << 32;
+        let (mut cluster, mut state) = Cluster::new(config);
         let state = cluster
             .isolate(&mut state, LONE)
             .and_then(|()| go(&mut cluster, state, is_settled));
@@ -84,7 +84,7 @@ fn founded_apart(
 }
 
 fn view<'a>(cluster: &'a Cluster, state: &State, number: usize) -> Option<GroupView<'a>> {
-    cluster.host(state, number).view(&cluster.ground)
+    cluster.host(state, number).view(&cluster.config)
 }
 
 /// Every host is led, and nothing is under way in any log.
@@ -111,7 +111,7 @@ pub(super) fn have_met(cluster: &Cluster, state: &State) -> bool {
         .collect();
     let living: BTreeSet<GenesisId> = views.iter().filter_map(|view| view.genesis).collect();
     if !cluster
-        .books(state)
+        .ghost(state)
         .acknowledged()
         .all(|one| living.contains(&one))
     {

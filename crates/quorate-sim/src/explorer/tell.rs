@@ -27,7 +27,7 @@ impl Cluster {
     }
 
     fn describe_host(&self, host: &Host) -> String {
-        let Some(view) = host.view(&self.ground) else {
+        let Some(view) = host.view(&self.config) else {
             return format!("does not run; last life {:?}", host.member());
         };
         format!(

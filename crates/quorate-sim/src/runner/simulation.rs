@@ -358,25 +358,25 @@ impl Simulation {
         if self.per_second == 0 {
             return Ok(Vec::new());
         }
-        let mut dice = Rng::new(seed, "operations of a subject", 0);
+        let mut rng = Rng::new(seed, "operations of a subject", 0);
         let whole = self.drawing.seconds.saturating_mul(1_000_000);
         // One in eight comes with the one before, so the pauses are a little longer.
         let longest = (2_000_000 * 8 / 7 / self.per_second).max(1);
         let mut operations = Vec::new();
-        let mut at = dice.below(longest);
+        let mut at = rng.below(longest);
         while at < whole && operations.len() < limits::OPERATIONS {
             let number = operations.len() as u64;
             operations.push(Operation {
                 at: Duration::from_micros(at),
-                peer: dice.index(self.drawing.nodes),
+                peer: rng.index(self.drawing.nodes),
                 action: self.draw_command(&mut Rng::new(seed, "command", number))?,
-                patience: dice.span(DurationRange::micros(100_000, 5_000_000)),
+                patience: rng.span(DurationRange::micros(100_000, 5_000_000)),
                 client: {
-                    let (named, who) = (dice.coin(), dice.below(CLIENTS) as u32);
+                    let (named, who) = (rng.coin(), rng.below(CLIENTS) as u32);
                     named.then_some(who)
                 },
             });
-            let (burst, pause) = (dice.below(8) == 0, dice.between(1, longest));
+            let (burst, pause) = (rng.below(8) == 0, rng.between(1, longest));
             if !burst {
                 at += pause;
             }
@@ -384,8 +384,8 @@ impl Simulation {
         Ok(operations)
     }
 
-    fn draw_command(&self, dice: &mut Rng) -> Result<Action, SimulationError> {
-        let command = self.tested.draw(dice).ok_or(SimulationError::NoCommands)?;
+    fn draw_command(&self, rng: &mut Rng) -> Result<Action, SimulationError> {
+        let command = self.tested.draw(rng).ok_or(SimulationError::NoCommands)?;
         let command = command.map_err(|error| SimulationError::Command(error.to_string()))?;
         if command.len() > COMMAND {
             let what = format!("it has {} bytes, of {COMMAND} at most", command.len());

@@ -41,19 +41,19 @@ pub struct ExtraGroup {
 
 /// Draws these groups, if the run is one of those, and leaves out what they would not survive.
 pub(crate) fn draw(scenario: &mut Scenario, on: &Features) {
-    let mut dice = Rng::new(scenario.seed, "groups beside", u64::MAX);
-    if scenario.storage != Storage::Disk || dice.below(RARITY) != 0 {
+    let mut rng = Rng::new(scenario.seed, "groups beside", u64::MAX);
+    if scenario.storage != Storage::Disk || rng.below(RARITY) != 0 {
         return;
     }
-    let late = dice.scaled(1, 30_000_000);
-    for place in 0..dice.between(1, 2) {
-        let mut operations = OperationPlan::draw(on, &mut dice).operations(
+    let late = rng.scaled(1, 30_000_000);
+    for place in 0..rng.between(1, 2) {
+        let mut operations = OperationPlan::draw(on, &mut rng).operations(
             scenario.peers.len(),
             scenario.safety,
             scenario.seed ^ (place + 1) << 32,
         );
-        let every = dice.scaled(1, 200);
-        operations.retain(|_| dice.below(every) == 0);
+        let every = rng.scaled(1, 200);
+        operations.retain(|_| rng.below(every) == 0);
         for operation in &mut operations {
             operation.client = None;
         }

@@ -93,25 +93,25 @@ pub(crate) struct OperationPlan {
 
 impl OperationPlan {
     /// Draws how much is done, and of what.
-    pub(crate) fn draw(on: &Features, dice: &mut Rng) -> Self {
+    pub(crate) fn draw(on: &Features, rng: &mut Rng) -> Self {
         let share = |name, drawn| if on.has(name) { drawn } else { 0 };
         Self {
-            per_second: dice.scaled(4, 200),
-            keys: dice.scaled(1, 1_000),
-            largest: dice.scaled(8, 2_048),
-            reads: dice.below(60),
-            exchanges: share("exchanges", dice.below(20)),
-            removes: share("removes", dice.below(15)),
+            per_second: rng.scaled(4, 200),
+            keys: rng.scaled(1, 1_000),
+            largest: rng.scaled(8, 2_048),
+            reads: rng.below(60),
+            exchanges: share("exchanges", rng.below(20)),
+            removes: share("removes", rng.below(15)),
             on: on.clone(),
         }
     }
 
     /// Draws a plan of little but reads, many of them.
-    pub(crate) fn reading(dice: &mut Rng) -> Self {
+    pub(crate) fn reading(rng: &mut Rng) -> Self {
         Self {
-            per_second: dice.scaled(50, 200),
-            reads: dice.between(40, 80),
-            keys: dice.scaled(1, 10),
+            per_second: rng.scaled(50, 200),
+            reads: rng.between(40, 80),
+            keys: rng.scaled(1, 10),
             largest: 16,
             exchanges: 0,
             removes: 0,
@@ -121,7 +121,7 @@ impl OperationPlan {
 
     /// Draws the operations themselves.
     pub(crate) fn operations(&self, nodes: usize, whole: Duration, seed: u64) -> Vec<Operation> {
-        let mut dice = Rng::new(seed, "operations", 0);
+        let mut rng = Rng::new(seed, "operations", 0);
         let mut names = Rng::new(seed, "named operations", 0);
         let clients = names.scaled(1, 8);
         let named = self.on.has("named-clients");
@@ -129,20 +129,20 @@ impl OperationPlan {
         let whole = u64::try_from(whole.as_micros()).unwrap_or(u64::MAX);
         let between = 2_000_000 / self.per_second.max(1);
         let mut operations = Vec::new();
-        let mut at = dice.below(between);
+        let mut at = rng.below(between);
         while at < whole {
             operations.push(Operation {
                 at: Duration::from_micros(at),
-                peer: dice.index(nodes),
-                action: self.action(&mut dice),
-                patience: dice.span(DurationRange::micros(100_000, 5_000_000)),
+                peer: rng.index(nodes),
+                action: self.action(&mut rng),
+                patience: rng.span(DurationRange::micros(100_000, 5_000_000)),
                 client: {
                     let (whether, who) = (names.below(100) < share, names.below(clients) as u32);
                     (whether && named).then_some(who)
                 },
             });
             // Bursts: every now and then a few operations come at one instant.
-            let (burst, pause) = (dice.below(8) == 0, dice.between(1, between));
+            let (burst, pause) = (rng.below(8) == 0, rng.between(1, between));
             if !(burst && self.on.has("bursts")) {
                 at += pause;
             }
@@ -150,19 +150,19 @@ impl OperationPlan {
         operations
     }
 
-    fn action(&self, dice: &mut Rng) -> Action {
-        let key = dice.below(self.keys) as u32;
+    fn action(&self, rng: &mut Rng) -> Action {
+        let key = rng.below(self.keys) as u32;
         // One value in a few hundred is too large for a leaf of the tree.
-        let (large, huge) = (dice.below(300) == 0, dice.scaled(16 << 10, 300 << 10));
-        let usual = dice.scaled(8, self.largest.max(9));
+        let (large, huge) = (rng.below(300) == 0, rng.scaled(16 << 10, 300 << 10));
+        let usual = rng.scaled(8, self.largest.max(9));
         let size = if large && self.on.has("large-values") {
             huge
         } else {
             usual
         } as u32;
-        let what = dice.below(100);
+        let what = rng.below(100);
         // Drawn whether used or not: what one operation is must not re-roll the next.
-        let (coin, informed) = (dice.coin(), dice.below(4) > 0);
+        let (coin, informed) = (rng.coin(), rng.below(4) > 0);
         let (fresh, local) = (
             self.on.has("linearizable-reads"),
             self.on.has("local-reads"),

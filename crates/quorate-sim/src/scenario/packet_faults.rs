@@ -28,10 +28,10 @@ impl PacketFaults {
     };
 
     /// Draws bad weather.
-    pub(crate) fn draw(dice: &mut Rng) -> Self {
+    pub(crate) fn draw(rng: &mut Rng) -> Self {
         let mut part = |most| {
-            if dice.coin() {
-                dice.scaled(500, most) as u32
+            if rng.coin() {
+                rng.scaled(500, most) as u32
             } else {
                 0
             }
@@ -40,7 +40,7 @@ impl PacketFaults {
             loss: part(300_000),
             duplication: part(300_000),
             reordering: part(500_000),
-            lateness: DurationRange::micros(100, dice.scaled(1_000, 2_000_000)),
+            lateness: DurationRange::micros(100, rng.scaled(1_000, 2_000_000)),
         }
     }
 }

@@ -55,16 +55,16 @@ impl PermanentFaultKind {
 
 /// Draws who stays broken, and how: in one seed of three nobody, so that the rest takes no longer.
 pub(crate) fn draw(seed: u64, nodes: usize) -> Vec<PermanentFault> {
-    let mut dice = Rng::new(seed, "broken", 0);
-    if dice.below(3) == 0 {
+    let mut rng = Rng::new(seed, "broken", 0);
+    if rng.below(3) == 0 {
         return Vec::new();
     }
     let mut peers: Vec<usize> = (0..nodes).collect();
-    dice.shuffle(&mut peers);
-    peers.truncate(1 + dice.index(nodes));
+    rng.shuffle(&mut peers);
+    peers.truncate(1 + rng.index(nodes));
     let how = |peer| PermanentFault {
         peer,
-        how: PermanentFaultKind::ALL[dice.index(PermanentFaultKind::ALL.len())],
+        how: PermanentFaultKind::ALL[rng.index(PermanentFaultKind::ALL.len())],
     };
     peers.into_iter().map(how).collect()
 }

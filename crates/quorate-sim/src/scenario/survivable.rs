@@ -1,7 +1,8 @@
 //! What no quorum survives, whoever votes: it is refused in a file, and never drawn.
 //!
 //! Only what the scenario alone tells is judged here. What hangs on the moment (who votes by now,
-//! and who has what) is weighed while it runs, and a fault left out then: see [`crate::world::faults::atlas`].
+//! and who has what) is weighed while it runs, and a fault left out then: see
+//! [`crate::world::faults::atlas`].
 
 use std::time::Duration;
 

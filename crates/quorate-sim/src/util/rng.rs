@@ -105,12 +105,12 @@ impl Rng {
     ///
     /// The draws that follow are the same either way.
     pub(crate) fn nanos_if_needed(&mut self, span: DurationRange) -> impl FnOnce() -> u64 + use<> {
-        let mut dice = self.clone();
+        let mut rng = self.clone();
         if span.high > span.low {
             let draws = if span.low == 0 { 3 } else { 2 };
             self.counter = self.counter.wrapping_add(draws);
         }
-        move || dice.nanos(span)
+        move || rng.nanos(span)
     }
 
     /// Puts `list` in a random order.
@@ -148,8 +148,8 @@ mod tests {
     #[test]
     fn draws_depend_on_seed_purpose_number_and_counter_alone() {
         let draws = |seed, purpose: &str, number| {
-            let mut dice = Rng::new(seed, purpose, number);
-            (0..4).map(|_| dice.draw()).collect::<Vec<_>>()
+            let mut rng = Rng::new(seed, purpose, number);
+            (0..4).map(|_| rng.draw()).collect::<Vec<_>>()
         };
         assert_eq!(draws(1, "a", 0), draws(1, "a", 0));
         assert_ne!(draws(1, "a", 0), draws(2, "a", 0));
@@ -159,27 +159,27 @@ mod tests {
 
     #[test]
     fn draws_stay_in_their_range_and_reach_its_ends() {
-        let mut dice = Rng::new(3, "range", 0);
+        let mut rng = Rng::new(3, "range", 0);
         let mut seen = [false; 5];
         for _ in 0..200 {
-            let drawn = dice.between(10, 14);
+            let drawn = rng.between(10, 14);
             seen[usize::try_from(drawn - 10).unwrap()] = true;
         }
         assert_eq!(seen, [true; 5]);
-        assert_eq!(dice.below(0), 0);
-        assert_eq!(dice.between(7, 7), 7);
+        assert_eq!(rng.below(0), 0);
+        assert_eq!(rng.between(7, 7), 7);
     }
 
     #[test]
     fn octaves_are_counted_as_by_a_division() {
-        let mut dice = Rng::new(3, "octaves", 0);
+        let mut rng = Rng::new(3, "octaves", 0);
         for _ in 0..2_000 {
-            let shift = dice.below(63);
-            let low = (dice.draw() >> 1 >> shift).max(1);
-            let high = low.saturating_add(dice.draw() >> dice.below(63));
-            let mut other = dice.clone();
+            let shift = rng.below(63);
+            let low = (rng.draw() >> 1 >> shift).max(1);
+            let high = low.saturating_add(rng.draw() >> rng.below(63));
+            let mut other = rng.clone();
             let octaves = if high > low { (high / low).ilog2() } else { 0 };
-            let drawn = dice.scaled(low, high);
+            let drawn = rng.scaled(low, high);
             if high > low {
                 let start = low << other.below(u64::from(octaves) + 1);
                 assert_eq!(
@@ -192,20 +192,20 @@ mod tests {
 
     #[test]
     fn what_is_not_needed_takes_as_many_draws_as_what_is() {
-        let mut dice = Rng::new(3, "needed", 0);
+        let mut rng = Rng::new(3, "needed", 0);
         for span in [(0, 0), (0, 1), (0, 9), (1, 1), (1, 9), (5, 4), (5, 1_000)] {
             let (low, high) = span;
-            let mut other = dice.clone();
-            let late = dice.nanos_if_needed(DurationRange { low, high });
+            let mut other = rng.clone();
+            let late = rng.nanos_if_needed(DurationRange { low, high });
             assert_eq!(late(), other.nanos(DurationRange { low, high }));
-            assert_eq!(dice.draw(), other.draw(), "after {span:?}");
+            assert_eq!(rng.draw(), other.draw(), "after {span:?}");
         }
     }
 
     #[test]
     fn a_log_scale_gives_small_and_large_numbers_alike() {
-        let mut dice = Rng::new(3, "scale", 0);
-        let drawn: Vec<u64> = (0..2_000).map(|_| dice.scaled(10, 10_240)).collect();
+        let mut rng = Rng::new(3, "scale", 0);
+        let drawn: Vec<u64> = (0..2_000).map(|_| rng.scaled(10, 10_240)).collect();
         assert!(drawn.iter().all(|number| (10..=10_240).contains(number)));
         let small = drawn.iter().filter(|number| **number < 320).count();
         assert!(

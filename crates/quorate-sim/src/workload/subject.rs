@@ -118,9 +118,7 @@ where
         mut self,
         draw: impl Fn(&mut Rng) -> M::Command + Send + Sync + 'static,
     ) -> Self {
-        self.tested.generate = Some(Arc::new(
-            move |dice| Ok(encode_checked(&draw(dice))?.into()),
-        ));
+        self.tested.generate = Some(Arc::new(move |rng| Ok(encode_checked(&draw(rng))?.into())));
         self
     }
 
@@ -225,8 +223,8 @@ impl Tested {
     }
 
     /// Draws a command; nothing if nobody said how.
-    pub(crate) fn draw(&self, dice: &mut Rng) -> Option<Result<Bytes, ValueError>> {
-        self.generate.as_ref().map(|generate| generate(dice))
+    pub(crate) fn draw(&self, rng: &mut Rng) -> Option<Result<Bytes, ValueError>> {
+        self.generate.as_ref().map(|generate| generate(rng))
     }
 
     /// Makes an instance of the machine, whose panics say by what command.

@@ -1,6 +1,6 @@
 //! Checkpoints of simulated peers: writing them, and loading them at a start.
 
-use super::{Happening, World, node::Seat};
+use super::{SimEvent, World, node::Hosted};
 use crate::{
     env::vault::Found,
     scenario::Storage,
@@ -45,13 +45,13 @@ impl World {
         let Some(living) = self.nodes[peer].living(life) else {
             return;
         };
-        let seat = &mut living.seats[place];
+        let seat = &mut living.hosted[place];
         let genesis = seat.state;
         if let Some(fork) = seat.replica.take_fork() {
             seat.writing_checkpoint = genesis.map(|genesis| (genesis, fork));
-            let delay = nanos(self.nodes[peer].dice.vault.span(WRITING));
-            let happening = Happening::Checkpoint { peer, life, place };
-            return self.schedule(self.at + delay, happening);
+            let delay = nanos(self.nodes[peer].rng.vault.span(WRITING));
+            let sim_event = SimEvent::Checkpoint { peer, life, place };
+            return self.schedule(self.at + delay, sim_event);
         }
         match done {
             Some(StateDone::Begun {
@@ -84,9 +84,9 @@ impl World {
     /// Finishes the checkpoint that a peer has written, unless it was abandoned.
     pub(crate) fn finish_checkpoint(&mut self, peer: usize, life: u64, place: usize) {
         let node = &mut self.nodes[peer];
-        let given_up = node.dice.vault.below(GIVEN_UP) == 0 || node.disk.is_short_of_space();
+        let given_up = node.rng.vault.below(GIVEN_UP) == 0 || node.disk.is_short_of_space();
         let living = node.living(life);
-        let writing = living.map(|life| life.seats[place].writing_checkpoint.take());
+        let writing = living.map(|life| life.hosted[place].writing_checkpoint.take());
         let Some((genesis, fork)) = writing.flatten() else {
             return;
         };
@@ -116,9 +116,9 @@ impl World {
             return;
         };
         let place = self.place_of(op.group);
-        let begins = |seat: &Seat| *base == Cursor::ZERO || *base == seat.restored;
+        let begins = |seat: &Hosted| *base == Cursor::ZERO || *base == seat.restored;
         let living = self.nodes[number].living(life);
-        if living.is_none_or(|life| begins(&life.seats[place])) || !self.keeps_states() {
+        if living.is_none_or(|life| begins(&life.hosted[place])) || !self.keeps_states() {
             return;
         }
         let stand = self.nodes[number].disk.vault().count(*genesis, base.index);

@@ -1,12 +1,13 @@
 //! The liveness phase: once everything is mended, the cluster must come back by itself, in time.
 //!
 //! A run that only looks for wrong answers is content with a cluster that answers nothing. So after
-//! the safety phase a quorum is healed, and the rest stays broken ([`crate::world::liveness::heal`]): within a bound
-//! those who are well must agree on one leader, hold the same state, and have no session and no
-//! request left; then each must carry out a fresh write and a linearizable read. After that all are
-//! healed, and the same is demanded of all, and as many voters as the profile wants.
-//! A group that was founded twice must have one history again, unless both have user commands: then
-//! all that holds for each of the two, and every peer says that they are in conflict.
+//! the safety phase a quorum is healed, and the rest stays broken
+//! ([`crate::world::liveness::heal`]): within a bound those who are well must agree on one leader,
+//! hold the same state, and have no session and no request left; then each must carry out a fresh
+//! write and a linearizable read. After that all are healed, and the same is demanded of all, and
+//! as many voters as the profile wants. A group that was founded twice must have one history again,
+//! unless both have user commands: then all that holds for each of the two, and every peer says
+//! that they are in conflict.
 //!
 //! Faults have ended once the last frame that they made late has arrived: a second copy of a
 //! handshake still costs a link, and what was asked over it is not known.
@@ -260,10 +261,10 @@ impl World {
                 self.tries()
             ));
         }
-        if self.errands() > 0 {
+        if self.admin_ops() > 0 {
             return Some(format!(
                 "{} wishes of operators without an answer",
-                self.errands()
+                self.admin_ops()
             ));
         }
         sides.values().find_map(|side| self.divided_side(side))

@@ -9,7 +9,7 @@
 
 use quorate_core::{Bootstrap, Input};
 
-use super::{Happening, World};
+use super::{SimEvent, World};
 use crate::{scenario::Storage, util::rng::Rng};
 
 /// How often a process looks whether the lock is free, at most, in nanoseconds.
@@ -24,7 +24,7 @@ pub(crate) struct Lock {
     /// Whether the holder was told that it may found.
     told: bool,
     scheduled: bool,
-    dice: Rng,
+    rng: Rng,
 }
 
 impl Lock {
@@ -34,7 +34,7 @@ impl Lock {
             holder: None,
             told: false,
             scheduled: false,
-            dice: Rng::new(seed, "lock", 0),
+            rng: Rng::new(seed, "lock", 0),
         }
     }
 }
@@ -71,8 +71,8 @@ impl World {
         let undecided = self.lock.holder.is_some() && !self.lock.told;
         if (waits || undecided) && !self.lock.scheduled {
             self.lock.scheduled = true;
-            let wait = self.lock.dice.between(1_000, EVERY);
-            self.schedule(self.at + wait, Happening::Lock);
+            let wait = self.lock.rng.between(1_000, EVERY);
+            self.schedule(self.at + wait, SimEvent::Lock);
         }
     }
 
@@ -84,7 +84,7 @@ impl World {
         let lasts = |(number, _): &&(usize, u64)| !self.is_about_to_end(*number);
         let able: Vec<(usize, u64)> = self.lock.wanted.iter().filter(lasts).copied().collect();
         if self.lock.holder.is_none() && !able.is_empty() {
-            let place = self.lock.dice.index(able.len());
+            let place = self.lock.rng.index(able.len());
             self.lock.wanted.retain(|one| *one != able[place]);
             self.lock.holder = Some(able[place]);
         }

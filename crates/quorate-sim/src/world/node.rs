@@ -51,12 +51,12 @@ pub(crate) struct Node {
     pub(crate) late_reports: Option<DurationRange>,
     /// What it makes of what it sends.
     pub(crate) hostile: Hostile,
-    pub(crate) dice: NodeDice,
+    pub(crate) rng: NodeRng,
 }
 
 /// The machine's random numbers, by what they are for.
 #[derive(Debug)]
-pub(crate) struct NodeDice {
+pub(crate) struct NodeRng {
     pub(crate) steps: Rng,
     pub(crate) disk: Rng,
     pub(crate) state: Rng,
@@ -92,7 +92,7 @@ pub(crate) struct Life {
     /// Number and side of each link in the network.
     pub(crate) links: BTreeMap<LinkId, (u64, usize)>,
     /// What it has of each group: of the one that the scenario is about, then of those beside it.
-    pub(crate) seats: Vec<Seat>,
+    pub(crate) hosted: Vec<Hosted>,
     /// Whether the end of a sync is scheduled.
     pub(crate) writing: bool,
     /// Whether a seal is scheduled: for when the disk is idle, and for when it never is.
@@ -105,7 +105,7 @@ pub(crate) struct Life {
 
 /// What a running peer has of one group.
 #[derive(Debug)]
-pub(crate) struct Seat {
+pub(crate) struct Hosted {
     pub(crate) replica: Replica,
     /// The history that it is of.
     pub(crate) state: Option<GenesisId>,
@@ -117,7 +117,7 @@ pub(crate) struct Seat {
     pub(crate) asked: VecDeque<StateOp>,
 }
 
-impl Seat {
+impl Hosted {
     /// Takes a seat with a replica that has no state yet.
     pub(crate) fn new(replica: Replica) -> Self {
         Self {
@@ -133,14 +133,14 @@ impl Seat {
 impl Life {
     /// Returns the replica of the group that the scenario is about.
     pub(crate) fn replica(&self) -> &Replica {
-        &self.seats[0].replica
+        &self.hosted[0].replica
     }
 }
 
 impl Node {
     /// Makes a machine on which nothing runs yet.
     pub(crate) fn new(seed: u64, machine: u64, plan: PeerPlan, disk: Disk) -> Self {
-        let dice = |purpose| Rng::new(seed, purpose, machine);
+        let rng = |purpose| Rng::new(seed, purpose, machine);
         Self {
             peer: peer_id(seed, machine),
             plan,
@@ -159,20 +159,20 @@ impl Node {
             slow_steps: None,
             late_reports: None,
             hostile: Hostile::default(),
-            dice: NodeDice {
-                steps: dice("steps"),
-                disk: dice("disk"),
-                state: dice("state"),
-                ties: dice("ties"),
-                lives: dice("lives"),
-                finding: dice("finding"),
-                crash: dice("crash"),
-                reports: dice("reports"),
-                operator: dice("operator"),
-                hostile: dice("hostile"),
-                vault: dice("vault"),
-                staging: dice("staging"),
-                beside: dice("groups beside"),
+            rng: NodeRng {
+                steps: rng("steps"),
+                disk: rng("disk"),
+                state: rng("state"),
+                ties: rng("ties"),
+                lives: rng("lives"),
+                finding: rng("finding"),
+                crash: rng("crash"),
+                reports: rng("reports"),
+                operator: rng("operator"),
+                hostile: rng("hostile"),
+                vault: rng("vault"),
+                staging: rng("staging"),
+                beside: rng("groups beside"),
             },
         }
     }
@@ -197,27 +197,27 @@ impl Node {
     /// Draws how long the next turn waits for the processor, in nanoseconds.
     pub(crate) fn step_delay(&mut self) -> impl FnOnce() -> u64 + use<> {
         let span = self.slow_steps.unwrap_or(self.plan.step_delay);
-        self.dice.steps.nanos_if_needed(span)
+        self.rng.steps.nanos_if_needed(span)
     }
 
     /// Draws how long the disk's next piece of work takes, in nanoseconds.
     pub(crate) fn disk_delay(&mut self) -> impl FnOnce() -> u64 + use<> {
         let span = self.slow_disk.unwrap_or(self.plan.disk_delay);
-        self.dice.disk.nanos_if_needed(span)
+        self.rng.disk.nanos_if_needed(span)
     }
 
     /// Draws how long the replica's next operation takes, in nanoseconds.
     pub(crate) fn state_delay(&mut self) -> u64 {
-        self.dice.state.nanos(self.plan.state_delay)
+        self.rng.state.nanos(self.plan.state_delay)
     }
 }
 
 /// Derives a peer's key, so that the order of the keys is another one in each run.
 pub(crate) fn peer_id(seed: u64, machine: u64) -> PeerId {
-    let mut dice = Rng::new(seed, "key", machine);
+    let mut rng = Rng::new(seed, "key", machine);
     let mut key = [0; 32];
     for word in key.chunks_exact_mut(8) {
-        word.copy_from_slice(&dice.draw().to_le_bytes());
+        word.copy_from_slice(&rng.draw().to_le_bytes());
     }
     PeerId(key)
 }

@@ -11,7 +11,7 @@ use std::{
     collections::BinaryHeap,
 };
 
-use super::Happening;
+use super::SimEvent;
 
 /// When something happens, what goes first at one instant, and where it lies.
 ///
@@ -68,19 +68,19 @@ pub(crate) struct Queue {
     /// Comes before all others, if it is there.
     front: Option<Key>,
     keys: BinaryHeap<Reverse<Key>>,
-    slab: Vec<Option<Happening>>,
+    slab: Vec<Option<SimEvent>>,
     free: Vec<u32>,
     pushed: u64,
 }
 
 impl Queue {
     /// Puts something on the queue.
-    pub(crate) fn push(&mut self, at: u64, tie: u64, happening: Happening) {
+    pub(crate) fn push(&mut self, at: u64, tie: u64, sim_event: SimEvent) {
         let place = self.free.pop().unwrap_or_else(|| {
             self.slab.push(None);
             (self.slab.len() - 1) as u32
         });
-        self.slab[place as usize] = Some(happening);
+        self.slab[place as usize] = Some(sim_event);
         self.pushed += 1;
         let key = Key {
             at,
@@ -101,7 +101,7 @@ impl Queue {
     }
 
     /// Takes what happens next, and when, unless that is after `end`.
-    pub(crate) fn pop_until(&mut self, end: u64) -> Option<(u64, Happening)> {
+    pub(crate) fn pop_until(&mut self, end: u64) -> Option<(u64, SimEvent)> {
         let first = self.front.as_ref();
         let first = first.or_else(|| self.keys.peek().map(|Reverse(key)| key))?;
         if first.at > end {
@@ -124,10 +124,10 @@ mod tests {
         let mut queue = Queue::default();
         let keys = [(5, 1), (3, 9), (3, 2), (7, 0), (3, 2)];
         for (number, (at, tie)) in keys.into_iter().enumerate() {
-            queue.push(at, tie, Happening::Start(number));
+            queue.push(at, tie, SimEvent::Start(number));
         }
         let mut taken = |end| match queue.pop_until(end) {
-            Some((at, Happening::Start(number))) => Some((at, number)),
+            Some((at, SimEvent::Start(number))) => Some((at, number)),
             _ => None,
         };
         assert_eq!(taken(2), None);
@@ -139,17 +139,17 @@ mod tests {
 
     #[test]
     fn what_is_put_on_and_taken_in_turns_comes_in_order() {
-        let mut dice = Rng::new(1, "queue", 0);
+        let mut rng = Rng::new(1, "queue", 0);
         let (mut queue, mut plain) = (Queue::default(), Vec::new());
         for number in 0..2_000 {
-            let (at, tie) = (dice.below(20), dice.below(3));
-            queue.push(at, tie, Happening::Start(number));
+            let (at, tie) = (rng.below(20), rng.below(3));
+            queue.push(at, tie, SimEvent::Start(number));
             plain.push((at, tie, number));
-            for _ in 0..dice.below(3) {
+            for _ in 0..rng.below(3) {
                 plain.sort_unstable();
                 let next = (!plain.is_empty()).then(|| plain.remove(0));
                 let taken = match queue.pop_until(u64::MAX) {
-                    Some((at, Happening::Start(number))) => Some((at, number)),
+                    Some((at, SimEvent::Start(number))) => Some((at, number)),
                     _ => None,
                 };
                 assert_eq!(taken, next.map(|(at, _, number)| (at, number)));

@@ -36,7 +36,7 @@ impl World {
     ) {
         let keeps = self.keeps_states();
         let node = &mut self.nodes[peer];
-        let Some(seat) = node.living(life).map(|life| &life.seats[place]) else {
+        let Some(seat) = node.living(life).map(|life| &life.hosted[place]) else {
             return;
         };
         let Some(genesis) = seat.state.filter(|_| keeps) else {
@@ -65,16 +65,16 @@ impl World {
     /// Hands what is left of the files of a history to a replica that has begun it.
     fn stage(&mut self, (peer, life, place): (usize, u64, usize), genesis: GenesisId) {
         let node = &mut self.nodes[peer];
-        let dice = &mut node.dice.staging;
+        let rng = &mut node.rng.staging;
         let mut found = Vec::new();
         let files = node.disk.vault_mut().staging().0.iter_mut();
         for (_, file) in files.filter(|(of, _)| *of == genesis) {
-            if dice.coin() {
-                file.truncate(dice.below(file.len() as u64 + 1) as usize);
+            if rng.coin() {
+                file.truncate(rng.below(file.len() as u64 + 1) as usize);
             }
-            if !file.is_empty() && dice.below(4) == 0 {
-                let place = dice.below(file.len() as u64) as usize;
-                file[place] ^= 1 << dice.below(8);
+            if !file.is_empty() && rng.below(4) == 0 {
+                let place = rng.below(file.len() as u64) as usize;
+                file[place] ^= 1 << rng.below(8);
             }
             let begun = staged::read(genesis, &mut file.as_slice());
             found.extend(begun.ok().flatten());
@@ -85,7 +85,7 @@ impl World {
         }
         self.mark("staging: a start finds what came of a catch-up");
         if let Some(living) = self.nodes[peer].living(life) {
-            let replica = &mut living.seats[place].replica;
+            let replica = &mut living.hosted[place].replica;
             found.into_iter().for_each(|begun| replica.stage(begun));
         }
     }

@@ -15,8 +15,8 @@ use quorate_store::{RecoveryError, Report};
 
 use super::{
     MACHINE, World,
-    faults::inject::Lift,
-    node::{Life, Seat},
+    faults::inject::FaultEnd,
+    node::{Hosted, Life},
 };
 use crate::{
     util::{
@@ -59,7 +59,7 @@ impl World {
         self.trace.note(at, number, "starts");
         let node = &mut self.nodes[number];
         let clock = Clock::new(
-            node.dice.lives.below(1 << 40),
+            node.rng.lives.below(1 << 40),
             at,
             node.plan.drift,
             node.plan.skew,
@@ -73,7 +73,7 @@ impl World {
         node.kept.renew(member);
         let form = self.form_at_start(number);
         let failures = Failures::default();
-        let seats = self.seats(&failures);
+        let hosted = self.hosted(&failures);
         self.nodes[number].life = Some(Life {
             number: lives,
             member,
@@ -86,7 +86,7 @@ impl World {
             idle_turns: 0,
             next_link: 1,
             links: BTreeMap::new(),
-            seats,
+            hosted,
             failures,
             writing: false,
             sealing: [false; 2],
@@ -99,12 +99,12 @@ impl World {
     }
 
     /// Makes the replicas of a peer that starts, one for each group; the first fails as it is told.
-    fn seats(&self, failures: &Failures) -> Vec<Seat> {
+    fn hosted(&self, failures: &Failures) -> Vec<Hosted> {
         let (limits, bug) = (self.scenario.client_limits, self.scenario.bug.into());
         let first = machine::replica_of_peer(self.tested.as_ref(), limits, bug, failures);
         let others = self.beside.iter();
         let others = others.map(|_| machine::replica(None, limits, bug));
-        iter::once(first).chain(others).map(Seat::new).collect()
+        iter::once(first).chain(others).map(Hosted::new).collect()
     }
 
     /// Returns how the present start of a peer opens the group.
@@ -124,14 +124,14 @@ impl World {
     /// Starts the store of a peer's disk; if that cannot be used just now, somebody will try again.
     fn recover(&mut self, number: usize, nonce: u64) -> Option<Recovered> {
         let node = &mut self.nodes[number];
-        match node.disk.open(nonce, &mut node.dice.lives) {
+        match node.disk.open(nonce, &mut node.rng.lives) {
             Ok((recovered, report)) => {
                 self.mark_report(&report);
                 Some(recovered)
             }
             Err(RecoveryError::File(_)) => {
                 self.mark("disk: cannot be used at a start");
-                self.lift_after(RESTART, Lift::Start(number));
+                self.end_fault_after(RESTART, FaultEnd::Start(number));
                 None
             }
             Err(error) => {
@@ -183,13 +183,13 @@ impl World {
                 continue;
             }
             let known = self.nodes[other].peer;
-            let delay = nanos(self.nodes[number].dice.finding.span(span));
+            let delay = nanos(self.nodes[number].rng.finding.span(span));
             self.tell(self.at + delay, number, life, Input::Found(known));
             let Some(life) = self.nodes[other].life.as_ref().map(|life| life.number) else {
                 continue;
             };
             let known = self.nodes[number].peer;
-            let delay = nanos(self.nodes[other].dice.finding.span(span));
+            let delay = nanos(self.nodes[other].rng.finding.span(span));
             self.tell(self.at + delay, other, life, Input::Found(known));
         }
     }

@@ -11,9 +11,9 @@ use quorate_store::{
 };
 
 use super::{
-    Happening, World,
-    clients::{extra_groups::BESIDE, operator::ERRANDS, sessions::TRIES},
-    faults::inject::Lift,
+    SimEvent, World,
+    clients::{extra_groups::BESIDE, operator::ADMIN_OPS, sessions::TRIES},
+    faults::inject::FaultEnd,
 };
 use crate::{
     env::{gate::Gate, vault::Found},
@@ -42,7 +42,7 @@ impl World {
         let node = &mut self.nodes[number];
         let paused = node.paused > 0;
         // How much has gathered before a driver looks is a matter of chance.
-        let most = node.dice.steps.between(1, TURN_INPUTS);
+        let most = node.rng.steps.between(1, TURN_INPUTS);
         let delay = node.step_delay();
         let Some(living) = node.living(life) else {
             return;
@@ -82,7 +82,7 @@ impl World {
         }
         if !living.inbox.is_empty() {
             living.awake = true;
-            self.schedule(self.at + delay(), Happening::Turn { peer: number, life });
+            self.schedule(self.at + delay(), SimEvent::Turn { peer: number, life });
         }
         self.plan_wake(number, life);
     }
@@ -158,7 +158,7 @@ impl World {
         let due = due.max(self.at);
         if due < living.wake {
             living.wake = due;
-            self.schedule(due, Happening::Wake { peer: number, life });
+            self.schedule(due, SimEvent::Wake { peer: number, life });
         }
     }
 
@@ -175,7 +175,7 @@ impl World {
         let life = living.number;
         if !living.awake {
             living.awake = true;
-            self.schedule(self.at, Happening::Turn { peer: number, life });
+            self.schedule(self.at, SimEvent::Turn { peer: number, life });
         }
     }
 
@@ -296,7 +296,7 @@ impl World {
             Effect::State { group, op } => {
                 let place = self.place_of(group);
                 if let Some(living) = self.nodes[number].living(life) {
-                    let asked = &mut living.seats[place].asked;
+                    let asked = &mut living.hosted[place].asked;
                     asked.push_back(op);
                     if asked.len() == 1 {
                         self.plan_state(number, life, place);
@@ -306,8 +306,8 @@ impl World {
             Effect::Reply { request, reply } if request.0 >= BESIDE => {
                 self.answered_beside(number, request, &reply);
             }
-            Effect::Reply { request, reply } if request.0 >= ERRANDS => {
-                self.errand_done(number, request.0, reply);
+            Effect::Reply { request, reply } if request.0 >= ADMIN_OPS => {
+                self.admin_op_done(number, request.0, reply);
             }
             Effect::Reply { request, reply } if request.0 >= TRIES => {
                 self.try_done(number, request.0, &reply);
@@ -410,13 +410,13 @@ impl World {
         let seals = living.sealing;
         if busy && !living.writing {
             living.writing = true;
-            self.schedule(self.at + delay(), Happening::Disk { peer: number, life });
+            self.schedule(self.at + delay(), SimEvent::Disk { peer: number, life });
         }
         for (busy, wait) in [(false, SEAL_IDLE), (true, SEAL_BUSY)] {
             let place = usize::from(busy);
             if seals[place] && !before[place] {
                 let (at, peer) = (self.at + nanos(wait), number);
-                self.schedule(at, Happening::Seal { peer, life, busy });
+                self.schedule(at, SimEvent::Seal { peer, life, busy });
             }
         }
     }
@@ -454,7 +454,7 @@ impl World {
                 checkers.disk_failed(number);
             });
             self.mark("disk: failed under a peer");
-            self.lift_after(Duration::from_millis(1), Lift::DiskLost(number, life));
+            self.end_fault_after(Duration::from_millis(1), FaultEnd::DiskLost(number, life));
         }
         for DiskCompletion { id, result } in done {
             if result.is_ok() {
@@ -467,7 +467,7 @@ impl World {
                 None => self.give(number, life, input),
                 // Each by itself, so that they overtake each other.
                 Some(span) => {
-                    let late = nanos(node.dice.reports.span(span));
+                    let late = nanos(node.rng.reports.span(span));
                     self.tell(self.at + late, number, life, input);
                 }
             }
@@ -499,7 +499,7 @@ impl World {
 
     fn schedule_retry(&mut self, number: usize, life: u64) {
         let at = self.at + nanos(SPACE_RETRY);
-        self.schedule(at, Happening::Space { peer: number, life });
+        self.schedule(at, SimEvent::Space { peer: number, life });
     }
 
     /// Lets a disk that was full try again.
@@ -521,18 +521,18 @@ impl World {
         let load = nanos(node.plan.load_delay);
         let first = node
             .living(life)
-            .and_then(|living| living.seats[place].asked.front());
+            .and_then(|living| living.hosted[place].asked.front());
         if matches!(first, Some(StateOp::Begin { .. } | StateOp::Install { .. })) {
             delay += load;
         }
-        self.schedule(self.at + delay, Happening::State { peer, life, place });
+        self.schedule(self.at + delay, SimEvent::State { peer, life, place });
     }
 
     /// Lets a peer's replica do its next operation.
     pub(crate) fn work_state(&mut self, number: usize, life: u64, place: usize) {
         let spot = self.spot(number);
         let living = self.nodes[number].living(life);
-        let Some(op) = living.and_then(|life| life.seats[place].asked.pop_front()) else {
+        let Some(op) = living.and_then(|life| life.hosted[place].asked.pop_front()) else {
             return;
         };
         let kept = self.kept_for(number, &op);
@@ -540,7 +540,7 @@ impl World {
         let Some(living) = self.nodes[number].living(life) else {
             return;
         };
-        let seat = &mut living.seats[place];
+        let seat = &mut living.hosted[place];
         let more = !seat.asked.is_empty();
         let checkers = match place.checked_sub(1) {
             None => &mut self.checkers,

@@ -48,7 +48,7 @@ pub(super) fn apply(
         op;
     let own = own(Kind::Map, name, key.0).ok_or(Refusal::Name)?;
     match op {
-        MapOp::Insert { value, .. } if !cx.is_heard() => {
+        MapOp::Insert { value, .. } if !cx.wants_outcome() => {
             cx.put_own(own, value.0).map_err(refusal)?;
             Ok(Done::Previous(None))
         }

@@ -3,8 +3,8 @@
 //! Whatever else a replica does is bounded or done in slices. A machine writes its state in one go,
 //! and for gigabytes that is seconds in which the group's writes would wait, and a leader's
 //! heartbeats. So three operations have two halves where the state is opaque: the replica forks it
-//! (or puts the parts together) and hands over an [`BlockingJob`]; whoever drives it runs that wherever
-//! it likes, gives it back, and has the answer then.
+//! (or puts the parts together) and hands over an [`BlockingJob`]; whoever drives it runs that
+//! wherever it likes, gives it back, and has the answer then.
 //!
 //! | operation | what is done apart |
 //! |---|---|
@@ -47,7 +47,7 @@ enum Purpose {
 
 /// The errands of one replica.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Errands {
+pub(super) struct BlockingJobs {
     /// Whether whoever drives the replica runs them.
     apart: bool,
     /// What is to be run next.
@@ -84,7 +84,7 @@ impl BlockingJob {
     }
 }
 
-impl Errands {
+impl BlockingJobs {
     /// Drops what is under way for a snapshot that is forgotten.
     pub(super) fn forget(&mut self, forgotten: Cursor) {
         let is_of = |it: &Purpose| matches!(it, Purpose::Cut { anchor } if *anchor == forgotten);
@@ -113,7 +113,7 @@ impl Replica {
     /// Has whoever drives this replica run its errands; else each operation runs its own.
     #[must_use]
     pub fn with_blocking_jobs(mut self) -> Self {
-        self.errands.apart = true;
+        self.jobs.apart = true;
         self
     }
 
@@ -121,19 +121,19 @@ impl Replica {
     ///
     /// [`Replica::finish`] has the operation's answer once it was run.
     pub fn take_blocking_job(&mut self) -> Option<BlockingJob> {
-        self.errands.next.take()
+        self.jobs.next.take()
     }
 
     /// Takes an errand back that was run; returns the answer that waited for it, if anybody does.
-    pub fn finish(&mut self, errand: BlockingJob) -> Option<StateDone> {
+    pub fn finish(&mut self, job: BlockingJob) -> Option<StateDone> {
         let BlockingJob {
             number,
             purpose,
             tree,
             done,
             ..
-        } = errand;
-        let wanted = &mut self.errands.wanted;
+        } = job;
+        let wanted = &mut self.jobs.wanted;
         let place = wanted.iter().position(|(other, _)| *other == number);
         let done = place.map(|place| wanted.remove(place)).and(done);
         let answer = done.map(|done| match purpose {
@@ -141,13 +141,13 @@ impl Replica {
                 let Ok(written) = done else {
                     return StateDone::NotCut { anchor };
                 };
-                self.errands.bytes = written.bytes().saturating_sub(tree.bytes());
+                self.jobs.bytes = written.bytes().saturating_sub(tree.bytes());
                 self.keep_snapshot(anchor, written)
             }
             Purpose::Gather { session } => {
                 self.bury_familiar();
-                let familiar = self.familiar_from(done.as_ref().unwrap_or(&tree));
-                self.familiar = Some((session, familiar));
+                let local_index = self.familiar_from(done.as_ref().unwrap_or(&tree));
+                self.local_index = Some((session, local_index));
                 StateDone::Gathered {
                     session,
                     more: true,
@@ -157,25 +157,25 @@ impl Replica {
             Purpose::Install { session, anchor } => match done {
                 Ok(awake) => {
                     let restored = self.stand_at(anchor, awake).map(Box::new);
-                    self.errands.bytes = tree.bytes().saturating_sub(self.state.bytes());
+                    self.jobs.bytes = tree.bytes().saturating_sub(self.state.bytes());
                     StateDone::Installed { session, restored }
                 }
                 Err(text) => self.fail(text),
             },
         });
-        self.graveyard.defer_drop(tree);
+        self.drop_queue.defer_drop(tree);
         answer
     }
 
     /// Runs what an operation has left, unless whoever drives this replica does.
-    pub(super) fn run_errand(&mut self, done: Option<StateDone>) -> Option<StateDone> {
-        if self.errands.apart {
+    pub(super) fn run_job(&mut self, done: Option<StateDone>) -> Option<StateDone> {
+        if self.jobs.apart {
             return done;
         }
         match self.take_blocking_job() {
-            Some(mut errand) => {
-                errand.run();
-                self.finish(errand)
+            Some(mut job) => {
+                job.run();
+                self.finish(job)
             }
             None => done,
         }
@@ -200,7 +200,7 @@ impl Replica {
             weighing: None,
         };
         if let Some(before) = self.snapshots.insert(anchor, snapshot) {
-            self.graveyard.defer_drop(before.tree);
+            self.drop_queue.defer_drop(before.tree);
         }
         StateDone::Cut {
             anchor,
@@ -211,13 +211,16 @@ impl Replica {
 
     /// Makes a slice of the state ready to be found again, or has it written first.
     pub(super) fn gather_written(&mut self, session: SessionId) -> Option<StateDone> {
-        let begun = self.familiar.as_ref().is_some_and(|(of, _)| *of == session);
+        let begun = self
+            .local_index
+            .as_ref()
+            .is_some_and(|(of, _)| *of == session);
         let kind = self.machine.opaque().filter(|_| !begun);
         let Some(kind) = kind else {
             return Some(self.gather(session));
         };
         let purpose = Purpose::Gather { session };
-        if self.errands.wanted.iter().any(|(_, it)| *it == purpose) {
+        if self.jobs.wanted.iter().any(|(_, it)| *it == purpose) {
             // Asked again, because it takes long.
             return None;
         }
@@ -248,8 +251,8 @@ impl Replica {
         };
         let awake = caught(|| kind.wake(&tree)).ok();
         let left = awake.as_ref().map_or(tree.bytes(), Tree::bytes);
-        self.errands.bytes = tree.bytes() - left;
-        self.graveyard.defer_drop(tree);
+        self.jobs.bytes = tree.bytes() - left;
+        self.drop_queue.defer_drop(tree);
         awake
     }
 
@@ -284,11 +287,11 @@ impl Replica {
     }
 
     fn leave(&mut self, purpose: Purpose, kind: OpaqueKind, tree: Tree) -> Option<StateDone> {
-        let errands = &mut self.errands;
-        errands.count += 1;
-        errands.wanted.push((errands.count, purpose));
-        errands.next = Some(BlockingJob {
-            number: errands.count,
+        let jobs = &mut self.jobs;
+        jobs.count += 1;
+        jobs.wanted.push((jobs.count, purpose));
+        jobs.next = Some(BlockingJob {
+            number: jobs.count,
             purpose,
             kind,
             tree,

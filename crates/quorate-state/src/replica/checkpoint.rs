@@ -77,7 +77,7 @@ impl Replica {
         let (Some(configuration), Some(fate)) = (space::configuration(&tree), space::fate(&tree))
         else {
             // Every history begins with a configuration: what was voted for is no state of ours.
-            self.graveyard.defer_drop(tree);
+            self.drop_queue.defer_drop(tree);
             return None;
         };
         let restored = Restored {

@@ -20,10 +20,10 @@ pub(super) struct Restore {
 impl Replica {
     /// Makes a slice of the state ready to be found again.
     pub(super) fn gather(&mut self, session: SessionId) -> StateDone {
-        let mut familiar = self.familiar_to(session);
-        let more = familiar.advance(limits::HASH_SLICE);
-        let any = !familiar.is_empty();
-        self.familiar = Some((session, familiar));
+        let mut local_index = self.familiar_to(session);
+        let more = local_index.advance(limits::HASH_SLICE);
+        let any = !local_index.is_empty();
+        self.local_index = Some((session, local_index));
         StateDone::Gathered { session, more, any }
     }
 
@@ -55,11 +55,11 @@ impl Replica {
             return;
         };
         if before.session != session {
-            return self.graveyard.bury_assembly(before.assembly);
+            return self.drop_queue.bury_assembly(before.assembly);
         }
-        let mut familiar = self.familiar_to(session);
-        familiar.add(before.assembly);
-        self.familiar = Some((session, familiar));
+        let mut local_index = self.familiar_to(session);
+        local_index.add(before.assembly);
+        self.local_index = Some((session, local_index));
     }
 
     /// Takes what came in an earlier life for a catch-up of this history: the next one finds it.
@@ -72,17 +72,17 @@ impl Replica {
     /// Lets go of what is staged: the log has brought the state to where it is.
     pub fn unstage(&mut self) {
         for staged in std::mem::take(&mut self.staged) {
-            self.graveyard.bury_assembly(staged);
+            self.drop_queue.bury_assembly(staged);
         }
     }
 
     /// Takes out what a session finds again; at first the state, and what is staged.
     fn familiar_to(&mut self, session: SessionId) -> LocalNodeIndex {
-        if let Some((of, familiar)) = self.familiar.take() {
+        if let Some((of, local_index)) = self.local_index.take() {
             if of == session {
-                return familiar;
+                return local_index;
             }
-            self.graveyard.bury_familiar(familiar);
+            self.drop_queue.bury_familiar(local_index);
         }
         let tree = self.tree().clone();
         self.familiar_from(&tree)
@@ -90,10 +90,10 @@ impl Replica {
 
     /// Starts with the state, and with what is staged.
     pub(super) fn familiar_from(&mut self, state: &Tree) -> LocalNodeIndex {
-        let mut familiar = LocalNodeIndex::new(state);
+        let mut local_index = LocalNodeIndex::new(state);
         let staged = std::mem::take(&mut self.staged);
-        staged.into_iter().for_each(|begun| familiar.add(begun));
-        familiar
+        staged.into_iter().for_each(|begun| local_index.add(begun));
+        local_index
     }
 
     pub(super) fn verify(&mut self, session: SessionId, part: Part, chunk: &[u8]) -> Verdict {
@@ -102,12 +102,12 @@ impl Replica {
             return Verdict::Known;
         };
         if let Part::Outline { start, end, .. } = part {
-            let Some((_, familiar)) = &mut self.familiar else {
+            let Some((_, local_index)) = &mut self.local_index else {
                 return Verdict::Known;
             };
             let outlined = restore
                 .assembly
-                .offer_outline((start, end), chunk, familiar);
+                .offer_outline((start, end), chunk, local_index);
             return verdict::of_outline(outlined);
         }
         if let Part::Piece { rank, piece } = part
@@ -119,24 +119,28 @@ impl Replica {
     }
 
     pub(super) fn abandon(&mut self, session: SessionId) {
-        self.errands.abandon(session);
+        self.jobs.abandon(session);
         if self.restore.as_ref().is_some_and(|r| r.session == session) {
             self.bury_restore();
         }
-        if self.familiar.as_ref().is_some_and(|(of, _)| *of == session) {
+        if self
+            .local_index
+            .as_ref()
+            .is_some_and(|(of, _)| *of == session)
+        {
             self.bury_familiar();
         }
     }
 
     pub(super) fn bury_restore(&mut self) {
         if let Some(restore) = self.restore.take() {
-            self.graveyard.bury_assembly(restore.assembly);
+            self.drop_queue.bury_assembly(restore.assembly);
         }
     }
 
     pub(super) fn bury_familiar(&mut self) {
-        if let Some((_, familiar)) = self.familiar.take() {
-            self.graveyard.bury_familiar(familiar);
+        if let Some((_, local_index)) = self.local_index.take() {
+            self.drop_queue.bury_familiar(local_index);
         }
     }
 }

@@ -216,7 +216,7 @@ impl Assembly {
         &mut self,
         (start, end): (u64, u64),
         chunk: &[u8],
-        familiar: &mut LocalNodeIndex,
+        local_index: &mut LocalNodeIndex,
     ) -> Result<Outlined, Rejected> {
         let nodes = match chunk {
             [VERSION, OUTLINE, rest @ ..] => verify_outline(rest, 0, |top| {
@@ -229,7 +229,7 @@ impl Assembly {
             _ => Err(Rejected::Malformed),
         }?;
         if nodes.iter().any(|node| node.height == 0) {
-            familiar.look_around(start..end, self.len);
+            local_index.look_around(start..end, self.len);
         }
         let mut outlined = Outlined::default();
         for node in nodes {
@@ -237,7 +237,7 @@ impl Assembly {
             if next <= start || node.rank >= end {
                 continue;
             }
-            let known = familiar.find(&self.salt, &node.hash);
+            let known = local_index.find(&self.salt, &node.hash);
             // A digest that somebody made up may name a node of another size.
             if let Some(child) = known.filter(|child| child.count == node.count) {
                 self.take_over(node.rank, child);

@@ -17,7 +17,7 @@ use super::{
 pub struct DropQueue {
     trees: Vec<Arc<Node>>,
     assemblies: Vec<Remains>,
-    familiar: Vec<btree_map::IntoValues<Hash, Child>>,
+    local_index: Vec<btree_map::IntoValues<Hash, Child>>,
     /// The nodes of one tree that are still to be freed, by height.
     open: Vec<vec::IntoIter<Child>>,
 }
@@ -37,15 +37,15 @@ impl DropQueue {
     }
 
     /// Takes over what was gathered to be found again; a step for each few hundred items.
-    pub fn bury_familiar(&mut self, familiar: LocalNodeIndex) {
-        let (nodes, begun) = familiar.into_parts();
-        self.familiar.push(nodes);
+    pub fn bury_familiar(&mut self, local_index: LocalNodeIndex) {
+        let (nodes, begun) = local_index.into_parts();
+        self.local_index.push(nodes);
         begun.into_iter().for_each(|one| self.bury_assembly(one));
     }
 
     /// Tells whether nothing is left to free.
     pub fn is_empty(&self) -> bool {
-        let gathered = self.assemblies.is_empty() && self.familiar.is_empty();
+        let gathered = self.assemblies.is_empty() && self.local_index.is_empty();
         self.trees.is_empty() && self.open.is_empty() && gathered
     }
 
@@ -74,9 +74,9 @@ impl DropQueue {
         if let Some(root) = self.trees.pop() {
             return Some(self.take_apart(root));
         }
-        if let Some(nodes) = self.familiar.last_mut() {
+        if let Some(nodes) = self.local_index.last_mut() {
             let Some(child) = nodes.next() else {
-                self.familiar.pop();
+                self.local_index.pop();
                 return Some(1);
             };
             return Some(self.take_apart(child.node));

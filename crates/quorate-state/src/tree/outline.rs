@@ -211,9 +211,9 @@ mod tests {
         for item in 0_u32..2_000 {
             own.insert(&item.to_be_bytes(), b"an item").unwrap();
         }
-        let mut familiar = LocalNodeIndex::new(&own);
-        while familiar.advance(10_000) {}
-        let outlined = assembly.offer_outline((0, u64::MAX), &chunk, &mut familiar);
+        let mut local_index = LocalNodeIndex::new(&own);
+        while local_index.advance(10_000) {}
+        let outlined = assembly.offer_outline((0, u64::MAX), &chunk, &mut local_index);
         assert_eq!(outlined.unwrap().leaves, [(0, u64::MAX)]);
     }
 }

@@ -28,8 +28,8 @@ impl Store {
         if self.failed.is_some() {
             return;
         }
-        if let Some(flight) = &mut self.flight {
-            flight.retry(&mut self.requests, &mut effects.files);
+        if let Some(pending_batch) = &mut self.pending_batch {
+            pending_batch.retry(&mut self.requests, &mut effects.files);
         }
         if self.freed && self.mirror.is_short_of_space() {
             // What both copies tell of already need not wait for them: it may be the space.

@@ -14,9 +14,9 @@ use tokio::sync::oneshot;
 
 use crate::{
     mailbox::{
-        call::{Ask, Draft, Unasked},
+        call::{Call, CallError, IntoRequest},
         request::Request,
-        shared::Hall,
+        shared::Shared,
     },
     model::checkpoints::CheckpointError,
 };
@@ -27,8 +27,8 @@ use crate::{
 /// may or may not be fulfilled. The deadline counts from the first poll.
 #[must_use = "a wish does nothing unless it is awaited"]
 pub struct AdminRequest<E, T = ()> {
-    ask: Ask<WishDraft>,
-    judge: fn(Result<Reply, Unasked>) -> Result<T, E>,
+    ask: Call<AdminCall>,
+    judge: fn(Result<Reply, CallError>) -> Result<T, E>,
 }
 
 /// Leadership was not handed over, as far as is known.
@@ -78,37 +78,37 @@ pub enum LeaveError {
 }
 
 impl TransferError {
-    pub(crate) fn judge(answer: Result<Reply, Unasked>) -> Result<(), Self> {
+    pub(crate) fn judge(answer: Result<Reply, CallError>) -> Result<(), Self> {
         Err(match answer {
             Ok(Reply::Done) => return Ok(()),
             Ok(Reply::NotVoter) => Self::NotVoter,
             Ok(Reply::LastVoter) => Self::LastVoter,
-            Ok(Reply::Busy) | Err(Unasked::Busy) => Self::Busy,
-            Ok(Reply::Closed) | Err(Unasked::Closed | Unasked::Gone) => Self::Closed,
+            Ok(Reply::Busy) | Err(CallError::Busy) => Self::Busy,
+            Ok(Reply::Closed) | Err(CallError::Closed | CallError::Gone) => Self::Closed,
             Ok(_) => Self::Unavailable,
         })
     }
 }
 
 impl LeaveError {
-    pub(crate) fn judge(answer: Result<Reply, Unasked>) -> Result<(), Self> {
+    pub(crate) fn judge(answer: Result<Reply, CallError>) -> Result<(), Self> {
         Err(match answer {
             Ok(Reply::Done) => return Ok(()),
             Ok(Reply::LastVoter) => Self::LastVoter,
-            Ok(Reply::Busy) | Err(Unasked::Busy) => Self::Busy,
-            Ok(Reply::Closed) | Err(Unasked::Closed | Unasked::Gone) => Self::Closed,
+            Ok(Reply::Busy) | Err(CallError::Busy) => Self::Busy,
+            Ok(Reply::Closed) | Err(CallError::Closed | CallError::Gone) => Self::Closed,
             Ok(_) => Self::Unavailable,
         })
     }
 }
 
 /// Something for the core to do.
-pub(crate) struct WishDraft {
+pub(crate) struct AdminCall {
     group: GroupId,
     make: Box<dyn FnOnce(Time) -> ClientOp + Send>,
 }
 
-impl WishDraft {
+impl AdminCall {
     /// Drafts what `make` makes once there is a deadline.
     pub(crate) fn new(
         group: GroupId,
@@ -121,11 +121,11 @@ impl WishDraft {
     }
 }
 
-impl Draft for WishDraft {
+impl IntoRequest for AdminCall {
     type Answer = Reply;
 
     fn request(self, deadline: Time, reply: oneshot::Sender<Reply>) -> Request {
-        Request::Wish {
+        Request::Admin {
             group: self.group,
             op: Box::new((self.make)(deadline)),
             reply,
@@ -135,13 +135,13 @@ impl Draft for WishDraft {
 
 impl<E, T> AdminRequest<E, T> {
     pub(crate) fn new(
-        hall: &Arc<Hall>,
+        shared: &Arc<Shared>,
         group: GroupId,
-        judge: fn(Result<Reply, Unasked>) -> Result<T, E>,
+        judge: fn(Result<Reply, CallError>) -> Result<T, E>,
         make: impl FnOnce(Time) -> ClientOp + Send + 'static,
     ) -> Self {
         Self {
-            ask: Ask::new(hall, WishDraft::new(group, make)),
+            ask: Call::new(shared, AdminCall::new(group, make)),
             judge,
         }
     }
@@ -169,11 +169,11 @@ impl<E, T> fmt::Debug for AdminRequest<E, T> {
 }
 
 impl CheckpointError {
-    pub(crate) fn judge(answer: Result<Reply, Unasked>) -> Result<Cursor, Self> {
+    pub(crate) fn judge(answer: Result<Reply, CallError>) -> Result<Cursor, Self> {
         Err(match answer {
             Ok(Reply::Checkpointed { anchor }) => return Ok(anchor),
-            Ok(Reply::Busy) | Err(Unasked::Busy) => Self::Busy,
-            Ok(Reply::Closed) | Err(Unasked::Closed | Unasked::Gone) => Self::Closed,
+            Ok(Reply::Busy) | Err(CallError::Busy) => Self::Busy,
+            Ok(Reply::Closed) | Err(CallError::Closed | CallError::Gone) => Self::Closed,
             Ok(_) => Self::Unavailable,
         })
     }

@@ -33,15 +33,15 @@ use quorate_core::{ClientOp, Reply};
 use tokio::time::{Instant, Sleep};
 
 use super::{
-    admin::WishDraft,
-    write::{Committed, Write, WriteDraft, WriteError},
+    admin::AdminCall,
+    write::{Committed, Write, WriteCall, WriteError},
 };
 use crate::{
     base::name::{ClientId, IdempotencyKey},
     mailbox::{
-        call::{Ask, Unasked},
-        group_shared::Seat,
-        shared::Hall,
+        call::{Call, CallError},
+        group_shared::GroupShared,
+        shared::Shared,
     },
 };
 
@@ -52,7 +52,7 @@ use crate::{
 /// client is to be registered.
 #[derive(Clone)]
 pub struct Client {
-    hall: Arc<Hall>,
+    shared: Arc<Shared>,
     id: ClientId,
     numbers: Arc<Mutex<Numbers>>,
 }
@@ -97,23 +97,23 @@ struct Number {
 
 /// Registers a client.
 pub(crate) fn register(
-    hall: &Arc<Hall>,
-    seat: &Arc<Seat>,
+    shared: &Arc<Shared>,
+    group_shared: &Arc<GroupShared>,
 ) -> impl Future<Output = Result<Client, ClientError>> + Send + use<> {
-    let (hall, seat) = (Arc::clone(hall), Arc::clone(seat));
-    let before = seat.status.borrow().genesis;
+    let (shared, group_shared) = (Arc::clone(shared), Arc::clone(group_shared));
+    let before = group_shared.status.borrow().genesis;
     let make = |deadline| ClientOp::Register { deadline };
-    let asking = Ask::new(&hall, WishDraft::new(seat.group, make));
+    let asking = Call::new(&shared, AdminCall::new(group_shared.group, make));
     async move {
         let cursor = match asking.await {
             Ok(Reply::Registered { cursor }) => cursor,
-            Ok(Reply::Busy) | Err(Unasked::Busy) => return Err(ClientError::Busy),
+            Ok(Reply::Busy) | Err(CallError::Busy) => return Err(ClientError::Busy),
             Ok(Reply::Unavailable) => return Err(ClientError::Unavailable),
-            Ok(Reply::Closed) | Err(Unasked::Closed) => return Err(ClientError::Closed),
-            Ok(_) | Err(Unasked::Gone) => return Err(ClientError::Unknown),
+            Ok(Reply::Closed) | Err(CallError::Closed) => return Err(ClientError::Closed),
+            Ok(_) | Err(CallError::Gone) => return Err(ClientError::Unknown),
         };
         // The status is shown at the end of the turn in which the reply was given.
-        let mut status = seat.status.clone();
+        let mut status = group_shared.status.clone();
         let shown = status.wait_for(|status| status.genesis.is_some() || status.closed);
         let genesis = shown.await.ok().and_then(|status| status.genesis);
         // An id is good in the history of its registration; if that was given up meanwhile, the
@@ -125,7 +125,11 @@ pub(crate) fn register(
             index: cursor.index,
         };
         let numbers = Arc::default();
-        Ok(Client { hall, id, numbers })
+        Ok(Client {
+            shared,
+            id,
+            numbers,
+        })
     }
 }
 
@@ -206,7 +210,7 @@ pub struct ClientWrite<I, O> {
 /// A write between its first poll and its end.
 struct Course {
     number: Number,
-    draft: WriteDraft,
+    draft: WriteCall,
     until: Instant,
     /// Between two attempts.
     pause: Option<Pin<Box<Sleep>>>,
@@ -239,17 +243,17 @@ impl<I, O> ClientWrite<I, O> {
         let mut draft = course.draft.clone();
         draft.name(course.number.name(self.client.id));
         let rest = course.until.saturating_duration_since(Instant::now());
-        self.write.ask_again(&self.client.hall, draft, rest);
+        self.write.ask_again(&self.client.shared, draft, rest);
     }
 
     /// Tells whether an answer calls for another attempt, and notes what it leaves open.
-    fn is_to_be_repeated(&mut self, answer: &Result<Reply, Unasked>) -> bool {
+    fn is_to_be_repeated(&mut self, answer: &Result<Reply, CallError>) -> bool {
         let unknown = matches!(answer, Ok(Reply::Unknown | Reply::Superseded));
         self.in_doubt |= unknown;
         let repeat = unknown
             || matches!(
                 answer,
-                Ok(Reply::Busy | Reply::Unavailable) | Err(Unasked::Busy)
+                Ok(Reply::Busy | Reply::Unavailable) | Err(CallError::Busy)
             );
         let Some(course) = &mut self.course else {
             return false;

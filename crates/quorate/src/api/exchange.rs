@@ -17,7 +17,7 @@ use quorate_state::{
 use tokio::time::Instant;
 
 use super::write::Rejected;
-use crate::mailbox::shared::Hall;
+use crate::mailbox::shared::Shared;
 
 /// Retries of one exchange. A second retry is needed only if another writer stores an equal value
 /// under new bytes in between.
@@ -25,7 +25,7 @@ const RETRIES: u32 = 8;
 
 /// The state that an exchange needs to be proposed again. `I` is the input of its write.
 pub(crate) struct Retry<I> {
-    pub(crate) hall: Arc<Hall>,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) group: GroupId,
     /// Whether the caller chose the idempotency key, which covers only one proposal.
     pub(crate) named: bool,
@@ -39,13 +39,13 @@ pub(crate) struct Retry<I> {
 
 impl<I> Retry<I> {
     pub(crate) fn new(
-        hall: &Arc<Hall>,
+        shared: &Arc<Shared>,
         group: GroupId,
         command: Bytes,
         compare: fn(&I, &[u8]) -> Comparison,
     ) -> Self {
         Self {
-            hall: Arc::clone(hall),
+            shared: Arc::clone(shared),
             group,
             named: false,
             command,

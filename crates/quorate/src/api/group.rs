@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     driver::group::jobs::written,
-    mailbox::{group_shared::Seat, queue::Turned, request::Request, shared::Hall},
+    mailbox::{group_shared::GroupShared, queue::TrySendError, request::Request, shared::Shared},
     model::{
         checkpoints::{CheckpointError, Checkpoints, Naming, NamingError},
         event::{Events, EventsClosed},
@@ -36,8 +36,8 @@ use quorate_vault::CheckpointId;
 ///
 /// Handles outlive the network: once it is closed, operations say so.
 pub struct Group<M = Collections> {
-    pub(crate) hall: Arc<Hall>,
-    pub(crate) seat: Arc<Seat>,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) group_shared: Arc<GroupShared>,
     /// Answers queries; the driver has its own handle to what applies commands.
     pub(crate) machine: Arc<M>,
 }
@@ -63,41 +63,49 @@ impl Group {
         K: Key,
         V: Serialize + DeserializeOwned,
     {
-        Map::new(Arc::clone(&self.hall), Arc::clone(&self.seat), name)
+        Map::new(
+            Arc::clone(&self.shared),
+            Arc::clone(&self.group_shared),
+            name,
+        )
     }
 }
 
 impl<M> Group<M> {
-    pub(crate) fn new(hall: Arc<Hall>, seat: Arc<Seat>, machine: Arc<M>) -> Self {
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        group_shared: Arc<GroupShared>,
+        machine: Arc<M>,
+    ) -> Self {
         Self {
-            hall,
-            seat,
+            shared,
+            group_shared,
             machine,
         }
     }
 
     /// Returns the group's id.
     pub fn id(&self) -> GroupId {
-        self.seat.group
+        self.group_shared.group
     }
 
     /// Returns what people call the group: its key's label.
     pub fn label(&self) -> &str {
-        &self.seat.label
+        &self.group_shared.label
     }
 
     /// Returns how the group stands on this peer, as of the driver's last turn.
     pub fn status(&self) -> GroupStatus {
-        self.seat.status.borrow().clone()
+        self.group_shared.status.borrow().clone()
     }
 
     pub(crate) fn watch(&self) -> watch::Receiver<GroupStatus> {
-        self.seat.status.clone()
+        self.group_shared.status.clone()
     }
 
     /// Returns the group's conditions as futures.
     pub fn when(&self) -> When {
-        When::new(self.seat.status.clone())
+        When::new(self.group_shared.status.clone())
     }
 
     /// Subscribes to what happens in the group and to its peers, from now on. Cancel-safe.
@@ -105,9 +113,9 @@ impl<M> Group<M> {
     /// # Errors
     /// [`EventsClosed`] if the network is closed on this peer.
     pub fn events(&self) -> impl Future<Output = Result<Events, EventsClosed>> + Send + use<M> {
-        let (hall, group) = (Arc::clone(&self.hall), Some(self.seat.group));
+        let (shared, group) = (Arc::clone(&self.shared), Some(self.group_shared.group));
         async move {
-            request(&hall, |reply| Request::Events { group, reply })
+            request(&shared, |reply| Request::Events { group, reply })
                 .await
                 .map(Events::new)
                 .ok_or(EventsClosed)
@@ -117,7 +125,7 @@ impl<M> Group<M> {
     /// Takes a consistent snapshot of the whole state, as fresh as `read` asks for; O(1), and it
     /// stays as it is while writes go on.
     pub fn snapshot(&self, read: Read) -> Reading<Snapshot> {
-        Reading::snapshot(&self.hall, &self.seat, read)
+        Reading::snapshot(&self.shared, &self.group_shared, read)
     }
 
     /// Computes the digest of the state as this peer has it now.
@@ -164,7 +172,7 @@ impl<M> Group<M> {
     /// # Errors
     /// See [`ClientError`].
     pub fn client(&self) -> impl Future<Output = Result<Client, ClientError>> + Send + use<M> {
-        register(&self.hall, &self.seat)
+        register(&self.shared, &self.group_shared)
     }
 
     /// Hands leadership over to `to`, or to the voter that is best caught up.
@@ -175,8 +183,8 @@ impl<M> Group<M> {
     /// # Errors
     /// See [`TransferError`].
     pub fn transfer_leader(&self, to: Option<PeerId>) -> AdminRequest<TransferError> {
-        let (group, judge) = (self.seat.group, TransferError::judge);
-        AdminRequest::new(&self.hall, group, judge, move |deadline| {
+        let (group, judge) = (self.group_shared.group, TransferError::judge);
+        AdminRequest::new(&self.shared, group, judge, move |deadline| {
             ClientOp::Transfer { to, deadline }
         })
     }
@@ -191,10 +199,9 @@ impl<M> Group<M> {
     /// # Errors
     /// See [`LeaveError`].
     pub fn leave(&self, dissolve: bool) -> AdminRequest<LeaveError> {
-        let (group, judge) = (self.seat.group, LeaveError::judge);
-        AdminRequest::new(&self.hall, group, judge, move |deadline| ClientOp::Leave {
-            dissolve,
-            deadline,
+        let (group, judge) = (self.group_shared.group, LeaveError::judge);
+        AdminRequest::new(&self.shared, group, judge, move |deadline| {
+            ClientOp::Leave { dissolve, deadline }
         })
     }
 }
@@ -202,8 +209,8 @@ impl<M> Group<M> {
 impl<M> Clone for Group<M> {
     fn clone(&self) -> Self {
         Self {
-            hall: Arc::clone(&self.hall),
-            seat: Arc::clone(&self.seat),
+            shared: Arc::clone(&self.shared),
+            group_shared: Arc::clone(&self.group_shared),
             machine: Arc::clone(&self.machine),
         }
     }
@@ -212,8 +219,8 @@ impl<M> Clone for Group<M> {
 impl<M> fmt::Debug for Group<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Group")
-            .field("id", &self.seat.group)
-            .field("label", &self.seat.label)
+            .field("id", &self.group_shared.group)
+            .field("label", &self.group_shared.label)
             .finish_non_exhaustive()
     }
 }
@@ -223,28 +230,35 @@ const HASH_SLICE: usize = 1 << 20;
 
 /// Asks the driver for something that it gives at once; nothing if it has stopped.
 pub(crate) async fn request<R>(
-    hall: &Hall,
+    shared: &Shared,
     make: impl FnOnce(oneshot::Sender<R>) -> Request,
 ) -> Option<R> {
     let (reply, answer) = oneshot::channel();
-    match hall.door.enter(make(reply)) {
+    match shared.mailbox.enter(make(reply)) {
         Ok(()) => answer.await.ok(),
-        Err(Turned::Closed | Turned::Full(..)) => None,
+        Err(TrySendError::Closed | TrySendError::Full(..)) => None,
     }
 }
 
 impl<M> Group<M> {
     /// Returns how the group's checkpoints stand on this peer; nothing if it keeps none.
     pub fn checkpoints(&self) -> Option<Checkpoints> {
-        Some(self.seat.checkpoints.as_ref()?.shown.borrow().clone())
+        Some(
+            self.group_shared
+                .checkpoints
+                .as_ref()?
+                .shown
+                .borrow()
+                .clone(),
+        )
     }
 
     /// Returns how the group's checkpoints stand on this peer, now and whenever that changes.
     ///
     /// It ends with the group, and at once if this peer keeps none. Cancel-safe.
     pub fn watch_checkpoints(&self) -> impl Stream<Item = Checkpoints> + Send + Unpin + use<M> {
-        let shelf = self.seat.checkpoints.as_ref();
-        let mut shown = shelf.map(|shelf| shelf.shown.clone());
+        let checkpoint_handle = self.group_shared.checkpoints.as_ref();
+        let mut shown = checkpoint_handle.map(|checkpoint_handle| checkpoint_handle.shown.clone());
         if let Some(shown) = &mut shown {
             shown.mark_changed();
         }
@@ -265,9 +279,9 @@ impl<M> Group<M> {
     /// # Errors
     /// See [`CheckpointError`]; the state is as it was.
     pub fn checkpoint(&self) -> AdminRequest<CheckpointError, Cursor> {
-        let (group, judge) = (self.seat.group, CheckpointError::judge);
-        AdminRequest::new(&self.hall, group, judge, |deadline| ClientOp::Checkpoint {
-            deadline,
+        let (group, judge) = (self.group_shared.group, CheckpointError::judge);
+        AdminRequest::new(&self.shared, group, judge, |deadline| {
+            ClientOp::Checkpoint { deadline }
         })
     }
 
@@ -283,14 +297,18 @@ impl<M> Group<M> {
         id: CheckpointId,
         identifier: &str,
     ) -> Result<(), NamingError> {
-        let shelf = self.seat.checkpoints.as_ref().ok_or(NamingError::Closed)?;
+        let checkpoint_handle = self
+            .group_shared
+            .checkpoints
+            .as_ref()
+            .ok_or(NamingError::Closed)?;
         let (told, named) = oneshot::channel();
         let naming = Naming {
             id,
             identifier: identifier.to_owned(),
             told,
         };
-        let asked = shelf.names.send(naming).await;
+        let asked = checkpoint_handle.names.send(naming).await;
         asked.map_err(|_| NamingError::Closed)?;
         Ok(named.await.map_err(|_| NamingError::Closed)??)
     }

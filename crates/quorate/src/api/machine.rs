@@ -31,8 +31,8 @@ use super::{
 };
 use crate::{
     mailbox::{
-        call::{Ask, Draft, Unasked},
-        request::{FeedRequest, Request},
+        call::{Call, CallError, IntoRequest},
+        request::{Request, SubmitRequest},
     },
     model::{alarm::RowAlarm, query::ReadError, snapshot::Snapshot},
 };
@@ -47,7 +47,13 @@ impl<M: StateMachine> Group<M> {
     /// proposed: [`WriteError::Encoding`].
     pub fn execute(&self, command: M::Command) -> Write<M::Command, M::Outcome> {
         let encoded = encode(&command);
-        Write::new(&self.hall, self.seat.group, encoded, command, outcome)
+        Write::new(
+            &self.shared,
+            self.group_shared.group,
+            encoded,
+            command,
+            outcome,
+        )
     }
 
     /// Hands a command over without waiting for what becomes of it.
@@ -55,9 +61,9 @@ impl<M: StateMachine> Group<M> {
     /// Ends when this peer has taken the command: it stands in line for the log, here or on its way
     /// to the leader, after all that was fed through this peer before. It says nothing about
     /// whether the command will be committed: if the leader is lost, or there is none until the
-    /// deadline, it is lost without a word. While [`crate::limits::SUBMITTED_COMMANDS`] commands are fed
-    /// and not yet heard of, or the group has no room, it waits: whoever feeds too fast is held
-    /// back. Cancel-safe: a command whose future is dropped was taken or was not.
+    /// deadline, it is lost without a word. While [`crate::limits::SUBMITTED_COMMANDS`] commands
+    /// are fed and not yet heard of, or the group has no room, it waits: whoever feeds too fast is
+    /// held back. Cancel-safe: a command whose future is dropped was taken or was not.
     ///
     /// # Errors
     /// [`WriteError::Busy`] if there was no room until the deadline, [`WriteError::TooLarge`],
@@ -66,30 +72,30 @@ impl<M: StateMachine> Group<M> {
         &self,
         command: M::Command,
     ) -> impl Future<Output = Result<(), WriteError<M::Command>>> + Send + use<M> {
-        let (hall, group) = (Arc::clone(&self.hall), self.seat.group);
-        let line = Arc::clone(&self.seat.feeding);
+        let (shared, group) = (Arc::clone(&self.shared), self.group_shared.group);
+        let line = Arc::clone(&self.group_shared.feeding);
         async move {
             let encoded = encode(&command)?;
             let now = Instant::now();
-            let until = now.checked_add(hall.timeout).unwrap_or(now + FAR);
+            let until = now.checked_add(shared.timeout).unwrap_or(now + FAR);
             loop {
                 let Ok(Ok(room)) = timeout_at(until, Arc::clone(&line).acquire_owned()).await
                 else {
                     return Err(WriteError::Busy { value: command });
                 };
-                let draft = FeedDraft {
+                let draft = SubmitCall {
                     group,
                     command: encoded.clone(),
                     room,
                 };
                 let again = Instant::now() + PAUSE;
-                match Ask::new(&hall, draft).await {
+                match Call::new(&shared, draft).await {
                     Ok(Ok(())) => return Ok(()),
                     Ok(Err(Reply::Busy)) if again < until => sleep_until(again).await,
                     Ok(Err(refused)) => return Err(untaken(refused, command)),
-                    Err(Unasked::Busy) => return Err(WriteError::Busy { value: command }),
-                    Err(Unasked::Closed) => return Err(WriteError::Closed { value: command }),
-                    Err(Unasked::Gone) => return Err(WriteError::Unknown),
+                    Err(CallError::Busy) => return Err(WriteError::Busy { value: command }),
+                    Err(CallError::Closed) => return Err(WriteError::Closed { value: command }),
+                    Err(CallError::Gone) => return Err(WriteError::Unknown),
                 }
             }
         }
@@ -101,7 +107,7 @@ impl<M: StateMachine> Group<M> {
     /// not hold up the group. Costs beyond that what [`Read`] says. Errors: see [`ReadError`].
     pub fn query(&self, query: M::Query, read: Read) -> Querying<M> {
         Querying {
-            reading: Reading::snapshot(&self.hall, &self.seat, read),
+            reading: Reading::snapshot(&self.shared, &self.group_shared, read),
             group: self.clone(),
             query: Some(query),
         }
@@ -134,17 +140,17 @@ fn outcome<O: DeserializeOwned>(outcome: &Bytes) -> Result<O, Undecoded> {
 }
 
 /// A command of whose outcome nobody wants to hear.
-struct FeedDraft {
+struct SubmitCall {
     group: GroupId,
     command: Bytes,
     room: OwnedSemaphorePermit,
 }
 
-impl Draft for FeedDraft {
+impl IntoRequest for SubmitCall {
     type Answer = Result<(), Reply>;
 
     fn request(self, deadline: Time, taken: oneshot::Sender<Self::Answer>) -> Request {
-        Request::Feed(FeedRequest {
+        Request::Submit(SubmitRequest {
             group: self.group,
             command: self.command,
             deadline,
@@ -185,7 +191,7 @@ impl<M: StateMachine> Future for Querying<M> {
         let state = View::new(snapshot.tree()).reporting_to(&rows);
         let answer = group.machine.query(state, query);
         if rows.count() > 0 {
-            RowAlarm::new(&group.hall.meters, group.label()).raise(&rows);
+            RowAlarm::new(&group.shared.meters, group.label()).raise(&rows);
         }
         Poll::Ready(Ok(answer))
     }

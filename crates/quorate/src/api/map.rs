@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     limits::BATCH_ITEMS,
-    mailbox::{group_shared::Seat, request::Request, shared::Hall},
+    mailbox::{group_shared::GroupShared, request::Request, shared::Shared},
     model::{
         changes::{Changes, Since},
         query::{Answer, Query, ReadError, undecodable},
@@ -39,8 +39,8 @@ use crate::{
 /// [`crate::WriteError::Encoding`] unless the value comes back unchanged. Wrap `V` in `Cbor` for
 /// JSON values, for serde attributes that need field names, and for structs that will gain fields.
 pub struct Map<K, V> {
-    hall: Arc<Hall>,
-    seat: Arc<Seat>,
+    shared: Arc<Shared>,
+    group_shared: Arc<GroupShared>,
     name: Arc<str>,
     types: PhantomData<fn() -> (K, V)>,
 }
@@ -59,10 +59,10 @@ where
     K: Key,
     V: Serialize + DeserializeOwned,
 {
-    pub(crate) fn new(hall: Arc<Hall>, seat: Arc<Seat>, name: &str) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, group_shared: Arc<GroupShared>, name: &str) -> Self {
         Self {
-            hall,
-            seat,
+            shared,
+            group_shared,
             name: name.into(),
             types: PhantomData,
         }
@@ -132,8 +132,8 @@ where
     ///
     /// Peers compare encodings. If the stored value equals `expect` but has other bytes, as a
     /// `HashMap` or an older version of a `Cbor` struct may, the exchange is proposed again with
-    /// those bytes, which costs a second round trip. A [`Write::idempotency_key`] exchange cannot be proposed
-    /// twice and fails with [`crate::WriteError::Incomparable`] in that case.
+    /// those bytes, which costs a second round trip. A [`Write::idempotency_key`] exchange cannot
+    /// be proposed twice and fails with [`crate::WriteError::Incomparable`] in that case.
     pub fn compare_exchange(
         &self,
         key: K,
@@ -151,7 +151,7 @@ where
             }))
         });
         self.write(encoded, (key, expect, value), exchanged)
-            .comparing(&self.hall, |(_, expect, _), stored| match expect {
+            .comparing(&self.shared, |(_, expect, _), stored| match expect {
                 Some(expect) => compare(expect, stored),
                 None => Comparison::Different,
             })
@@ -165,13 +165,19 @@ where
             map: Arc::clone(&self.name),
             key: encode_lookup(key).into(),
         };
-        Reading::new(&self.hall, &self.seat, read, query, |answer| match answer {
-            Answer::Value(value) => value
-                .map(|value| decode_value(&value))
-                .transpose()
-                .map_err(undecodable),
-            other => Err(mismatch(&other)),
-        })
+        Reading::new(
+            &self.shared,
+            &self.group_shared,
+            read,
+            query,
+            |answer| match answer {
+                Answer::Value(value) => value
+                    .map(|value| decode_value(&value))
+                    .transpose()
+                    .map_err(undecodable),
+                other => Err(mismatch(&other)),
+            },
+        )
     }
 
     /// Returns how many items the map has; O(log n).
@@ -179,10 +185,16 @@ where
         let query = Query::Len {
             map: Arc::clone(&self.name),
         };
-        Reading::new(&self.hall, &self.seat, read, query, |answer| match answer {
-            Answer::Len(len) => Ok(len),
-            other => Err(mismatch(&other)),
-        })
+        Reading::new(
+            &self.shared,
+            &self.group_shared,
+            read,
+            query,
+            |answer| match answer {
+                Answer::Len(len) => Ok(len),
+                other => Err(mismatch(&other)),
+            },
+        )
     }
 
     /// Returns the first `limit` items in `range`, as fresh as `read` asks for.
@@ -212,10 +224,18 @@ where
             bounds: range.bounds(),
             limit,
         }));
-        Reading::new(&self.hall, &self.seat, read, query, |answer| match answer {
-            Answer::Page(snapshot, query) => query.bounds.page(&snapshot, &query.map, query.limit),
-            other => Err(mismatch(&other)),
-        })
+        Reading::new(
+            &self.shared,
+            &self.group_shared,
+            read,
+            query,
+            |answer| match answer {
+                Answer::Page(snapshot, query) => {
+                    query.bounds.page(&snapshot, &query.map, query.limit)
+                }
+                other => Err(mismatch(&other)),
+            },
+        )
     }
 
     /// Iterates over all items, in the order of their keys, of one consistent snapshot.
@@ -230,7 +250,7 @@ where
     ) -> impl Future<Output = Result<MapIter<K, V>, ReadError>> + Send + use<K, V> {
         let (name, taking) = (
             Arc::clone(&self.name),
-            Reading::snapshot(&self.hall, &self.seat, read),
+            Reading::snapshot(&self.shared, &self.group_shared, read),
         );
         async move { Ok(taking.await?.iter(&name)) }
     }
@@ -261,12 +281,12 @@ where
         keys.extend_from_slice(prefix);
         let prefix = Bytes::from(keys);
         let request = Request::Changes {
-            group: self.seat.group,
+            group: self.group_shared.group,
             prefix: prefix.clone(),
             since,
             reply,
         };
-        drop(self.hall.door.enter(request));
+        drop(self.shared.mailbox.enter(request));
         Changes::new(asked, prefix, since)
     }
 
@@ -302,20 +322,26 @@ where
         input: I,
         decode: fn(&Bytes) -> Result<O, Undecoded>,
     ) -> Write<I, O> {
-        Write::new(&self.hall, self.seat.group, command, input, decode)
+        Write::new(
+            &self.shared,
+            self.group_shared.group,
+            command,
+            input,
+            decode,
+        )
     }
 
     /// Returns the group that the map belongs to.
     pub fn group(&self) -> GroupId {
-        self.seat.group
+        self.group_shared.group
     }
 }
 
 impl<K, V> Clone for Map<K, V> {
     fn clone(&self) -> Self {
         Self {
-            hall: Arc::clone(&self.hall),
-            seat: Arc::clone(&self.seat),
+            shared: Arc::clone(&self.shared),
+            group_shared: Arc::clone(&self.group_shared),
             name: Arc::clone(&self.name),
             types: PhantomData,
         }

@@ -7,7 +7,7 @@ use quorate_core::PeerId;
 use quorate_net::AnyTransport;
 
 use crate::{
-    mailbox::shared::Hall,
+    mailbox::shared::Shared,
     model::metrics::{Meters, OfLink, number},
 };
 
@@ -52,12 +52,16 @@ pub struct Metrics {
 struct Inner {
     registry: Registry,
     meters: Arc<Meters>,
-    hall: Arc<Hall>,
-    carrier: AnyTransport,
+    shared: Arc<Shared>,
+    transport: AnyTransport,
 }
 
 impl Metrics {
-    pub(crate) fn new(meters: &Arc<Meters>, hall: &Arc<Hall>, carrier: &AnyTransport) -> Self {
+    pub(crate) fn new(
+        meters: &Arc<Meters>,
+        shared: &Arc<Shared>,
+        transport: &AnyTransport,
+    ) -> Self {
         let mut registry = Registry::default();
         let ours = registry.sub_registry_with_prefix("quorate");
         ours.register(meters.group.clone());
@@ -66,15 +70,15 @@ impl Metrics {
         ours.register(meters.checkpoints.clone());
         ours.register(meters.link.clone());
         ours.register(meters.driver.clone());
-        if let Some(transport) = carrier.transport() {
+        if let Some(transport) = transport.transport() {
             registry.register_all_prefixed(transport.endpoint().metrics());
         }
         Self {
             inner: Arc::new(Inner {
                 registry,
                 meters: Arc::clone(meters),
-                hall: Arc::clone(hall),
-                carrier: carrier.clone(),
+                shared: Arc::clone(shared),
+                transport: transport.clone(),
             }),
         }
     }
@@ -92,16 +96,16 @@ impl Metrics {
     fn look(&self) {
         let Inner {
             meters,
-            hall,
-            carrier,
+            shared,
+            transport,
             ..
         } = &*self.inner;
-        let (requests, bytes) = hall.door.waiting();
+        let (requests, bytes) = shared.mailbox.waiting();
         meters.driver.door_requests.set(number(requests));
         meters.driver.door_bytes.set(number(bytes));
         // Two links to one peer stand until one of them has won.
         let mut links = BTreeMap::<PeerId, (Option<u64>, usize)>::new();
-        for link in carrier.link_stats().iter().filter(|link| link.proven) {
+        for link in transport.link_stats().iter().filter(|link| link.proven) {
             let micros = link.round_trip.map(|it| it.as_micros());
             let micros = micros.map(|it| u64::try_from(it).unwrap_or(u64::MAX));
             let of_peer = links.entry(link.peer).or_default();

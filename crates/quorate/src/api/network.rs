@@ -17,7 +17,7 @@ use super::{group::request, metrics::Metrics, open::GroupBuilder};
 use crate::{
     base::ticket::Ticket,
     limits::{CLOSE_TIME, LEAVE_TIME},
-    mailbox::{request::Request, shared::Hall},
+    mailbox::{request::Request, shared::Shared},
     model::{
         event::{Events, EventsClosed},
         recovery::RecoveryReport,
@@ -37,9 +37,9 @@ pub struct Network {
 
 #[derive(Debug)]
 struct Inner {
-    hall: Arc<Hall>,
+    shared: Arc<Shared>,
     driver: JoinHandle<()>,
-    carrier: AnyTransport,
+    transport: AnyTransport,
     metrics: Metrics,
     /// The router that was made for this network, unless the application has its own.
     router: Option<Router>,
@@ -51,11 +51,11 @@ impl Inner {
     /// Gives up this peer's seats if it cannot come back as itself, else the lead, as far as that
     /// can be done soon.
     async fn leave(&self) {
-        let deadline = self.hall.clock.time().after(LEAVE_TIME);
+        let deadline = self.shared.clock.time().after(LEAVE_TIME);
         let (done, over) = oneshot::channel();
         if self
-            .hall
-            .door
+            .shared
+            .mailbox
             .enter(Request::Leave { deadline, done })
             .is_ok()
         {
@@ -70,7 +70,7 @@ impl Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.carrier.crash();
+        self.transport.crash();
         self.driver.abort();
     }
 }
@@ -83,17 +83,17 @@ impl Network {
 
     /// Returns this peer's id: its public key.
     pub fn peer(&self) -> PeerId {
-        self.inner.hall.peer
+        self.inner.shared.peer
     }
 
     /// Returns the network's id, which follows from its name.
     pub fn id(&self) -> NetworkId {
-        self.inner.hall.network
+        self.inner.shared.network
     }
 
     /// Returns where this peer can be reached now.
     pub fn addresses(&self) -> Vec<Address> {
-        self.inner.carrier.addresses()
+        self.inner.transport.addresses()
     }
 
     /// Returns this peer's metrics and its endpoint's.
@@ -103,7 +103,7 @@ impl Network {
 
     /// Returns the network's name.
     pub fn name(&self) -> &str {
-        &self.inner.hall.name
+        &self.inner.shared.name
     }
 
     /// Returns what this peer found in its data directory; nothing if its log is in memory.
@@ -115,14 +115,14 @@ impl Network {
     /// of which this one is a copy or an older state. It has stopped by itself; the next peer that
     /// is made in the directory joins as a new member.
     pub fn has_ended(&self) -> bool {
-        self.inner.hall.over.load(Ordering::Acquire)
+        self.inner.shared.over.load(Ordering::Acquire)
     }
 
     /// Returns why this peer can reach nobody any more, if that is why it has stopped by itself:
     /// its endpoint has closed. So it does, for good, when the only address that it listens on is
     /// gone for some seconds. Once that is back, make the peer again.
     pub fn endpoint_failure(&self) -> Option<&str> {
-        self.inner.hall.endpoint_failure.get().map(String::as_str)
+        self.inner.shared.endpoint_failure.get().map(String::as_str)
     }
 
     /// Makes a ticket that lets peers of other machines in: the network's name, this peer's id and
@@ -152,7 +152,7 @@ impl Network {
 
     /// Starts to open the group with this key.
     pub fn group(&self, key: GroupKey) -> GroupBuilder {
-        GroupBuilder::new(Arc::clone(&self.inner.hall), key)
+        GroupBuilder::new(Arc::clone(&self.inner.shared), key)
     }
 
     /// Subscribes to what happens in all groups and to all peers, from now on. Cancel-safe.
@@ -160,9 +160,9 @@ impl Network {
     /// # Errors
     /// [`EventsClosed`] if the network is closed.
     pub fn events(&self) -> impl Future<Output = Result<Events, EventsClosed>> + Send + use<> {
-        let (hall, group) = (Arc::clone(&self.inner.hall), None);
+        let (shared, group) = (Arc::clone(&self.inner.shared), None);
         async move {
-            request(&hall, |reply| Request::Events { group, reply })
+            request(&shared, |reply| Request::Events { group, reply })
                 .await
                 .map(Events::new)
                 .ok_or(EventsClosed)
@@ -187,10 +187,10 @@ impl Network {
         async move {
             let stopping = async {
                 inner.leave().await;
-                request(&inner.hall, |done| Request::Stop { done }).await;
+                request(&inner.shared, |done| Request::Stop { done }).await;
                 // It is never given a permit: it ends by being closed.
                 inner
-                    .hall
+                    .shared
                     .finished
                     .acquire()
                     .await
@@ -215,17 +215,17 @@ impl Network {
     pub(crate) async fn pause(&self) -> Option<oneshot::Sender<()>> {
         let (resume, until) = oneshot::channel();
         let pause = |paused| Request::Pause { paused, until };
-        request(&self.inner.hall, pause).await.map(|()| resume)
+        request(&self.inner.shared, pause).await.map(|()| resume)
     }
 
     /// Allows no links to these peers until it is called again.
     pub(crate) fn bar(&self, peers: BTreeSet<PeerId>) {
-        self.inner.carrier.block_peers(peers);
+        self.inner.transport.block_peers(peers);
     }
 
     /// Stops this peer as a crash would, although there may be other handles to it.
     pub(crate) fn crash(&self) {
-        self.inner.carrier.crash();
+        self.inner.transport.crash();
         self.inner.driver.abort();
     }
 }

@@ -10,13 +10,13 @@ use quorate_state::{Collections, Machine, StateMachine, Typed};
 use super::group::{Group, request};
 use crate::{
     limits::CHECKPOINT_BYTES,
-    mailbox::{request::Request, shared::Hall},
+    mailbox::{request::Request, shared::Shared},
 };
 
 /// How a group is to be opened; made by [`crate::Network::group`].
 #[must_use = "a group is opened by `open`"]
 pub struct GroupBuilder<M = Collections> {
-    hall: Arc<Hall>,
+    shared: Arc<Shared>,
     key: GroupKey,
     form: Option<Bootstrap>,
     profile: GroupProfile,
@@ -88,9 +88,9 @@ const CHECKPOINTS: CheckpointPolicy = CheckpointPolicy {
 const RESERVED: &str = "quorate.";
 
 impl GroupBuilder {
-    pub(crate) fn new(hall: Arc<Hall>, key: GroupKey) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, key: GroupKey) -> Self {
         Self {
-            hall,
+            shared,
             key,
             form: None,
             profile: GroupProfile {
@@ -113,7 +113,7 @@ impl<M> GroupBuilder<M> {
     pub fn machine<N: StateMachine>(self, machine: N) -> GroupBuilder<N> {
         let machine = Arc::new(machine);
         GroupBuilder {
-            hall: self.hall,
+            shared: self.shared,
             key: self.key,
             form: self.form,
             profile: self.profile,
@@ -215,7 +215,7 @@ impl<M> GroupBuilder<M> {
         let group = open.key.group_id(&open.machine);
         let open = Box::new(open);
         let (runs, accept_older) = (self.runs, self.accept_older);
-        let seat = request(&self.hall, |reply| Request::Open {
+        let group_shared = request(&self.shared, |reply| Request::Open {
             group,
             open,
             machine: runs,
@@ -223,9 +223,9 @@ impl<M> GroupBuilder<M> {
             reply,
         });
         let most = quorate_core::limits::GROUPS;
-        let seat = seat.await.ok_or(OpenError::Closed)?;
-        let seat = seat.ok_or(OpenError::TooManyGroups { most })?;
-        Ok(Group::new(self.hall, seat, self.machine))
+        let group_shared = group_shared.await.ok_or(OpenError::Closed)?;
+        let group_shared = group_shared.ok_or(OpenError::TooManyGroups { most })?;
+        Ok(Group::new(self.shared, group_shared, self.machine))
     }
 
     /// Returns the versions that the machine runs.
@@ -259,12 +259,12 @@ impl<M> GroupBuilder<M> {
     fn effective_form(&self) -> Bootstrap {
         // A lock that nobody takes would never pick anybody.
         let auto = Bootstrap::Auto {
-            locked: self.hall.meets,
+            locked: self.shared.meets,
         };
         match self.form {
             Some(Bootstrap::Auto { .. }) => auto,
             Some(form) => form,
-            None if self.hall.invited => Bootstrap::Join,
+            None if self.shared.invited => Bootstrap::Join,
             None => auto,
         }
     }
@@ -273,7 +273,7 @@ impl<M> GroupBuilder<M> {
 impl<M> Clone for GroupBuilder<M> {
     fn clone(&self) -> Self {
         Self {
-            hall: Arc::clone(&self.hall),
+            shared: Arc::clone(&self.shared),
             key: self.key.clone(),
             form: self.form,
             profile: self.profile.clone(),

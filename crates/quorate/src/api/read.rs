@@ -14,10 +14,10 @@ use tokio::sync::oneshot;
 
 use crate::{
     mailbox::{
-        call::{Ask, Draft, Unasked},
-        group_shared::Seat,
+        call::{Call, CallError, IntoRequest},
+        group_shared::GroupShared,
         request::{ReadRequest, Request},
-        shared::Hall,
+        shared::Shared,
     },
     model::{
         query::{Answer, Query, ReadError},
@@ -53,37 +53,43 @@ pub struct Reading<T> {
 enum Stage {
     /// May be answered from what the driver has published.
     Local(Local),
-    Asked(Ask<ReadDraft>),
+    Asked(Call<ReadCall>),
 }
 
 struct Local {
-    hall: Arc<Hall>,
-    seat: Arc<Seat>,
+    shared: Arc<Shared>,
+    group_shared: Arc<GroupShared>,
     query: Query,
     timeout: Duration,
 }
 
 impl<T> Reading<T> {
     pub(crate) fn new(
-        hall: &Arc<Hall>,
-        seat: &Arc<Seat>,
+        shared: &Arc<Shared>,
+        group_shared: &Arc<GroupShared>,
         read: Read,
         query: Query,
         decode: fn(Answer) -> Result<T, ReadError>,
     ) -> Self {
         let stage = match read {
             Read::Local => Stage::Local(Local {
-                hall: Arc::clone(hall),
-                seat: Arc::clone(seat),
+                shared: Arc::clone(shared),
+                group_shared: Arc::clone(group_shared),
                 query,
-                timeout: hall.timeout,
+                timeout: shared.timeout,
             }),
-            Read::AtLeast(cursor) => {
-                Stage::Asked(ask(hall, seat, Some(Freshness::AtLeast(cursor)), query))
-            }
-            Read::Linearizable => {
-                Stage::Asked(ask(hall, seat, Some(Freshness::Linearizable), query))
-            }
+            Read::AtLeast(cursor) => Stage::Asked(ask(
+                shared,
+                group_shared,
+                Some(Freshness::AtLeast(cursor)),
+                query,
+            )),
+            Read::Linearizable => Stage::Asked(ask(
+                shared,
+                group_shared,
+                Some(Freshness::Linearizable),
+                query,
+            )),
         };
         Self { stage, decode }
     }
@@ -99,10 +105,15 @@ impl<T> Reading<T> {
 
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Result<Answer, ReadError>> {
         if let Stage::Local(local) = &self.stage {
-            if let Some(snapshot) = local.seat.published.get() {
+            if let Some(snapshot) = local.group_shared.published.get() {
                 return Poll::Ready(Ok(snapshot.answer(&local.query)));
             }
-            let mut asked = ask(&local.hall, &local.seat, None, local.query.clone());
+            let mut asked = ask(
+                &local.shared,
+                &local.group_shared,
+                None,
+                local.query.clone(),
+            );
             asked.set_timeout(local.timeout);
             self.stage = Stage::Asked(asked);
         }
@@ -111,8 +122,10 @@ impl<T> Reading<T> {
         };
         Poll::Ready(match ready!(Pin::new(ask).poll(cx)) {
             Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(Reply::Busy)) | Err(Unasked::Busy) => Err(ReadError::Busy),
-            Ok(Err(Reply::Closed)) | Err(Unasked::Closed | Unasked::Gone) => Err(ReadError::Closed),
+            Ok(Err(Reply::Busy)) | Err(CallError::Busy) => Err(ReadError::Busy),
+            Ok(Err(Reply::Closed)) | Err(CallError::Closed | CallError::Gone) => {
+                Err(ReadError::Closed)
+            }
             Ok(Err(Reply::TooOld)) => Err(ReadError::TooOld),
             Ok(Err(Reply::Unknown)) => Err(ReadError::NotCaughtUp),
             Ok(Err(_)) => Err(ReadError::Unavailable),
@@ -121,22 +134,32 @@ impl<T> Reading<T> {
 }
 
 impl Reading<Snapshot> {
-    pub(crate) fn snapshot(hall: &Arc<Hall>, seat: &Arc<Seat>, read: Read) -> Self {
-        Self::new(hall, seat, read, Query::Snapshot, |answer| match answer {
-            Answer::Snapshot(snapshot) => Ok(snapshot),
-            other => Err(mismatch(&other)),
-        })
+    pub(crate) fn snapshot(
+        shared: &Arc<Shared>,
+        group_shared: &Arc<GroupShared>,
+        read: Read,
+    ) -> Self {
+        Self::new(
+            shared,
+            group_shared,
+            read,
+            Query::Snapshot,
+            |answer| match answer {
+                Answer::Snapshot(snapshot) => Ok(snapshot),
+                other => Err(mismatch(&other)),
+            },
+        )
     }
 }
 
 /// A question about a group's state.
-struct ReadDraft {
+struct ReadCall {
     group: GroupId,
     freshness: Option<Freshness>,
     query: Query,
 }
 
-impl Draft for ReadDraft {
+impl IntoRequest for ReadCall {
     type Answer = Result<Answer, Reply>;
 
     fn request(self, deadline: Time, reply: oneshot::Sender<Self::Answer>) -> Request {
@@ -151,18 +174,18 @@ impl Draft for ReadDraft {
 }
 
 fn ask(
-    hall: &Arc<Hall>,
-    seat: &Seat,
+    shared: &Arc<Shared>,
+    group_shared: &GroupShared,
     freshness: Option<Freshness>,
     query: Query,
-) -> Ask<ReadDraft> {
-    let group = seat.group;
-    let draft = ReadDraft {
+) -> Call<ReadCall> {
+    let group = group_shared.group;
+    let draft = ReadCall {
         group,
         freshness,
         query,
     };
-    Ask::new(hall, draft)
+    Call::new(shared, draft)
 }
 
 /// An answer of another kind than the question; cannot happen, and is an error rather than a

@@ -19,9 +19,9 @@ use crate::{
     base::name::IdempotencyKey,
     limits::COMMAND,
     mailbox::{
-        call::{Ask, Draft, Unasked},
+        call::{Call, CallError, IntoRequest},
         request::{Request, WriteRequest},
-        shared::Hall,
+        shared::Shared,
     },
 };
 
@@ -179,10 +179,11 @@ impl<I> From<Rejected> for WriteError<I> {
 ///
 /// It does nothing before it is first polled. Dropping it later does not take the write back: it
 /// may or may not be applied. The deadline counts from the first poll. Nothing is sent again once
-/// it may be in the log, unless it has a name: see [`Write::idempotency_key`] and [`crate::Client`].
+/// it may be in the log, unless it has a name: see [`Write::idempotency_key`] and
+/// [`crate::Client`].
 #[must_use = "a write does nothing unless it is awaited"]
 pub struct Write<I, O> {
-    ask: Result<Ask<WriteDraft>, Rejected>,
+    ask: Result<Call<WriteCall>, Rejected>,
     input: Option<I>,
     decode: fn(&Bytes) -> Result<O, Undecoded>,
     /// Present for a compare-and-exchange.
@@ -191,20 +192,20 @@ pub struct Write<I, O> {
 
 /// A command for a group.
 #[derive(Clone, Debug)]
-pub(crate) struct WriteDraft {
+pub(crate) struct WriteCall {
     group: GroupId,
     command: Bytes,
     name: Option<Box<IdempotencyKey>>,
 }
 
-impl WriteDraft {
+impl WriteCall {
     /// Gives the command a name.
     pub(crate) fn name(&mut self, name: IdempotencyKey) {
         self.name = Some(Box::new(name));
     }
 }
 
-impl Draft for WriteDraft {
+impl IntoRequest for WriteCall {
     type Answer = Reply;
 
     fn request(self, deadline: Time, reply: oneshot::Sender<Reply>) -> Request {
@@ -221,19 +222,19 @@ impl Draft for WriteDraft {
 impl<I, O> Write<I, O> {
     /// Prepares to write `command`, which says `input`.
     pub(crate) fn new(
-        hall: &Arc<Hall>,
+        shared: &Arc<Shared>,
         group: GroupId,
         command: Result<Bytes, Rejected>,
         input: I,
         decode: fn(&Bytes) -> Result<O, Undecoded>,
     ) -> Self {
-        let draft = |command| WriteDraft {
+        let draft = |command| WriteCall {
             group,
             command,
             name: None,
         };
         Self {
-            ask: command.map(|command| Ask::new(hall, draft(command))),
+            ask: command.map(|command| Call::new(shared, draft(command))),
             input: Some(input),
             decode,
             retry: None,
@@ -243,12 +244,12 @@ impl<I, O> Write<I, O> {
     /// Makes this exchange retry if `compare` finds its expected value in other stored bytes.
     pub(crate) fn comparing(
         mut self,
-        hall: &Arc<Hall>,
+        shared: &Arc<Shared>,
         compare: fn(&I, &[u8]) -> Comparison,
     ) -> Self {
         self.retry = self
             .plan()
-            .map(|(draft, _)| Box::new(Retry::new(hall, draft.group, draft.command, compare)));
+            .map(|(draft, _)| Box::new(Retry::new(shared, draft.group, draft.command, compare)));
         self
     }
 
@@ -280,15 +281,15 @@ impl<I, O> Write<I, O> {
     }
 
     /// Returns what is asked and how long it may take; nothing if it cannot be, or has been.
-    pub(crate) fn plan(&mut self) -> Option<(WriteDraft, Duration)> {
+    pub(crate) fn plan(&mut self) -> Option<(WriteCall, Duration)> {
         let ask = self.ask.as_mut().ok()?;
         let timeout = ask.timeout();
         Some((ask.draft_mut()?.clone(), timeout))
     }
 
     /// Asks anew.
-    pub(crate) fn ask_again(&mut self, hall: &Arc<Hall>, draft: WriteDraft, timeout: Duration) {
-        let mut ask = Ask::new(hall, draft);
+    pub(crate) fn ask_again(&mut self, shared: &Arc<Shared>, draft: WriteCall, timeout: Duration) {
+        let mut ask = Call::new(shared, draft);
         ask.set_timeout(timeout);
         self.ask = Ok(ask);
     }
@@ -297,7 +298,7 @@ impl<I, O> Write<I, O> {
     pub(crate) fn poll_answer(
         &mut self,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Reply, Unasked>>> {
+    ) -> Poll<Option<Result<Reply, CallError>>> {
         let Ok(ask) = &mut self.ask else {
             return Poll::Ready(None);
         };
@@ -309,7 +310,7 @@ impl<I, O> Write<I, O> {
 
     /// Returns true if `answer` is a failed exchange that is not final. The write then holds a new
     /// unnamed request, or the reason why there can be none, and must be polled again.
-    pub(crate) fn retries_after(&mut self, answer: Option<&Result<Reply, Unasked>>) -> bool {
+    pub(crate) fn retries_after(&mut self, answer: Option<&Result<Reply, CallError>>) -> bool {
         let (Some(retry), Some(input), Some(Ok(Reply::Committed { outcome, .. }))) =
             (&mut self.retry, &self.input, answer)
         else {
@@ -319,12 +320,12 @@ impl<I, O> Write<I, O> {
             return false;
         };
         self.ask = next.map(|command| {
-            let draft = WriteDraft {
+            let draft = WriteCall {
                 group: retry.group,
                 command,
                 name: None,
             };
-            let mut ask = Ask::new(&retry.hall, draft);
+            let mut ask = Call::new(&retry.shared, draft);
             ask.set_timeout(retry.remaining());
             ask
         });
@@ -334,7 +335,7 @@ impl<I, O> Write<I, O> {
     /// Says what an answer means to whoever waits for the write, and ends it.
     pub(crate) fn judge(
         &mut self,
-        answer: Option<Result<Reply, Unasked>>,
+        answer: Option<Result<Reply, CallError>>,
     ) -> Result<Committed<O>, WriteError<I>> {
         let value = self.input.take().expect("an operation is over once");
         let Some(answer) = answer else {
@@ -354,11 +355,11 @@ impl<I, O> Write<I, O> {
             Ok(Reply::Superseded) => WriteError::Superseded { value },
             Ok(Reply::Expired) => WriteError::Expired { value },
             Ok(Reply::Dropped) => WriteError::Dropped { value },
-            Ok(Reply::Busy) | Err(Unasked::Busy) => WriteError::Busy { value },
+            Ok(Reply::Busy) | Err(CallError::Busy) => WriteError::Busy { value },
             Ok(Reply::Unavailable) => WriteError::Unavailable { value },
             Ok(Reply::TooLarge) => WriteError::TooLarge,
-            Ok(Reply::Closed) | Err(Unasked::Closed) => WriteError::Closed { value },
-            Ok(_) | Err(Unasked::Gone) => WriteError::Unknown,
+            Ok(Reply::Closed) | Err(CallError::Closed) => WriteError::Closed { value },
+            Ok(_) | Err(CallError::Gone) => WriteError::Unknown,
         })
     }
 }

@@ -27,13 +27,13 @@ pub(crate) enum Taken<T, L> {
 
 /// The subscriber's end.
 #[derive(Debug)]
-pub(crate) struct Tap<T, L> {
+pub(crate) struct Subscriber<T, L> {
     queue: Arc<Mutex<Queue<T, L>>>,
 }
 
 /// The driver's ends of all subscribers of one thing.
 #[derive(Debug)]
-pub(crate) struct Feed<T, L> {
+pub(crate) struct Broadcast<T, L> {
     taps: Vec<Weak<Mutex<Queue<T, L>>>>,
     limit: Limit,
 }
@@ -56,7 +56,7 @@ struct Queue<T, L> {
     subscriber: Option<Waker>,
 }
 
-impl<T: Clone, L: Clone> Feed<T, L> {
+impl<T: Clone, L: Clone> Broadcast<T, L> {
     /// Makes a feed without subscribers.
     pub(crate) fn new(limit: Limit) -> Self {
         Self {
@@ -67,11 +67,13 @@ impl<T: Clone, L: Clone> Feed<T, L> {
 
     /// Tells whether nobody listens; then items need not be made.
     pub(crate) fn is_idle(&self) -> bool {
-        self.taps.iter().all(|tap| tap.strong_count() == 0)
+        self.taps
+            .iter()
+            .all(|subscriber| subscriber.strong_count() == 0)
     }
 
     /// Adds a subscriber that gets everything from now on.
-    pub(crate) fn subscribe(&mut self) -> Tap<T, L> {
+    pub(crate) fn subscribe(&mut self) -> Subscriber<T, L> {
         let queue = Arc::new(Mutex::new(Queue {
             lagged: None,
             items: VecDeque::new(),
@@ -80,9 +82,9 @@ impl<T: Clone, L: Clone> Feed<T, L> {
             subscriber: None,
         }));
         // Those that have gone since the last item, or there may be many before the next one.
-        self.taps.retain(|tap| tap.strong_count() > 0);
+        self.taps.retain(|subscriber| subscriber.strong_count() > 0);
         self.taps.push(Arc::downgrade(&queue));
-        Tap { queue }
+        Subscriber { queue }
     }
 
     /// Gives an item of `bytes` to every subscriber; one that has no room loses what waits for it
@@ -121,11 +123,11 @@ impl<T: Clone, L: Clone> Feed<T, L> {
     }
 
     fn for_each(&mut self, mut act: impl FnMut(&mut Queue<T, L>)) {
-        self.taps.retain(|tap| {
-            let Some(tap) = tap.upgrade() else {
+        self.taps.retain(|subscriber| {
+            let Some(subscriber) = subscriber.upgrade() else {
                 return false;
             };
-            let mut queue = lock(&tap);
+            let mut queue = lock(&subscriber);
             act(&mut queue);
             let subscriber = queue.subscriber.take();
             drop(queue);
@@ -137,10 +139,14 @@ impl<T: Clone, L: Clone> Feed<T, L> {
     }
 }
 
-impl<T, L> Drop for Feed<T, L> {
+impl<T, L> Drop for Broadcast<T, L> {
     fn drop(&mut self) {
-        for tap in self.taps.drain(..).filter_map(|tap| tap.upgrade()) {
-            let mut queue = lock(&tap);
+        for subscriber in self
+            .taps
+            .drain(..)
+            .filter_map(|subscriber| subscriber.upgrade())
+        {
+            let mut queue = lock(&subscriber);
             queue.ended = true;
             let subscriber = queue.subscriber.take();
             drop(queue);
@@ -151,7 +157,7 @@ impl<T, L> Drop for Feed<T, L> {
     }
 }
 
-impl<T, L> Tap<T, L> {
+impl<T, L> Subscriber<T, L> {
     /// Takes the head of the queue; the end stays the end.
     pub(crate) fn poll_take(&self, cx: &Context<'_>) -> Poll<Taken<T, L>> {
         let mut queue = lock(&self.queue);
@@ -208,8 +214,8 @@ mod tests {
         bytes: 100,
     };
 
-    fn take(tap: &Tap<u32, u32>) -> Option<Taken<u32, u32>> {
-        match tap.poll_take(&Context::from_waker(Waker::noop())) {
+    fn take(subscriber: &Subscriber<u32, u32>) -> Option<Taken<u32, u32>> {
+        match subscriber.poll_take(&Context::from_waker(Waker::noop())) {
             Poll::Ready(taken) => Some(taken),
             Poll::Pending => None,
         }
@@ -217,22 +223,22 @@ mod tests {
 
     #[test]
     fn items_come_in_order_and_then_the_end() {
-        let mut feed = Feed::new(LIMIT);
-        let tap = feed.subscribe();
+        let mut feed = Broadcast::new(LIMIT);
+        let subscriber = feed.subscribe();
         for item in 0..3 {
             feed.push(&item, 1, &item);
         }
         drop(feed);
         for item in 0..3 {
-            assert_eq!(take(&tap), Some(Taken::Item(item)));
+            assert_eq!(take(&subscriber), Some(Taken::Item(item)));
         }
-        assert_eq!(take(&tap), Some(Taken::End));
-        assert_eq!(take(&tap), Some(Taken::End));
+        assert_eq!(take(&subscriber), Some(Taken::End));
+        assert_eq!(take(&subscriber), Some(Taken::End));
     }
 
     #[test]
     fn a_full_queue_is_emptied_and_says_so_once() {
-        let mut feed = Feed::new(LIMIT);
+        let mut feed = Broadcast::new(LIMIT);
         let (slow, quick) = (feed.subscribe(), feed.subscribe());
         for item in 0..4 {
             feed.push(&item, 1, &item);
@@ -247,19 +253,19 @@ mod tests {
 
     #[test]
     fn bytes_count_too_but_one_item_always_fits() {
-        let mut feed = Feed::new(LIMIT);
-        let tap = feed.subscribe();
+        let mut feed = Broadcast::new(LIMIT);
+        let subscriber = feed.subscribe();
         feed.push(&1, 1_000, &1);
-        assert_eq!(take(&tap), Some(Taken::Item(1)));
+        assert_eq!(take(&subscriber), Some(Taken::Item(1)));
         feed.push(&2, 60, &2);
         feed.push(&3, 60, &3);
-        assert_eq!(take(&tap), Some(Taken::Lagged(3)));
-        assert_eq!(take(&tap), None);
+        assert_eq!(take(&subscriber), Some(Taken::Lagged(3)));
+        assert_eq!(take(&subscriber), None);
     }
 
     #[test]
     fn an_item_takes_the_place_of_all_from_the_one_it_merges_with() {
-        let mut feed = Feed::new(LIMIT);
+        let mut feed = Broadcast::new(LIMIT);
         let (one, other) = (feed.subscribe(), feed.subscribe());
         feed.push(&1, 10, &0);
         feed.push(&2, 10, &0);
@@ -269,39 +275,39 @@ mod tests {
         feed.push_over(&100, |waiting| (*waiting == 2).then_some(102));
         // The bytes of what was displaced are free again.
         feed.push(&5, 90, &0);
-        for (tap, items) in [(one, vec![1, 102, 5]), (other, vec![3, 100, 5])] {
+        for (subscriber, items) in [(one, vec![1, 102, 5]), (other, vec![3, 100, 5])] {
             let taken = items.into_iter().map(|item| Some(Taken::Item(item)));
-            assert!(taken.eq(std::iter::repeat_with(|| take(&tap)).take(3)));
-            assert_eq!(take(&tap), None);
+            assert!(taken.eq(std::iter::repeat_with(|| take(&subscriber)).take(3)));
+            assert_eq!(take(&subscriber), None);
         }
     }
 
     #[test]
     fn a_dropped_subscriber_frees_its_queue_without_the_driver() {
-        let mut feed = Feed::new(LIMIT);
-        let (tap, item) = (feed.subscribe(), Arc::new(1));
+        let mut feed = Broadcast::new(LIMIT);
+        let (subscriber, item) = (feed.subscribe(), Arc::new(1));
         feed.push(&item, 1, &());
         assert_eq!(Arc::strong_count(&item), 2);
-        drop(tap);
+        drop(subscriber);
         assert_eq!(Arc::strong_count(&item), 1);
     }
 
     #[test]
     fn a_queue_shrinks_after_a_burst() {
         let items = 8 * IDLE_CAPACITY;
-        let mut feed = Feed::new(Limit { items, ..LIMIT });
+        let mut feed = Broadcast::new(Limit { items, ..LIMIT });
         let (reader, overrun) = (feed.subscribe(), feed.subscribe());
         (0..items).for_each(|_| feed.push(&1, 0, &1));
         while take(&reader).is_some() {}
         feed.push(&1, 0, &1);
-        for tap in [reader, overrun] {
-            assert!(lock(&tap.queue).items.capacity() < 2 * IDLE_CAPACITY);
+        for subscriber in [reader, overrun] {
+            assert!(lock(&subscriber.queue).items.capacity() < 2 * IDLE_CAPACITY);
         }
     }
 
     #[test]
     fn a_subscriber_that_left_costs_nothing() {
-        let mut feed = Feed::<u32, u32>::new(LIMIT);
+        let mut feed = Broadcast::<u32, u32>::new(LIMIT);
         for _ in 0..10 {
             drop(feed.subscribe());
         }

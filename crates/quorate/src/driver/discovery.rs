@@ -16,18 +16,18 @@ use quorate_net::{
     rendezvous::{DiscoveryEvent, DiscoveryEvents, PeerRecord, Registration, Rendezvous},
 };
 
-use self::peer_exchange::Whereabouts;
+use self::peer_exchange::PeerAddrs;
 use super::{Driver, trace};
 use crate::{
     base::clock::Clock,
     limits::{KNOWN_ADDRESSES, TURN_EVENTS},
-    mailbox::{request::Request, shared::Hall},
+    mailbox::{request::Request, shared::Shared},
 };
 
 /// How a peer finds others, and is found.
 #[derive(Debug)]
-pub(crate) struct Finding {
-    pub(crate) sightings: DiscoveryEvents,
+pub(crate) struct Discovery {
+    pub(crate) discovery_events: DiscoveryEvents,
     /// The directory where they meet, and what keeps this peer's card in it; none at a switchboard.
     pub(crate) place: Option<(Rendezvous, Registration, PeerRecord)>,
 }
@@ -47,9 +47,9 @@ impl Driver {
 
     fn take_event(&mut self, now: Now, event: quorate_net::Event) {
         match &event {
-            quorate_net::Event::LinkUp { link, peer, .. } => self.acquaintances.up(*link, *peer),
+            quorate_net::Event::LinkUp { link, peer, .. } => self.peer_exchange.up(*link, *peer),
             quorate_net::Event::LinkDown { link, .. } => {
-                if let Some(peer) = self.acquaintances.down(*link) {
+                if let Some(peer) = self.peer_exchange.down(*link) {
                     self.forget(now, peer);
                 }
                 self.renew_card();
@@ -70,11 +70,11 @@ impl Driver {
     /// Tells the others of this machine where this peer is, if that has changed: links end when a
     /// machine goes to another network, and who dials needs the new address.
     fn renew_card(&mut self) {
-        let finding = self.finding.as_mut();
-        let Some((_, registration, card)) = finding.and_then(|it| it.place.as_mut()) else {
+        let discovery = self.discovery.as_mut();
+        let Some((_, registration, card)) = discovery.and_then(|it| it.place.as_mut()) else {
             return;
         };
-        let addresses = self.carrier.addresses();
+        let addresses = self.transport.addresses();
         let same = addresses.len() == card.addresses.len()
             && addresses.iter().all(|one| card.addresses.contains(one));
         if same || addresses.is_empty() {
@@ -95,7 +95,7 @@ impl Driver {
         let mut groups = self.hosts.keys().filter_map(|group| self.peer.view(*group));
         let is_peer = |member: &Member| member.peer == peer;
         let is_member = groups.any(|view| view.configuration.members().iter().any(is_peer));
-        if self.acquaintances.failed(peer, is_member) {
+        if self.peer_exchange.failed(peer, is_member) {
             self.forget(now, peer);
         }
     }
@@ -103,19 +103,19 @@ impl Driver {
     /// Forgets where a peer can be reached.
     fn forget(&mut self, now: Now, peer: PeerId) {
         self.addresses.remove(&peer);
-        self.sight.lost(peer, Clock::date(now));
+        self.peer_table.lost(peer, Clock::date(now));
         self.step(now, Input::Lost(peer));
     }
 
     /// Takes note of where peers can be reached, and passes on what is to be.
-    fn hear(&mut self, now: Now, link: LinkId, peers: Vec<Whereabouts>) {
-        let (me, addresses) = (self.hall.peer, &self.addresses);
+    fn hear(&mut self, now: Now, link: LinkId, peers: Vec<PeerAddrs>) {
+        let (me, addresses) = (self.shared.peer, &self.addresses);
         let knows = |peer| addresses.contains_key(&peer);
-        let news = self.acquaintances.hear(link, me, peers, knows);
+        let news = self.peer_exchange.hear(link, me, peers, knows);
         if let Some((peer, links)) = news.pass_on {
             let list = [peer];
             for link in links {
-                self.carrier.introduce(link, &list);
+                self.transport.introduce(link, &list);
             }
         }
         let found = news.found.map(|(peer, addresses)| {
@@ -127,20 +127,20 @@ impl Driver {
             peer
         });
         for peer in found.into_iter().chain(told).collect::<Vec<_>>() {
-            self.sight.found(peer, Clock::date(now));
+            self.peer_table.found(peer, Clock::date(now));
             self.step(now, Input::Found(peer));
         }
     }
 
-    pub(super) fn take_sighting(&mut self, now: Now) {
-        match self.sighted.take() {
+    pub(super) fn take_discovery_event(&mut self, now: Now) {
+        match self.discovered.take() {
             Some(DiscoveryEvent::Found(found)) => {
-                self.acquaintances.sighted(found.peer);
+                self.peer_exchange.discovered(found.peer);
                 self.addresses.insert(found.peer, found.card.addresses);
-                self.sight.found(found.peer, Clock::date(now));
+                self.peer_table.found(found.peer, Clock::date(now));
                 self.step(now, Input::Found(found.peer));
             }
-            Some(DiscoveryEvent::Lost(peer)) if self.acquaintances.lost(peer) => {
+            Some(DiscoveryEvent::Lost(peer)) if self.peer_exchange.lost(peer) => {
                 self.forget(now, peer)
             }
             _ => {}
@@ -167,28 +167,28 @@ pub(super) fn add_addresses(
 ///
 /// Without this a peer would stand still for good: nobody can reach it, and none of its dials comes
 /// through.
-pub(super) fn watch_endpoint(carrier: &AnyTransport, hall: &Arc<Hall>) {
-    let Some(closed) = carrier.transport().map(Transport::closed) else {
+pub(super) fn watch_endpoint(transport: &AnyTransport, shared: &Arc<Shared>) {
+    let Some(closed) = transport.transport().map(Transport::closed) else {
         return;
     };
-    let hall = Arc::clone(hall);
+    let shared = Arc::clone(shared);
     tokio::spawn(async move {
         tokio::select! {
             biased;
             // It is never given a permit: it ends by being closed. What closes then was to.
-            _ = hall.finished.acquire() => {}
+            _ = shared.finished.acquire() => {}
             // A driver that is stopping does not want to know.
-            why = closed => drop(hall.door.enter(Request::EndpointClosed { why })),
+            why = closed => drop(shared.mailbox.enter(Request::EndpointClosed { why })),
         }
     });
 }
 
 /// Waits until a peer is seen, or is not any more.
-pub(super) async fn next_sighting(finding: Option<&mut Finding>) -> DiscoveryEvent {
-    if let Some(finding) = finding
-        && let Some(sighting) = finding.sightings.recv().await
+pub(super) async fn next_discovery_event(discovery: Option<&mut Discovery>) -> DiscoveryEvent {
+    if let Some(discovery) = discovery
+        && let Some(discovery_event) = discovery.discovery_events.recv().await
     {
-        return sighting;
+        return discovery_event;
     }
     std::future::pending().await
 }

@@ -36,7 +36,7 @@ impl LinkReports {
     pub(super) fn report(
         &mut self,
         now: Now,
-        carrier: &AnyTransport,
+        transport: &AnyTransport,
         peer: &mut Peer,
         effects: &mut Effects,
     ) {
@@ -45,7 +45,7 @@ impl LinkReports {
         }
         let before = std::mem::take(self);
         self.at = now.time;
-        for stats in carrier.link_stats() {
+        for stats in transport.link_stats() {
             let Some(round_trip) = stats.round_trip else {
                 continue;
             };

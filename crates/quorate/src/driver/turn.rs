@@ -16,36 +16,36 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     Driver, Waiter,
-    checkpoint::task::{Keeper, Wishes},
+    checkpoint::task::{CheckpointOptions, CheckpointTask},
     discovery::bootstrap_lock,
-    group::{change_log::Pending, host::Host, jobs::Errands},
+    group::{change_log::Pending, host::Host, jobs::BlockingJobs},
     take_kept, trace,
 };
 use crate::{
     base::{clock::Clock, name::IdempotencyKey},
     limits::{TURN_ROUNDS, TURN_STATE},
     mailbox::{
-        group_shared::Seat,
-        request::{FeedRequest, ReadRequest, Request, WriteRequest, concerns},
+        group_shared::GroupShared,
+        request::{ReadRequest, Request, SubmitRequest, WriteRequest, concerns},
     },
-    model::{event::EventsTap, meter::CheckpointMeter},
+    model::{event::EventsSubscriber, meter::CheckpointMeter},
 };
 
 impl Driver {
     /// Does what there is to do now; returns who waits for the end if it is to stop.
     pub(super) fn turn(&mut self) -> Option<oneshot::Sender<()>> {
-        let now = self.hall.clock.now();
+        let now = self.shared.clock.now();
         self.now = now;
-        self.hall.meters.driver.turns.inc();
+        self.shared.meters.driver.turns.inc();
         let stop = self.take_requests(now);
         self.take_events(now);
-        self.take_sighting(now);
-        self.acquaintances.keep();
+        self.take_discovery_event(now);
+        self.peer_exchange.keep();
         while let Ok(kept) = self.kept.1.try_recv() {
             take_kept(&mut self.hosts, &mut self.done, kept);
         }
         self.link_reports
-            .report(now, &self.carrier, &mut self.peer, &mut self.effects);
+            .report(now, &self.transport, &mut self.peer, &mut self.effects);
         if self.peer.deadline().is_some_and(|due| due <= now.time) {
             self.step(now, Input::Wake);
         }
@@ -71,7 +71,7 @@ impl Driver {
     /// Follows up on finished work and does what groups' states were asked; false if there was
     /// nothing.
     fn round(&mut self, until: Instant) -> bool {
-        let now = self.hall.clock.now();
+        let now = self.shared.clock.now();
         self.now = now;
         self.take_written();
         let mut any = false;
@@ -127,9 +127,9 @@ impl Driver {
             return;
         }
         let mut effects = std::mem::take(&mut self.effects);
-        let carrier = self.carrier.clone();
+        let transport = self.transport.clone();
         // What one step sends leaves together.
-        let mut batch = carrier.batch();
+        let mut batch = transport.batch();
         for effect in effects.drain(..) {
             self.carry_out(effect, &mut batch);
         }
@@ -176,7 +176,7 @@ impl Driver {
             Effect::EndIncarnation => {
                 self.log.end_incarnation();
                 self.over = true;
-                self.hall.over.store(true, Ordering::Release);
+                self.shared.over.store(true, Ordering::Release);
             }
             Effect::State { group, op } => {
                 if let Some(host) = self.hosts.get_mut(&group) {
@@ -191,17 +191,17 @@ impl Driver {
             Effect::Event(event) => self.tell(&event),
             Effect::Dial(peer) => {
                 let addresses = self.addresses.get(&peer).cloned().unwrap_or_default();
-                if self.carrier.dial(peer, addresses).is_err() {
+                if self.transport.dial(peer, addresses).is_err() {
                     self.done.push_back(Input::DialFailed(peer));
                 }
             }
             Effect::Authenticated(link) => {
-                self.carrier.authenticate(link);
-                let me = (self.hall.peer, self.carrier.addresses());
-                let tell = self.acquaintances.proven(link, me);
-                self.carrier.introduce(link, &tell);
+                self.transport.authenticate(link);
+                let me = (self.shared.peer, self.transport.addresses());
+                let tell = self.peer_exchange.proven(link, me);
+                self.transport.introduce(link, &tell);
             }
-            Effect::Close { link, code } => self.carrier.close(link, code, code.reason()),
+            Effect::Close { link, code } => self.transport.close(link, code, code.reason()),
             Effect::Mark(what) => tracing::trace!(target: "quorate::mark", what),
         }
     }
@@ -260,9 +260,9 @@ impl Driver {
         let date = Clock::date(self.now);
         let mut news = true;
         match event {
-            Event::PeerUp { peer } => self.sight.up(*peer, date),
-            Event::PeerDown { peer, code } => self.sight.down(*peer, *code, date),
-            Event::PeerRefused { peer, code } => news = self.sight.refused(*peer, *code, date),
+            Event::PeerUp { peer } => self.peer_table.up(*peer, date),
+            Event::PeerDown { peer, code } => self.peer_table.down(*peer, *code, date),
+            Event::PeerRefused { peer, code } => news = self.peer_table.refused(*peer, *code, date),
             Event::Group {
                 group,
                 event: GroupEvent::Left,
@@ -279,7 +279,7 @@ impl Driver {
 
     fn take_requests(&mut self, now: Now) -> Option<oneshot::Sender<()>> {
         let mut batch = std::mem::take(&mut self.batch);
-        self.hall.door.take(&mut batch);
+        self.shared.mailbox.take(&mut batch);
         let mut stop = None;
         for request in batch.drain(..) {
             match request {
@@ -294,10 +294,10 @@ impl Driver {
     fn take_request(&mut self, now: Now, request: Request) {
         match request {
             Request::Write(write) => self.take_write(now, write),
-            Request::Feed(feed) => self.take_fed(now, feed),
+            Request::Submit(feed) => self.take_fed(now, feed),
             Request::Read(read) => self.take_read(now, read),
-            Request::Wish { group, op, reply } => {
-                self.wish(now, group, *op, Waiter::Told(reply));
+            Request::Admin { group, op, reply } => {
+                self.admin(now, group, *op, Waiter::Told(reply));
             }
             Request::Open {
                 group,
@@ -306,8 +306,8 @@ impl Driver {
                 accept_older,
                 reply,
             } => {
-                let seat = self.open(now, group, open, (machine, accept_older));
-                reply.send(seat).unwrap_or_default();
+                let group_shared = self.open(now, group, open, (machine, accept_older));
+                reply.send(group_shared).unwrap_or_default();
             }
             Request::Founder { group, lock } => {
                 if let Some(host) = self.hosts.get_mut(&group) {
@@ -329,8 +329,8 @@ impl Driver {
     fn take_watch(&mut self, request: Request) {
         match request {
             Request::Events { group, reply } => {
-                if let Some(tap) = self.subscribe(group) {
-                    reply.send(tap).unwrap_or_default();
+                if let Some(subscriber) = self.subscribe(group) {
+                    reply.send(subscriber).unwrap_or_default();
                 }
             }
             Request::Changes {
@@ -354,7 +354,7 @@ impl Driver {
             Request::EndpointClosed { why } => {
                 trace::endpoint_closed(&why);
                 // Told once: it does not open again.
-                self.hall.endpoint_failure.set(why).unwrap_or_default();
+                self.shared.endpoint_failure.set(why).unwrap_or_default();
                 self.over = true;
             }
             _ => {}
@@ -384,14 +384,14 @@ impl Driver {
                     since,
                     reply,
                 };
-                self.wish(now, group, op, waiter);
+                self.admin(now, group, op, waiter);
             }
             Err(refused) => reply.send(refused).unwrap_or_default(),
         }
     }
 
-    fn take_fed(&mut self, now: Now, feed: FeedRequest) {
-        let FeedRequest {
+    fn take_fed(&mut self, now: Now, feed: SubmitRequest) {
+        let SubmitRequest {
             group,
             command,
             deadline,
@@ -404,7 +404,7 @@ impl Driver {
             _room: room,
             taken: Some(taken),
         };
-        let request = self.wish(now, group, op, waiter);
+        let request = self.admin(now, group, op, waiter);
         // If it was not refused at once, this peer has it.
         if let Some(Waiter::Fed { taken, .. }) = self.waiters.get_mut(request)
             && let Some(taken) = taken.take()
@@ -414,7 +414,7 @@ impl Driver {
     }
 
     /// Asks something of the peer on behalf of `waiter`.
-    fn wish(&mut self, now: Now, group: GroupId, op: ClientOp, waiter: Waiter) -> RequestId {
+    fn admin(&mut self, now: Now, group: GroupId, op: ClientOp, waiter: Waiter) -> RequestId {
         let request = self.waiters.add(waiter);
         self.step(now, Input::Client { group, request, op });
         request
@@ -445,7 +445,7 @@ impl Driver {
         for group in self.hosts.keys().copied().collect::<Vec<_>>() {
             let view = self.peer.view(group);
             let leads = view.is_some_and(|view| view.role == Role::Leader);
-            let op = if self.hall.disk.is_none() {
+            let op = if self.shared.disk.is_none() {
                 let dissolve = false;
                 ClientOp::Leave { dissolve, deadline }
             } else if leads {
@@ -454,7 +454,7 @@ impl Driver {
                 continue;
             };
             let _done = Arc::clone(&done);
-            self.wish(now, group, op, Waiter::Leaving { _done });
+            self.admin(now, group, op, Waiter::Leaving { _done });
         }
     }
 
@@ -497,48 +497,48 @@ impl Driver {
         group: GroupId,
         open: Box<OpenGroup>,
         (machine, accept_older): (Arc<dyn Machine>, bool),
-    ) -> Option<Arc<Seat>> {
+    ) -> Option<Arc<GroupShared>> {
         if let Some(host) = self.hosts.get(&group) {
-            return Some(host.seat());
+            return Some(host.group_shared());
         }
         if self.hosts.len() >= quorate_core::limits::GROUPS {
             return None;
         }
         let mut open = open;
         // A state that no checkpoint holds is made anew from the log.
-        let disk = self.hall.disk.as_deref();
+        let disk = self.shared.disk.as_deref();
         open.profile.keep_log |= disk.is_some();
         // What was restored is kept in any case: the log does not go back to its beginning.
         let never = CheckpointPolicy::ONLY_RESTORED;
         open.profile.checkpoints = disk.map(|_| open.profile.checkpoints.unwrap_or(never));
-        let keeper = disk.zip(open.profile.checkpoints).map(|(disk, policy)| {
-            let meter = CheckpointMeter::new(&self.hall.meters, open.key.label());
-            let wishes = Wishes {
+        let checkpoint_task = disk.zip(open.profile.checkpoints).map(|(disk, policy)| {
+            let meter = CheckpointMeter::new(&self.shared.meters, open.key.label());
+            let options = CheckpointOptions {
                 policy,
                 accept_older,
                 opaque: machine.opaque(),
             };
             let told = self.kept.0.clone();
-            Keeper::start(disk, (group, &open.machine), wishes, (meter, told))
+            CheckpointTask::start(disk, (group, &open.machine), options, (meter, told))
         });
-        let errands = Errands {
+        let jobs = BlockingJobs {
             group,
             told: self.kept.0.clone(),
         };
-        let host = Host::new(&self.hall, errands, &open, machine, keeper);
-        let seat = host.seat();
-        if let (Bootstrap::Auto { locked: true }, Some(finding)) = (open.form, &self.finding)
-            && let Some((rendezvous, ..)) = &finding.place
+        let host = Host::new(&self.shared, jobs, &open, machine, checkpoint_task);
+        let group_shared = host.group_shared();
+        if let (Bootstrap::Auto { locked: true }, Some(discovery)) = (open.form, &self.discovery)
+            && let Some((rendezvous, ..)) = &discovery.place
         {
-            bootstrap_lock::seek(rendezvous, &self.hall, &seat);
+            bootstrap_lock::seek(rendezvous, &self.shared, &group_shared);
         }
         self.hosts.insert(group, host);
         self.step(now, Input::Open(open));
         self.note_found(group);
-        Some(seat)
+        Some(group_shared)
     }
 
-    fn subscribe(&mut self, group: Option<GroupId>) -> Option<EventsTap> {
+    fn subscribe(&mut self, group: Option<GroupId>) -> Option<EventsSubscriber> {
         match group {
             None => Some(self.feed.subscribe()),
             Some(group) => self.hosts.get_mut(&group).map(Host::subscribe),
@@ -552,9 +552,9 @@ impl Driver {
             if let Some(view) = self.peer.view(*group) {
                 let members = view.members();
                 for other in &members {
-                    self.sight.expect(other.member.peer, date);
+                    self.peer_table.expect(other.member.peer, date);
                 }
-                host.show(&view, &members, &self.sight.show(), date);
+                host.show(&view, &members, &self.peer_table.show(), date);
             }
         }
     }

@@ -14,12 +14,12 @@ use tokio::{
     time::Sleep,
 };
 
-use super::{queue::Turned, request::Request, shared::Hall};
+use super::{queue::TrySendError, request::Request, shared::Shared};
 
 /// What a request is made of, before it has a deadline and somebody who waits for its answer.
 ///
 /// Operations are kept small until they are polled: an application may have thousands of them.
-pub(crate) trait Draft: Unpin {
+pub(crate) trait IntoRequest: Unpin {
     /// What the driver answers.
     type Answer;
 
@@ -31,13 +31,13 @@ pub(crate) trait Draft: Unpin {
 ///
 /// Nothing happens before the first poll. Dropping it before the request is queued leaves nothing
 /// behind; dropping it later does not take the request back.
-pub(crate) struct Ask<D: Draft> {
-    hall: Arc<Hall>,
+pub(crate) struct Call<D: IntoRequest> {
+    shared: Arc<Shared>,
     timeout: Duration,
     stage: Stage<D>,
 }
 
-enum Stage<D: Draft> {
+enum Stage<D: IntoRequest> {
     /// Not yet polled.
     New(D),
     /// No room at the door.
@@ -57,7 +57,7 @@ struct Parked<A> {
 
 /// Why there is no answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Unasked {
+pub(crate) enum CallError {
     /// There was no room until the deadline: surely not carried out.
     Busy,
     /// The driver had stopped before the request was queued: surely not carried out.
@@ -66,12 +66,12 @@ pub(crate) enum Unasked {
     Gone,
 }
 
-impl<D: Draft> Ask<D> {
+impl<D: IntoRequest> Call<D> {
     /// Prepares a request.
-    pub(crate) fn new(hall: &Arc<Hall>, draft: D) -> Self {
+    pub(crate) fn new(shared: &Arc<Shared>, draft: D) -> Self {
         Self {
-            hall: Arc::clone(hall),
-            timeout: hall.timeout,
+            shared: Arc::clone(shared),
+            timeout: shared.timeout,
             stage: Stage::New(draft),
         }
     }
@@ -95,16 +95,16 @@ impl<D: Draft> Ask<D> {
     }
 
     /// Knocks; parks the request if there is no room.
-    fn knock(
+    fn try_send(
         &mut self,
         request: Request,
         answer: oneshot::Receiver<D::Answer>,
         late: Option<Pin<Box<Sleep>>>,
-    ) -> Result<(), Unasked> {
-        self.stage = match self.hall.door.knock(request) {
+    ) -> Result<(), CallError> {
+        self.stage = match self.shared.mailbox.try_send(request) {
             Ok(()) => Stage::Sent(answer),
-            Err(Turned::Closed) => return Err(Unasked::Closed),
-            Err(Turned::Full(request, room)) => Stage::Parked(Box::new(Parked {
+            Err(TrySendError::Closed) => return Err(CallError::Closed),
+            Err(TrySendError::Full(request, room)) => Stage::Parked(Box::new(Parked {
                 request: *request,
                 answer,
                 room,
@@ -115,8 +115,8 @@ impl<D: Draft> Ask<D> {
     }
 }
 
-impl<D: Draft> Future for Ask<D> {
-    type Output = Result<D::Answer, Unasked>;
+impl<D: IntoRequest> Future for Call<D> {
+    type Output = Result<D::Answer, CallError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
@@ -124,8 +124,8 @@ impl<D: Draft> Future for Ask<D> {
             match std::mem::replace(&mut this.stage, Stage::Over) {
                 Stage::New(draft) => {
                     let (reply, answer) = oneshot::channel();
-                    let deadline = this.hall.clock.time().after(this.timeout);
-                    if let Err(why) = this.knock(draft.request(deadline, reply), answer, None) {
+                    let deadline = this.shared.clock.time().after(this.timeout);
+                    if let Err(why) = this.try_send(draft.request(deadline, reply), answer, None) {
                         return Poll::Ready(Err(why));
                     }
                 }
@@ -137,11 +137,11 @@ impl<D: Draft> Future for Ask<D> {
                             late,
                             ..
                         } = *parked;
-                        if let Err(why) = this.knock(request, answer, Some(late)) {
+                        if let Err(why) = this.try_send(request, answer, Some(late)) {
                             return Poll::Ready(Err(why));
                         }
                     } else if parked.late.as_mut().poll(cx).is_ready() {
-                        return Poll::Ready(Err(Unasked::Busy));
+                        return Poll::Ready(Err(CallError::Busy));
                     } else {
                         this.stage = Stage::Parked(parked);
                         return Poll::Pending;
@@ -152,7 +152,7 @@ impl<D: Draft> Future for Ask<D> {
                         this.stage = Stage::Sent(answer);
                         return Poll::Pending;
                     };
-                    return Poll::Ready(answered.map_err(|_| Unasked::Gone));
+                    return Poll::Ready(answered.map_err(|_| CallError::Gone));
                 }
                 Stage::Over => panic!("an operation was polled after it was over"),
             }

@@ -19,7 +19,7 @@ use crate::limits::{MAILBOX_BYTES, MAILBOX_REQUESTS};
 
 /// A bounded queue of requests with one reader.
 #[derive(Debug, Default)]
-pub(crate) struct Door {
+pub(crate) struct Mailbox {
     queue: Mutex<Queue>,
     room: Arc<Notify>,
 }
@@ -34,34 +34,34 @@ struct Queue {
 
 /// Why a request was not queued.
 #[derive(Debug)]
-pub(crate) enum Turned {
+pub(crate) enum TrySendError {
     /// The queue is full: the request, and the moment at which to try again.
     Full(Box<Request>, Pin<Box<OwnedNotified>>),
     /// The driver has stopped.
     Closed,
 }
 
-impl Door {
+impl Mailbox {
     /// Queues a request if there is room.
-    pub(crate) fn knock(&self, request: Request) -> Result<(), Turned> {
+    pub(crate) fn try_send(&self, request: Request) -> Result<(), TrySendError> {
         let mut queue = self.lock();
         if queue.closed {
-            return Err(Turned::Closed);
+            return Err(TrySendError::Closed);
         }
         if !queue.has_room(&request) {
             // Made under the lock, so that room made right after it is not missed.
             let room = Arc::clone(&self.room).notified_owned();
-            return Err(Turned::Full(Box::new(request), Box::pin(room)));
+            return Err(TrySendError::Full(Box::new(request), Box::pin(room)));
         }
         queue.push(request);
         Ok(())
     }
 
     /// Queues a request whether there is room or not; for the few that are not writes or reads.
-    pub(crate) fn enter(&self, request: Request) -> Result<(), Turned> {
+    pub(crate) fn enter(&self, request: Request) -> Result<(), TrySendError> {
         let mut queue = self.lock();
         if queue.closed {
-            return Err(Turned::Closed);
+            return Err(TrySendError::Closed);
         }
         queue.push(request);
         Ok(())
@@ -154,38 +154,47 @@ mod tests {
 
     #[test]
     fn a_full_door_lets_in_when_it_has_been_emptied() {
-        let door = Door::default();
+        let mailbox = Mailbox::default();
         for _ in 0..MAILBOX_REQUESTS {
-            door.knock(write(1).0).unwrap();
+            mailbox.try_send(write(1).0).unwrap();
         }
-        let Err(Turned::Full(request, mut room)) = door.knock(write(1).0) else {
+        let Err(TrySendError::Full(request, mut room)) = mailbox.try_send(write(1).0) else {
             panic!("there is no room");
         };
         let mut cx = Context::from_waker(Waker::noop());
         assert!(room.as_mut().poll(&mut cx).is_pending());
         let mut batch = Vec::new();
-        door.take(&mut batch);
+        mailbox.take(&mut batch);
         assert_eq!(batch.len(), MAILBOX_REQUESTS);
         assert!(room.as_mut().poll(&mut cx).is_ready());
-        door.knock(*request).unwrap();
+        mailbox.try_send(*request).unwrap();
     }
 
     #[test]
     fn bytes_are_bounded_but_one_request_always_fits() {
-        let door = Door::default();
-        door.knock(write(MAILBOX_BYTES + 1).0).unwrap();
-        assert!(matches!(door.knock(write(1).0), Err(Turned::Full(..))));
+        let mailbox = Mailbox::default();
+        mailbox.try_send(write(MAILBOX_BYTES + 1).0).unwrap();
+        assert!(matches!(
+            mailbox.try_send(write(1).0),
+            Err(TrySendError::Full(..))
+        ));
     }
 
     #[test]
     fn a_closed_door_turns_away_and_lets_go() {
-        let door = Door::default();
+        let mailbox = Mailbox::default();
         let (request, mut answer) = write(1);
-        door.knock(request).unwrap();
-        door.close();
+        mailbox.try_send(request).unwrap();
+        mailbox.close();
         assert!(answer.try_recv().is_err());
-        assert!(matches!(door.knock(write(1).0), Err(Turned::Closed)));
-        assert!(matches!(door.enter(write(1).0), Err(Turned::Closed)));
+        assert!(matches!(
+            mailbox.try_send(write(1).0),
+            Err(TrySendError::Closed)
+        ));
+        assert!(matches!(
+            mailbox.enter(write(1).0),
+            Err(TrySendError::Closed)
+        ));
     }
 
     #[test]
@@ -199,11 +208,11 @@ mod tests {
         let count = Arc::new(Count(0.into()));
         let waker = Waker::from(Arc::clone(&count));
         let cx = Context::from_waker(&waker);
-        let door = Door::default();
-        assert!(door.poll_ready(&cx).is_pending());
-        door.knock(write(1).0).unwrap();
-        door.knock(write(1).0).unwrap();
+        let mailbox = Mailbox::default();
+        assert!(mailbox.poll_ready(&cx).is_pending());
+        mailbox.try_send(write(1).0).unwrap();
+        mailbox.try_send(write(1).0).unwrap();
         assert_eq!(count.0.load(std::sync::atomic::Ordering::Relaxed), 1);
-        assert!(door.poll_ready(&cx).is_ready());
+        assert!(mailbox.poll_ready(&cx).is_ready());
     }
 }

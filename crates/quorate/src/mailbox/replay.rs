@@ -3,7 +3,7 @@
 use crate::{
     base::position::Position,
     model::{
-        changes::{ChangesError, ChangesTap},
+        changes::{ChangesError, ChangesSubscriber},
         log_segment::Segment,
     },
 };
@@ -30,7 +30,7 @@ pub(crate) struct Resume {
 #[derive(Debug)]
 pub(crate) enum Resumed {
     /// The replay is complete, and this queue has everything after it.
-    Live(ChangesTap),
+    Live(ChangesSubscriber),
     /// The replay applies the log to this starting state.
     Log(Start, Segment),
 }

@@ -8,12 +8,12 @@ use quorate_net::rendezvous::{BootstrapGuard, BootstrapLock};
 use quorate_state::Machine;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::group_shared::Seat;
+use super::group_shared::GroupShared;
 use crate::{
     base::name::IdempotencyKey,
     model::{
         changes::{Since, Subscribed},
-        event::EventsTap,
+        event::EventsSubscriber,
         query::{Answer, Query},
     },
 };
@@ -23,11 +23,11 @@ pub(crate) enum Request {
     /// Replicate a command.
     Write(WriteRequest),
     /// Replicate a command of which nobody wants to hear once this peer has taken it.
-    Feed(FeedRequest),
+    Submit(SubmitRequest),
     /// Read the state.
     Read(ReadRequest),
     /// Anything else that the core answers.
-    Wish {
+    Admin {
         group: GroupId,
         op: Box<ClientOp>,
         reply: oneshot::Sender<Reply>,
@@ -40,7 +40,7 @@ pub(crate) enum Request {
         /// Whether a checkpoint of another kind may be stepped over.
         accept_older: bool,
         /// Nothing if there are too many.
-        reply: oneshot::Sender<Option<Arc<Seat>>>,
+        reply: oneshot::Sender<Option<Arc<GroupShared>>>,
     },
     /// This peer may found a group: it holds the lock.
     Founder { group: GroupId, lock: BootstrapLock },
@@ -53,7 +53,7 @@ pub(crate) enum Request {
     /// Subscribe to events: of one group, or of all.
     Events {
         group: Option<GroupId>,
-        reply: oneshot::Sender<EventsTap>,
+        reply: oneshot::Sender<EventsSubscriber>,
     },
     /// Subscribe to the changes of keys that begin with `prefix`.
     Changes {
@@ -90,7 +90,7 @@ pub(crate) struct WriteRequest {
 }
 
 /// A command that is handed over.
-pub(crate) struct FeedRequest {
+pub(crate) struct SubmitRequest {
     pub(crate) group: GroupId,
     pub(crate) command: Bytes,
     pub(crate) deadline: Time,
@@ -120,7 +120,7 @@ impl Request {
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Write(write) => write.command.len(),
-            Self::Feed(feed) => feed.command.len(),
+            Self::Submit(feed) => feed.command.len(),
             Self::Read(ReadRequest {
                 query: Query::Get { key, .. },
                 ..

@@ -9,14 +9,14 @@ use std::{
 use quorate_core::{NetworkId, PeerId};
 use tokio::sync::Semaphore;
 
-use super::queue::Door;
+use super::queue::Mailbox;
 use crate::{base::clock::Clock, model::metrics::Meters};
 
 /// What all handles of one network share with its driver.
 #[derive(Debug)]
-pub(crate) struct Hall {
+pub(crate) struct Shared {
     /// The way to the driver.
-    pub(crate) door: Door,
+    pub(crate) mailbox: Mailbox,
     /// The driver's clocks.
     pub(crate) clock: Clock,
     /// What is counted here.
@@ -45,7 +45,7 @@ pub(crate) struct Hall {
     pub(crate) finished: Semaphore,
 }
 
-impl Hall {
+impl Shared {
     /// Returns this peer's data directory, if it has one.
     pub(crate) fn data_dir(&self) -> Option<&Path> {
         self.disk.as_deref()?.parent()

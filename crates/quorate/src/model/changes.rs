@@ -43,7 +43,7 @@ use tokio::{
 
 use crate::{
     base::{
-        broadcast::{Taken, Tap},
+        broadcast::{Subscriber, Taken},
         position::Position,
         replacement::{Replacement, Slice},
     },
@@ -63,7 +63,7 @@ pub(crate) enum Told {
 }
 
 /// A subscriber's end of a collection's changes.
-pub(crate) type ChangesTap = Tap<Told, Cursor>;
+pub(crate) type ChangesSubscriber = Subscriber<Told, Cursor>;
 
 /// What the driver answers who wants to subscribe.
 pub(crate) type Subscribed = Result<Subscription, ChangesError>;
@@ -71,7 +71,7 @@ pub(crate) type Subscribed = Result<Subscription, ChangesError>;
 /// The source of a new subscriber's first changes.
 #[derive(Debug)]
 pub(crate) enum Subscription {
-    Live(ChangesTap),
+    Live(ChangesSubscriber),
     Replay(mpsc::Receiver<Replayed>),
 }
 
@@ -81,7 +81,7 @@ pub(crate) enum Replayed {
     /// The changes of one or more entries.
     Changes(Batch),
     /// The replay has sent everything up to this index, and the queue has the rest.
-    Live(ChangesTap, Index),
+    Live(ChangesSubscriber, Index),
     Failed(ChangesError),
 }
 
@@ -207,9 +207,9 @@ enum Source {
     Asked(oneshot::Receiver<Subscribed>),
     /// A replay sends old changes, and then the tap.
     Replaying(mpsc::Receiver<Replayed>),
-    Tapped(ChangesTap),
+    Tapped(ChangesSubscriber),
     /// Differences come before what the tap has.
-    Comparing(ChangesTap, Comparing),
+    Comparing(ChangesSubscriber, Comparing),
     End,
 }
 
@@ -254,8 +254,8 @@ impl<K, V> Changes<K, V> {
                         self.source = Source::Asked(asked);
                         return Poll::Pending;
                     }
-                    Poll::Ready(Ok(Ok(Subscription::Live(tap)))) => {
-                        self.source = Source::Tapped(tap)
+                    Poll::Ready(Ok(Ok(Subscription::Live(subscriber)))) => {
+                        self.source = Source::Tapped(subscriber)
                     }
                     Poll::Ready(Ok(Ok(Subscription::Replay(replay)))) => {
                         self.source = Source::Replaying(replay)
@@ -264,8 +264,10 @@ impl<K, V> Changes<K, V> {
                     Poll::Ready(Err(_)) => return Poll::Ready(None),
                 },
                 Source::Replaying(replay) => return self.poll_replay(cx, replay),
-                Source::Tapped(tap) => return self.poll_tap(cx, tap),
-                Source::Comparing(tap, comparing) => return self.poll_slice(cx, tap, comparing),
+                Source::Tapped(subscriber) => return self.poll_subscriber(cx, subscriber),
+                Source::Comparing(subscriber, comparing) => {
+                    return self.poll_slice(cx, subscriber, comparing);
+                }
                 Source::End => return Poll::Ready(None),
             }
         }
@@ -281,8 +283,8 @@ impl<K, V> Changes<K, V> {
         Poll::Ready(ready!(received).map(|replayed| {
             match replayed {
                 Replayed::Changes(batch) => (self.at, self.batch) = (0, batch),
-                Replayed::Live(tap, after) => {
-                    (self.source, self.after) = (Source::Tapped(tap), after);
+                Replayed::Live(subscriber, after) => {
+                    (self.source, self.after) = (Source::Tapped(subscriber), after);
                 }
                 Replayed::Failed(error) => {
                     self.source = Source::End;
@@ -293,13 +295,13 @@ impl<K, V> Changes<K, V> {
         }))
     }
 
-    fn poll_tap(
+    fn poll_subscriber(
         &mut self,
         cx: &Context<'_>,
-        tap: ChangesTap,
+        subscriber: ChangesSubscriber,
     ) -> Poll<Option<Result<(), ChangesError>>> {
-        let taken = tap.poll_take(cx);
-        self.source = Source::Tapped(tap);
+        let taken = subscriber.poll_take(cx);
+        self.source = Source::Tapped(subscriber);
         Poll::Ready(match ready!(taken) {
             Taken::Item(Told::Changes(batch)) => {
                 let wanted = batch.first().is_some_and(|c| c.cursor.index > self.after);
@@ -330,9 +332,9 @@ impl<K, V> Changes<K, V> {
         if !seen {
             return Some(Err(ChangesError::Missed(anchor)));
         }
-        if let Source::Tapped(tap) = std::mem::replace(&mut self.source, Source::End) {
+        if let Source::Tapped(subscriber) = std::mem::replace(&mut self.source, Source::End) {
             let slice = replacement.compare(self.prefix.clone(), self.prefix.to_vec());
-            self.source = Source::Comparing(tap, Comparing { replacement, slice });
+            self.source = Source::Comparing(subscriber, Comparing { replacement, slice });
         }
         Some(Err(ChangesError::Lagged(anchor)))
     }
@@ -340,11 +342,11 @@ impl<K, V> Changes<K, V> {
     fn poll_slice(
         &mut self,
         cx: &mut Context<'_>,
-        tap: ChangesTap,
+        subscriber: ChangesSubscriber,
         mut comparing: Comparing,
     ) -> Poll<Option<Result<(), ChangesError>>> {
         let Poll::Ready(slice) = Pin::new(&mut comparing.slice).poll(cx) else {
-            self.source = Source::Comparing(tap, comparing);
+            self.source = Source::Comparing(subscriber, comparing);
             return Poll::Pending;
         };
         // The runtime is being shut down, and with it the network.
@@ -355,9 +357,9 @@ impl<K, V> Changes<K, V> {
         self.source = match slice.next {
             Some(from) => {
                 comparing.slice = comparing.replacement.compare(self.prefix.clone(), from);
-                Source::Comparing(tap, comparing)
+                Source::Comparing(subscriber, comparing)
             }
-            None => Source::Tapped(tap),
+            None => Source::Tapped(subscriber),
         };
         Poll::Ready(Some(Ok(())))
     }

@@ -111,7 +111,7 @@ pub struct CheckpointFailure {
 
 /// What a group's handles have of the keeper of its checkpoints.
 #[derive(Clone, Debug)]
-pub(crate) struct Shelf {
+pub(crate) struct CheckpointHandle {
     /// How they stand.
     pub(crate) shown: watch::Receiver<Checkpoints>,
     /// The way to name one.

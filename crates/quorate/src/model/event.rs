@@ -8,9 +8,9 @@ use std::{
 use futures::Stream;
 use quorate_core::Event;
 
-use crate::base::broadcast::{Taken, Tap};
+use crate::base::broadcast::{Subscriber, Taken};
 
-pub(crate) type EventsTap = Tap<Event, ()>;
+pub(crate) type EventsSubscriber = Subscriber<Event, ()>;
 
 /// What happens on this peer, in order, as a bounded stream; ends when the network is closed.
 ///
@@ -19,7 +19,7 @@ pub(crate) type EventsTap = Tap<Event, ()>;
 /// only by returning it.
 #[derive(Debug)]
 pub struct Events {
-    tap: EventsTap,
+    subscriber: EventsSubscriber,
 }
 
 /// Events were lost here because the subscriber did not take them in time.
@@ -38,8 +38,8 @@ pub struct EventsLagged;
 pub struct EventsClosed;
 
 impl Events {
-    pub(crate) fn new(tap: EventsTap) -> Self {
-        Self { tap }
+    pub(crate) fn new(subscriber: EventsSubscriber) -> Self {
+        Self { subscriber }
     }
 }
 
@@ -47,7 +47,7 @@ impl Stream for Events {
     type Item = Result<Event, EventsLagged>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.tap.poll_take(cx).map(|taken| match taken {
+        self.subscriber.poll_take(cx).map(|taken| match taken {
             Taken::Item(event) => Some(Ok(event)),
             Taken::Lagged(()) => Some(Err(EventsLagged)),
             Taken::End => None,

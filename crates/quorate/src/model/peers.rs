@@ -52,7 +52,7 @@ impl PeerStatus {
 
 /// The peers that this one knows of.
 #[derive(Debug, Default)]
-pub(crate) struct Sight {
+pub(crate) struct PeerTable {
     known: BTreeMap<PeerId, Known>,
     /// What is shown, unless it has changed since.
     shown: Option<Arc<[PeerStatus]>>,
@@ -67,7 +67,7 @@ struct Known {
     refused: Option<CloseCode>,
 }
 
-impl Sight {
+impl PeerTable {
     /// A peer can be dialed.
     pub(crate) fn found(&mut self, peer: PeerId, now: DateTime<Utc>) {
         self.change(peer, now, |known| known.found = true);
@@ -181,61 +181,61 @@ mod tests {
 
     #[test]
     fn a_peer_is_shown_as_it_stands_and_since_when() {
-        let mut sight = Sight::default();
+        let mut peer_table = PeerTable::default();
         let one = peer(1);
-        let is = |sight: &mut Sight, link, since, goodbye| {
-            let status = sight.show()[0];
+        let is = |peer_table: &mut PeerTable, link, since, goodbye| {
+            let status = peer_table.show()[0];
             let shown = (status.link, status.since, status.said_goodbye());
             assert_eq!(shown, (link, at(since), goodbye));
         };
-        sight.expect(one, at(1));
-        is(&mut sight, LinkState::OutOfSight, 1, false);
-        sight.found(one, at(2));
-        is(&mut sight, LinkState::Down, 2, false);
-        sight.found(one, at(3));
-        is(&mut sight, LinkState::Down, 2, false);
-        sight.up(one, at(4));
-        is(&mut sight, LinkState::Up, 4, false);
-        sight.lost(one, at(5));
-        is(&mut sight, LinkState::Up, 4, false);
-        sight.down(one, Some(CloseCode::Shutdown), at(6));
-        is(&mut sight, LinkState::OutOfSight, 6, true);
-        sight.up(one, at(7));
-        is(&mut sight, LinkState::Up, 7, false);
-        sight.down(one, None, at(8));
-        is(&mut sight, LinkState::OutOfSight, 8, false);
+        peer_table.expect(one, at(1));
+        is(&mut peer_table, LinkState::OutOfSight, 1, false);
+        peer_table.found(one, at(2));
+        is(&mut peer_table, LinkState::Down, 2, false);
+        peer_table.found(one, at(3));
+        is(&mut peer_table, LinkState::Down, 2, false);
+        peer_table.up(one, at(4));
+        is(&mut peer_table, LinkState::Up, 4, false);
+        peer_table.lost(one, at(5));
+        is(&mut peer_table, LinkState::Up, 4, false);
+        peer_table.down(one, Some(CloseCode::Shutdown), at(6));
+        is(&mut peer_table, LinkState::OutOfSight, 6, true);
+        peer_table.up(one, at(7));
+        is(&mut peer_table, LinkState::Up, 7, false);
+        peer_table.down(one, None, at(8));
+        is(&mut peer_table, LinkState::OutOfSight, 8, false);
     }
 
     #[test]
     fn a_refusal_is_news_once_until_a_link_stands() {
-        let mut sight = Sight::default();
+        let mut peer_table = PeerTable::default();
         let (one, wrong) = (peer(1), CloseCode::WrongKey);
-        let refused = |sight: &mut Sight| sight.refused(one, wrong, at(1));
-        assert!(refused(&mut sight));
-        assert!(!refused(&mut sight));
-        assert!(sight.refused(one, CloseCode::WrongNetwork, at(2)));
-        assert!(refused(&mut sight));
-        assert_eq!(sight.show()[0].refused, Some(wrong));
-        sight.up(one, at(3));
-        assert_eq!(sight.show()[0].refused, None);
-        assert!(refused(&mut sight));
+        let refused = |peer_table: &mut PeerTable| peer_table.refused(one, wrong, at(1));
+        assert!(refused(&mut peer_table));
+        assert!(!refused(&mut peer_table));
+        assert!(peer_table.refused(one, CloseCode::WrongNetwork, at(2)));
+        assert!(refused(&mut peer_table));
+        assert_eq!(peer_table.show()[0].refused, Some(wrong));
+        peer_table.up(one, at(3));
+        assert_eq!(peer_table.show()[0].refused, None);
+        assert!(refused(&mut peer_table));
     }
 
     #[test]
     fn those_gone_for_longest_are_forgotten_first() {
-        let mut sight = Sight::default();
-        sight.up(peer(0), at(0));
+        let mut peer_table = PeerTable::default();
+        peer_table.up(peer(0), at(0));
         for number in 1..=REMEMBERED_PEERS as u16 + 5 {
-            sight.expect(peer(number), at(i64::from(number)));
+            peer_table.expect(peer(number), at(i64::from(number)));
         }
-        let shown = sight.show();
+        let shown = peer_table.show();
         assert_eq!(shown.len(), REMEMBERED_PEERS);
         assert_eq!(shown[0].peer, peer(0), "a link stands to it");
         assert_eq!(shown[1].peer, peer(7));
         for number in 5_000..5_000 + REMEMBERED_PEERS as u16 {
-            sight.found(peer(number), at(9_000));
+            peer_table.found(peer(number), at(9_000));
         }
-        let shown = sight.show();
+        let shown = peer_table.show();
         assert_eq!(shown.len(), REMEMBERED_PEERS);
         assert!(shown[1..].iter().all(|it| it.link == LinkState::Down));
     }

@@ -3,7 +3,7 @@
 use crate::{
     group::Group,
     id::{GenesisId, Member},
-    outbox::Out,
+    outbox::Outbox,
     raft::Raft,
     time::Time,
     wire::{BootstrapIntent, GroupAnnouncement, Message},
@@ -11,7 +11,7 @@ use crate::{
 
 impl Group {
     /// Returns where this peer stands.
-    pub(in crate::group) fn standing(&self) -> GroupAnnouncement {
+    pub(in crate::group) fn announcement(&self) -> GroupAnnouncement {
         GroupAnnouncement {
             genesis: self.lasting_genesis(),
             established: self.is_established(),
@@ -62,41 +62,42 @@ impl Group {
     }
 
     /// Tells everybody where this peer stands, when that has changed.
-    pub(in crate::group) fn tell_standing(&mut self, out: &mut Out) {
+    pub(in crate::group) fn announce(&mut self, out: &mut Outbox) {
         if self.is_told() {
             return;
         }
-        let standing = self.standing();
-        self.told = Some(standing);
+        let announcement = self.announcement();
+        self.told = Some(announcement);
         for peer in &self.peers {
-            out.send(*peer, Message::Standing(standing));
+            out.send(*peer, Message::Standing(announcement));
         }
     }
 
     /// Takes note of where a peer stands; one that looks for the history is told where it is.
-    pub(in crate::group) fn on_standing(
+    pub(in crate::group) fn on_announcement(
         &mut self,
         now: Time,
         from: Member,
-        standing: GroupAnnouncement,
-        out: &mut Out,
+        announcement: GroupAnnouncement,
+        out: &mut Outbox,
     ) {
         // From a link that another one has replaced: nobody would take note of that peer's going.
         if !self.peers.contains(&from) {
             return out.mark("formation.word_of_one_who_has_gone");
         }
-        self.formation.on_standing(from, standing);
-        if standing.established && std::mem::take(&mut self.found_nobody) {
+        self.formation.on_announcement(from, announcement);
+        if announcement.established && std::mem::take(&mut self.found_nobody) {
             self.ask_at = now;
         }
-        let other = standing.genesis.filter(|_| standing.established);
-        if let Some(other) = other.filter(|_| standing.genesis != self.genesis) {
+        let other = announcement.genesis.filter(|_| announcement.established);
+        if let Some(other) = other.filter(|_| announcement.genesis != self.genesis) {
             self.formation.on_met(other, out);
         }
-        self.meet(now, from, standing, out);
-        let mine = self.standing();
+        self.meet(now, from, announcement, out);
+        let mine = self.announcement();
         // Only to whoever knows less: two that know the same would answer each other for ever.
-        let news = !standing.established || (standing.leader.is_none() && mine.leader.is_some());
+        let news =
+            !announcement.established || (announcement.leader.is_none() && mine.leader.is_some());
         if mine.established && news {
             out.send(from, Message::Standing(mine));
         }

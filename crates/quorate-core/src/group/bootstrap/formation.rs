@@ -10,11 +10,11 @@
 //! Nobody is asked before a genesis is proposed: everybody says unasked where it stands, and again
 //! whenever that changes, so the last word of each of the n is the answer.
 //!
-//! Messages: `GroupAnnouncement` says where a peer stands, to everybody who has proven the key; `Propose`,
-//! `Accept`, `Refuse`. A peer accepts at most one genesis, durably, before it says so; its log
-//! starts with it, and elections do the rest: the group exists once a quorum of the genesis'
-//! members holds it, because only then can a leader be elected. Whoever holds a genesis proposes it
-//! to the members that have not answered, so the proposer may die at any moment.
+//! Messages: `GroupAnnouncement` says where a peer stands, to everybody who has proven the key;
+//! `Propose`, `Accept`, `Refuse`. A peer accepts at most one genesis, durably, before it says so;
+//! its log starts with it, and elections do the rest: the group exists once a quorum of the
+//! genesis' members holds it, because only then can a leader be elected. Whoever holds a genesis
+//! proposes it to the members that have not answered, so the proposer may die at any moment.
 //!
 //! What can go wrong: two proposers with different peers in sight. Each peer holds at most one of
 //! the two; those that hold the other one refuse, and a refusal is durable. Once refusals (or newer
@@ -74,7 +74,7 @@ use crate::{
     id::{GenesisId, GroupId, Member, PeerId},
     input::Bootstrap,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     random::{Purpose, Random},
     time::Time,
     wire::{BootstrapIntent, GroupAnnouncement, Message},
@@ -240,8 +240,8 @@ impl Formation {
     }
 
     /// Takes note of where a peer stands.
-    pub(crate) fn on_standing(&mut self, from: Member, standing: GroupAnnouncement) {
-        self.sight.insert(from.peer, (from, standing));
+    pub(crate) fn on_announcement(&mut self, from: Member, announcement: GroupAnnouncement) {
+        self.sight.insert(from.peer, (from, announcement));
         let Some(held) = &mut self.held else {
             return;
         };
@@ -256,7 +256,7 @@ impl Formation {
         }
         // What was heard of another life was old news.
         held.renewed.remove(member);
-        if standing.genesis == Some(held.id) {
+        if announcement.genesis == Some(held.id) {
             // A leader had it join, though it had refused.
             held.refused.remove(member);
         } else {
@@ -266,7 +266,7 @@ impl Formation {
     }
 
     /// Takes note of an established history that is not this peer's.
-    pub(crate) fn on_met(&mut self, genesis: GenesisId, out: &mut Out) {
+    pub(crate) fn on_met(&mut self, genesis: GenesisId, out: &mut Outbox) {
         if self.met.is_none() {
             out.mark("formation.met_a_history");
             self.met = Some(genesis);
@@ -284,7 +284,7 @@ impl Formation {
     ) -> impl Iterator<Item = (Member, GroupAnnouncement)> + '_ {
         self.sight
             .values()
-            .filter(|(_, standing)| standing.established)
+            .filter(|(_, announcement)| announcement.established)
             .copied()
     }
 
@@ -294,7 +294,7 @@ impl Formation {
         from: Member,
         genesis: Genesis,
         holds: Option<(GenesisId, bool)>,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         let id = genesis.id();
         if genesis.group != self.group || !genesis.voters.contains(&self.me) {
@@ -326,7 +326,7 @@ impl Formation {
     /// Tells whether `from` says that it takes part in this history, and that it is established.
     pub(crate) fn sees_established_at(&self, from: Member, genesis: GenesisId) -> bool {
         self.established_peers()
-            .any(|(member, standing)| member == from && standing.genesis == Some(genesis))
+            .any(|(member, announcement)| member == from && announcement.genesis == Some(genesis))
     }
 
     /// Tells whether an established history other than `id` was seen.
@@ -334,10 +334,10 @@ impl Formation {
         self.met.is_some_and(|met| met != id)
             || self
                 .established_peers()
-                .any(|(_, standing)| standing.genesis != Some(id))
+                .any(|(_, announcement)| announcement.genesis != Some(id))
     }
 
-    fn refuse(&mut self, to: Member, id: GenesisId, out: &mut Out) {
+    fn refuse(&mut self, to: Member, id: GenesisId, out: &mut Outbox) {
         if !self.refused.contains(&id) {
             // Who proposes that many histories is no founder, and may wait for the disk.
             if self.refusals.len() < limits::REFUSALS_UNDER_WAY {
@@ -358,7 +358,7 @@ impl Formation {
         self.refused.push_back(id);
     }
 
-    fn accept(&mut self, genesis: Genesis, mine: bool, out: &mut Out) {
+    fn accept(&mut self, genesis: Genesis, mine: bool, out: &mut Outbox) {
         let id = genesis.id();
         let write = out.write(DiskWrite::Genesis(genesis.clone()));
         self.held = Some(Held {
@@ -388,7 +388,7 @@ impl Formation {
     }
 
     /// Takes the completion of a write; returns what the group is to do.
-    pub(crate) fn on_disk(&mut self, id: DiskId, out: &mut Out) -> Option<Step> {
+    pub(crate) fn on_disk(&mut self, id: DiskId, out: &mut Outbox) -> Option<Step> {
         self.refusals.retain(|(write, to, genesis)| {
             if let Some(to) = to.filter(|_| *write == id) {
                 out.send(to, Message::Refuse(*genesis));
@@ -417,7 +417,7 @@ impl Formation {
         holds: Option<GenesisId>,
         (bare, voted): (bool, bool),
         random: &mut Random,
-        out: &mut Out,
+        out: &mut Outbox,
     ) -> Option<Step> {
         if holds.is_none() && self.held.is_none() && self.met.is_none() {
             self.found(now, random, out);
@@ -472,7 +472,7 @@ impl Formation {
     /// Tells whether a member's peer is in sight and says that it takes no part in a history.
     fn is_seen_outside(&self, member: Member, id: GenesisId) -> bool {
         let seen = self.sight.get(&member.peer);
-        seen.is_some_and(|(_, standing)| standing.genesis != Some(id))
+        seen.is_some_and(|(_, announcement)| announcement.genesis != Some(id))
     }
 
     /// Tells whether nobody can have given this peer a seat that it did not ask for: founders that
@@ -500,13 +500,13 @@ impl Formation {
 
     /// Tells whether nothing has been in the way for long enough.
     fn has_looked_around(&mut self, now: Time) -> bool {
-        let in_the_way = |(member, standing): &(Member, GroupAnnouncement)| {
-            let founds = match standing.founding {
+        let in_the_way = |(member, announcement): &(Member, GroupAnnouncement)| {
+            let founds = match announcement.founding {
                 BootstrapIntent::Never => false,
                 BootstrapIntent::Alone | BootstrapIntent::Together(_) => true,
                 BootstrapIntent::Perhaps => member.peer < self.me.peer,
             };
-            standing.genesis.is_some() || founds
+            announcement.genesis.is_some() || founds
         };
         let may = self.founding() == BootstrapIntent::Perhaps && !self.unanswered;
         if !may || self.sight.values().any(in_the_way) {
@@ -525,8 +525,9 @@ impl Formation {
 
     /// Returns the founders that expect each other, if they are enough and it is this peer's turn.
     fn expected(&mut self, now: Time, count: usize) -> Option<Vec<Member>> {
-        let founders = self.sight.values().filter(|(_, standing)| {
-            standing.genesis.is_none() && matches!(standing.founding, BootstrapIntent::Together(_))
+        let founders = self.sight.values().filter(|(_, announcement)| {
+            announcement.genesis.is_none()
+                && matches!(announcement.founding, BootstrapIntent::Together(_))
         });
         let mut voters: Vec<Member> = founders
             .map(|(member, _)| *member)
@@ -548,7 +549,7 @@ impl Formation {
     }
 
     /// Accepts a genesis of its own, if it is this peer's turn to found.
-    fn found(&mut self, now: Time, random: &mut Random, out: &mut Out) {
+    fn found(&mut self, now: Time, random: &mut Random, out: &mut Outbox) {
         let voters = match self.form {
             Bootstrap::Join => return,
             Bootstrap::Alone => vec![self.me],

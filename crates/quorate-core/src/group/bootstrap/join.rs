@@ -10,7 +10,7 @@ use super::split_brain::preference;
 use crate::{
     group::Group,
     id::{GenesisId, Member},
-    outbox::Out,
+    outbox::Outbox,
     raft::Raft,
     time::Time,
     wire::{GroupAnnouncement, Message},
@@ -34,7 +34,7 @@ impl Group {
     }
 
     /// Asks the group to let this peer in, when nobody replicates to it, or out, when it leaves.
-    pub(in crate::group) fn ask_the_group(&mut self, now: Time, out: &mut Out) {
+    pub(in crate::group) fn ask_the_group(&mut self, now: Time, out: &mut Outbox) {
         let wants_out = self.wants_out();
         if !(wants_out || self.wants_in()) || now < self.ask_at {
             return;
@@ -43,7 +43,7 @@ impl Group {
         // Said again until somebody leads here: what was lost on the way is not missed for ever.
         self.told = None;
         let member = self.me;
-        let wish = self.raft.as_ref().map_or(0, Raft::leave_wish);
+        let wish = self.raft.as_ref().map_or(0, Raft::leave_request);
         if let Some(leader) = self.raft.as_ref().and_then(Raft::leader) {
             out.send(leader, Message::Leave { member, wish });
             return;
@@ -52,14 +52,14 @@ impl Group {
         let mut hosts: Vec<(Member, GroupAnnouncement)> = self
             .formation
             .established_peers()
-            .filter(|(_, standing)| match genesis {
-                None => !standing
+            .filter(|(_, announcement)| match genesis {
+                None => !announcement
                     .genesis
-                    .is_some_and(|one| self.meeting.is_dissolved(one)),
-                _ => standing.genesis == genesis,
+                    .is_some_and(|one| self.split_brain.is_dissolved(one)),
+                _ => announcement.genesis == genesis,
             })
             .collect();
-        hosts.sort_by_key(|(member, standing)| preference(*member, standing));
+        hosts.sort_by_key(|(member, announcement)| preference(*member, announcement));
         // Whoever leaves asks one after the other: not all vouch for it.
         let place = if wants_out {
             self.asked += 1;
@@ -70,8 +70,8 @@ impl Group {
         // Not where those that there are do not suit: whom this peer told of itself would answer,
         // and be asked again at once.
         self.found_nobody = self.formation.established_peers().next().is_none();
-        if let Some((host, standing)) = hosts.get(place) {
-            let history = standing.genesis.unwrap_or(GenesisId([0; 16]));
+        if let Some((host, announcement)) = hosts.get(place) {
+            let history = announcement.genesis.unwrap_or(GenesisId([0; 16]));
             let message = if wants_out {
                 Message::Leave { member, wish }
             } else {

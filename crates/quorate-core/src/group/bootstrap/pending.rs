@@ -3,19 +3,19 @@
 use crate::{
     client::{ClientOp, Reply, RequestId},
     limits,
-    outbox::Out,
+    outbox::Outbox,
     time::Time,
 };
 
 /// Requests that wait for the group to form; each is unavailable at its deadline.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Early {
+pub(crate) struct PendingRequests {
     requests: Vec<(RequestId, ClientOp)>,
 }
 
-impl Early {
+impl PendingRequests {
     /// Keeps a request, if there is room.
-    pub(crate) fn push(&mut self, request: RequestId, op: ClientOp, out: &mut Out) {
+    pub(crate) fn push(&mut self, request: RequestId, op: ClientOp, out: &mut Outbox) {
         if self.requests.len() >= limits::WAITING {
             out.reply(request, Reply::Busy);
         } else {
@@ -34,14 +34,14 @@ impl Early {
     }
 
     /// Answers all of them: there will be no group here.
-    pub(crate) fn close(&mut self, out: &mut Out) {
+    pub(crate) fn close(&mut self, out: &mut Outbox) {
         for (request, _) in self.take() {
             out.reply(request, Reply::Closed);
         }
     }
 
     /// Answers those whose deadline has passed.
-    pub(crate) fn expire(&mut self, now: Time, out: &mut Out) {
+    pub(crate) fn expire(&mut self, now: Time, out: &mut Outbox) {
         self.requests.retain(|(request, op)| {
             let stays = op.deadline() > now;
             if !stays {

@@ -14,13 +14,13 @@
 //!
 //! **Who decides.** The log of the history that is given up, and nothing else. Its leader proposes
 //! a dissolve entry; that takes effect when it is applied, if no user command precedes it there
-//! ([`HistoryStatus`]). So a command that is acknowledged has made its history stay, whoever had proposed
-//! what; and a command behind the dissolve is answered *superseded*. Who is reachable decides only
-//! whether a leader proposes. It does so on the word of any member of the other history, or of its
-//! own that has met one, that the other history is established and has a leader just now: one that
-//! decides nothing is no refuge. *Alternative, rejected:* proof that the other history exists,
-//! signed by a quorum of it. Its membership is in its own log, which nobody here can judge; what
-//! is given up on a lie is empty.
+//! ([`HistoryStatus`]). So a command that is acknowledged has made its history stay, whoever had
+//! proposed what; and a command behind the dissolve is answered *superseded*. Who is reachable
+//! decides only whether a leader proposes. It does so on the word of any member of the other
+//! history, or of its own that has met one, that the other history is established and has a leader
+//! just now: one that decides nothing is no refuge. *Alternative, rejected:* proof that the other
+//! history exists, signed by a quorum of it. Its membership is in its own log, which nobody here
+//! can judge; what is given up on a lie is empty.
 //!
 //! **Both at once.** Call a history *lower* than another if it is used and the other one is not, or
 //! else by its genesis id. A history dissolves only into one that was lower when it was looked at;
@@ -68,10 +68,10 @@ use crate::{
     entry::Body,
     event::GroupEvent,
     fate::HistoryStatus,
-    group::{Group, applier::Applier, state_sync::Syncing},
+    group::{Group, applier::Applier, state_sync::StateSync},
     id::{GenesisId, Member},
     limits,
-    outbox::Out,
+    outbox::Outbox,
     profile::GroupProfile,
     time::{Now, Time},
     wire::{GroupAnnouncement, Message},
@@ -85,7 +85,7 @@ const NEWS: Duration = Duration::from_secs(2);
 
 /// What one peer knows of other histories of its group.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Meeting {
+pub(crate) struct SplitBrainResolver {
     /// Histories that are no more, and what each dissolved into.
     tombstones: BTreeMap<GenesisId, GenesisId>,
     /// What the last of them dissolved into.
@@ -112,15 +112,15 @@ struct Other {
     heard: Time,
 }
 
-impl Meeting {
+impl SplitBrainResolver {
     /// Starts with the tombstones that the durable log held.
     pub(crate) fn new(tombstones: impl IntoIterator<Item = (GenesisId, GenesisId)>) -> Self {
-        let mut meeting = Self::default();
+        let mut split_brain = Self::default();
         for (genesis, into) in tombstones {
-            meeting.tombstones.insert(genesis, into);
-            meeting.went_to = Some(into);
+            split_brain.tombstones.insert(genesis, into);
+            split_brain.went_to = Some(into);
         }
-        meeting
+        split_brain
     }
 
     /// Tells whether a history was buried here: then this peer founds none.
@@ -211,21 +211,21 @@ impl Group {
         &mut self,
         now: Time,
         from: Member,
-        standing: GroupAnnouncement,
-        out: &mut Out,
+        announcement: GroupAnnouncement,
+        out: &mut Outbox,
     ) {
-        let Some(genesis) = standing
+        let Some(genesis) = announcement
             .genesis
-            .filter(|_| standing.genesis != self.genesis)
+            .filter(|_| announcement.genesis != self.genesis)
         else {
             return;
         };
-        if self.tell_of_tombstone(from, genesis, out) || !standing.established {
+        if self.tell_of_tombstone(from, genesis, out) || !announcement.established {
             return;
         }
         if self.lasting_genesis().is_some() {
-            let led = standing.leader.is_some();
-            self.meeting.note(now, genesis, standing.used, led);
+            let led = announcement.leader.is_some();
+            self.split_brain.note(now, genesis, announcement.used, led);
         }
     }
 
@@ -237,10 +237,10 @@ impl Group {
         genesis: GenesisId,
         used: bool,
     ) {
-        let fellow = self.raft.as_ref();
-        let fellow = fellow.is_some_and(|raft| raft.configuration().1.contains(from));
-        if fellow && self.genesis != Some(genesis) {
-            self.meeting.note(now, genesis, used, true);
+        let swarm_peer = self.raft.as_ref();
+        let swarm_peer = swarm_peer.is_some_and(|raft| raft.configuration().1.contains(from));
+        if swarm_peer && self.genesis != Some(genesis) {
+            self.split_brain.note(now, genesis, used, true);
         }
     }
 
@@ -249,12 +249,16 @@ impl Group {
         &mut self,
         to: Member,
         genesis: GenesisId,
-        out: &mut Out,
+        out: &mut Outbox,
     ) -> bool {
-        let Some(into) = self.meeting.tombstones.get(&genesis).copied() else {
+        let Some(into) = self.split_brain.tombstones.get(&genesis).copied() else {
             return false;
         };
-        let durable = self.meeting.burying.iter().all(|(_, one)| *one != genesis);
+        let durable = self
+            .split_brain
+            .burying
+            .iter()
+            .all(|(_, one)| *one != genesis);
         if durable {
             out.send_to_history(to, genesis, Message::Dissolved { genesis, into });
         }
@@ -262,23 +266,23 @@ impl Group {
     }
 
     /// Looks at the other histories in sight, when that is due.
-    pub(in crate::group) fn tick_meeting(&mut self, now: Time, out: &mut Out) {
-        if self.meeting.look_at.is_none_or(|at| now < at) {
+    pub(in crate::group) fn tick_split_brain(&mut self, now: Time, out: &mut Outbox) {
+        if self.split_brain.look_at.is_none_or(|at| now < at) {
             return;
         }
-        self.meeting.expire(now);
+        self.split_brain.expire(now);
         let (Some(mine), Some(raft)) = (self.genesis, &self.raft) else {
             return;
         };
-        let standing = self.standing();
+        let announcement = self.announcement();
         for (member, other) in self.formation.established_peers() {
             if other.genesis != Some(mine) {
-                out.send(member, Message::Standing(standing));
+                out.send(member, Message::Standing(announcement));
             }
         }
         if self.fate.is_used() {
-            for (genesis, other) in &self.meeting.others {
-                if other.used && self.meeting.conflicts.insert(*genesis) {
+            for (genesis, other) in &self.split_brain.others {
+                if other.used && self.split_brain.conflicts.insert(*genesis) {
                     out.mark("meeting.conflict");
                     out.event(GroupEvent::Conflict { other: *genesis });
                 }
@@ -288,10 +292,14 @@ impl Group {
         if self.fate != HistoryStatus::Empty {
             return;
         }
-        let Some(into) = self.meeting.better_than(mine) else {
+        let Some(into) = self.split_brain.better_than(mine) else {
             return;
         };
-        let used = self.meeting.others.get(&into).is_some_and(|one| one.used);
+        let used = self
+            .split_brain
+            .others
+            .get(&into)
+            .is_some_and(|one| one.used);
         if raft.is_leader() {
             self.propose_dissolve(now, into, used, out);
         } else if let Some(leader) = raft.leader() {
@@ -301,9 +309,9 @@ impl Group {
     }
 
     /// On the leader: proposes to give this history up, unless that is under way.
-    fn propose_dissolve(&mut self, now: Time, into: GenesisId, used: bool, out: &mut Out) {
+    fn propose_dissolve(&mut self, now: Time, into: GenesisId, used: bool, out: &mut Outbox) {
         let Some(raft) = &mut self.raft else { return };
-        let under_way = self.meeting.proposed.is_some_and(|cursor| {
+        let under_way = self.split_brain.proposed.is_some_and(|cursor| {
             // One of an earlier term may have been lost with its leader.
             cursor.term == raft.ballot().term
         });
@@ -311,7 +319,7 @@ impl Group {
             return;
         }
         if let Some(cursor) = raft.propose(Body::Dissolve { into }, out) {
-            self.meeting.proposed = Some(cursor);
+            self.split_brain.proposed = Some(cursor);
             out.mark(if used {
                 "meeting.dissolve_into_used"
             } else {
@@ -324,10 +332,10 @@ impl Group {
     }
 
     /// Takes note of what has become of the history here, as its state says.
-    pub(in crate::group) fn on_fate(&mut self, now: Now, fate: HistoryStatus, out: &mut Out) {
+    pub(in crate::group) fn on_fate(&mut self, now: Now, fate: HistoryStatus, out: &mut Outbox) {
         let applied = self.applier.applied.index;
         let through = |cursor: &mut Cursor| cursor.index <= applied;
-        if self.meeting.proposed.take_if(through).is_some() && fate.is_used() {
+        if self.split_brain.proposed.take_if(through).is_some() && fate.is_used() {
             out.mark("meeting.dissolve_void");
         }
         if self.fate == fate {
@@ -337,8 +345,8 @@ impl Group {
         if let Some(into) = fate.dissolved_into() {
             out.mark("meeting.dissolved");
             self.dissolve(now.time, into, out);
-        } else if self.meeting.look_at.is_some() {
-            self.meeting.look_at = Some(now.time);
+        } else if self.split_brain.look_at.is_some() {
+            self.split_brain.look_at = Some(now.time);
         }
     }
 
@@ -348,7 +356,7 @@ impl Group {
         now: Time,
         from: Member,
         (genesis, into): (GenesisId, GenesisId),
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         let Some(raft) = self.raft.as_ref().filter(|_| self.genesis == Some(genesis)) else {
             return;
@@ -363,7 +371,7 @@ impl Group {
     }
 
     /// Buries the history here.
-    fn dissolve(&mut self, now: Time, into: GenesisId, out: &mut Out) {
+    fn dissolve(&mut self, now: Time, into: GenesisId, out: &mut Outbox) {
         let (Some(genesis), Some(mut raft)) = (self.genesis.take(), self.raft.take()) else {
             return;
         };
@@ -378,37 +386,41 @@ impl Group {
     }
 
     /// Writes a tombstone and forgets all there was of the history.
-    fn bury(&mut self, genesis: GenesisId, into: GenesisId, out: &mut Out) {
+    fn bury(&mut self, genesis: GenesisId, into: GenesisId, out: &mut Outbox) {
         // What was on its way out was said in that history.
         out.belongs_to(genesis);
         self.forget_history();
         self.formation.established();
         self.formation.retire();
         self.has_asked = false;
-        let tombstones = std::mem::take(&mut self.meeting.tombstones);
-        let burying = std::mem::take(&mut self.meeting.burying);
-        self.meeting = Meeting {
+        let tombstones = std::mem::take(&mut self.split_brain.tombstones);
+        let burying = std::mem::take(&mut self.split_brain.burying);
+        self.split_brain = SplitBrainResolver {
             tombstones,
             burying,
             went_to: Some(into),
-            ..Meeting::default()
+            ..SplitBrainResolver::default()
         };
-        self.meeting.tombstones.insert(genesis, into);
-        if self.meeting.tombstones.len() > limits::TOMBSTONES {
-            let other = self.meeting.tombstones.keys().find(|one| **one != genesis);
+        self.split_brain.tombstones.insert(genesis, into);
+        if self.split_brain.tombstones.len() > limits::TOMBSTONES {
+            let other = self
+                .split_brain
+                .tombstones
+                .keys()
+                .find(|one| **one != genesis);
             if let Some(other) = other.copied() {
-                self.meeting.tombstones.remove(&other);
+                self.split_brain.tombstones.remove(&other);
             }
         }
         let write = out.write(DiskWrite::Dissolve { genesis, into });
-        self.meeting.burying.push((write, genesis));
+        self.split_brain.burying.push((write, genesis));
         out.event(GroupEvent::Dissolved { genesis, into });
     }
 
     /// Forgets the state, the catch-up and all else that belonged to the history.
     pub(in crate::group) fn forget_history(&mut self) {
         let profile: &GroupProfile = &self.profile;
-        self.syncing = Syncing::new(profile);
+        self.state_sync = StateSync::new(profile);
         self.applier = Applier::new(self.applier.versions(), self.planted);
         self.checkpoints.forget();
         self.fate = HistoryStatus::Empty;
@@ -418,10 +430,14 @@ impl Group {
     }
 
     /// Takes the completion of a write; members in sight are told of a tombstone that is durable.
-    pub(in crate::group) fn on_buried(&mut self, id: DiskId, out: &mut Out) {
-        let place = self.meeting.burying.iter().position(|(one, _)| *one == id);
+    pub(in crate::group) fn on_buried(&mut self, id: DiskId, out: &mut Outbox) {
+        let place = self
+            .split_brain
+            .burying
+            .iter()
+            .position(|(one, _)| *one == id);
         let Some(place) = place else { return };
-        let (_, genesis) = self.meeting.burying.remove(place);
+        let (_, genesis) = self.split_brain.burying.remove(place);
         for peer in self.peers.clone() {
             self.tell_of_tombstone(peer, genesis, out);
         }
@@ -434,13 +450,13 @@ impl Group {
 /// that will stay.
 pub(in crate::group) fn preference(
     member: Member,
-    standing: &GroupAnnouncement,
+    announcement: &GroupAnnouncement,
 ) -> (bool, bool, Option<GenesisId>, bool) {
     (
-        standing.leader.is_none(),
-        !standing.used,
-        standing.genesis,
-        standing.leader != Some(member),
+        announcement.leader.is_none(),
+        !announcement.used,
+        announcement.genesis,
+        announcement.leader != Some(member),
     )
 }
 
@@ -452,12 +468,12 @@ mod tests {
         GenesisId([number; 16])
     }
 
-    fn met(others: &[(u8, bool, bool)]) -> Meeting {
-        let mut meeting = Meeting::default();
+    fn met(others: &[(u8, bool, bool)]) -> SplitBrainResolver {
+        let mut split_brain = SplitBrainResolver::default();
         for (number, used, led) in others {
-            meeting.note(Time(1), id(*number), *used, *led);
+            split_brain.note(Time(1), id(*number), *used, *led);
         }
-        meeting
+        split_brain
     }
 
     #[test]
@@ -477,30 +493,34 @@ mod tests {
 
     #[test]
     fn what_is_said_of_many_histories_pushes_out_the_oldest_only() {
-        let mut meeting = met(&[(1, true, true)]);
+        let mut split_brain = met(&[(1, true, true)]);
         for number in 0..=u8::MAX {
-            meeting.note(Time(2 + u64::from(number)), id(number), false, false);
-            assert!(meeting.others.len() <= limits::OTHER_HISTORIES);
+            split_brain.note(Time(2 + u64::from(number)), id(number), false, false);
+            assert!(split_brain.others.len() <= limits::OTHER_HISTORIES);
         }
-        assert!(meeting.others.contains_key(&id(u8::MAX)));
+        assert!(split_brain.others.contains_key(&id(u8::MAX)));
     }
 
     #[test]
     fn of_a_buried_history_nothing_is_noted() {
-        let mut meeting = Meeting::new([(id(1), id(2))]);
-        meeting.note(Time(1), id(1), true, true);
-        assert_eq!(meeting.better_than(id(5)), None);
-        assert!(meeting.has_buried() && meeting.is_dissolved(id(1)));
+        let mut split_brain = SplitBrainResolver::new([(id(1), id(2))]);
+        split_brain.note(Time(1), id(1), true, true);
+        assert_eq!(split_brain.better_than(id(5)), None);
+        assert!(split_brain.has_buried() && split_brain.is_dissolved(id(1)));
     }
 
     #[test]
     fn news_grow_old() {
-        let mut meeting = met(&[(3, true, true)]);
+        let mut split_brain = met(&[(3, true, true)]);
         let later = Time(1).after(NEWS);
-        meeting.note(later, id(3), true, false);
-        meeting.expire(later);
-        assert_eq!(meeting.better_than(id(5)), None, "its leader may be gone");
-        meeting.expire(later.after(NEWS));
-        assert_eq!(meeting.deadline(), Time::NEVER);
+        split_brain.note(later, id(3), true, false);
+        split_brain.expire(later);
+        assert_eq!(
+            split_brain.better_than(id(5)),
+            None,
+            "its leader may be gone"
+        );
+        split_brain.expire(later.after(NEWS));
+        assert_eq!(split_brain.deadline(), Time::NEVER);
     }
 }

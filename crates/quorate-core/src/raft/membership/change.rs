@@ -26,11 +26,11 @@ use crate::{
     entry::{Body, Entry},
     id::Member,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     profile::GroupProfile,
     raft::{
         Raft,
-        replication::progress::{Conversation, Mode},
+        replication::progress::{Mode, Progress},
         role::RoleState,
         status::LearnerReason,
     },
@@ -51,7 +51,7 @@ impl Raft {
     ///
     /// A peer that does not lead passes a wish on, but only at first hand: among peers that take
     /// each other for the leader it would travel for ever.
-    pub(in crate::raft) fn on_join(&mut self, from: Member, member: Member, out: &mut Out) {
+    pub(in crate::raft) fn on_join(&mut self, from: Member, member: Member, out: &mut Outbox) {
         let first_hand = from == member;
         if self.is_leader() {
             let vouched = first_hand || self.configurations.latest().1.contains(from);
@@ -70,20 +70,20 @@ impl Raft {
     }
 
     /// Proposes the next change of the configuration, if one is due and none is in flight.
-    pub(in crate::raft) fn tick_membership(&mut self, now: Time, out: &mut Out) {
+    pub(in crate::raft) fn tick_membership(&mut self, now: Time, out: &mut Outbox) {
         self.judge_learners(now, out);
-        if self.is_handing_over() {
+        if self.is_transferring() {
             out.mark("membership.change_waits_for_handover");
         }
         let (index, configuration) = self.configurations.latest();
         let early = self.planted.has(Canary::RaftSingleServer2015) && self.is_leader();
         let may = self.is_established_leader() || early;
-        if !may || self.is_handing_over() || index > self.commit {
+        if !may || self.is_transferring() || index > self.commit {
             return;
         }
         let next = if !configuration.is_joint() {
-            if !self.is_leaving() && !self.leads_in_vain() {
-                self.aside_since = None;
+            if !self.is_leaving() && !self.cannot_serve() {
+                self.transfer_since = None;
             }
             self.next_change(now, out)
         } else if configuration.voters.contains(&self.me) {
@@ -92,7 +92,7 @@ impl Raft {
             out.mark("raft.leader_completes_its_removal");
             Some(leave_joint(configuration))
         } else {
-            self.step_aside(now, out);
+            self.transfer_before_leave(now, out);
             return;
         };
         let admitted = self.configurations.latest().1.clone();
@@ -108,7 +108,7 @@ impl Raft {
             let body = Body::Configuration(Box::new(next));
             let term = self.ballot.term;
             self.append_own(vec![Entry { term, body }], out);
-            self.refresh_conversations(now);
+            self.refresh_followers(now);
         }
     }
 
@@ -142,8 +142,8 @@ impl Raft {
     }
 
     /// Returns the configuration to go to from one that is not joint.
-    fn next_change(&mut self, now: Time, out: &mut Out) -> Option<Configuration> {
-        if let Some(next) = self.let_go(now, out) {
+    fn next_change(&mut self, now: Time, out: &mut Outbox) -> Option<Configuration> {
+        if let Some(next) = self.next_removal(now, out) {
             return Some(next);
         }
         let configuration = self.configurations.latest().1;
@@ -169,17 +169,17 @@ impl Raft {
         let RoleState::Leader(leader) = &self.role else {
             return None;
         };
-        let patience = self.patience_for_voters().saturating_mul(FORGET_AFTER);
+        let patience = self.voter_timeout().saturating_mul(FORGET_AFTER);
         let mut next = self.configurations.latest().1.clone();
         next.learners.retain(|learner| {
-            let conversation = leader.conversations.get(learner);
-            conversation.is_none_or(|learner| now.since(learner.heard) < patience)
+            let progress = leader.followers.get(learner);
+            progress.is_none_or(|learner| now.since(learner.last_contact) < patience)
         });
         (next != *self.configurations.latest().1).then_some(next)
     }
 
     /// Tells whether a learner has what its leader has, but for what is on its way.
-    fn is_caught_up(&self, learner: &Conversation) -> bool {
+    fn is_caught_up(&self, learner: &Progress) -> bool {
         learner.mode == Mode::Replicate && self.log.last().index.since(learner.matched) <= CAUGHT_UP
     }
 
@@ -188,9 +188,9 @@ impl Raft {
     /// Without a link it has died a moment ago, or its next life has linked: a vote for it could
     /// leave the group without a majority. Two heartbeats, as the answer to the last one may still
     /// be on its way.
-    fn is_steady(&self, now: Time, member: Member, learner: &Conversation) -> bool {
+    fn is_steady(&self, now: Time, member: Member, learner: &Progress) -> bool {
         self.linked.contains(&member)
-            && now.since(learner.heard) <= self.profile.heartbeat * 2
+            && now.since(learner.last_contact) <= self.profile.heartbeat * 2
             && now.since(learner.stable_since) >= self.profile.heartbeat * STEADY_BEATS
     }
 
@@ -200,26 +200,26 @@ impl Raft {
             return Vec::new();
         };
         let mut ready: Vec<(Time, Member)> = leader
-            .conversations
+            .followers
             .iter()
-            .filter(|(member, conversation)| {
+            .filter(|(member, progress)| {
                 self.configurations.latest().1.is_learner(**member)
                     && !self.leaves.contains_key(&member.peer)
-                    && !self.strangers.contains(&member.peer)
-                    && !conversation.reader
-                    && !conversation.stateless
-                    && self.runs_what_is_in_effect(conversation)
-                    && self.is_caught_up(conversation)
-                    && self.is_steady(now, **member, conversation)
+                    && !self.untrusted.contains(&member.peer)
+                    && !progress.reader
+                    && !progress.stateless
+                    && self.runs_what_is_in_effect(progress)
+                    && self.is_caught_up(progress)
+                    && self.is_steady(now, **member, progress)
             })
-            .map(|(member, conversation)| (conversation.stable_since, *member))
+            .map(|(member, progress)| (progress.stable_since, *member))
             .collect();
         ready.sort_unstable();
         ready.into_iter().map(|(_, member)| member).collect()
     }
 
     /// Notes for people why each learner does not vote.
-    fn judge_learners(&mut self, now: Time, out: &mut Out) {
+    fn judge_learners(&mut self, now: Time, out: &mut Outbox) {
         let RoleState::Leader(leader) = &self.role else {
             return;
         };
@@ -229,19 +229,18 @@ impl Raft {
         let enough = configuration.voters.len() + step > wanted;
         let company = self.ready_learners(now).len() >= step;
         let why = |learner: &Member| {
-            let conversation = leader.conversations.get(learner)?;
+            let progress = leader.followers.get(learner)?;
             let why = if self.leaves.contains_key(&learner.peer) {
                 LearnerReason::Leaving
-            } else if conversation.reader {
+            } else if progress.reader {
                 LearnerReason::Reader
-            } else if self.strangers.contains(&learner.peer) {
+            } else if self.untrusted.contains(&learner.peer) {
                 LearnerReason::Stranger
-            } else if conversation.versions.is_some() && !self.runs_what_is_in_effect(conversation)
-            {
+            } else if progress.versions.is_some() && !self.runs_what_is_in_effect(progress) {
                 LearnerReason::OtherVersion
-            } else if !self.is_caught_up(conversation) {
+            } else if !self.is_caught_up(progress) {
                 LearnerReason::NotCaughtUp
-            } else if !self.is_steady(now, *learner, conversation) {
+            } else if !self.is_steady(now, *learner, progress) {
                 LearnerReason::NotSteady
             } else if enough {
                 LearnerReason::Enough
@@ -268,7 +267,7 @@ impl Raft {
 
     /// Returns how long a voter must be silent to be gone. Between two heartbeats everybody is
     /// silent, however little patience is asked for.
-    fn patience_for_voters(&self) -> Duration {
+    fn voter_timeout(&self) -> Duration {
         self.profile.replace_after.max(self.profile.election_max)
     }
 
@@ -277,10 +276,10 @@ impl Raft {
             return Vec::new();
         };
         let gone_for = |member: &Member| -> Option<Duration> {
-            let conversation = leader.conversations.get(member)?;
-            Some(now.since(conversation.heard))
+            let progress = leader.followers.get(member)?;
+            Some(now.since(progress.last_contact))
         };
-        let patience = self.patience_for_voters();
+        let patience = self.voter_timeout();
         let voters = &self.configurations.latest().1.voters;
         voters
             .iter()

@@ -91,7 +91,7 @@ impl Configurations {
     }
 
     /// Drops those that are no longer in effect at `base`.
-    pub(crate) fn prune(&mut self, base: Index) {
+    pub(crate) fn compact_log(&mut self, base: Index) {
         let after = self.history.partition_point(|(at, _)| *at <= base);
         self.history.drain(..after.saturating_sub(1));
     }

@@ -27,7 +27,7 @@
 //! group is led all the time by somebody that stays, no election timeout passes, and the removal is
 //! the change of an ordinary member, asked for again if its leader dies. It does not always
 //! succeed: there may be nobody that may be handed to, or whoever is cannot campaign. So after
-//! [`ASIDE`] election timeouts the leader does as the dissertation says:
+//! [`TRANSFER_TIMEOUTS`] election timeouts the leader does as the dissertation says:
 //!
 //! | the leader | counts itself | goes on when |
 //! |---|---|---|
@@ -74,7 +74,7 @@ use crate::{
     event::GroupEvent,
     id::Member,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     raft::{
         Raft,
         role::{Cause, RoleState},
@@ -85,7 +85,7 @@ use crate::{
 
 /// For how many election timeouts a leader that has to go tries to hand over: one handover, the
 /// pause after it, and a second one.
-const ASIDE: u32 = 3;
+const TRANSFER_TIMEOUTS: u32 = 3;
 
 /// A client that waits until this peer has left.
 #[derive(Clone, Copy, Hash, Debug)]
@@ -107,16 +107,16 @@ pub(in crate::raft) struct Leaver {
 impl Raft {
     /// Tells a new leader at once if this peer leaves: one that leaves, too, would hand the lead
     /// over, and get it back before either was asked, over and over.
-    pub(in crate::raft) fn tell_leader_of_leave(&self, leader: Member, out: &mut Out) {
+    pub(in crate::raft) fn tell_leader_of_leave(&self, leader: Member, out: &mut Outbox) {
         if self.is_leaving() {
-            let (member, wish) = (self.me, self.leave_wish);
+            let (member, wish) = (self.me, self.leave_request);
             out.send(leader, Message::Leave { member, wish });
         }
     }
 
     /// Returns the number of this peer's last wish to leave.
-    pub(crate) fn leave_wish(&self) -> u64 {
-        self.leave_wish
+    pub(crate) fn leave_request(&self) -> u64 {
+        self.leave_request
     }
 
     /// Takes a client's wish that this peer leave.
@@ -125,7 +125,7 @@ impl Raft {
         request: RequestId,
         dissolve: bool,
         deadline: Time,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if self.poisoned.is_some() {
             out.reply(request, Reply::Closed);
@@ -135,7 +135,7 @@ impl Raft {
             out.reply(request, Reply::Busy);
         } else {
             if self.leaving.is_empty() {
-                self.leave_wish = request.0;
+                self.leave_request = request.0;
             }
             self.leaving.push(Waiting {
                 request,
@@ -173,7 +173,7 @@ impl Raft {
     }
 
     /// On a leader that leaves: hands over, or ends with the group.
-    pub(in crate::raft) fn pursue_leave(&mut self, now: Time, out: &mut Out) {
+    pub(in crate::raft) fn pursue_leave(&mut self, now: Time, out: &mut Outbox) {
         if self.leaving.is_empty() || !self.is_established_leader() {
             return;
         }
@@ -185,7 +185,7 @@ impl Raft {
             let by_itself =
                 self.has_tried_to_step_aside(now) && self.without(now, self.me, out).is_some();
             if !by_itself {
-                self.step_aside(now, out);
+                self.transfer_before_leave(now, out);
             }
             return;
         }
@@ -204,7 +204,7 @@ impl Raft {
         });
         if dissolved {
             out.mark("leave.dissolved");
-            self.be_gone(now, Index(u64::MAX), out);
+            self.finish_leave(now, Index(u64::MAX), out);
         }
     }
 
@@ -213,17 +213,17 @@ impl Raft {
         let RoleState::Leader(leader) = &self.role else {
             return false;
         };
-        leader.conversations.iter().any(|(member, conversation)| {
-            now.since(conversation.heard) < self.profile.election_min
+        leader.followers.iter().any(|(member, progress)| {
+            now.since(progress.last_contact) < self.profile.election_min
                 && !self.leaves.contains_key(&member.peer)
-                && !self.strangers.contains(&member.peer)
-                && !conversation.reader
+                && !self.untrusted.contains(&member.peer)
+                && !progress.reader
         })
     }
 
     /// Ends this peer's part in the group, of which no configuration up to `upto` has it; its
     /// clients are told.
-    fn be_gone(&mut self, now: Time, upto: Index, out: &mut Out) {
+    fn finish_leave(&mut self, now: Time, upto: Index, out: &mut Outbox) {
         self.out_upto = self.out_upto.max(upto);
         let first = !std::mem::replace(&mut self.left, true);
         if self.role() != crate::event::Role::Follower {
@@ -239,7 +239,7 @@ impl Raft {
     }
 
     /// Answers those whose deadline has passed.
-    pub(in crate::raft) fn expire_leaving(&mut self, now: Time, out: &mut Out) {
+    pub(in crate::raft) fn expire_leaving(&mut self, now: Time, out: &mut Outbox) {
         self.leaving.retain(|leaver| {
             if leaver.deadline <= now {
                 out.reply(leaver.request, Reply::Unavailable);
@@ -249,7 +249,7 @@ impl Raft {
     }
 
     /// Answers everybody who waits until this peer has left, for the last time.
-    pub(in crate::raft) fn close_leaving(&mut self, reply: &Reply, out: &mut Out) {
+    pub(in crate::raft) fn close_leaving(&mut self, reply: &Reply, out: &mut Outbox) {
         for leaver in std::mem::take(&mut self.leaving) {
             out.reply(leaver.request, reply.clone());
         }
@@ -263,7 +263,7 @@ impl Raft {
         now: Time,
         from: Member,
         (member, wish): (Member, u64),
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         let first_hand = from == member;
         if !self.is_leader() {
@@ -294,7 +294,7 @@ impl Raft {
     }
 
     /// On the leader: tells those that wanted to go that they are out, once that is committed.
-    pub(in crate::raft) fn release(&mut self, out: &mut Out) {
+    pub(in crate::raft) fn release(&mut self, out: &mut Outbox) {
         let (index, configuration) = self.configurations.latest();
         if index > self.commit || self.leaves.is_empty() {
             return;
@@ -324,7 +324,7 @@ impl Raft {
         from: Member,
         (member, wish): (Member, u64),
         (term, index): (Term, Index),
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if member != self.me {
             if self.leader == Some(from) {
@@ -337,7 +337,7 @@ impl Raft {
             self.leader == Some(from) || configuration.is_voter(from) || self.log.is_empty();
         let alone = self.log.term_at(own).is_some_and(|own| own < term);
         let newer = index > own || (!configuration.contains(self.me) && (index == own || alone));
-        let asked = wish == self.leave_wish;
+        let asked = wish == self.leave_request;
         if !asked || !believed || !newer || term < self.ballot.term {
             out.mark("leave.late_word");
             return;
@@ -348,27 +348,34 @@ impl Raft {
             } else {
                 "leave.left"
             });
-            self.be_gone(now, index, out);
+            self.finish_leave(now, index, out);
         }
     }
 
     /// On the leader: forgets wishes that were not repeated for long, and returns the
     /// configuration that lets the next of the others go.
-    pub(in crate::raft) fn let_go(&mut self, now: Time, out: &mut Out) -> Option<Configuration> {
+    pub(in crate::raft) fn next_removal(
+        &mut self,
+        now: Time,
+        out: &mut Outbox,
+    ) -> Option<Configuration> {
         let lapse = self.profile.election_max * 4;
         self.leaves
             .retain(|_, leaver| now.since(leaver.asked) < lapse);
         let (_, configuration) = self.configurations.latest();
-        let wishes = self.leaves.values().map(|leaver| leaver.member);
+        let transfer_requests = self.leaves.values().map(|leaver| leaver.member);
         let learners = &configuration.learners;
-        if wishes.clone().any(|member| learners.contains(&member)) {
+        if transfer_requests
+            .clone()
+            .any(|member| learners.contains(&member))
+        {
             let mut next = configuration.clone();
             next.learners
-                .retain(|learner| !wishes.clone().any(|member| member == *learner));
+                .retain(|learner| !transfer_requests.clone().any(|member| member == *learner));
             return Some(next);
         }
         // One that has to stay for now holds up nobody else.
-        let voters = wishes.filter(|member| configuration.voters.contains(member));
+        let voters = transfer_requests.filter(|member| configuration.voters.contains(member));
         let mut voters = voters.peekable();
         if voters.peek().is_some() {
             return voters.find_map(|leaver| self.without(now, leaver, out));
@@ -376,7 +383,7 @@ impl Raft {
         let heirs = !self.replacements(now).is_empty();
         let alone = configuration.voters == [self.me] && heirs;
         let tried = self.has_tried_to_step_aside(now);
-        let useless = heirs && tried && self.leads_in_vain() && !self.another_serves(now);
+        let useless = heirs && tried && self.cannot_serve() && !self.another_serves(now);
         let own = useless || (self.is_leaving() && (alone || tried));
         let next = own.then(|| self.without(now, self.me, out)).flatten();
         if next.is_some() && useless {
@@ -389,7 +396,7 @@ impl Raft {
 
     /// Returns the joint configuration that lets a voter go, if those who remain can decide and one
     /// of them has the state; a learner that is ready takes its seat.
-    fn without(&self, now: Time, leaver: Member, out: &mut Out) -> Option<Configuration> {
+    fn without(&self, now: Time, leaver: Member, out: &mut Outbox) -> Option<Configuration> {
         let (_, configuration) = self.configurations.latest();
         let enter: Vec<Member> = self.replacements(now).into_iter().take(1).collect();
         let next = super::change::joint(configuration, &[leaver], &enter);
@@ -415,17 +422,17 @@ impl Raft {
     }
 
     /// On a leader that has to go: hands over to anybody that votes, if anybody may be handed to.
-    pub(in crate::raft) fn step_aside(&mut self, now: Time, out: &mut Out) {
-        self.aside_since.get_or_insert(now);
-        if self.hand_over(now, None, out).is_err() {
+    pub(in crate::raft) fn transfer_before_leave(&mut self, now: Time, out: &mut Outbox) {
+        self.transfer_since.get_or_insert(now);
+        if self.start_transfer(now, None, out).is_err() {
             out.mark("transfer.nobody_else_votes");
         }
     }
 
     /// Tells whether this leader has tried for long enough to hand over before it goes.
     pub(in crate::raft) fn has_tried_to_step_aside(&self, now: Time) -> bool {
-        let patience = self.profile.election_max * ASIDE;
-        self.aside_since
+        let patience = self.profile.election_max * TRANSFER_TIMEOUTS;
+        self.transfer_since
             .is_some_and(|since| now.since(since) >= patience)
     }
 
@@ -435,7 +442,7 @@ impl Raft {
     /// lack what its log ends with has to bring them that. The others are told of the commit, and
     /// the one that has most of the log to campaign at once: courtesies, without which an election
     /// timeout does the same.
-    pub(in crate::raft) fn retire(&mut self, now: Time, out: &mut Out) {
+    pub(in crate::raft) fn retire(&mut self, now: Time, out: &mut Outbox) {
         let (index, configuration) = self.configurations.latest();
         if index > self.commit || self.configurations.votes() || !self.is_established_leader() {
             return;
@@ -443,7 +450,7 @@ impl Raft {
         let RoleState::Leader(leader) = &self.role else {
             return;
         };
-        let matched = |voter: &Member| Some((leader.conversations.get(voter)?.matched, *voter));
+        let matched = |voter: &Member| Some((leader.followers.get(voter)?.matched, *voter));
         let next = configuration.voters.iter().filter_map(matched).max();
         let learns = configuration.contains(self.me);
         self.tell_commit(out);
@@ -455,7 +462,7 @@ impl Raft {
         self.become_follower(now, (Cause::Removed, term), None, out);
         // A learner that had to be elected is a member still, and goes on asking to be let go.
         if self.is_leaving() && !learns {
-            self.be_gone(now, index, out);
+            self.finish_leave(now, index, out);
         }
     }
 
@@ -467,7 +474,7 @@ impl Raft {
         let RoleState::Leader(leader) = &self.role else {
             return false;
         };
-        let other = leader.conversations.get(&member);
+        let other = leader.followers.get(&member);
         other.is_some_and(|other| !other.stateless)
     }
 
@@ -475,9 +482,9 @@ impl Raft {
     /// effect, as far as that is known.
     fn serves(&self, member: Member) -> bool {
         let runs = match &self.role {
-            _ if member == self.me => !self.is_at_a_loss(),
+            _ if member == self.me => !self.is_version_unsupported(),
             RoleState::Leader(leader) => {
-                let other = leader.conversations.get(&member);
+                let other = leader.followers.get(&member);
                 other.is_some_and(|other| self.runs_what_is_in_effect(other))
             }
             _ => false,
@@ -490,14 +497,14 @@ impl Raft {
         let RoleState::Leader(leader) = &self.role else {
             return false;
         };
-        let other = leader.conversations.get(&member);
+        let other = leader.followers.get(&member);
         let unsaid = other.is_some_and(|other| other.versions.is_none());
         self.serves(member) || (unsaid && self.has_state(member))
     }
 
     /// Tells whether this leader could answer nobody, now or later.
-    pub(in crate::raft) fn leads_in_vain(&self) -> bool {
-        self.state_is_gone || self.stays_at_a_loss()
+    pub(in crate::raft) fn cannot_serve(&self) -> bool {
+        self.state_is_gone || self.stays_version_unsupported()
     }
 
     /// Tells whether a voter that was heard from just now could answer clients, other than this
@@ -513,8 +520,8 @@ impl Raft {
         let RoleState::Leader(leader) = &self.role else {
             return false;
         };
-        leader.conversations.get(&member).is_some_and(|other| {
-            other.spoke && now.since(other.heard) <= self.profile.heartbeat * 2
+        leader.followers.get(&member).is_some_and(|other| {
+            other.spoke && now.since(other.last_contact) <= self.profile.heartbeat * 2
         })
     }
 }
@@ -523,7 +530,7 @@ fn say_left(
     to: Member,
     (member, wish): (Member, u64),
     (term, index): (Term, Index),
-    out: &mut Out,
+    out: &mut Outbox,
 ) {
     let word = Message::Left {
         member,

@@ -36,7 +36,7 @@ use crate::{
     cursor::Term,
     id::{Member, PeerId},
     limits,
-    outbox::Out,
+    outbox::Outbox,
     raft::{Raft, replication::progress::Mode, role::RoleState},
     time::Time,
     wire::Message,
@@ -44,7 +44,7 @@ use crate::{
 
 /// A handover under way, on the leader.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct Handover {
+pub(crate) struct LeaderTransfer {
     target: Member,
     /// When it is called off.
     until: Time,
@@ -54,7 +54,7 @@ pub(crate) struct Handover {
 
 /// A client's wish that somebody else lead.
 #[derive(Clone, Hash, Debug)]
-pub(in crate::raft) struct Wish {
+pub(in crate::raft) struct TransferRequest {
     request: RequestId,
     to: Option<PeerId>,
     deadline: Time,
@@ -79,14 +79,14 @@ impl Raft {
         request: RequestId,
         to: Option<PeerId>,
         deadline: Time,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if self.poisoned.is_some() {
             out.reply(request, Reply::Closed);
-        } else if self.wishes.len() >= limits::ADMIN_REQUESTS {
+        } else if self.transfer_requests.len() >= limits::ADMIN_REQUESTS {
             out.reply(request, Reply::Busy);
         } else {
-            self.wishes.push(Wish {
+            self.transfer_requests.push(TransferRequest {
                 request,
                 to,
                 deadline,
@@ -97,13 +97,13 @@ impl Raft {
     }
 
     /// Answers the wishes that are fulfilled, or cannot be; has the leader told of the others.
-    pub(in crate::raft) fn pursue_wishes(&mut self, now: Time, out: &mut Out) {
-        let Some(leader) = self.leader.filter(|_| !self.wishes.is_empty()) else {
+    pub(in crate::raft) fn drive_transfer_requests(&mut self, now: Time, out: &mut Outbox) {
+        let Some(leader) = self.leader.filter(|_| !self.transfer_requests.is_empty()) else {
             return;
         };
-        let every = self.patience();
-        let mut wishes = std::mem::take(&mut self.wishes);
-        wishes.retain_mut(|wish| {
+        let every = self.append_timeout();
+        let mut transfer_requests = std::mem::take(&mut self.transfer_requests);
+        transfer_requests.retain_mut(|wish| {
             let from = *wish.from.get_or_insert(leader);
             let fulfilled = match wish.to {
                 Some(to) => leader.peer == to,
@@ -115,7 +115,7 @@ impl Raft {
                 return false;
             }
             if leader == self.me {
-                return match self.hand_over(now, wish.to, out) {
+                return match self.start_transfer(now, wish.to, out) {
                     Ok(()) => true,
                     Err(why) => {
                         out.reply(wish.request, why.reply());
@@ -130,12 +130,12 @@ impl Raft {
             }
             true
         });
-        self.wishes = wishes;
+        self.transfer_requests = transfer_requests;
     }
 
     /// Answers those whose deadline has passed.
-    pub(in crate::raft) fn expire_wishes(&mut self, now: Time, out: &mut Out) {
-        self.wishes.retain(|wish| {
+    pub(in crate::raft) fn expire_transfer_requests(&mut self, now: Time, out: &mut Outbox) {
+        self.transfer_requests.retain(|wish| {
             if wish.deadline <= now {
                 out.reply(wish.request, Reply::Unavailable);
             }
@@ -144,8 +144,8 @@ impl Raft {
     }
 
     /// Answers everybody who wishes, for the last time.
-    pub(in crate::raft) fn close_wishes(&mut self, reply: &Reply, out: &mut Out) {
-        for wish in std::mem::take(&mut self.wishes) {
+    pub(in crate::raft) fn close_transfer_requests(&mut self, reply: &Reply, out: &mut Outbox) {
+        for wish in std::mem::take(&mut self.transfer_requests) {
             out.reply(wish.request, reply.clone());
         }
     }
@@ -157,14 +157,14 @@ impl Raft {
         from: Member,
         term: Term,
         to: Option<PeerId>,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         // A wish that was about the leader of another term is not about this one.
         let current = self.is_leader() && term == self.ballot.term && to != Some(self.me.peer);
         if !current || !self.configurations.latest().1.contains(from) {
             return;
         }
-        if let Err(why) = self.hand_over(now, to, out) {
+        if let Err(why) = self.start_transfer(now, to, out) {
             let last_voter = matches!(why, Impossible::LastVoter);
             out.send(from, Message::TransferRefused { to, last_voter });
         }
@@ -176,7 +176,7 @@ impl Raft {
         from: Member,
         to: Option<PeerId>,
         last_voter: bool,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if self.leader != Some(from) {
             return;
@@ -186,7 +186,7 @@ impl Raft {
         } else {
             Impossible::NotVoter
         };
-        self.wishes.retain(|wish| {
+        self.transfer_requests.retain(|wish| {
             if wish.to == to {
                 out.reply(wish.request, why.reply());
             }
@@ -195,11 +195,11 @@ impl Raft {
     }
 
     /// On the leader: begins to hand over, if nothing speaks against it just now.
-    pub(in crate::raft) fn hand_over(
+    pub(in crate::raft) fn start_transfer(
         &mut self,
         now: Time,
         to: Option<PeerId>,
-        out: &mut Out,
+        out: &mut Outbox,
     ) -> Result<(), Impossible> {
         let voters = &self.configurations.latest().1.voters;
         let wanted = |voter: &Member| *voter != self.me && to.is_none_or(|to| to == voter.peer);
@@ -213,39 +213,39 @@ impl Raft {
         let RoleState::Leader(leader) = &self.role else {
             return Ok(());
         };
-        if !established || leader.handover.is_some() || now < leader.handover_after {
+        if !established || leader.leader_transfer.is_some() || now < leader.transfer_after {
             return Ok(());
         }
         let fit = |voter: &Member| {
-            let conversation = leader.conversations.get(voter)?;
+            let progress = leader.followers.get(voter)?;
             // Who wants to go itself is of use only to whoever names it, or can answer nobody.
-            let needed = to.is_some() || self.lacks_state || self.leads_in_vain();
+            let needed = to.is_some() || self.lacks_state || self.cannot_serve();
             let stays = needed || !self.leaves.contains_key(&voter.peer);
-            let heard = now.since(conversation.heard) < self.profile.election_min;
-            let runs = to.is_some() || self.runs_what_is_in_effect(conversation);
-            let able = runs && !conversation.stateless;
-            let fit = stays && heard && able && conversation.mode == Mode::Replicate;
+            let last_contact = now.since(progress.last_contact) < self.profile.election_min;
+            let runs = to.is_some() || self.runs_what_is_in_effect(progress);
+            let able = runs && !progress.stateless;
+            let fit = stays && last_contact && able && progress.mode == Mode::Replicate;
             // Who could not take over the last time may have a reason that nobody else has.
-            let fresh = leader.handover_failed != Some(*voter);
-            fit.then_some((fresh, conversation.matched, std::cmp::Reverse(*voter)))
+            let fresh = leader.failed_transferee != Some(*voter);
+            fit.then_some((fresh, progress.matched, std::cmp::Reverse(*voter)))
         };
         let best = voters.iter().filter(|voter| wanted(voter)).filter_map(fit);
         let Some((_, _, std::cmp::Reverse(target))) = best.max() else {
             return Ok(());
         };
-        if leader.conversations.get(&target).map(|one| one.matched) != Some(self.log.last().index) {
+        if leader.followers.get(&target).map(|one| one.matched) != Some(self.log.last().index) {
             out.mark("transfer.target_lags");
         }
         if self.configurations.latest().1.is_joint() {
             out.mark("transfer.while_joint");
         }
-        let handover = Handover {
+        let leader_transfer = LeaderTransfer {
             target,
             until: now.after(self.profile.election_max),
             call_at: now,
         };
         if let RoleState::Leader(leader) = &mut self.role {
-            leader.handover = Some(handover);
+            leader.leader_transfer = Some(leader_transfer);
         }
         if self.reads.put_back() {
             out.mark("read.round_put_back");
@@ -255,7 +255,7 @@ impl Raft {
     }
 
     /// On the leader: moves a handover on; tells whether one is under way.
-    pub(in crate::raft) fn drive_handover(&mut self, now: Time, out: &mut Out) -> bool {
+    pub(in crate::raft) fn drive_transfer(&mut self, now: Time, out: &mut Outbox) -> bool {
         let term = self.ballot.term;
         let last = self.log.last().index;
         let pause = self.profile.election_max;
@@ -264,44 +264,44 @@ impl Raft {
         let RoleState::Leader(leader) = &mut self.role else {
             return false;
         };
-        let Some(handover) = &mut leader.handover else {
+        let Some(leader_transfer) = &mut leader.leader_transfer else {
             return false;
         };
-        let target = handover.target;
-        if now >= handover.until || !voters.contains(&target) {
-            leader.handover = None;
-            leader.handover_after = now.after(pause);
-            leader.handover_failed = Some(target);
+        let target = leader_transfer.target;
+        if now >= leader_transfer.until || !voters.contains(&target) {
+            leader.leader_transfer = None;
+            leader.transfer_after = now.after(pause);
+            leader.failed_transferee = Some(target);
             out.mark("transfer.called_off");
             return false;
         }
         let level = leader
-            .conversations
+            .followers
             .get(&target)
-            .is_some_and(|conversation| conversation.matched == last);
-        if level && now >= handover.call_at {
-            handover.call_at = now.after(every);
+            .is_some_and(|progress| progress.matched == last);
+        if level && now >= leader_transfer.call_at {
+            leader_transfer.call_at = now.after(every);
             out.send(target, Message::TimeoutNow { term });
         }
         true
     }
 
     /// Tells whether this peer leads and is handing over: it appends nothing then.
-    pub(in crate::raft) fn is_handing_over(&self) -> bool {
-        self.handover_to().is_some()
+    pub(in crate::raft) fn is_transferring(&self) -> bool {
+        self.transferee().is_some()
     }
 
     /// Returns to whom this leader is handing over.
-    pub(crate) fn handover_to(&self) -> Option<Member> {
+    pub(crate) fn transferee(&self) -> Option<Member> {
         match &self.role {
-            RoleState::Leader(leader) => leader.handover.as_ref().map(|one| one.target),
+            RoleState::Leader(leader) => leader.leader_transfer.as_ref().map(|one| one.target),
             _ => None,
         }
     }
 }
 
-impl Handover {
-    /// Returns when [`Raft::drive_handover`] has something to do.
+impl LeaderTransfer {
+    /// Returns when [`Raft::drive_transfer`] has something to do.
     pub(in crate::raft) fn deadline(&self) -> Time {
         self.until
     }

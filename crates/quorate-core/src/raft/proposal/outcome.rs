@@ -1,14 +1,14 @@
 //! What is said of a proposal: from what became of its entry, to what its client is told.
 //!
-//! The words are those of [`crate::raft::proposal`]; that file says when each of them is said. For a
-//! command that was applied before, the client table answers (dissertation, section 6.3).
+//! The words are those of [`crate::raft::proposal`]; that file says when each of them is said. For
+//! a command that was applied before, the client table answers (dissertation, section 6.3).
 
 use super::queue::Proposals;
 use crate::{
     client::Reply,
     cursor::{Cursor, Term},
     limits,
-    outbox::Out,
+    outbox::Outbox,
     state_op::{Applied, Recalled},
     wire::{ForwardOutcome, Outcomes, Replication},
 };
@@ -69,7 +69,7 @@ pub(in crate::raft) fn reply(outcome: ForwardOutcome) -> Reply {
 
 impl Proposals {
     /// Sends others the outcomes of their proposals.
-    pub(in crate::raft) fn flush_outcomes(&mut self, term: Term, out: &mut Out) {
+    pub(in crate::raft) fn flush_outcomes(&mut self, term: Term, out: &mut Outbox) {
         if self.outcomes.is_empty() {
             return;
         }

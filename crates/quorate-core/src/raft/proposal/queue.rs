@@ -17,7 +17,7 @@ use crate::{
     entry::{Body, ClientSequence, Command, Entry},
     id::Member,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     raft::log::Log,
     state_op::{Applied, Recalled},
     time::Time,
@@ -169,7 +169,7 @@ impl Proposals {
         &mut self,
         origin: Origin,
         outcome: ForwardOutcome,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         match origin {
             Origin::Local(request) => out.reply(request, outcome::reply(outcome)),
@@ -264,7 +264,7 @@ impl Proposals {
         last: Cursor,
         mut applied: Vec<Applied>,
         log: &Log,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         let Some(front) = self.waiters.front() else {
             return;
@@ -300,7 +300,7 @@ impl Proposals {
     /// Answers those who wait for an entry beyond what is applied, of an earlier term than that: in
     /// no log that holds the applied entry does such a one follow. Else they would wait for the
     /// group's next writes.
-    fn supersede(&mut self, term: Term, out: &mut Out) {
+    fn supersede(&mut self, term: Term, out: &mut Outbox) {
         if term <= self.settled {
             return;
         }
@@ -319,7 +319,7 @@ impl Proposals {
     }
 
     /// Answers those whose entries an installed snapshot passed over.
-    pub(in crate::raft) fn passed_over(&mut self, anchor: Index, out: &mut Out) {
+    pub(in crate::raft) fn passed_over(&mut self, anchor: Index, out: &mut Outbox) {
         while self
             .waiters
             .front()
@@ -332,7 +332,7 @@ impl Proposals {
     }
 
     /// Returns the names of the commands of this peer's clients that may have been applied.
-    pub(in crate::raft) fn in_doubt(&self) -> Vec<ClientSequence> {
+    pub(in crate::raft) fn diverged(&self) -> Vec<ClientSequence> {
         let queued = self.queue.iter().filter(|queued| queued.sent);
         let queued = queued.map(|queued| &queued.proposal);
         let forwarded = self.forwarded.values().map(|forwarded| &forwarded.proposal);
@@ -343,7 +343,7 @@ impl Proposals {
     pub(in crate::raft) fn recalled(
         &mut self,
         recalled: &[(ClientSequence, Recalled)],
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         let known: BTreeMap<ClientSequence, ForwardOutcome> = recalled
             .iter()
@@ -393,7 +393,7 @@ impl Proposals {
     /// On a leader that leads no more: puts back what may be sent again.
     ///
     /// The others' proposals are theirs to send again.
-    pub(in crate::raft) fn lose_leadership(&mut self, log: &Log, out: &mut Out) {
+    pub(in crate::raft) fn lose_leadership(&mut self, log: &Log, out: &mut Outbox) {
         let mut again = Vec::new();
         if self.planted.has(Canary::DeposedMeansSuperseded) {
             for waiter in std::mem::take(&mut self.waiters) {
@@ -435,7 +435,7 @@ impl Proposals {
         &mut self,
         number: u64,
         outcome: ForwardOutcome,
-        out: &mut Out,
+        out: &mut Outbox,
     ) -> Option<Queued> {
         let forwarded = self.take_forwarded(number)?;
         let sent = forwarded.sent;
@@ -458,7 +458,7 @@ impl Proposals {
     }
 
     /// Passes on what waits to the leader of `term`, as far as the window allows.
-    pub(in crate::raft) fn forward(&mut self, leader: Member, term: Term, out: &mut Out) {
+    pub(in crate::raft) fn forward(&mut self, leader: Member, term: Term, out: &mut Outbox) {
         while !self.queue.is_empty() && self.forwarded_bytes < limits::INFLIGHT_BYTES {
             let first = self.next_number;
             let mut proposals = Vec::new();
@@ -507,7 +507,7 @@ impl Proposals {
     }
 
     /// Answers those whose deadline has passed.
-    pub(in crate::raft) fn expire(&mut self, now: Time, out: &mut Out) {
+    pub(in crate::raft) fn expire(&mut self, now: Time, out: &mut Outbox) {
         let mut late = Vec::new();
         let bytes = &mut self.queue_bytes;
         self.queue.retain(|queued| {
@@ -549,7 +549,7 @@ impl Proposals {
 
     /// Answers everybody for the last time; `unsent` is for those whose proposals never left the
     /// queue, `sent` for the others.
-    pub(in crate::raft) fn close(&mut self, unsent: &Reply, sent: &Reply, out: &mut Out) {
+    pub(in crate::raft) fn close(&mut self, unsent: &Reply, sent: &Reply, out: &mut Outbox) {
         for queued in self.take_queue() {
             if let Origin::Local(request) = queued.origin {
                 let answer = if queued.sent { sent } else { unsent };

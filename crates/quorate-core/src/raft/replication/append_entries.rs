@@ -11,14 +11,14 @@
 
 use std::time::Duration;
 
-use super::progress::{Conversation, Mode};
+use super::progress::{Mode, Progress};
 use crate::{
     canary::Canary,
     cursor::{Cursor, Index, Term},
     entries::Entries,
     id::Member,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     raft::{
         Raft,
         log::Log,
@@ -31,48 +31,48 @@ use crate::{
 
 impl Raft {
     /// Returns how long an answer to entries may take before the leader checks for loss.
-    pub(in crate::raft) fn patience(&self) -> Duration {
+    pub(in crate::raft) fn append_timeout(&self) -> Duration {
         self.profile.heartbeat * 4
     }
 
     /// Checks each follower that has not answered in time for lost entries.
-    pub(in crate::raft) fn check_for_loss(&mut self, now: Time, out: &mut Out) {
+    pub(in crate::raft) fn check_for_loss(&mut self, now: Time, out: &mut Outbox) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
         let (last, while_away) = (self.log.last().index, self.profile.snapshot_ttl);
-        for conversation in leader.conversations.values_mut() {
-            if conversation.timed_out(now) {
+        for progress in leader.followers.values_mut() {
+            if progress.timed_out(now) {
                 out.mark("raft.entries_without_an_answer");
-                conversation.check_for_loss();
-                let away = now.since(conversation.heard) >= while_away;
-                if away && matches!(conversation.mode, Mode::Stage(_)) {
+                progress.check_for_loss();
+                let away = now.since(progress.last_contact) >= while_away;
+                if away && matches!(progress.mode, Mode::Stage(_)) {
                     // Its anchor is forgotten, too.
                     out.mark("staging.silent_for_too_long");
-                    conversation.fall_behind(last);
+                    progress.fall_behind(last);
                 }
                 // Nothing is kept for it from now on: look again, also if the log grows no more.
-                self.prune_above = 0;
+                self.compact_above = 0;
             }
         }
     }
 
     /// Sends entries to every member whose window has room.
-    pub(in crate::raft) fn pump(&mut self, now: Time, out: &mut Out) {
-        let pump = Pump {
+    pub(in crate::raft) fn send_appends(&mut self, now: Time, out: &mut Outbox) {
+        let send_appends = AppendSender {
             now,
             term: self.ballot.term,
             commit: self.commit,
             read: self.reads.sequence(),
-            patience: self.patience(),
+            append_timeout: self.append_timeout(),
             log: &self.log,
             unbounded: self.planted.has(Canary::WindowUnbounded),
         };
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        for (member, conversation) in &mut leader.conversations {
-            pump.send(*member, conversation, out);
+        for (member, progress) in &mut leader.followers {
+            send_appends.send(*member, progress, out);
         }
     }
 
@@ -83,8 +83,8 @@ impl Raft {
         from: Member,
         term: Term,
         run: u64,
-        out: &mut Out,
-    ) -> Option<&mut Conversation> {
+        out: &mut Outbox,
+    ) -> Option<&mut Progress> {
         if term > self.ballot.term {
             self.become_follower(now, (Cause::HigherTerm, term), None, out);
             return None;
@@ -93,14 +93,14 @@ impl Raft {
         let RoleState::Leader(leader) = &mut self.role else {
             return None;
         };
-        let conversation = leader.conversations.get_mut(&from)?;
-        let known = conversation.run == run || self.planted.has(Canary::RaftRs571);
+        let progress = leader.followers.get_mut(&from)?;
+        let known = progress.run == run || self.planted.has(Canary::RaftRs571);
         if term != self.ballot.term || !known {
             out.mark("raft.late_answer");
             return None;
         }
-        conversation.heard(now, pause);
-        Some(conversation)
+        progress.last_contact(now, pause);
+        Some(progress)
     }
 
     /// Takes an ack.
@@ -111,13 +111,13 @@ impl Raft {
         (term, run): (Term, u64),
         (matched, read): (Index, u64),
         (reader, stateless, versions): (bool, bool, Versions),
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         let from = self.answer_of(from);
         let (last, base) = (self.log.last().index, self.log.base().index);
-        let (sequence, patience) = (self.reads.sequence(), self.patience());
-        let believes = self.planted.has(Canary::Cockroach87581);
-        let Some(conversation) = self.hear_follower(now, from, term, run, out) else {
+        let (sequence, append_timeout) = (self.reads.sequence(), self.append_timeout());
+        let is_plausible_term = self.planted.has(Canary::Cockroach87581);
+        let Some(progress) = self.hear_follower(now, from, term, run, out) else {
             return;
         };
         if matched > last || read > sequence {
@@ -125,26 +125,26 @@ impl Raft {
             out.misbehaved.push(from.peer);
             return;
         }
-        conversation.read = conversation.read.max(read);
-        conversation.reader = reader;
-        conversation.stateless = stateless;
-        conversation.versions = Some(versions);
-        let probed = conversation.mode == Mode::Probe;
-        let restored = conversation.acked(matched, base, now, patience);
-        if restored && believes {
-            let believed = conversation.matched.max(conversation.requested);
-            conversation.matched = believed;
-            conversation.restart(Mode::Replicate, believed.next());
+        progress.read = progress.read.max(read);
+        progress.reader = reader;
+        progress.stateless = stateless;
+        progress.versions = Some(versions);
+        let probed = progress.mode == Mode::Probe;
+        let restored = progress.acked(matched, base, now, append_timeout);
+        if restored && is_plausible_term {
+            let believed = progress.matched.max(progress.requested);
+            progress.matched = believed;
+            progress.restart(Mode::Replicate, believed.next());
         }
-        let found = probed && conversation.mode == Mode::Replicate;
-        let reached = conversation.matched;
+        let found = probed && progress.mode == Mode::Replicate;
+        let reached = progress.matched;
         if let RoleState::Leader(leader) = &mut self.role {
             leader.furthest = leader.furthest.max(reached);
         }
         if found && self.state_is_cheaper(matched) {
             self.leave_behind(from, out);
         } else if found {
-            self.weigh_referring(from);
+            self.consider_delegating(from);
         }
         self.advance_commit(now, out);
         self.confirm_reads(out);
@@ -158,7 +158,7 @@ impl Raft {
         // A marker, offers and an install cost something too: short gaps are always replayed.
         let budget = state_bytes.max(REPLAY_ALWAYS_BYTES);
         // Never more than the state here holds: a leader may have lost it.
-        let held = self.commit.min(self.in_effect.upto);
+        let held = self.commit.min(self.active_version.upto);
         let place = |index: Index| usize::try_from(index.since(self.log.base().index)).ok();
         let (Some(first), Some(end)) = (place(matched), place(held)) else {
             return false;
@@ -176,38 +176,38 @@ impl Raft {
     }
 
     /// Has a follower restore although the log still has what it needs.
-    fn leave_behind(&mut self, member: Member, out: &mut Out) {
+    fn leave_behind(&mut self, member: Member, out: &mut Outbox) {
         let last = self.log.last().index;
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        let Some(conversation) = leader.conversations.get_mut(&member) else {
+        let Some(progress) = leader.followers.get_mut(&member) else {
             return;
         };
         out.mark("raft.restore_is_cheaper");
-        conversation.fall_behind(last);
-        let run = conversation.run;
+        progress.fall_behind(last);
+        let run = progress.run;
         self.say_behind(member, run, out);
     }
 
     /// Sends entries again to a follower that was to restore and has all that the state here has.
-    pub(crate) fn replay(&mut self, to: Member, after: Cursor, out: &mut Out) {
+    pub(crate) fn replay(&mut self, to: Member, after: Cursor, out: &mut Outbox) {
         if !self.log.matches(after) {
             return;
         }
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        if let Some(conversation) = leader.conversations.get_mut(&to)
-            && matches!(conversation.mode, Mode::Behind | Mode::Stage(_))
+        if let Some(progress) = leader.followers.get_mut(&to)
+            && matches!(progress.mode, Mode::Behind | Mode::Stage(_))
         {
             out.mark("raft.level_follower_is_sent_entries");
-            conversation.restart(Mode::Probe, after.index.next());
+            progress.restart(Mode::Probe, after.index.next());
         }
     }
 
     /// Tells a follower again that it is behind.
-    pub(in crate::raft) fn say_behind(&self, to: Member, run: u64, out: &mut Out) {
+    pub(in crate::raft) fn say_behind(&self, to: Member, run: u64, out: &mut Outbox) {
         let (term, first, commit) = (self.ballot.term, self.log.first(), self.commit);
         out.send(
             to,
@@ -227,7 +227,7 @@ impl Raft {
         from: Member,
         (term, run): (Term, u64),
         (previous, hint): (Cursor, Cursor),
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         let from = self.answer_of(from);
         if self.hear_follower(now, from, term, run, out).is_none() {
@@ -238,15 +238,15 @@ impl Raft {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        let Some(conversation) = leader.conversations.get_mut(&from) else {
+        let Some(progress) = leader.followers.get_mut(&from) else {
             return;
         };
-        let expected = match conversation.mode {
-            Mode::Probe => conversation.probed == previous && !conversation.is_idle(),
-            Mode::Replicate | Mode::Refer(_) => previous.index > conversation.matched,
+        let expected = match progress.mode {
+            Mode::Probe => progress.probed == previous && !progress.is_idle(),
+            Mode::Replicate | Mode::Refer(_) => previous.index > progress.matched,
             // It stages nothing any more: a late append made it take its restore for needless.
             Mode::Stage(anchor) if previous.index >= anchor.index => {
-                conversation.fall_behind(last);
+                progress.fall_behind(last);
                 out.mark("staging.given_up");
                 return self.say_behind(from, run, out);
             }
@@ -254,8 +254,8 @@ impl Raft {
         };
         if expected {
             out.mark("raft.logs_part");
-            let next = common.max(conversation.matched).next();
-            conversation.restart(Mode::Probe, next);
+            let next = common.max(progress.matched).next();
+            progress.restart(Mode::Probe, next);
         }
     }
 
@@ -276,28 +276,28 @@ impl Raft {
 }
 
 /// What a leader sends entries with.
-struct Pump<'a> {
+struct AppendSender<'a> {
     now: Time,
     term: Term,
     commit: Index,
     read: u64,
-    patience: Duration,
+    append_timeout: Duration,
     log: &'a Log,
     /// For a planted bug.
     unbounded: bool,
 }
 
-impl Pump<'_> {
+impl AppendSender<'_> {
     /// Sends one member what its window has room for.
-    fn send(&self, member: Member, conversation: &mut Conversation, out: &mut Out) {
+    fn send(&self, member: Member, progress: &mut Progress, out: &mut Outbox) {
         let (term, commit, read) = (self.term, self.commit, self.read);
         let last = self.log.last().index;
-        let pours = self.unbounded && conversation.mode == Mode::Replicate;
-        while conversation.is_due(last) || (pours && conversation.next <= last) {
-            let before = conversation.next.previous().min(last);
+        let pours = self.unbounded && progress.mode == Mode::Replicate;
+        while progress.is_due(last) || (pours && progress.next <= last) {
+            let before = progress.next.previous().min(last);
             let Some(before_term) = self.log.term_at(before) else {
-                conversation.fall_behind(last);
-                let (run, first) = (conversation.run, self.log.first());
+                progress.fall_behind(last);
+                let (run, first) = (progress.run, self.log.first());
                 out.mark("raft.follower_behind");
                 out.send(
                     member,
@@ -311,17 +311,17 @@ impl Pump<'_> {
                 break;
             };
             let previous = Cursor::new(before_term, before);
-            let (most, bytes) = (limits::APPEND_ENTRIES, conversation.append());
+            let (most, bytes) = (limits::APPEND_ENTRIES, progress.append());
             let mut entries = self.log.slice(before.next(), most, bytes);
-            if !conversation.may_carry(entries.bytes()) {
+            if !progress.may_carry(entries.bytes()) {
                 entries = Entries::default();
             }
             let bytes = entries.bytes();
             let upto = Index(before.0 + entries.len() as u64);
-            conversation.probed = previous;
-            conversation.sent(upto, bytes, self.now, self.patience);
-            conversation.told_commit = commit;
-            let run = conversation.run;
+            progress.probed = previous;
+            progress.sent(upto, bytes, self.now, self.append_timeout);
+            progress.told_commit = commit;
+            let run = progress.run;
             out.frame(
                 member,
                 Replication::Append(Append {

@@ -9,14 +9,14 @@ use crate::{
     cursor::Index,
     event::GroupEvent,
     id::Member,
-    outbox::Out,
+    outbox::Outbox,
     raft::{Raft, role::RoleState},
     time::Time,
 };
 
 impl Raft {
     /// Raises the commit index to what a quorum holds durably, of this term.
-    pub(in crate::raft) fn advance_commit(&mut self, now: Time, out: &mut Out) {
+    pub(in crate::raft) fn advance_commit(&mut self, now: Time, out: &mut Outbox) {
         let in_order = self.commit_in_order();
         let RoleState::Leader(leader) = &self.role else {
             return;
@@ -31,7 +31,7 @@ impl Raft {
                 own.index()
             } else {
                 leader
-                    .conversations
+                    .followers
                     .get(&voter)
                     .map_or(Index(0), |other| other.matched)
             }
@@ -74,7 +74,7 @@ impl Raft {
     }
 
     /// Notes, for simulations, how a configuration came to be committed.
-    fn mark_committed(&self, now: Time, out: &mut Out) {
+    fn mark_committed(&self, now: Time, out: &mut Outbox) {
         let (_, configuration) = self.configurations.latest();
         let RoleState::Leader(leader) = &self.role else {
             return;
@@ -85,15 +85,15 @@ impl Raft {
         out.mark("raft.joint_committed");
         let voters = configuration.all_voters();
         let silent = |voter: &Member| {
-            let other = leader.conversations.get(voter);
-            other.is_some_and(|other| now.since(other.heard) >= self.profile.election_min)
+            let other = leader.followers.get(voter);
+            other.is_some_and(|other| now.since(other.last_contact) >= self.profile.election_min)
         };
         if voters.iter().any(silent) {
             out.mark("raft.joint_across_partition");
         }
         let reached = self.commit;
         let lags = |voter: &Member| {
-            let other = leader.conversations.get(voter);
+            let other = leader.followers.get(voter);
             other.is_some_and(|other| other.matched < reached)
                 && configuration.outgoing.binary_search(voter).is_err()
         };

@@ -35,7 +35,7 @@
 
 use std::collections::BTreeMap;
 
-use super::progress::{Conversation, Mode};
+use super::progress::{Mode, Progress};
 use crate::{
     canary::Canary,
     cursor::{Cursor, Index},
@@ -43,7 +43,7 @@ use crate::{
     event::{GroupEvent, Refusal},
     id::{Digest, Member},
     limits,
-    outbox::Out,
+    outbox::Outbox,
     raft::{Raft, role::RoleState},
     time::Time,
     wire::{DelegatedAppend, Message, Replayed, Replication, encode_entry, put_varint},
@@ -51,14 +51,14 @@ use crate::{
 
 /// What a peer was referred to, and what it has sent to others who were.
 #[derive(Clone, Hash, Debug, Default)]
-pub(in crate::raft) struct Referrals {
+pub(in crate::raft) struct Delegations {
     /// By the index before them; with the entries, once they have come.
     open: BTreeMap<Index, (DelegatedAppend, Option<Entries>)>,
     /// Since when bytes sent to others are counted, and how many they are.
     served: (Time, usize),
 }
 
-impl Referrals {
+impl Delegations {
     /// Forgets what is open: the leader sends entries itself, or is another one.
     #[inline]
     pub(in crate::raft) fn forget(&mut self) {
@@ -71,21 +71,21 @@ impl Referrals {
 impl Raft {
     /// On the leader: has others fill the gap of a follower whose log was just compared, if that is
     /// worth a round trip more.
-    pub(in crate::raft) fn weigh_referring(&mut self, member: Member) {
+    pub(in crate::raft) fn consider_delegating(&mut self, member: Member) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        let Some(conversation) = leader.conversations.get_mut(&member) else {
+        let Some(progress) = leader.followers.get_mut(&member) else {
             return;
         };
-        let gap = self.log.bytes_between(conversation.matched, self.commit);
+        let gap = self.log.bytes_between(progress.matched, self.commit);
         if gap as u64 > self.profile.batch_bytes {
-            leader.refers |= conversation.refer(self.commit);
+            leader.refers |= progress.refer(self.commit);
         }
     }
 
     /// On the leader: sends the referrals that the windows have room for.
-    pub(in crate::raft) fn refer_all(&mut self, now: Time, out: &mut Out) {
+    pub(in crate::raft) fn refer_all(&mut self, now: Time, out: &mut Outbox) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
@@ -93,10 +93,10 @@ impl Raft {
             return;
         }
         let (mut late, mut providers) = (Vec::new(), Vec::new());
-        for (member, one) in &leader.conversations {
+        for (member, one) in &leader.followers {
             match one.mode {
                 Mode::Refer(_) => late.push(*member),
-                Mode::Replicate if now.since(one.heard) < self.profile.election_min => {
+                Mode::Replicate if now.since(one.last_contact) < self.profile.election_min => {
                     providers.push((*member, one.matched.min(one.told_commit)));
                 }
                 _ => {}
@@ -104,47 +104,47 @@ impl Raft {
         }
         leader.refers = !late.is_empty();
         for member in late {
-            while let Some(referral) = self.next_referral(now, member, &providers) {
+            while let Some(delegated) = self.next_delegation(now, member, &providers) {
                 out.mark("referral.sent");
-                out.send(member, Message::Refer(Box::new(referral)));
+                out.send(member, Message::Refer(Box::new(delegated)));
             }
         }
     }
 
     /// Returns the next referral for `member`, to one of those who have committed so much.
-    fn next_referral(
+    fn next_delegation(
         &mut self,
         now: Time,
         member: Member,
         providers: &[(Member, Index)],
     ) -> Option<DelegatedAppend> {
         // There is twice the way to go.
-        let patience = self.patience() * 2;
+        let append_timeout = self.append_timeout() * 2;
         let RoleState::Leader(leader) = &mut self.role else {
             return None;
         };
-        let conversation: &mut Conversation = leader.conversations.get_mut(&member)?;
-        let (before, upto) = (conversation.next.previous(), conversation.to_refer()?);
+        let progress: &mut Progress = leader.followers.get_mut(&member)?;
+        let (before, upto) = (progress.next.previous(), progress.to_refer()?);
         let able = providers.iter().filter(|(_, has)| *has > before);
-        let turn = conversation.provider;
+        let turn = progress.provider;
         let next = able.clone().find(|(other, _)| Some(*other) > turn);
         let found = next.or(able.clone().next()).zip(self.log.term_at(before));
         let Some((&(provider, has), term)) = found else {
-            conversation.refer_no_more();
+            progress.refer_no_more();
             return None;
         };
         let count = upto.min(has).since(before);
         let count = count.min(limits::APPEND_ENTRIES as u64) as usize;
-        let bytes = self.profile.batch_bytes.min(conversation.append() as u64) as usize;
+        let bytes = self.profile.batch_bytes.min(progress.append() as u64) as usize;
         let entries = self.log.slice(before.next(), count, bytes);
         let previous = Cursor::new(term, before);
         let last = Index(before.0 + entries.len() as u64);
         let last = Cursor::new(entries.last()?.term, last);
-        conversation.provider = Some(provider);
-        conversation.sent(last.index, entries.bytes(), now, patience);
+        progress.provider = Some(provider);
+        progress.sent(last.index, entries.bytes(), now, append_timeout);
         Some(DelegatedAppend {
             term: self.ballot.term,
-            run: conversation.run,
+            run: progress.run,
             previous,
             last,
             hash: hash(previous, &entries),
@@ -157,26 +157,26 @@ impl Raft {
         &mut self,
         now: Time,
         from: Member,
-        referral: DelegatedAppend,
-        out: &mut Out,
+        delegated: DelegatedAppend,
+        out: &mut Outbox,
     ) {
-        if !self.hear_leader(now, from, referral.term, referral.run, out) {
+        if !self.hear_leader(now, from, delegated.term, delegated.run, out) {
             return;
         }
-        let DelegatedAppend { previous, last, .. } = referral;
-        let open = &mut self.referrals.open;
+        let DelegatedAppend { previous, last, .. } = delegated;
+        let open = &mut self.delegations.open;
         if last.index <= self.matched || open.contains_key(&previous.index) {
             return;
         }
-        if last.term > referral.term {
+        if last.term > delegated.term {
             return out.misbehaved.push(from.peer);
         }
-        if open.len() >= limits::DELEGATED_APPENDS || !self.linked.contains(&referral.provider) {
+        if open.len() >= limits::DELEGATED_APPENDS || !self.linked.contains(&delegated.provider) {
             out.mark("referral.provider_out_of_reach");
-            return self.give_up_referrals(last, out);
+            return self.give_up_delegations(last, out);
         }
-        open.insert(previous.index, (referral, None));
-        out.send(referral.provider, Message::FetchEntries { previous, last });
+        open.insert(previous.index, (delegated, None));
+        out.send(delegated.provider, Message::FetchEntries { previous, last });
     }
 
     /// Sends a member committed entries, or none if they are not here or too much was sent of late.
@@ -185,9 +185,9 @@ impl Raft {
         now: Time,
         from: Member,
         (previous, last): (Cursor, Cursor),
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
-        let served = &mut self.referrals.served;
+        let served = &mut self.delegations.served;
         if now.since(served.0) >= self.profile.heartbeat {
             *served = (now, 0);
         }
@@ -210,26 +210,32 @@ impl Raft {
     }
 
     /// Takes entries from whom this peer was referred to, and appends those whose turn it is.
-    pub(in crate::raft) fn on_replayed(&mut self, from: Member, replayed: Replayed, out: &mut Out) {
+    pub(in crate::raft) fn on_replayed(
+        &mut self,
+        from: Member,
+        replayed: Replayed,
+        out: &mut Outbox,
+    ) {
         let Replayed {
             previous,
             last,
             entries,
         } = replayed;
-        let open = self.referrals.open.get_mut(&previous.index);
+        let open = self.delegations.open.get_mut(&previous.index);
         let asked = (self.ballot.term, from, last);
         let open = open.filter(|(it, _)| (it.term, it.provider, it.last) == asked);
-        let (Some((referral, place @ None)), Some(leader)) = (open, self.leader) else {
+        let (Some((delegated, place @ None)), Some(leader)) = (open, self.leader) else {
             return out.mark("referral.late_answer");
         };
         if entries.is_empty() {
             out.mark("referral.refused");
-            return self.give_up_referrals(last, out);
+            return self.give_up_delegations(last, out);
         }
-        if hash(previous, &entries) != referral.hash && !self.planted.has(Canary::ReplayUnchecked) {
+        if hash(previous, &entries) != delegated.hash && !self.planted.has(Canary::ReplayUnchecked)
+        {
             let (peer, reason) = (from.peer, Refusal::WrongChunk);
             out.event(GroupEvent::ProviderSetAside { peer, reason });
-            return self.give_up_referrals(last, out);
+            return self.give_up_delegations(last, out);
         }
         out.event(GroupEvent::Replayed {
             from: from.peer,
@@ -237,7 +243,7 @@ impl Raft {
             bytes: entries.bytes() as u64,
         });
         *place = Some(entries);
-        while let Some(mut first) = self.referrals.open.first_entry()
+        while let Some(mut first) = self.delegations.open.first_entry()
             && *first.key() <= self.matched
             && let Some(entries) = first.get_mut().1.take()
         {
@@ -248,8 +254,8 @@ impl Raft {
     }
 
     /// Has the leader send the entries itself: those up to `last` are not to be had from others.
-    fn give_up_referrals(&mut self, last: Cursor, out: &mut Out) {
-        self.referrals.forget();
+    fn give_up_delegations(&mut self, last: Cursor, out: &mut Outbox) {
+        self.delegations.forget();
         if let Some(leader) = self.leader {
             self.reject(leader, last, out);
         }

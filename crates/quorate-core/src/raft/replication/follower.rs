@@ -11,7 +11,7 @@ use crate::{
     entries::Entries,
     event::{GroupEvent, Role},
     id::Member,
-    outbox::Out,
+    outbox::Outbox,
     raft::{Raft, role::Cause},
     time::Time,
     wire::{Append, Message},
@@ -27,7 +27,7 @@ impl Raft {
         from: Member,
         term: Term,
         run: u64,
-        out: &mut Out,
+        out: &mut Outbox,
     ) -> bool {
         if term < self.ballot.term {
             // Tells a leader that was deposed so, by the term alone.
@@ -60,15 +60,15 @@ impl Raft {
             self.become_follower(now, (Cause::LeaderHeard, term), Some(from), out);
         }
         self.set_leader(Some(from), out);
-        self.leader_heard = now;
+        self.leader_contact = now;
         self.counted = false;
         self.put_off_election(now);
         if run != self.run {
             self.run = run;
             self.matched = Index(0);
-            self.owed = None;
+            self.catch_up_target = None;
             self.read_seen = 0;
-            self.referrals.forget();
+            self.delegations.forget();
             self.restage(out);
         }
         true
@@ -81,12 +81,12 @@ impl Raft {
         from: Member,
         (term, run): (Term, u64),
         (commit, read): (Index, u64),
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if self.hear_leader(now, from, term, run, out) {
             self.read_seen = self.read_seen.max(read);
             self.raise_commit(commit);
-            self.lift_doubt(commit, out);
+            self.clear_divergence(commit, out);
             self.ack_due = true;
         }
     }
@@ -98,11 +98,11 @@ impl Raft {
         from: Member,
         (term, run): (Term, u64),
         commit: Index,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if self.hear_leader(now, from, term, run, out) {
             self.raise_commit(commit);
-            self.lift_doubt(commit, out);
+            self.clear_divergence(commit, out);
         }
     }
 
@@ -113,28 +113,28 @@ impl Raft {
         from: Member,
         (term, run): (Term, u64),
         (first, commit): (Index, Index),
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if self.hear_leader(now, from, term, run, out) {
             self.raise_commit(commit);
-            self.owed = Some(commit);
+            self.catch_up_target = Some(commit);
             self.behind = Some(crate::raft::Behind { first });
         }
     }
 
     /// Takes entries that the leader sends itself.
-    pub(in crate::raft) fn on_append(
+    pub(in crate::raft) fn on_append_entries(
         &mut self,
         now: Time,
         from: Member,
         append: Append,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if !self.hear_leader(now, from, append.term, append.run, out) {
             return;
         }
         self.read_seen = self.read_seen.max(append.read);
-        self.referrals.forget();
+        self.delegations.forget();
         self.take_entries(from, append.previous, append.entries, append.commit, out);
     }
 
@@ -145,7 +145,7 @@ impl Raft {
         previous: Cursor,
         entries: Entries,
         commit: Index,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if self.disk.is_full() || self.append_room() == 0 {
             // They will be sent again; what waits to be written must not grow meanwhile.
@@ -206,7 +206,7 @@ impl Raft {
     }
 
     /// Drops the entries after `keep`, unless something committed is among them.
-    fn drop_after(&mut self, keep: Index, from: Member, out: &mut Out) -> bool {
+    fn drop_after(&mut self, keep: Index, from: Member, out: &mut Outbox) -> bool {
         if keep < self.commit {
             out.mark("raft.committed_truncation_refused");
             out.event(GroupEvent::CommittedTruncationRefused { peer: from.peer });
@@ -258,7 +258,7 @@ impl Raft {
 
     /// Says where to look for the last common entry: at the end of this log, or before the term
     /// that conflicts (section 5.3, the optimisation at its end).
-    pub(in crate::raft) fn reject(&mut self, to: Member, previous: Cursor, out: &mut Out) {
+    pub(in crate::raft) fn reject(&mut self, to: Member, previous: Cursor, out: &mut Outbox) {
         let last = self.log.last();
         let hint = match self.log.term_at(previous.index) {
             Some(conflict) if previous.index <= last.index => {
@@ -289,10 +289,10 @@ impl Raft {
         &mut self,
         now: Time,
         reachable: impl Fn(Member) -> bool,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if let Some(leader) = self.leader.filter(|leader| reachable(*leader)) {
-            if self.ack_due && self.durable_ballot.1.term == self.ballot.term {
+            if self.ack_due && self.durable_hard_state.1.term == self.ballot.term {
                 self.ack_due = false;
                 let mut matched = self.log.durable().upto(self.matched).index();
                 if self.planted.has(Canary::StagedIsAcked) {
@@ -302,7 +302,7 @@ impl Raft {
                         .map_or(matched, |staging| staging.last().index);
                 }
                 let (term, run, read) = (self.ballot.term, self.run, self.read_seen);
-                let (reader, versions) = (self.profile.reader, self.in_effect.versions);
+                let (reader, versions) = (self.profile.reader, self.active_version.versions);
                 let stateless = self.lacks_state;
                 out.send(
                     leader,
@@ -329,7 +329,7 @@ impl Raft {
     }
 
     /// Tells the user of the configuration that is now in effect.
-    pub(in crate::raft) fn configuration_changed(&mut self, out: &mut Out) {
+    pub(in crate::raft) fn configuration_changed(&mut self, out: &mut Outbox) {
         let (index, configuration) = self.configurations.latest();
         out.event(GroupEvent::ConfigurationChanged {
             configuration: configuration.clone(),

@@ -15,55 +15,52 @@ use crate::{
     canary::Canary,
     cursor::Cursor,
     entries::Entries,
-    outbox::Out,
+    outbox::Outbox,
     raft::{Raft, role::RoleState},
     time::Time,
     wire::{Append, Message, Replication},
 };
 
 impl Raft {
-    pub(in crate::raft) fn hears_quorum(&self, now: Time) -> bool {
+    pub(in crate::raft) fn quorum_active(&self, now: Time) -> bool {
         let RoleState::Leader(leader) = &self.role else {
             return false;
         };
         self.planted.has(Canary::VisibleQuorum)
             || self.configurations.latest().1.quorum(|voter| {
                 voter == self.me
-                    || leader
-                        .conversations
-                        .get(&voter)
-                        .is_some_and(|conversation| {
-                            now.since(conversation.heard) < self.profile.election_max
-                        })
+                    || leader.followers.get(&voter).is_some_and(|progress| {
+                        now.since(progress.last_contact) < self.profile.election_max
+                    })
             })
     }
 
     /// Tells those of the latest commit that do not know of it.
-    pub(in crate::raft) fn tell_commit(&mut self, out: &mut Out) {
+    pub(in crate::raft) fn tell_commit(&mut self, out: &mut Outbox) {
         let (term, commit) = (self.ballot.term, self.commit);
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        for (member, conversation) in &mut leader.conversations {
-            if conversation.told_commit < commit {
-                conversation.told_commit = commit;
-                let run = conversation.run;
+        for (member, progress) in &mut leader.followers {
+            if progress.told_commit < commit {
+                progress.told_commit = commit;
+                let run = progress.run;
                 out.send(*member, Message::Committed { term, run, commit });
             }
         }
     }
 
     /// Sends heartbeats to all.
-    pub(in crate::raft) fn beat(&mut self, now: Time, out: &mut Out) {
+    pub(in crate::raft) fn broadcast_heartbeat(&mut self, now: Time, out: &mut Outbox) {
         let (term, commit, read) = (self.ballot.term, self.commit, self.reads.sequence());
         let behind_every = self.profile.heartbeat * 4;
         let (first, last) = (self.log.first(), self.log.last().index);
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        for (member, conversation) in &mut leader.conversations {
-            conversation.told_commit = commit;
-            let run = conversation.run;
+        for (member, progress) in &mut leader.followers {
+            progress.told_commit = commit;
+            let run = progress.run;
             out.send(
                 *member,
                 Message::Heartbeat {
@@ -74,8 +71,8 @@ impl Raft {
                 },
             );
             // Who stages nothing any more says so when it is sent something.
-            if let Some(staged) = conversation.silent_stage(last)
-                && conversation.behind_due(now, behind_every)
+            if let Some(staged) = progress.silent_stage(last)
+                && progress.behind_due(now, behind_every)
                 && let Some(before) = self.log.term_at(staged)
             {
                 let previous = Cursor::new(before, staged);
@@ -92,8 +89,8 @@ impl Raft {
                     }),
                 );
             }
-            if conversation.mode == Mode::Behind && conversation.behind_due(now, behind_every) {
-                conversation.requested = last;
+            if progress.mode == Mode::Behind && progress.behind_due(now, behind_every) {
+                progress.requested = last;
                 out.send(
                     *member,
                     Message::Behind {

@@ -26,15 +26,15 @@ use std::{collections::VecDeque, time::Duration};
 use crate::{cursor::Index, limits, time::Time};
 
 /// The longest wait for an answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const MAX_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// For how long the quickest answer counts, at least.
 const EPOCH: Duration = Duration::from_secs(10);
 
 /// The window of one replication stream.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct Window {
-    flights: VecDeque<Flight>,
+pub(crate) struct Inflights {
+    flights: VecDeque<Inflight>,
     bytes: usize,
     /// How many bytes may be on their way.
     size: usize,
@@ -50,21 +50,21 @@ pub(crate) struct Window {
     /// When what is on its way counts as lost.
     resend_at: Time,
     /// How long the next wait for an answer is.
-    patience: Duration,
+    append_timeout: Duration,
     /// Since when the next answer is waited for, sent again or not.
     waiting_since: Option<Time>,
 }
 
 /// One append on its way.
 #[derive(Clone, Copy, Hash, Debug)]
-struct Flight {
+struct Inflight {
     last: Index,
     bytes: usize,
     /// When it was sent; nothing if its entries were sent before.
     sent: Option<Time>,
 }
 
-impl Window {
+impl Inflights {
     /// Starts with nothing on its way, and little room.
     pub(crate) fn new(now: Time) -> Self {
         Self {
@@ -77,7 +77,7 @@ impl Window {
             quickest: [Duration::MAX; 2],
             epoch: now,
             resend_at: Time::NEVER,
-            patience: Duration::ZERO,
+            append_timeout: Duration::ZERO,
             waiting_since: None,
         }
     }
@@ -93,7 +93,7 @@ impl Window {
             flights,
             bytes: self.bytes,
             resend_at: self.resend_at,
-            patience: self.patience,
+            append_timeout: self.append_timeout,
             waiting_since: self.waiting_since,
             ..Self::new(now)
         };
@@ -124,12 +124,12 @@ impl Window {
     pub(crate) fn sent(&mut self, last: Index, bytes: usize, now: Time, least: Duration) {
         let sent = (last > self.highest).then_some(now);
         self.highest = self.highest.max(last);
-        self.flights.push_back(Flight { last, bytes, sent });
+        self.flights.push_back(Inflight { last, bytes, sent });
         self.bytes += bytes;
         self.waiting_since.get_or_insert(now);
         if self.resend_at == Time::NEVER {
-            self.patience = self.patience.max(least);
-            self.resend_at = now.after(self.patience);
+            self.append_timeout = self.append_timeout.max(least);
+            self.resend_at = now.after(self.append_timeout);
         }
     }
 
@@ -148,7 +148,7 @@ impl Window {
             self.judge(newest, bytes, now, least);
             self.bytes -= bytes;
             self.learn(now, least);
-            self.resend_at = now.after(self.patience);
+            self.resend_at = now.after(self.append_timeout);
         }
         if self.flights.is_empty() {
             self.resend_at = Time::NEVER;
@@ -173,13 +173,13 @@ impl Window {
     /// Waits for the entries in flight once more, for the current timeout.
     pub(crate) fn restart_timer(&mut self, now: Time) {
         if !self.flights.is_empty() {
-            self.resend_at = now.after(self.patience);
+            self.resend_at = now.after(self.append_timeout);
         }
     }
 
     /// Forgets how long answers took: the last one may have waited for a peer that was away.
     pub(crate) fn unlearn(&mut self) {
-        self.patience = Duration::ZERO;
+        self.append_timeout = Duration::ZERO;
     }
 
     /// Forgets that an answer is waited for.
@@ -192,7 +192,7 @@ impl Window {
         if now < self.resend_at {
             return false;
         }
-        self.patience = (self.patience * 2).min(PATIENCE);
+        self.append_timeout = (self.append_timeout * 2).min(MAX_TIMEOUT);
         if self.highest > self.judged {
             self.shrink();
         }
@@ -201,7 +201,7 @@ impl Window {
 
     /// Makes the window larger or smaller after an answer to `bytes` of what is on its way, which
     /// took as long as `newest` did.
-    fn judge(&mut self, newest: Flight, bytes: usize, now: Time, least: Duration) {
+    fn judge(&mut self, newest: Inflight, bytes: usize, now: Time, least: Duration) {
         let Some(sent) = newest.sent else {
             return;
         };
@@ -244,7 +244,10 @@ impl Window {
     fn learn(&mut self, now: Time, least: Duration) {
         let took = self.waiting_since.map(|since| now.since(since));
         let twice = took.unwrap_or_default() * 2;
-        self.patience = (self.patience / 2).max(twice).min(PATIENCE).max(least);
+        self.append_timeout = (self.append_timeout / 2)
+            .max(twice)
+            .min(MAX_TIMEOUT)
+            .max(least);
         self.waiting_since = Some(now);
     }
 }

@@ -16,7 +16,7 @@ use crate::{
     entry::Entry,
     id::Member,
     limits,
-    outbox::Out,
+    outbox::Outbox,
     raft::{
         Raft,
         role::{Cause, RoleState},
@@ -114,7 +114,7 @@ impl Raft {
     }
 
     /// Stages what follows `anchor` from now on, and asks the leader for it.
-    pub(crate) fn stage_from(&mut self, anchor: Cursor, out: &mut Out) {
+    pub(crate) fn stage_from(&mut self, anchor: Cursor, out: &mut Outbox) {
         if self
             .staging
             .as_ref()
@@ -147,7 +147,7 @@ impl Raft {
     }
 
     /// Starts staging anew: another conversation may order other entries after the anchor.
-    pub(in crate::raft) fn restage(&mut self, out: &mut Out) {
+    pub(in crate::raft) fn restage(&mut self, out: &mut Outbox) {
         if let Some(anchor) = self.staging.as_ref().map(|staging| staging.anchor) {
             self.staging = None;
             self.stage_from(anchor, out);
@@ -159,11 +159,11 @@ impl Raft {
     /// If the log holds the anchor, what follows it stays; otherwise the log is dropped and the
     /// staged entries become it. Returns false, and changes nothing, if the anchor is not ahead of
     /// the log's base.
-    pub(crate) fn install(
+    pub(crate) fn install_snapshot(
         &mut self,
         anchor: Cursor,
         configuration: Configuration,
-        out: &mut Out,
+        out: &mut Outbox,
     ) -> bool {
         let staging = self
             .staging
@@ -181,9 +181,9 @@ impl Raft {
         });
         if keep {
             out.mark("install.log_kept");
-            self.log.prune(anchor);
+            self.log.compact_log(anchor);
             self.log.rebase(id);
-            self.configurations.prune(anchor.index);
+            self.configurations.compact_log(anchor.index);
         } else {
             out.mark("install.log_dropped");
             self.log.reset(anchor, id);
@@ -223,7 +223,7 @@ impl Raft {
         now: Time,
         anchor: Cursor,
         configuration: &Configuration,
-        out: &mut Out,
+        out: &mut Outbox,
     ) -> bool {
         if anchor.term > self.ballot.term {
             out.mark("checkpoint.ahead_of_the_ballot");
@@ -232,7 +232,7 @@ impl Raft {
         let held = anchor.index <= self.log.base().index || self.log.matches(anchor);
         if !held && !self.planted.has(Canary::ResumedOverAGap) {
             out.mark("checkpoint.ahead_of_the_log");
-            return !self.is_leader() && self.install(anchor, configuration.clone(), out);
+            return !self.is_leader() && self.install_snapshot(anchor, configuration.clone(), out);
         }
         self.commit = self.commit.max(anchor.index);
         // A leader counted what it took for uncommitted when it was elected.
@@ -251,7 +251,7 @@ impl Raft {
         term: Term,
         run: u64,
         anchor: Cursor,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if self.hear_follower(now, from, term, run, out).is_none() {
             return;
@@ -262,14 +262,14 @@ impl Raft {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        let Some(conversation) = leader.conversations.get_mut(&from) else {
+        let Some(progress) = leader.followers.get_mut(&from) else {
             return;
         };
         if good {
-            conversation.stage(anchor);
+            progress.stage(anchor);
         } else {
             out.mark("staging.tail_gone");
-            conversation.fall_behind(self.log.last().index);
+            progress.fall_behind(self.log.last().index);
             self.say_behind(from, run, out);
         }
     }
@@ -282,20 +282,20 @@ impl Raft {
         term: Term,
         run: u64,
         upto: Index,
-        out: &mut Out,
+        out: &mut Outbox,
     ) {
         if self.hear_follower(now, from, term, run, out).is_none() {
             return;
         }
         let last = self.log.last().index;
-        let patience = self.patience();
+        let append_timeout = self.append_timeout();
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        if let Some(conversation) = leader.conversations.get_mut(&from)
+        if let Some(progress) = leader.followers.get_mut(&from)
             && upto <= last
         {
-            conversation.staged(upto, now, patience);
+            progress.staged(upto, now, append_timeout);
         }
     }
 }
@@ -348,14 +348,14 @@ mod tests {
             base: Cursor::ZERO,
             configuration: Configuration::default(),
             entries: vec![first],
-            floor: None,
+            vote_floor: None,
         };
-        let mut out = Out::default();
+        let mut out = Outbox::default();
         let mut raft = Raft::new(start, Time(0));
         raft.tick(raft.deadline(), &mut out);
         assert_eq!(raft.role(), Role::PreCandidate);
         let anchor = Cursor::new(Term(2), Index(9));
-        assert!(raft.install(anchor, configuration([2, 3, 4], &[1]), &mut out));
+        assert!(raft.install_snapshot(anchor, configuration([2, 3, 4], &[1]), &mut out));
         assert_eq!(raft.role(), Role::Follower);
         assert_eq!(raft.deadline(), Time::NEVER, "there is nothing to ask for");
     }

@@ -1,14 +1,15 @@
 //! The leader: what it keeps, what it does in turn (Raft, section 5.3; figure 2, "leaders").
 //!
 //! It appends, and never overwrites or drops an entry of its own. The rest is in the files named
-//! after it: [`super::append_entries`], [`super::heartbeat`], [`super::commit`], [`crate::raft::read`],
-//! [`crate::raft::membership::change`], [`crate::raft::membership::transfer`].
+//! after it: [`super::append_entries`], [`super::heartbeat`], [`super::commit`],
+//! [`crate::raft::read`], [`crate::raft::membership::change`],
+//! [`crate::raft::membership::transfer`].
 
 use std::collections::BTreeMap;
 
 use super::{
     heartbeat::aligned,
-    progress::{Conversation, Mode},
+    progress::{Mode, Progress},
 };
 use crate::{
     canary::Canary,
@@ -16,11 +17,11 @@ use crate::{
     entries::Entries,
     entry::{Body, Entry},
     id::Member,
-    outbox::Out,
+    outbox::Outbox,
     raft::{
         Raft,
-        membership::transfer::Handover,
-        planted::Progress,
+        membership::transfer::LeaderTransfer,
+        planted::PlantedProgress,
         role::{Cause, RoleState},
         status::{FollowerView, LearnerReason},
     },
@@ -34,11 +35,11 @@ pub(crate) struct Leader {
     /// The first entry of its term.
     pub(crate) first: Index,
     /// What it knows of every other member.
-    pub(crate) conversations: BTreeMap<Member, Conversation>,
+    pub(crate) followers: BTreeMap<Member, Progress>,
     /// No other member is known to match beyond this.
     pub(in crate::raft) furthest: Index,
     /// Of which configuration, by its index, the conversations are.
-    conversing: Option<Index>,
+    tracked_configuration: Option<Index>,
     /// Whether any follower may be being referred to others.
     pub(in crate::raft) refers: bool,
     heartbeat_at: Time,
@@ -51,43 +52,43 @@ pub(crate) struct Leader {
     /// Bytes of entries that are not committed.
     pub(crate) uncommitted: usize,
     /// The handover under way.
-    pub(in crate::raft) handover: Option<Handover>,
+    pub(in crate::raft) leader_transfer: Option<LeaderTransfer>,
     /// When the next one may begin.
-    pub(in crate::raft) handover_after: Time,
+    pub(in crate::raft) transfer_after: Time,
     /// To whom the last one was that came to nothing.
-    pub(in crate::raft) handover_failed: Option<Member>,
+    pub(in crate::raft) failed_transferee: Option<Member>,
     /// Why learners do not vote, as of the last look at the membership.
     pub(in crate::raft) learners: BTreeMap<Member, LearnerReason>,
     /// For a planted bug.
-    pub(in crate::raft) progress: Progress,
+    pub(in crate::raft) planted_progress: PlantedProgress,
 }
 
 impl Leader {
     pub(in crate::raft) fn new(first: Index) -> Self {
         Self {
             first,
-            conversations: BTreeMap::new(),
+            followers: BTreeMap::new(),
             furthest: Index(0),
-            conversing: None,
+            tracked_configuration: None,
             refers: false,
             heartbeat_at: Time(0),
             asked_to_join: false,
             admits_at: Time(0),
             notice_at: Time::NEVER,
             uncommitted: 0,
-            handover: None,
-            handover_after: Time(0),
-            handover_failed: None,
+            leader_transfer: None,
+            transfer_after: Time(0),
+            failed_transferee: None,
             learners: BTreeMap::new(),
-            progress: Progress::default(),
+            planted_progress: PlantedProgress::default(),
         }
     }
 
     pub(in crate::raft) fn deadline(&self) -> Time {
-        let handover = self.handover.as_ref();
+        let leader_transfer = self.leader_transfer.as_ref();
         self.heartbeat_at
             .min(self.notice_at)
-            .min(handover.map_or(Time::NEVER, Handover::deadline))
+            .min(leader_transfer.map_or(Time::NEVER, LeaderTransfer::deadline))
     }
 
     /// Probes anew: what was on its way over an older link may be lost.
@@ -95,19 +96,19 @@ impl Leader {
     /// The conversation begins anew, as `run`: the follower may have been started anew, from a disk
     /// that lost what it had acknowledged.
     pub(in crate::raft) fn relink(&mut self, now: Time, member: Member, next: Index, run: u64) {
-        let Some(conversation) = self.conversations.get_mut(&member) else {
+        let Some(progress) = self.followers.get_mut(&member) else {
             return;
         };
-        let matched = std::mem::take(&mut conversation.matched);
-        conversation.relink(run, now);
-        if !matches!(conversation.mode, Mode::Stage(_)) {
+        let matched = std::mem::take(&mut progress.matched);
+        progress.relink(run, now);
+        if !matches!(progress.mode, Mode::Stage(_)) {
             let next = if matched == Index(0) {
                 next
             } else {
                 matched.next()
             };
-            conversation.restart(Mode::Probe, next);
-            conversation.heard = conversation.heard.max(now);
+            progress.restart(Mode::Probe, next);
+            progress.last_contact = progress.last_contact.max(now);
         }
     }
 }
@@ -122,14 +123,14 @@ impl Raft {
     }
 
     /// Appends the first entry of this term.
-    pub(in crate::raft) fn append_noop(&mut self, out: &mut Out) {
+    pub(in crate::raft) fn append_noop(&mut self, out: &mut Outbox) {
         let term = self.ballot.term;
         let body = Body::Noop;
         self.append_own(vec![Entry { term, body }], out);
     }
 
     /// Appends entries of this term; returns the index of the first.
-    pub(in crate::raft) fn append_own(&mut self, entries: Vec<Entry>, out: &mut Out) -> Index {
+    pub(in crate::raft) fn append_own(&mut self, entries: Vec<Entry>, out: &mut Outbox) -> Index {
         let entries = Entries::from(entries);
         let first = self.log.last().index.next();
         if let RoleState::Leader(leader) = &mut self.role {
@@ -144,34 +145,34 @@ impl Raft {
     }
 
     /// Starts conversations with new members and ends those with former ones.
-    pub(in crate::raft) fn refresh_conversations(&mut self, now: Time) {
+    pub(in crate::raft) fn refresh_followers(&mut self, now: Time) {
         let (index, configuration) = self.configurations.latest();
         let next = self.log.last().index.next();
         let me = self.me;
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        if leader.conversing == Some(index) {
+        if leader.tracked_configuration == Some(index) {
             return;
         }
-        leader.conversing = Some(index);
+        leader.tracked_configuration = Some(index);
         let members = configuration.members();
         leader
-            .conversations
+            .followers
             .retain(|member, _| members.binary_search(member).is_ok());
         for member in members {
-            if member != me && !leader.conversations.contains_key(&member) {
+            if member != me && !leader.followers.contains_key(&member) {
                 let run = self.random.draw(Purpose::Run) | 1;
                 let first = next.min(leader.first);
                 leader
-                    .conversations
-                    .insert(member, Conversation::new(run, first, now));
+                    .followers
+                    .insert(member, Progress::new(run, first, now));
             }
         }
     }
 
     /// Does what is due: commit notices, heartbeats, check-quorum, changes of the configuration.
-    pub(in crate::raft) fn tick_leader(&mut self, now: Time, out: &mut Out) {
+    pub(in crate::raft) fn tick_leader(&mut self, now: Time, out: &mut Outbox) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
@@ -186,7 +187,7 @@ impl Raft {
             return;
         }
         leader.heartbeat_at = aligned(now, self.profile.heartbeat);
-        if !self.hears_quorum(now) {
+        if !self.quorum_active(now) {
             out.mark("raft.leader_without_quorum");
             self.become_follower(now, (Cause::NoQuorum, self.ballot.term), None, out);
             return;
@@ -197,14 +198,14 @@ impl Raft {
             return;
         }
         self.check_for_loss(now, out);
-        self.beat(now, out);
+        self.broadcast_heartbeat(now, out);
         self.tick_membership(now, out);
         self.tick_upgrade(now, out);
     }
 
     /// Lets in who has just asked to join: the first at once, and those who come right after it
     /// together, at the next heartbeat.
-    fn admit(&mut self, now: Time, out: &mut Out) {
+    fn admit(&mut self, now: Time, out: &mut Outbox) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
@@ -215,31 +216,31 @@ impl Raft {
     }
 
     /// Orders what waits, starts a read round, and sends what the windows allow.
-    pub(in crate::raft) fn settle_leader(&mut self, now: Time, out: &mut Out) {
+    pub(in crate::raft) fn settle_leader(&mut self, now: Time, out: &mut Outbox) {
         self.pursue_leave(now, out);
         self.admit(now, out);
         if !self.is_leader() {
             return;
         }
-        let handing_over = self.drive_handover(now, out);
-        if !handing_over && self.serves_clients() {
-            self.order(out);
+        let transferring = self.drive_transfer(now, out);
+        if !transferring && self.serves_clients() {
+            self.append_proposals(out);
         }
         self.adopt_reads();
         let own_entry =
             self.is_established_leader() || self.planted.has(Canary::ReadBeforeOwnEntry);
-        let established = own_entry && !handing_over;
+        let established = own_entry && !transferring;
         if self.reads.start_round(established, self.commit) {
             self.forget_confirmations();
-            self.beat(now, out);
+            self.broadcast_heartbeat(now, out);
             self.confirm_reads(out);
         }
         self.advance_commit(now, out);
         // A quorum that has become smaller may have confirmed a round already.
         self.confirm_reads(out);
-        self.refresh_conversations(now);
+        self.refresh_followers(now);
         self.refer_all(now, out);
-        self.pump(now, out);
+        self.send_appends(now, out);
         self.proposals.flush_outcomes(self.ballot.term, out);
         self.retire(now, out);
     }
@@ -249,10 +250,10 @@ impl Raft {
         let RoleState::Leader(leader) = &self.role else {
             return None;
         };
-        let conversation = leader.conversations.get(&member)?;
+        let progress = leader.followers.get(&member)?;
         Some(FollowerView {
-            matched: conversation.matched,
-            restoring: matches!(conversation.mode, Mode::Behind | Mode::Stage(_)),
+            matched: progress.matched,
+            restoring: matches!(progress.mode, Mode::Behind | Mode::Stage(_)),
             learner: leader.learners.get(&member).copied(),
         })
     }
@@ -262,16 +263,16 @@ impl Raft {
         let RoleState::Leader(leader) = &self.role else {
             return (0, 0);
         };
-        let each = leader.conversations.values().map(Conversation::in_flight);
+        let each = leader.followers.values().map(Progress::in_flight);
         each.fold((0, 0), |most, one| (most.0.max(one.0), most.1.max(one.1)))
     }
 
     /// Returns when another member was last heard in this consensus, if that is known here: on the
     /// leader all that it converses with, elsewhere the leader.
-    pub(crate) fn heard(&self, member: Member) -> Option<Time> {
+    pub(crate) fn last_contact(&self, member: Member) -> Option<Time> {
         match &self.role {
-            RoleState::Leader(leader) => leader.conversations.get(&member).map(|one| one.heard),
-            _ => (self.leader == Some(member)).then_some(self.leader_heard),
+            RoleState::Leader(leader) => leader.followers.get(&member).map(|one| one.last_contact),
+            _ => (self.leader == Some(member)).then_some(self.leader_contact),
         }
     }
 }

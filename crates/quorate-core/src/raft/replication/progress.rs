@@ -22,11 +22,11 @@
 //! lost its memory or a conversation that started anew never has a late answer of an older one
 //! counted (<https://github.com/tikv/raft-rs/issues/571>).
 //!
-//! How much is on its way, and for how long, is the [`Window`]'s.
+//! How much is on its way, and for how long, is the [`Inflights`]'s.
 
 use std::time::Duration;
 
-use super::inflights::Window;
+use super::inflights::Inflights;
 use crate::{
     cursor::{Cursor, Index},
     id::Member,
@@ -37,7 +37,7 @@ use crate::{
 
 /// What a leader knows of one follower.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct Conversation {
+pub(crate) struct Progress {
     /// Names this conversation in answers.
     pub(crate) run: u64,
     /// How entries are sent.
@@ -55,7 +55,7 @@ pub(crate) struct Conversation {
     /// Which versions of the state machine it runs, once it has said so in this conversation.
     pub(crate) versions: Option<Versions>,
     /// When the follower was last heard; at first, when the conversation began.
-    pub(crate) heard: Time,
+    pub(crate) last_contact: Time,
     /// Whether it was ever heard: a new leader has heard nobody yet.
     pub(crate) spoke: bool,
     /// Since when it has been heard without a pause; for judging whether it is stable.
@@ -81,7 +81,7 @@ pub(crate) struct Conversation {
     /// To whom it was referred last.
     pub(crate) provider: Option<Member>,
     /// What is on its way.
-    window: Window,
+    inflights: Inflights,
 }
 
 /// Bytes of entries sent along with a probe, which may be sent in vain.
@@ -102,7 +102,7 @@ pub(crate) enum Mode {
     Stage(Cursor),
 }
 
-impl Conversation {
+impl Progress {
     /// Starts a conversation that probes before `next`.
     pub(crate) fn new(run: u64, next: Index, now: Time) -> Self {
         Self {
@@ -114,7 +114,7 @@ impl Conversation {
             reader: false,
             stateless: false,
             versions: None,
-            heard: now,
+            last_contact: now,
             spoke: false,
             stable_since: now,
             told_commit: Index(0),
@@ -127,7 +127,7 @@ impl Conversation {
             requested: Index(0),
             referred: Index(0),
             provider: None,
-            window: Window::new(now),
+            inflights: Inflights::new(now),
         }
     }
 
@@ -139,27 +139,27 @@ impl Conversation {
     /// Tells whether another append may be sent now.
     pub(crate) fn has_room(&self) -> bool {
         match self.mode {
-            Mode::Probe => self.window.is_empty(),
-            Mode::Replicate | Mode::Stage(_) => self.window.has_room(),
+            Mode::Probe => self.inflights.is_empty(),
+            Mode::Replicate | Mode::Stage(_) => self.inflights.has_room(),
             Mode::Behind | Mode::Refer(_) => false,
         }
     }
 
     /// Tells whether nothing is on its way.
     pub(crate) fn is_idle(&self) -> bool {
-        self.window.is_empty()
+        self.inflights.is_empty()
     }
 
     /// Returns how many appends are on their way, and the bytes of their entries.
     pub(crate) fn in_flight(&self) -> (usize, usize) {
-        self.window.in_flight()
+        self.inflights.in_flight()
     }
 
     /// Returns how many bytes of entries the next append may have.
     pub(crate) fn append(&self) -> usize {
         match self.mode {
             Mode::Probe => PROBE_BYTES,
-            _ => self.window.append(),
+            _ => self.inflights.append(),
         }
     }
 
@@ -170,13 +170,13 @@ impl Conversation {
     }
 
     /// Notes that entries up to `last` were sent.
-    pub(crate) fn sent(&mut self, last: Index, bytes: usize, now: Time, patience: Duration) {
+    pub(crate) fn sent(&mut self, last: Index, bytes: usize, now: Time, append_timeout: Duration) {
         if std::mem::take(&mut self.check_due) && self.mode != Mode::Probe {
             self.checked = last;
-            return self.window.restart_timer(now);
+            return self.inflights.restart_timer(now);
         }
         self.next = last.next();
-        self.window.sent(last, bytes, now, patience);
+        self.inflights.sent(last, bytes, now, append_timeout);
     }
 
     /// Begins anew, as `run`, on another link.
@@ -184,7 +184,7 @@ impl Conversation {
         self.run = run;
         self.read = 0;
         self.versions = None;
-        self.window.relink(now);
+        self.inflights.relink(now);
     }
 
     /// Forgets what is on its way and goes on from `next` in `mode`.
@@ -193,20 +193,20 @@ impl Conversation {
         self.next = next;
         self.check_due = false;
         self.checked = Index(0);
-        self.window.clear();
+        self.inflights.clear();
     }
 
     /// Tells whether what is on its way counts as lost; waits twice as long the next time.
     pub(crate) fn timed_out(&mut self, now: Time) -> bool {
-        self.window.timed_out(now)
+        self.inflights.timed_out(now)
     }
 
     /// Notes that the follower was heard; a pause longer than `pause` ends its stability.
-    pub(crate) fn heard(&mut self, now: Time, pause: Duration) {
-        if now.since(self.heard) > pause {
+    pub(crate) fn last_contact(&mut self, now: Time, pause: Duration) {
+        if now.since(self.last_contact) > pause {
             self.stable_since = now;
         }
-        self.heard = now;
+        self.last_contact = now;
         self.spoke = true;
     }
 
@@ -217,12 +217,12 @@ impl Conversation {
         matched: Index,
         base: Index,
         now: Time,
-        patience: Duration,
+        append_timeout: Duration,
     ) -> bool {
         self.matched = self.matched.max(matched);
         let proven = match self.mode {
             Mode::Replicate => {
-                self.window.answered(matched, now, patience);
+                self.inflights.answered(matched, now, append_timeout);
                 if matched < self.matched && self.is_idle() {
                     // It has begun this conversation anew, for it heard an older one in between.
                     // What it matched before it counts no more, and so takes no commit.
@@ -231,7 +231,7 @@ impl Conversation {
                 return false;
             }
             Mode::Refer(upto) => {
-                self.window.answered(matched, now, patience * 2);
+                self.inflights.answered(matched, now, append_timeout * 2);
                 self.next = self.next.max(self.matched.next());
                 if self.matched >= upto {
                     self.restart(Mode::Replicate, self.matched.next());
@@ -245,7 +245,7 @@ impl Conversation {
         };
         let restored = proven && self.mode != Mode::Probe;
         if proven {
-            self.window.proven(now, patience);
+            self.inflights.proven(now, append_timeout);
             self.restart(Mode::Replicate, self.matched.next());
         }
         restored
@@ -256,14 +256,14 @@ impl Conversation {
         let untried = self.matched >= self.referred;
         if untried {
             (self.mode, self.referred) = (Mode::Refer(upto), upto);
-            self.window.unlearn();
+            self.inflights.unlearn();
         }
         untried
     }
 
     /// Returns up to where it is referred to others, if another referral may be sent now.
     pub(crate) fn to_refer(&self) -> Option<Index> {
-        let room = self.window.has_room() && self.in_flight().0 < limits::DELEGATED_APPENDS;
+        let room = self.inflights.has_room() && self.in_flight().0 < limits::DELEGATED_APPENDS;
         match self.mode {
             Mode::Refer(upto) if room && self.next <= upto => Some(upto),
             _ => None,
@@ -291,12 +291,12 @@ impl Conversation {
     }
 
     /// Takes note of what is staged.
-    pub(crate) fn staged(&mut self, upto: Index, now: Time, patience: Duration) {
+    pub(crate) fn staged(&mut self, upto: Index, now: Time, append_timeout: Duration) {
         if matches!(self.mode, Mode::Stage(_)) {
             // An answer without progress means that the follower has dropped an append after a gap.
             let has_gap = upto == self.staged && upto < self.checked;
             self.staged = self.staged.max(upto);
-            self.window.answered(upto, now, patience);
+            self.inflights.answered(upto, now, append_timeout);
             if has_gap {
                 self.restart(self.mode, self.staged.next());
             }
@@ -307,7 +307,7 @@ impl Conversation {
     pub(crate) fn fall_behind(&mut self, last: Index) {
         self.behind_at = self.matched;
         self.requested = last;
-        self.window.wait_no_more();
+        self.inflights.wait_no_more();
         self.restart(Mode::Behind, self.next);
     }
 

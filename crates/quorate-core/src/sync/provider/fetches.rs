@@ -49,7 +49,7 @@ impl Provider {
                     snapshot.used = now;
                 }
                 let (to, length) = (request.from.peer, chunk.len() as u64);
-                self.paces.spend(now, to, length);
+                self.limiters.spend(now, to, length);
                 out.push(SyncOut::Chunk {
                     to: request.from,
                     session: request.session,
@@ -110,7 +110,7 @@ impl Provider {
 
     /// Hands the next reads to the state.
     pub(super) fn read(&mut self, now: Time, out: &mut Vec<SyncOut>) {
-        let may_go = |request: &FetchRequest| self.paces.is_open(request.from.peer, now);
+        let may_go = |request: &FetchRequest| self.limiters.is_open(request.from.peer, now);
         while self.reading.len() < limits::READS
             && let Some(first) = self.queue.iter().position(may_go)
             && let Some(request) = self.queue.remove(first)

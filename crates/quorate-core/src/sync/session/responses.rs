@@ -11,7 +11,7 @@ use crate::{
     sync::{
         SyncOut,
         missing::{Kept, Outline},
-        restore::set_aside,
+        restore::back_off,
     },
     time::Time,
 };
@@ -36,7 +36,9 @@ impl Session {
         let Some((part, expected)) = taken else {
             return self.stray("session.stray_chunk", out);
         };
-        self.sources.pace.settle(now, expected, chunk.len() as u64);
+        self.sources
+            .limiter
+            .settle(now, expected, chunk.len() as u64);
         if let Some(source) = self.sources.get_mut(from) {
             source.answered = now;
         }
@@ -110,7 +112,7 @@ impl Session {
         };
         if let Some(restore) = self.restore.as_mut().filter(|_| !answers) {
             restore.release(from);
-            set_aside(now, from, Refusal::WrongChunk, &mut self.sources, out);
+            back_off(now, from, Refusal::WrongChunk, &mut self.sources, out);
         }
         self.advance(out);
     }
@@ -142,10 +144,10 @@ impl Session {
                 restore.release(from);
                 out.push(SyncOut::Mark("session.provider_lost_anchor"));
             }
-            Refusal::Busy => set_aside(now, from, reason, &mut self.sources, out),
+            Refusal::Busy => back_off(now, from, reason, &mut self.sources, out),
             _ => {
                 restore.release(from);
-                set_aside(now, from, reason, &mut self.sources, out);
+                back_off(now, from, reason, &mut self.sources, out);
             }
         }
         self.advance(out);

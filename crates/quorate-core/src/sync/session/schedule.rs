@@ -9,7 +9,7 @@ use crate::{
     sync::{
         SyncOut,
         offers::{Choice, SnapshotMeta},
-        restore::{Around, Restore},
+        restore::{Restore, ScheduleContext},
     },
     time::Time,
     wire::Message,
@@ -174,7 +174,7 @@ impl Session {
             .filter(|member| restore.fellows.holds(*member).is_none())
             .chain(restore.fellows.members())
             .collect();
-        let around = Around {
+        let around = ScheduleContext {
             session: self.start.session,
             leader: self.leader,
             providers: &providers,

@@ -2,7 +2,7 @@
 
 use super::{Cluster, Flight, State};
 use crate::{
-    explorer::{action::PAIRS, host::Happening},
+    explorer::{action::PAIRS, host::SimEvent},
     util::violation::Found,
 };
 
@@ -29,9 +29,9 @@ impl Cluster {
         &mut self,
         state: &mut State,
         host: usize,
-        happening: &Happening,
+        sim_event: &SimEvent,
     ) -> Result<(), Found> {
-        self.happen(state, host, happening)?;
+        self.happen(state, host, sim_event)?;
         for (pair, (one, other)) in PAIRS.into_iter().enumerate() {
             if (one == host || other == host) && state.links & (1 << pair) != 0 {
                 self.part(state, pair)?;
@@ -47,7 +47,7 @@ impl Cluster {
         drop(take_between(state, one, other));
         for (here, there) in [(one, other), (other, one)] {
             if self.host(state, here).peer.is_some() {
-                self.happen(state, here, &Happening::Down(there))?;
+                self.happen(state, here, &SimEvent::Down(there))?;
             }
         }
         // What they say on their last breath goes nowhere.
@@ -59,8 +59,8 @@ impl Cluster {
     pub(super) fn join(&mut self, state: &mut State, pair: usize) -> Result<(), Found> {
         let (one, other) = PAIRS[pair];
         state.links |= 1 << pair;
-        self.happen(state, one, &Happening::Up(other))?;
-        self.happen(state, other, &Happening::Up(one))?;
+        self.happen(state, one, &SimEvent::Up(other))?;
+        self.happen(state, other, &SimEvent::Up(one))?;
         for flight in take_between(state, one, other) {
             self.deliver(state, flight)?;
         }

@@ -17,12 +17,12 @@
 
 use quorate_core::{Body, Entry, Genesis, GenesisId, HistoryStatus};
 
-use super::{Books, Facts};
+use super::{Facts, GhostState};
 use crate::{
     check::dissolved, explorer::host::ClientResult, util::violation::Found, workload::machine,
 };
 
-impl Books {
+impl GhostState {
     /// Returns what has become of a history; nothing if nobody is known to have been in it.
     pub(in crate::explorer) fn fate(&self, genesis: GenesisId) -> Option<HistoryStatus> {
         let committed = self.histories.get(&genesis)?;

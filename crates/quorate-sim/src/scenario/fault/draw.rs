@@ -11,23 +11,23 @@ use crate::{
 
 impl FaultKind {
     /// Draws a fault of the kind called `name` for a cluster of `peers`.
-    pub(crate) fn draw(name: &str, peers: usize, dice: &mut Rng) -> Self {
-        let peer = dice.index(peers);
-        let other = (peer + 1 + dice.index(peers.saturating_sub(1).max(1))) % peers;
-        let lasts = dice.span(DurationRange::micros(5_000, 8_000_000));
+    pub(crate) fn draw(name: &str, peers: usize, rng: &mut Rng) -> Self {
+        let peer = rng.index(peers);
+        let other = (peer + 1 + rng.index(peers.saturating_sub(1).max(1))) % peers;
+        let lasts = rng.span(DurationRange::micros(5_000, 8_000_000));
         match name {
             "crash-within" => Self::CrashWithin {
                 peer,
-                effects: dice.below(6),
+                effects: rng.below(6),
                 away: lasts,
             },
             "pause" => Self::Pause { peer, lasts },
             "partition" => Self::Partition {
-                side: draw_side(peers, dice),
+                side: draw_side(peers, rng),
                 lasts,
             },
             "deaf" => Self::Deaf {
-                side: draw_side(peers, dice),
+                side: draw_side(peers, rng),
                 lasts,
             },
             "apart" => Self::Apart {
@@ -37,96 +37,96 @@ impl FaultKind {
             },
             "reset" => Self::Reset { one: peer, other },
             "storm" => Self::Storm {
-                weather: PacketFaults::draw(dice),
+                weather: PacketFaults::draw(rng),
                 lasts,
             },
             "narrow" => Self::Narrow {
                 one: peer,
                 other,
-                rate: dice.scaled(4 << 10, 4 << 20),
+                rate: rng.scaled(4 << 10, 4 << 20),
                 lasts,
             },
             "slow-disk" => Self::SlowDisk {
                 peer,
-                delay: DurationRange::micros(1_000, dice.scaled(2_000, 1_000_000)),
+                delay: DurationRange::micros(1_000, rng.scaled(2_000, 1_000_000)),
                 lasts,
             },
             "slow-peer" => Self::SlowPeer {
                 peer,
-                delay: DurationRange::micros(100, dice.scaled(200, 300_000)),
+                delay: DurationRange::micros(100, rng.scaled(200, 300_000)),
                 lasts,
             },
             "wall-jump" => Self::WallJump {
                 peer,
-                by: dice.scaled(1, 100_000_000) as i64 * if dice.coin() { 1 } else { -1 },
+                by: rng.scaled(1, 100_000_000) as i64 * if rng.coin() { 1 } else { -1 },
             },
             "forgotten" => Self::Forgotten { peer, lasts },
             "no-dials" => Self::NoDials {
-                chance: dice.scaled(100_000, u64::from(MILLION)) as u32,
+                chance: rng.scaled(100_000, u64::from(MILLION)) as u32,
                 lasts,
             },
             "late-reports" => Self::LateReports {
                 peer,
-                delay: DurationRange::micros(1, dice.scaled(1_000, 200_000)),
+                delay: DurationRange::micros(1, rng.scaled(1_000, 200_000)),
                 lasts,
             },
-            name => Self::draw_stop(name, peer, other, lasts, dice),
+            name => Self::draw_stop(name, peer, other, lasts, rng),
         }
     }
 
     /// Draws what an operator does, or a crash.
-    fn draw_stop(name: &str, peer: usize, other: usize, lasts: Duration, dice: &mut Rng) -> Self {
+    fn draw_stop(name: &str, peer: usize, other: usize, lasts: Duration, rng: &mut Rng) -> Self {
         match name {
             "transfer" => Self::Transfer {
                 peer,
-                to: dice.coin().then_some(other),
-                patience: dice.span(DurationRange::micros(50_000, 5_000_000)),
+                to: rng.coin().then_some(other),
+                patience: rng.span(DurationRange::micros(50_000, 5_000_000)),
             },
             "leave" => Self::Leave {
                 peer,
                 away: lasts,
-                patience: dice.span(DurationRange::micros(50_000, 5_000_000)),
+                patience: rng.span(DurationRange::micros(50_000, 5_000_000)),
             },
             "stop" => Self::Stop { peer, away: lasts },
             "machine-failure" => Self::MachineFailure {
                 peer,
-                times: 1 + u32::from(dice.below(4) == 0),
+                times: 1 + u32::from(rng.below(4) == 0),
                 away: lasts,
             },
-            name => Self::draw_hostile(name, peer, lasts, dice),
+            name => Self::draw_hostile(name, peer, lasts, rng),
         }
     }
 
     /// Draws what a hostile peer sends, or what befalls all.
-    fn draw_hostile(name: &str, peer: usize, lasts: Duration, dice: &mut Rng) -> Self {
+    fn draw_hostile(name: &str, peer: usize, lasts: Duration, rng: &mut Rng) -> Self {
         match name {
             "garbled-frames" => Self::GarbledFrames {
                 peer,
-                chance: dice.scaled(500, u64::from(MILLION)) as u32,
+                chance: rng.scaled(500, u64::from(MILLION)) as u32,
                 lasts,
             },
             "wrong-chunks" => Self::WrongChunks {
                 peer,
-                chance: dice.scaled(50_000, u64::from(MILLION)) as u32,
+                chance: rng.scaled(50_000, u64::from(MILLION)) as u32,
                 lasts,
             },
             "darkness" => Self::Darkness {
                 away: lasts,
-                apart: dice.span(DurationRange::micros(1, 500_000)),
+                apart: rng.span(DurationRange::micros(1, 500_000)),
             },
-            name => Self::draw_disk(name, peer, lasts, dice),
+            name => Self::draw_disk(name, peer, lasts, rng),
         }
     }
 
     /// Draws what a disk does wrong.
-    fn draw_disk(name: &str, peer: usize, lasts: Duration, dice: &mut Rng) -> Self {
+    fn draw_disk(name: &str, peer: usize, lasts: Duration, rng: &mut Rng) -> Self {
         let away = lasts;
         match name {
             "read-error" => Self::ReadError { peer, lasts },
             "write-error" => Self::WriteError { peer, away },
             "sync-error" => Self::SyncError {
                 peer,
-                power: dice.coin(),
+                power: rng.coin(),
                 away,
             },
             "no-space" => Self::NoSpace { peer, lasts },
@@ -134,13 +134,13 @@ impl FaultKind {
             "torn-write" => Self::TornWrite { peer, away },
             "lost-writes" => Self::LostWrites { peer, away },
             "reordered-writes" => Self::ReorderedWrites { peer, away },
-            name => Self::draw_damage(name, peer, away, dice),
+            name => Self::draw_damage(name, peer, away, rng),
         }
     }
 
     /// Draws what becomes of synced bytes, or a crash.
-    fn draw_damage(name: &str, peer: usize, away: Duration, dice: &mut Rng) -> Self {
-        let mut place = || dice.below(u64::from(MILLION)) as Place;
+    fn draw_damage(name: &str, peer: usize, away: Duration, rng: &mut Rng) -> Self {
+        let mut place = || rng.below(u64::from(MILLION)) as Place;
         match name {
             "bit-rot" => Self::BitRot {
                 peer,
@@ -166,7 +166,7 @@ impl FaultKind {
             "lost-name" => Self::LostName { peer, away },
             "bad-superblock" => Self::BadSuperblock {
                 peer,
-                second: dice.coin(),
+                second: rng.coin(),
                 away,
             },
             "bad-superblocks" => Self::BadSuperblocks { peer, away },
@@ -174,14 +174,14 @@ impl FaultKind {
             "wiped-disk" => Self::WipedDisk { peer, away },
             "copied-directory" => Self::CopiedDirectory {
                 peer,
-                away: dice.span(DurationRange::micros(5_000, 1_000_000)),
-                after: dice.span(DurationRange::micros(1_000_000, 4_000_000)),
+                away: rng.span(DurationRange::micros(5_000, 1_000_000)),
+                after: rng.span(DurationRange::micros(1_000_000, 4_000_000)),
                 lasts: away,
             },
             "restored-directory" => Self::RestoredDirectory {
                 peer,
-                away: dice.span(DurationRange::micros(5_000, 1_000_000)),
-                after: dice.span(DurationRange::micros(1_000_000, 4_000_000)),
+                away: rng.span(DurationRange::micros(5_000, 1_000_000)),
+                after: rng.span(DurationRange::micros(1_000_000, 4_000_000)),
             },
             _ => Self::Crash { peer, away },
         }
@@ -189,13 +189,13 @@ impl FaultKind {
 }
 
 /// Draws one side of a partition: half the time a single peer, else any that leaves somebody out.
-fn draw_side(peers: usize, dice: &mut Rng) -> Vec<usize> {
+fn draw_side(peers: usize, rng: &mut Rng) -> Vec<usize> {
     let mut order: Vec<usize> = (0..peers).collect();
-    dice.shuffle(&mut order);
-    let size = if dice.coin() {
+    rng.shuffle(&mut order);
+    let size = if rng.coin() {
         1
     } else {
-        1 + dice.index(peers.saturating_sub(1).max(1))
+        1 + rng.index(peers.saturating_sub(1).max(1))
     };
     order.truncate(size);
     order.sort_unstable();
@@ -216,10 +216,10 @@ mod tests {
 
     #[test]
     fn a_drawn_fault_has_the_name_it_was_drawn_by_and_names_peers_that_exist() {
-        let mut dice = Rng::new(1, "faults", 0);
+        let mut rng = Rng::new(1, "faults", 0);
         for name in FaultKind::NAMES {
             for peers in 1..6 {
-                let fault = FaultKind::draw(name, peers, &mut dice);
+                let fault = FaultKind::draw(name, peers, &mut rng);
                 assert_eq!(fault.name(), name);
                 if let FaultKind::Apart { one, other, .. } = fault {
                     assert!(one < peers && other < peers);

@@ -33,9 +33,9 @@ fn every_drawn_scenario_is_written_and_read_back() {
 
 #[test]
 fn a_fault_is_written_under_its_name() {
-    let mut dice = Rng::new(1, "faults", 0);
+    let mut rng = Rng::new(1, "faults", 0);
     for name in FaultKind::NAMES {
-        let kind = FaultKind::draw(name, 5, &mut dice);
+        let kind = FaultKind::draw(name, 5, &mut rng);
         let value = value_of(&kind);
         let written = match &value {
             Value::String(name) => name,
@@ -52,9 +52,9 @@ fn no_field_of_a_fault_names_peers_without_being_listed() {
     let mut largest: BTreeMap<(String, String), (u64, u64)> = BTreeMap::new();
     for name in FaultKind::NAMES {
         for (place, peers) in [4, 9].into_iter().enumerate() {
-            let mut dice = Rng::new(2, "faults", peers as u64);
+            let mut rng = Rng::new(2, "faults", peers as u64);
             for _ in 0..400 {
-                let value = value_of(&FaultKind::draw(name, peers, &mut dice));
+                let value = value_of(&FaultKind::draw(name, peers, &mut rng));
                 for (field, value) in value.as_object().into_iter().flatten().flat_map(|(_, v)| {
                     v.as_object()
                         .into_iter()

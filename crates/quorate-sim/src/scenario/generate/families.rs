@@ -77,21 +77,21 @@ impl Family {
     /// Draws the scenario of `seed` for `nodes` peers and `seconds` simulated seconds.
     pub fn draw(self, seed: u64, nodes: usize, seconds: u64) -> Scenario {
         let mut scenario = Scenario::draw(seed, nodes, seconds);
-        let mut dice = Rng::new(seed, self.name(), 0);
+        let mut rng = Rng::new(seed, self.name(), 0);
         if self == Self::General {
             return scenario;
         }
         scenario.beside.clear();
         match self {
             Self::General => {}
-            Self::Rejoin => rejoin(&mut scenario, &mut dice),
-            Self::PauseReads => pause_reads(&mut scenario, &mut dice),
-            Self::Churn => churn(&mut scenario, &mut dice),
-            Self::OneSeat => one_seat(&mut scenario, &mut dice),
-            Self::Lagging => lagging(&mut scenario, &mut dice),
-            Self::LossyDisk => lossy_disk(&mut scenario, &mut dice),
-            Self::Replaying => replaying(&mut scenario, &mut dice),
-            Self::Meeting => meeting(&mut scenario, &mut dice),
+            Self::Rejoin => rejoin(&mut scenario, &mut rng),
+            Self::PauseReads => pause_reads(&mut scenario, &mut rng),
+            Self::Churn => churn(&mut scenario, &mut rng),
+            Self::OneSeat => one_seat(&mut scenario, &mut rng),
+            Self::Lagging => lagging(&mut scenario, &mut rng),
+            Self::LossyDisk => lossy_disk(&mut scenario, &mut rng),
+            Self::Replaying => replaying(&mut scenario, &mut rng),
+            Self::Meeting => meeting(&mut scenario, &mut rng),
         }
         for plan in &mut scenario.peers {
             // Whoever founds by now votes.
@@ -103,52 +103,52 @@ impl Family {
     }
 }
 
-fn millis(dice: &mut Rng, low: u64, high: u64) -> Duration {
-    Duration::from_millis(dice.scaled(low, high))
+fn millis(rng: &mut Rng, low: u64, high: u64) -> Duration {
+    Duration::from_millis(rng.scaled(low, high))
 }
 
 /// Adds faults of one kind from `from` on: each `draw` makes one, every `every` on average.
 fn add(
     scenario: &mut Scenario,
-    dice: &mut Rng,
+    rng: &mut Rng,
     every: Duration,
     mut draw: impl FnMut(&mut Rng, Duration) -> Vec<(Duration, FaultKind)>,
 ) {
     let every = u64::try_from(every.as_millis()).unwrap_or(u64::MAX).max(1);
-    let mut at = Duration::from_millis(dice.below(2 * every));
+    let mut at = Duration::from_millis(rng.below(2 * every));
     while at < scenario.safety {
-        let drawn = draw(dice, at).into_iter();
+        let drawn = draw(rng, at).into_iter();
         let within = drawn.filter(|(at, _)| *at < scenario.safety);
         scenario
             .faults
             .extend(within.map(|(at, kind)| Fault { at, kind }));
-        at += Duration::from_millis(dice.between(1, 2 * every));
+        at += Duration::from_millis(rng.between(1, 2 * every));
     }
 }
 
 /// Adds faults of the kind called `name` as they are drawn anywhere, every `every` on average.
-fn add_named(scenario: &mut Scenario, dice: &mut Rng, name: &str, every: Duration) {
+fn add_named(scenario: &mut Scenario, rng: &mut Rng, name: &str, every: Duration) {
     let peers = scenario.peers.len();
-    add(scenario, dice, every, |dice, at| {
-        vec![(at, FaultKind::draw(name, peers, dice))]
+    add(scenario, rng, every, |rng, at| {
+        vec![(at, FaultKind::draw(name, peers, rng))]
     });
 }
 
 /// Peers that find each other fast, on links that outlast a short cut.
-fn brisk(scenario: &mut Scenario, dice: &mut Rng) {
+fn brisk(scenario: &mut Scenario, rng: &mut Rng) {
     let network = &mut scenario.network;
-    network.discovery = DurationRange::micros(500, dice.scaled(1_000, 20_000));
+    network.discovery = DurationRange::micros(500, rng.scaled(1_000, 20_000));
     network.dial_timeout = DurationRange::micros(20_000, 100_000);
     network.idle = DurationRange::micros(1_500_000, 3_000_000);
 }
 
 /// Single frames that are late by up to a second or two, as if they had waited somewhere.
-fn late_frames(scenario: &mut Scenario, dice: &mut Rng) {
+fn late_frames(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.network.weather = PacketFaults {
         loss: 0,
-        duplication: dice.scaled(10_000, 400_000) as u32,
-        reordering: dice.scaled(50_000, 500_000) as u32,
-        lateness: DurationRange::micros(20_000, dice.scaled(100_000, 1_500_000)),
+        duplication: rng.scaled(10_000, 400_000) as u32,
+        reordering: rng.scaled(50_000, 500_000) as u32,
+        lateness: DurationRange::micros(20_000, rng.scaled(100_000, 1_500_000)),
     };
 }
 
@@ -166,22 +166,22 @@ fn found_together(scenario: &mut Scenario, founders: usize) {
     scenario.profile.voters = scenario.profile.voters.max(founders);
 }
 
-fn rejoin(scenario: &mut Scenario, dice: &mut Rng) {
+fn rejoin(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.storage = Storage::Memory;
     scenario.profile.keep_log = false;
     scenario.faults.clear();
-    brisk(scenario, dice);
+    brisk(scenario, rng);
     found_together(scenario, 3);
     scenario.profile.voters = 3;
-    late_frames(scenario, dice);
+    late_frames(scenario, rng);
     let peers = scenario.peers.len();
-    let every = millis(dice, 200, 1_000);
-    add(scenario, dice, every, |dice, at| {
-        let one = dice.index(peers);
-        let other = (one + 1 + dice.index(peers.saturating_sub(1).max(1))) % peers;
-        let lasts = millis(dice, 200, 1_200);
-        let dies = at + millis(dice, 1, 20);
-        let away = millis(dice, 1, 50);
+    let every = millis(rng, 200, 1_000);
+    add(scenario, rng, every, |rng, at| {
+        let one = rng.index(peers);
+        let other = (one + 1 + rng.index(peers.saturating_sub(1).max(1))) % peers;
+        let lasts = millis(rng, 200, 1_200);
+        let dies = at + millis(rng, 1, 20);
+        let away = millis(rng, 1, 50);
         vec![
             (at, FaultKind::Apart { one, other, lasts }),
             (dies, FaultKind::Crash { peer: one, away }),
@@ -189,39 +189,39 @@ fn rejoin(scenario: &mut Scenario, dice: &mut Rng) {
     });
 }
 
-fn pause_reads(scenario: &mut Scenario, dice: &mut Rng) {
+fn pause_reads(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.faults.clear();
-    brisk(scenario, dice);
-    let founders = if dice.coin() { 3 } else { 5 };
+    brisk(scenario, rng);
+    let founders = if rng.coin() { 3 } else { 5 };
     found_together(scenario, founders);
-    late_frames(scenario, dice);
+    late_frames(scenario, rng);
     let peers = scenario.peers.len();
     scenario.operations =
-        OperationPlan::reading(dice).operations(peers, scenario.safety, scenario.seed);
-    let every = millis(dice, 500, 2_000);
-    add(scenario, dice, every, |dice, at| {
-        let (peer, lasts) = (dice.index(peers), millis(dice, 100, 1_000));
+        OperationPlan::reading(rng).operations(peers, scenario.safety, scenario.seed);
+    let every = millis(rng, 500, 2_000);
+    add(scenario, rng, every, |rng, at| {
+        let (peer, lasts) = (rng.index(peers), millis(rng, 100, 1_000));
         vec![(at, FaultKind::Pause { peer, lasts })]
     });
-    let every = millis(dice, 500, 1_500);
-    add(scenario, dice, every, |dice, at| {
-        let (side, lasts) = (vec![dice.index(peers)], millis(dice, 300, 1_500));
+    let every = millis(rng, 500, 1_500);
+    add(scenario, rng, every, |rng, at| {
+        let (side, lasts) = (vec![rng.index(peers)], millis(rng, 300, 1_500));
         vec![(at, FaultKind::Partition { side, lasts })]
     });
 }
 
-fn churn(scenario: &mut Scenario, dice: &mut Rng) {
+fn churn(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.faults.clear();
-    brisk(scenario, dice);
-    let founders = [3, 4, 5][dice.index(3)];
+    brisk(scenario, rng);
+    let founders = [3, 4, 5][rng.index(3)];
     found_together(scenario, founders);
     scenario.profile.voters = 5;
-    scenario.profile.replace_after = millis(dice, 300, 2_000);
+    scenario.profile.replace_after = millis(rng, 300, 2_000);
     let peers = scenario.peers.len();
-    let every = millis(dice, 300, 2_000);
-    add(scenario, dice, every, |dice, at| {
-        let (peer, away) = (dice.index(peers), millis(dice, 1, 300));
-        let patience = millis(dice, 200, 2_000);
+    let every = millis(rng, 300, 2_000);
+    add(scenario, rng, every, |rng, at| {
+        let (peer, away) = (rng.index(peers), millis(rng, 1, 300));
+        let patience = millis(rng, 200, 2_000);
         vec![(
             at,
             FaultKind::Leave {
@@ -232,37 +232,37 @@ fn churn(scenario: &mut Scenario, dice: &mut Rng) {
         )]
     });
     for name in ["partition", "apart", "deaf"] {
-        let every = millis(dice, 200, 2_000);
-        add(scenario, dice, every, |dice, at| {
-            let mut kind = FaultKind::draw(name, peers, dice);
+        let every = millis(rng, 200, 2_000);
+        add(scenario, rng, every, |rng, at| {
+            let mut kind = FaultKind::draw(name, peers, rng);
             if let FaultKind::Partition { lasts, .. }
             | FaultKind::Apart { lasts, .. }
             | FaultKind::Deaf { lasts, .. } = &mut kind
             {
-                *lasts = millis(dice, 50, 2_000);
+                *lasts = millis(rng, 50, 2_000);
             }
             vec![(at, kind)]
         });
     }
-    if dice.coin() {
-        let every = millis(dice, 500, 3_000);
-        add(scenario, dice, every, |dice, at| {
-            let (peer, away) = (dice.index(peers), millis(dice, 1, 500));
+    if rng.coin() {
+        let every = millis(rng, 500, 3_000);
+        add(scenario, rng, every, |rng, at| {
+            let (peer, away) = (rng.index(peers), millis(rng, 1, 500));
             vec![(at, FaultKind::Crash { peer, away })]
         });
     }
 }
 
-fn one_seat(scenario: &mut Scenario, dice: &mut Rng) {
+fn one_seat(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.faults.clear();
-    brisk(scenario, dice);
+    brisk(scenario, rng);
     found_together(scenario, 1);
     scenario.profile.voters = 1;
     let peers = scenario.peers.len();
-    let every = millis(dice, 1_000, 3_000);
-    add(scenario, dice, every, |dice, at| {
-        let leave = |dice: &mut Rng, at, peer| {
-            let (away, patience) = (millis(dice, 1, 300), millis(dice, 500, 4_000));
+    let every = millis(rng, 1_000, 3_000);
+    add(scenario, rng, every, |rng, at| {
+        let leave = |rng: &mut Rng, at, peer| {
+            let (away, patience) = (millis(rng, 1, 300), millis(rng, 500, 4_000));
             let kind = FaultKind::Leave {
                 peer,
                 away,
@@ -270,93 +270,93 @@ fn one_seat(scenario: &mut Scenario, dice: &mut Rng) {
             };
             (at, kind)
         };
-        let first = dice.index(peers);
-        let mut faults = vec![leave(dice, at, first)];
+        let first = rng.index(peers);
+        let mut faults = vec![leave(rng, at, first)];
         // Those whom the seat may go to want to go, too, a little later.
-        let then = at + millis(dice, 20, 500);
+        let then = at + millis(rng, 20, 500);
         let others = (0..peers).filter(|peer| *peer != first);
-        faults.extend(others.map(|peer| leave(dice, then, peer)));
-        let cut = then + millis(dice, 200, 1_600);
-        let (side, lasts) = (vec![first], millis(dice, 300, 2_000));
+        faults.extend(others.map(|peer| leave(rng, then, peer)));
+        let cut = then + millis(rng, 200, 1_600);
+        let (side, lasts) = (vec![first], millis(rng, 300, 2_000));
         faults.push((cut, FaultKind::Partition { side, lasts }));
         faults
     });
 }
 
-fn lagging(scenario: &mut Scenario, dice: &mut Rng) {
+fn lagging(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.storage = Storage::Memory;
     scenario.faults.clear();
-    brisk(scenario, dice);
+    brisk(scenario, rng);
     found_together(scenario, 3);
     let profile = &mut scenario.profile;
     profile.keep_log = false;
-    profile.reserve_entries = dice.scaled(4, 32);
-    profile.reserve_bytes = dice.scaled(1 << 10, 16 << 10);
+    profile.reserve_entries = rng.scaled(4, 32);
+    profile.reserve_bytes = rng.scaled(1 << 10, 16 << 10);
     profile.replace_after = Duration::from_secs(10);
     let peers = scenario.peers.len();
-    let every = millis(dice, 200, 1_500);
-    add(scenario, dice, every, |dice, at| {
-        let side = vec![dice.index(peers)];
-        let lasts = millis(dice, 100, 1_500);
+    let every = millis(rng, 200, 1_500);
+    add(scenario, rng, every, |rng, at| {
+        let side = vec![rng.index(peers)];
+        let lasts = millis(rng, 100, 1_500);
         vec![(at, FaultKind::Partition { side, lasts })]
     });
     for name in ["transfer", "apart"] {
-        let every = millis(dice, 300, 3_000);
-        add_named(scenario, dice, name, every);
+        let every = millis(rng, 300, 3_000);
+        add_named(scenario, rng, name, every);
     }
-    if dice.coin() {
-        let every = millis(dice, 500, 5_000);
-        add_named(scenario, dice, "narrow", every);
+    if rng.coin() {
+        let every = millis(rng, 500, 5_000);
+        add_named(scenario, rng, "narrow", every);
     }
 }
 
-fn replaying(scenario: &mut Scenario, dice: &mut Rng) {
+fn replaying(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.faults.clear();
-    brisk(scenario, dice);
+    brisk(scenario, rng);
     let (profile, long) = (&mut scenario.profile, GroupProfile::lan());
     (profile.reserve_entries, profile.reserve_bytes) = (long.reserve_entries, long.reserve_bytes);
-    profile.batch_bytes = dice.scaled(1 << 10, 4 << 10);
+    profile.batch_bytes = rng.scaled(1 << 10, 4 << 10);
     for name in ["crash", "partition", "wrong-chunks", "transfer"] {
-        let every = millis(dice, 300, 3_000);
-        add_named(scenario, dice, name, every);
+        let every = millis(rng, 300, 3_000);
+        add_named(scenario, rng, name, every);
     }
 }
 
-fn lossy_disk(scenario: &mut Scenario, dice: &mut Rng) {
+fn lossy_disk(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.storage = Storage::Disk;
     scenario.profile.keep_log = true;
     let peers = scenario.peers.len();
-    let every = millis(dice, 300, 3_000);
-    add(scenario, dice, every, |dice, at| {
-        vec![(at, FaultKind::draw("late-reports", peers, dice))]
+    let every = millis(rng, 300, 3_000);
+    add(scenario, rng, every, |rng, at| {
+        vec![(at, FaultKind::draw("late-reports", peers, rng))]
     });
-    let every = millis(dice, 1_000, 5_000);
-    add_named(scenario, dice, "crash", every);
+    let every = millis(rng, 1_000, 5_000);
+    add_named(scenario, rng, "crash", every);
 }
 
-fn meeting(scenario: &mut Scenario, dice: &mut Rng) {
+fn meeting(scenario: &mut Scenario, rng: &mut Rng) {
     let nodes = scenario.peers.len();
     if nodes < 2 {
         return;
     }
     scenario.faults.clear();
     scenario.apart = true;
-    brisk(scenario, dice);
-    let apart = Apart::draw_meeting(nodes, scenario.storage, scenario.safety, dice);
+    brisk(scenario, rng);
+    let apart = Apart::draw_meeting(nodes, scenario.storage, scenario.safety, rng);
     let forms = apart.forms.iter().zip(&apart.again);
     for (peer, (form, again)) in scenario.peers.iter_mut().zip(forms) {
         (peer.form, peer.again) = (*form, *again);
-        peer.start = millis(dice, 1, 300);
+        peer.start = millis(rng, 1, 300);
     }
-    scenario.operations = OperationPlan::draw(&Features::all(), dice).operations(
+    scenario.operations = OperationPlan::draw(&Features::all(), rng).operations(
         nodes,
         scenario.safety,
         scenario.seed,
     );
     apart.change(scenario);
     for name in ["apart", "crash"] {
-        let every = millis(dice, 1_000, 10_000);
-        add_named(scenario, dice, name, every);
+        let every = millis(rng, 1_000, 10_000);
+        add_named(scenario, rng, name, every);
     }
 }
 

@@ -37,12 +37,12 @@ impl Apart {
         nodes: usize,
         storage: Storage,
         safety: Duration,
-        dice: &mut Rng,
+        rng: &mut Rng,
     ) -> Option<Self> {
-        if nodes < 2 || safety.is_zero() || dice.below(6) != 0 {
+        if nodes < 2 || safety.is_zero() || rng.below(6) != 0 {
             return None;
         }
-        Some(Self::drawn(nodes, storage, safety, dice))
+        Some(Self::drawn(nodes, storage, safety, rng))
     }
 
     /// Draws how, with clients that begin about when the two parts meet; for two peers or more.
@@ -50,23 +50,23 @@ impl Apart {
         nodes: usize,
         storage: Storage,
         safety: Duration,
-        dice: &mut Rng,
+        rng: &mut Rng,
     ) -> Self {
-        let lasts = Duration::from_millis(dice.scaled(500, 4_000));
-        let mut quiet = || lasts + Duration::from_millis(dice.scaled(1, 1_000));
+        let lasts = Duration::from_millis(rng.scaled(500, 4_000));
+        let mut quiet = || lasts + Duration::from_millis(rng.scaled(1, 1_000));
         let quiet = [quiet(), quiet()];
         Self {
             lasts,
             quiet,
-            ..Self::drawn(nodes, storage, safety, dice)
+            ..Self::drawn(nodes, storage, safety, rng)
         }
     }
 
-    fn drawn(nodes: usize, storage: Storage, safety: Duration, dice: &mut Rng) -> Self {
+    fn drawn(nodes: usize, storage: Storage, safety: Duration, rng: &mut Rng) -> Self {
         let mut side: Vec<usize> = (0..nodes).collect();
-        dice.shuffle(&mut side);
-        let rest = side.split_off(1 + dice.index(nodes - 1));
-        let forms = draw_forms(nodes, &side, &rest, dice);
+        rng.shuffle(&mut side);
+        let rest = side.split_off(1 + rng.index(nodes - 1));
+        let forms = draw_forms(nodes, &side, &rest, rng);
         // What a memory peer founded alone it has forgotten when it comes back.
         let again = forms
             .iter()
@@ -76,10 +76,10 @@ impl Apart {
             })
             .collect();
         let whole = u64::try_from(safety.as_millis()).unwrap_or(u64::MAX);
-        let lasts = Duration::from_millis(dice.scaled(100, whole.max(200) / 2));
-        let late = Duration::from_millis(dice.scaled(500, whole.max(1_000)));
+        let lasts = Duration::from_millis(rng.scaled(100, whole.max(200) / 2));
+        let late = Duration::from_millis(rng.scaled(500, whole.max(1_000)));
         let none = Duration::ZERO;
-        let quiet = [[none, none], [late, none], [late, late], [late, late]][dice.index(4)];
+        let quiet = [[none, none], [late, none], [late, late], [late, late]][rng.index(4)];
         side.sort_unstable();
         Self {
             forms,
@@ -110,8 +110,8 @@ impl Apart {
 }
 
 /// Draws who founds in each of the two parts.
-fn draw_forms(nodes: usize, side: &[usize], rest: &[usize], dice: &mut Rng) -> Vec<Bootstrap> {
-    let how = dice.below(4);
+fn draw_forms(nodes: usize, side: &[usize], rest: &[usize], rng: &mut Rng) -> Vec<Bootstrap> {
+    let how = rng.below(4);
     // Founders that expect each other: as many as the smaller part has, so that each part can.
     let smaller = side.len().min(rest.len());
     let mut forms = vec![Bootstrap::Join; nodes];
@@ -121,7 +121,7 @@ fn draw_forms(nodes: usize, side: &[usize], rest: &[usize], dice: &mut Rng) -> V
         // As many as there are, or fewer: the two parts may expect different numbers.
         2 => {
             for part in [side, rest] {
-                let count = 1 + dice.index(part.len());
+                let count = 1 + rng.index(part.len());
                 for peer in part.iter().take(count) {
                     forms[*peer] = Bootstrap::Expect(count);
                 }
@@ -129,7 +129,7 @@ fn draw_forms(nodes: usize, side: &[usize], rest: &[usize], dice: &mut Rng) -> V
         }
         _ => {
             for part in [side, rest] {
-                forms[part[dice.index(part.len())]] = Bootstrap::Alone;
+                forms[part[rng.index(part.len())]] = Bootstrap::Alone;
             }
         }
     }
@@ -144,9 +144,9 @@ mod tests {
     fn each_part_has_somebody_who_founds() {
         let mut drawn = 0;
         for seed in 0..300 {
-            let mut dice = Rng::new(seed, "apart", 0);
+            let mut rng = Rng::new(seed, "apart", 0);
             let safety = Duration::from_secs(20);
-            let Some(apart) = Apart::draw(5, Storage::Memory, safety, &mut dice) else {
+            let Some(apart) = Apart::draw(5, Storage::Memory, safety, &mut rng) else {
                 continue;
             };
             drawn += 1;

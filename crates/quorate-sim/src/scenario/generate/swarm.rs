@@ -89,16 +89,16 @@ impl Kinds {
 
 /// What a seed is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Mood {
+enum SwarmMode {
     Everything,
     NoFaults,
     Lite,
     Swarm,
 }
 
-impl Mood {
-    fn draw(dice: &mut Rng) -> Self {
-        match dice.below(10) {
+impl SwarmMode {
+    fn draw(rng: &mut Rng) -> Self {
+        match rng.below(10) {
             0 => Self::Everything,
             1 => Self::NoFaults,
             2 => Self::Lite,
@@ -141,14 +141,14 @@ const EARLY: Duration = Duration::from_secs(1);
 pub(crate) struct Features(BTreeSet<&'static str>);
 
 impl Features {
-    fn draw(mood: Mood, seed: u64) -> Self {
+    fn draw(mode: SwarmMode, seed: u64) -> Self {
         let on = |(number, name): (usize, &&'static str)| {
             let coin = Rng::new(seed, "features", number as u64).coin();
-            match mood {
-                Mood::Everything => true,
-                Mood::Lite => LITE.contains(name),
-                Mood::NoFaults => coin && *name != "weather",
-                Mood::Swarm => coin,
+            match mode {
+                SwarmMode::Everything => true,
+                SwarmMode::Lite => LITE.contains(name),
+                SwarmMode::NoFaults => coin && *name != "weather",
+                SwarmMode::Swarm => coin,
             }
         };
         let names = FEATURES.iter().enumerate().filter(|one| on(*one));
@@ -183,20 +183,20 @@ impl Scenario {
             }
             return scenario;
         }
-        let mut dice = Rng::new(seed, "scenario", 0);
+        let mut rng = Rng::new(seed, "scenario", 0);
         let nodes = drawing.nodes.max(1);
         let safety = Duration::from_secs(drawing.seconds);
-        let storage = if dice.coin() {
+        let storage = if rng.coin() {
             Storage::Memory
         } else {
             Storage::Disk
         };
-        let mood = Mood::draw(&mut dice);
-        let on = Features::draw(mood, seed);
+        let mode = SwarmMode::draw(&mut rng);
+        let on = Features::draw(mode, seed);
         let (forms, again) = draw_forms(nodes, storage, &mut Rng::new(seed, "forms", 0));
         let parted = match &drawing.faults {
             Kinds::Only(names) => names.contains("partition"),
-            Kinds::Swarm => matches!(mood, Mood::Everything | Mood::Swarm),
+            Kinds::Swarm => matches!(mode, SwarmMode::Everything | SwarmMode::Swarm),
         };
         let apart = Apart::draw(nodes, storage, safety, &mut Rng::new(seed, "apart", 0));
         let apart = apart.filter(|_| parted);
@@ -209,12 +209,12 @@ impl Scenario {
             .zip(again)
             .zip(0..)
             .map(|(forms, number)| {
-                let mut dice = Rng::new(seed, "peer", number);
+                let mut rng = Rng::new(seed, "peer", number);
                 PeerPlan {
                     reader: draw_reader(forms, seed, number, &on),
                     reads: draw_reads(seed, number, &on),
                     load_delay: draw_load_delay(seed, number, &on),
-                    ..draw_peer(forms, safety, &on, &mut dice)
+                    ..draw_peer(forms, safety, &on, &mut rng)
                 }
             })
             .collect();
@@ -227,17 +227,17 @@ impl Scenario {
             profile: draw_profile(storage, nodes, &on, seed),
             client_limits: draw_client_limits(&on, &mut Rng::new(seed, "client limits", 0)),
             network: drawing.faults.weathered(draw_network(&on, seed)),
-            faults: draw_faults(drawing, mood, safety, seed),
+            faults: draw_faults(drawing, mode, safety, seed),
             operations: OperationPlan::draw(&on, &mut Rng::new(seed, "load", 0))
                 .operations(nodes, safety, seed),
             beside: Vec::new(),
-            broken: draw_broken(drawing, mood, seed),
+            broken: draw_broken(drawing, mode, seed),
             subject: None,
             bug: None,
         };
         if let Some(apart) = apart {
             apart.change(&mut scenario);
-        } else if mood != Mood::Lite {
+        } else if mode != SwarmMode::Lite {
             extra_groups::draw(&mut scenario, &on);
         }
         survivable::spare(&mut scenario);
@@ -246,19 +246,19 @@ impl Scenario {
 }
 
 fn draw_profile(storage: Storage, nodes: usize, on: &Features, seed: u64) -> GroupProfile {
-    let dice = &mut Rng::new(seed, "profile", 0);
-    let millis = |dice: &mut Rng, low, high| Duration::from_millis(dice.scaled(low, high));
+    let rng = &mut Rng::new(seed, "profile", 0);
+    let millis = |rng: &mut Rng, low, high| Duration::from_millis(rng.scaled(low, high));
     let voters = [1, 3, 5, 5];
     let mut profile = GroupProfile {
-        voters: voters[dice.index(voters.len())],
-        replace_after: millis(dice, 1_000, 10_000),
-        reserve_entries: dice.scaled(8, 8_192),
-        reserve_bytes: dice.scaled(4 << 10, 8 << 20),
-        snapshot_ttl: millis(dice, 300, 10_000),
-        batch_items: dice.scaled(4, 2_000),
-        batch_bytes: dice.scaled(1 << 10, 1 << 20),
-        request_timeout: millis(dice, 1_000, 5_000),
-        fetch_timeout: millis(dice, 200, 2_000),
+        voters: voters[rng.index(voters.len())],
+        replace_after: millis(rng, 1_000, 10_000),
+        reserve_entries: rng.scaled(8, 8_192),
+        reserve_bytes: rng.scaled(4 << 10, 8 << 20),
+        snapshot_ttl: millis(rng, 300, 10_000),
+        batch_items: rng.scaled(4, 2_000),
+        batch_bytes: rng.scaled(1 << 10, 1 << 20),
+        request_timeout: millis(rng, 1_000, 5_000),
+        fetch_timeout: millis(rng, 200, 2_000),
         keep_log: storage == Storage::Disk,
         checkpoints: draw_checkpoints(storage, on, &mut Rng::new(seed, "checkpoints", 0)),
         ..GroupProfile::lan()
@@ -295,20 +295,20 @@ fn draw_profile(storage: Storage, nodes: usize, on: &Features, seed: u64) -> Gro
         profile.batch_items = calm.batch_items;
         profile.batch_bytes = calm.batch_bytes;
     }
-    if nodes > 2 && profile.voters == 1 && dice.coin() {
+    if nodes > 2 && profile.voters == 1 && rng.coin() {
         profile.voters = 3;
     }
-    let dice = &mut Rng::new(seed, "pinned", 0);
-    if dice.below(4) == 0 {
-        profile.pinned_bytes = dice.scaled(1 << 10, 1 << 20);
+    let rng = &mut Rng::new(seed, "pinned", 0);
+    if rng.below(4) == 0 {
+        profile.pinned_bytes = rng.scaled(1 << 10, 1 << 20);
     }
-    let dice = &mut Rng::new(seed, "pace", 0);
+    let rng = &mut Rng::new(seed, "pace", 0);
     for (rate, wait) in [
         (&mut profile.catch_up_rate, profile.snapshot_ttl),
         (&mut profile.serve_rate, profile.fetch_timeout),
     ] {
-        let (limited, slowest) = (dice.below(4) == 0, GroupProfile::slowest_rate(wait));
-        *rate = limited.then(|| dice.scaled(256 << 10, 64 << 20).max(slowest));
+        let (limited, slowest) = (rng.below(4) == 0, GroupProfile::slowest_rate(wait));
+        *rate = limited.then(|| rng.scaled(256 << 10, 64 << 20).max(slowest));
     }
     profile
 }
@@ -328,13 +328,13 @@ fn has_satellite_links(on: &Features, seed: u64) -> bool {
 }
 
 /// Draws when peers with disks keep their states.
-fn draw_checkpoints(storage: Storage, on: &Features, dice: &mut Rng) -> Option<CheckpointPolicy> {
+fn draw_checkpoints(storage: Storage, on: &Features, rng: &mut Rng) -> Option<CheckpointPolicy> {
     let policy = CheckpointPolicy {
-        entries: dice.coin().then(|| dice.scaled(4, 4_000)),
-        bytes: dice.coin().then(|| dice.scaled(1 << 10, 1 << 20)),
-        interval: dice
+        entries: rng.coin().then(|| rng.scaled(4, 4_000)),
+        bytes: rng.coin().then(|| rng.scaled(1 << 10, 1 << 20)),
+        interval: rng
             .coin()
-            .then(|| dice.span(DurationRange::micros(20_000, 20_000_000))),
+            .then(|| rng.span(DurationRange::micros(20_000, 20_000_000))),
         only_restored: false,
     };
     let policy = match on.has("checkpoints") {
@@ -346,37 +346,37 @@ fn draw_checkpoints(storage: Storage, on: &Features, dice: &mut Rng) -> Option<C
 
 /// Draws the limits of the client table: small ones, or those of real groups, which a short run
 /// hardly reaches.
-fn draw_client_limits(on: &Features, dice: &mut Rng) -> ClientLimits {
+fn draw_client_limits(on: &Features, rng: &mut Rng) -> ClientLimits {
     if !on.has("small-client-table") {
         return ClientLimits::default();
     }
-    let window = dice.scaled(1, 64);
-    let bytes = dice.scaled(32, 16 << 10);
-    let idle_time = dice.scaled(50, 5_000);
+    let window = rng.scaled(1, 64);
+    let bytes = rng.scaled(32, 16 << 10);
+    let idle_time = rng.scaled(50, 5_000);
     ClientLimits {
-        clients: dice.scaled(1, 8),
+        clients: rng.scaled(1, 8),
         window,
-        numbers: window * dice.between(1, 4),
+        numbers: window * rng.between(1, 4),
         bytes,
-        client_bytes: bytes / dice.between(1, 3),
-        idle_entries: dice.scaled(4, 400),
+        client_bytes: bytes / rng.between(1, 3),
+        idle_entries: rng.scaled(4, 400),
         idle_time,
-        step: (idle_time / dice.between(2, 16)).max(1),
-        sweep: dice.scaled(1, 64),
+        step: (idle_time / rng.between(2, 16)).max(1),
+        sweep: rng.scaled(1, 64),
     }
 }
 
 fn draw_network(on: &Features, seed: u64) -> NetworkPlan {
-    let dice = &mut Rng::new(seed, "network", 0);
-    let quickest = dice.scaled(20, 5_000) * if are_far_apart(on, seed) { 8 } else { 1 };
-    let idle = dice.scaled(300_000, 3_000_000);
-    let dial = dice.scaled(50_000, 2_000_000);
-    let found = dice.scaled(1_000, 1_000_000);
+    let rng = &mut Rng::new(seed, "network", 0);
+    let quickest = rng.scaled(20, 5_000) * if are_far_apart(on, seed) { 8 } else { 1 };
+    let idle = rng.scaled(300_000, 3_000_000);
+    let dial = rng.scaled(50_000, 2_000_000);
+    let found = rng.scaled(1_000, 1_000_000);
     // Links do what QUIC's do, or they lose single frames all the time.
     let weather = if !on.has("weather") {
         PacketFaults::FAIR
     } else {
-        let mild = PacketFaults::draw(dice);
+        let mild = PacketFaults::draw(rng);
         PacketFaults {
             loss: mild.loss / 4,
             duplication: mild.duplication / 4,
@@ -387,8 +387,8 @@ fn draw_network(on: &Features, seed: u64) -> NetworkPlan {
             },
         }
     };
-    let mut delay = DurationRange::micros(quickest, quickest * dice.between(1, 5));
-    let mut rate = dice.scaled(1 << 20, 1 << 30);
+    let mut delay = DurationRange::micros(quickest, quickest * rng.between(1, 5));
+    let mut rate = rng.scaled(1 << 20, 1 << 30);
     let links = &mut Rng::new(seed, "slow links", 0);
     if has_satellite_links(on, seed) {
         let one_way = links.between(75_000, 400_000);
@@ -409,10 +409,10 @@ fn draw_network(on: &Features, seed: u64) -> NetworkPlan {
 }
 
 /// Draws who founds the group, and how each peer opens it at later starts.
-fn draw_forms(nodes: usize, storage: Storage, dice: &mut Rng) -> (Vec<Bootstrap>, Vec<Bootstrap>) {
-    let founders = [1, 2, 3, 5][dice.index(4)].min(nodes);
-    let alone = founders == 1 || dice.below(4) == 0;
-    if dice.below(5) == 0 {
+fn draw_forms(nodes: usize, storage: Storage, rng: &mut Rng) -> (Vec<Bootstrap>, Vec<Bootstrap>) {
+    let founders = [1, 2, 3, 5][rng.index(4)].min(nodes);
+    let alone = founders == 1 || rng.below(4) == 0;
+    if rng.below(5) == 0 {
         // Nobody says anything: a lock picks the founder, at the first start and at every other.
         let forms = vec![Bootstrap::Auto { locked: true }; nodes];
         return (forms.clone(), forms);
@@ -440,7 +440,7 @@ fn draw_peer(
     (form, again): (Bootstrap, Bootstrap),
     safety: Duration,
     on: &Features,
-    dice: &mut Rng,
+    rng: &mut Rng,
 ) -> PeerPlan {
     let latest = match form {
         // Founders at any time and in any order; joiners also in the middle of the run.
@@ -448,22 +448,22 @@ fn draw_peer(
         Bootstrap::Expect(_) | Bootstrap::Auto { .. } => 2_000,
         Bootstrap::Join => u64::try_from(safety.as_millis() / 2).unwrap_or(u64::MAX),
     };
-    let slowest = dice.scaled(10, 500);
-    let sync = dice.scaled(20, 20_000);
+    let slowest = rng.scaled(10, 500);
+    let sync = rng.scaled(20, 20_000);
     let mut plan = PeerPlan {
         machine: None,
-        start: Duration::from_millis(dice.below(latest + 1)),
+        start: Duration::from_millis(rng.below(latest + 1)),
         form,
         again,
         reader: false,
         reads: Vec::new(),
-        drift: dice.scaled(0, 50_000) as i32 * if dice.coin() { 1 } else { -1 },
-        skew: dice.scaled(0, 100_000_000) as i64 * if dice.coin() { 1 } else { -1 },
+        drift: rng.scaled(0, 50_000) as i32 * if rng.coin() { 1 } else { -1 },
+        skew: rng.scaled(0, 100_000_000) as i64 * if rng.coin() { 1 } else { -1 },
         step_delay: DurationRange::micros(1, slowest),
         disk_delay: DurationRange::micros(sync / 4, sync),
-        state_delay: DurationRange::micros(1, dice.scaled(2, 2_000)),
+        state_delay: DurationRange::micros(1, rng.scaled(2, 2_000)),
         load_delay: Duration::ZERO,
-        segment_bytes: dice.scaled(4 << 10, 1 << 20),
+        segment_bytes: rng.scaled(4 << 10, 1 << 20),
     };
     if !on.has("clock-drift") {
         (plan.drift, plan.skew) = (0, 0);
@@ -485,9 +485,9 @@ fn draw_reader(forms: (Bootstrap, Bootstrap), seed: u64, peer: u64, on: &Feature
 
 /// Draws how long a peer takes to load a state: half of them no time, as if it were small.
 fn draw_load_delay(seed: u64, peer: u64, on: &Features) -> Duration {
-    let mut dice = Rng::new(seed, "slow states", peer);
-    let slow = on.has("slow-states") && dice.coin();
-    Duration::from_millis(if slow { dice.scaled(10, 8_000) } else { 0 })
+    let mut rng = Rng::new(seed, "slow states", peer);
+    let slow = on.has("slow-states") && rng.coin();
+    Duration::from_millis(if slow { rng.scaled(10, 8_000) } else { 0 })
 }
 
 /// Draws what the binary of a peer reads at each of its first starts: all begin with the same, most
@@ -497,17 +497,17 @@ fn draw_load_delay(seed: u64, peer: u64, on: &Features) -> Duration {
 /// state of somebody who did. But all read the second one then: binaries that have no version in
 /// common are more than an upgrade apart, and a group of them can order nothing.
 fn draw_reads(seed: u64, peer: u64, on: &Features) -> Vec<Versions> {
-    let mut dice = Rng::new(seed, "first binary", 0);
-    let least = if dice.below(3) == 0 { 2 } else { 1 };
-    let mut last = dice.between(least, 2);
-    let mut dice = Rng::new(seed, "binaries", peer);
+    let mut rng = Rng::new(seed, "first binary", 0);
+    let least = if rng.below(3) == 0 { 2 } else { 1 };
+    let mut last = rng.between(least, 2);
+    let mut rng = Rng::new(seed, "binaries", peer);
     let mut forgets = Rng::new(seed, "versions no longer read", peer);
     let mut reads = Vec::new();
     for _ in 0..6 {
         let first = if forgets.coin() { least } else { 1 };
         let range = Versions::new(first as u32..=last as u32);
         reads.extend(range.filter(|_| on.has("upgrades")));
-        last = match dice.below(6) {
+        last = match rng.below(6) {
             0 => last.saturating_sub(1).max(least),
             1 | 2 => last,
             _ => (last + 1).min(4),
@@ -517,9 +517,9 @@ fn draw_reads(seed: u64, peer: u64, on: &Features) -> Vec<Versions> {
 }
 
 /// Draws who stays broken at the end, where anything may be.
-fn draw_broken(drawing: &GenOptions, mood: Mood, seed: u64) -> Vec<PermanentFault> {
+fn draw_broken(drawing: &GenOptions, mode: SwarmMode, seed: u64) -> Vec<PermanentFault> {
     match &drawing.faults {
-        Kinds::Swarm if mood != Mood::NoFaults => permanent::draw(seed, drawing.nodes.max(1)),
+        Kinds::Swarm if mode != SwarmMode::NoFaults => permanent::draw(seed, drawing.nodes.max(1)),
         _ => Vec::new(),
     }
 }
@@ -527,7 +527,7 @@ fn draw_broken(drawing: &GenOptions, mood: Mood, seed: u64) -> Vec<PermanentFaul
 /// Draws what goes wrong.
 ///
 /// Each kind has its own dice, so which kinds are on does not re-roll what another one does.
-fn draw_faults(drawing: &GenOptions, mood: Mood, safety: Duration, seed: u64) -> Vec<Fault> {
+fn draw_faults(drawing: &GenOptions, mode: SwarmMode, safety: Duration, seed: u64) -> Vec<Fault> {
     let mut which = Rng::new(seed, "fault kinds", 0);
     let mut lite = Rng::new(seed, "lite", 0);
     let only = lite.index(FaultKind::NAMES.len());
@@ -535,29 +535,29 @@ fn draw_faults(drawing: &GenOptions, mood: Mood, safety: Duration, seed: u64) ->
     for (number, name) in FaultKind::NAMES.into_iter().enumerate() {
         // Drawn whether used or not, so that the kinds do not depend on each other.
         let coin = which.coin();
-        let mut dice = Rng::new(seed, "faults", number as u64);
+        let mut rng = Rng::new(seed, "faults", number as u64);
         // On average one of a kind in 0.7 to 60 seconds.
-        let every = dice.scaled(700, 60_000);
+        let every = rng.scaled(700, 60_000);
         let on = match &drawing.faults {
             Kinds::Only(names) => names.contains(name),
-            Kinds::Swarm => match mood {
-                Mood::Everything => true,
-                Mood::NoFaults => false,
-                Mood::Lite => number == only,
-                Mood::Swarm => coin,
+            Kinds::Swarm => match mode {
+                SwarmMode::Everything => true,
+                SwarmMode::NoFaults => false,
+                SwarmMode::Lite => number == only,
+                SwarmMode::Swarm => coin,
             },
         };
         if !on {
             continue;
         }
         let whole = u64::try_from(safety.as_millis()).unwrap_or(u64::MAX);
-        let mut at = dice.below(2 * every);
+        let mut at = rng.below(2 * every);
         while at < whole {
             faults.push(Fault {
                 at: Duration::from_millis(at),
-                kind: FaultKind::draw(name, drawing.nodes.max(1), &mut dice),
+                kind: FaultKind::draw(name, drawing.nodes.max(1), &mut rng),
             });
-            at += dice.between(1, 2 * every);
+            at += rng.between(1, 2 * every);
         }
     }
     faults.sort_by_key(|fault| fault.at);

@@ -6,8 +6,9 @@
 //! as at the first one, and once all is mended they must have come back, too. Little happens in
 //! them, for what is quiet is in the way, and peers open them some time after each start.
 //!
-//! Which losses a cluster survives is judged for the first group only ([`crate::world::faults::atlas`]); others
-//! have other voters. So in these runs no fault takes anything that was synced.
+//! Which losses a cluster survives is judged for the first group only
+//! ([`crate::world::faults::atlas`]); others have other voters. So in these runs no fault takes
+//! anything that was synced.
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use crate::{
         violation::{Spot, Violation},
     },
     world::{
-        Happening, MACHINE, World,
+        MACHINE, SimEvent, World,
         liveness::{differs, fresh},
     },
 };
@@ -33,13 +34,13 @@ pub(crate) const BESIDE: u64 = 1 << 63;
 
 /// One of these groups in a world.
 #[derive(Debug)]
-pub(crate) struct Beside {
+pub(crate) struct ExtraGroupState {
     key: GroupKey,
     group: GroupId,
     pub(crate) checkers: Checkers,
 }
 
-impl Beside {
+impl ExtraGroupState {
     /// Makes those of a scenario.
     pub(crate) fn of(scenario: &Scenario) -> Vec<Self> {
         let groups = 0..scenario.beside.len();
@@ -101,7 +102,7 @@ impl World {
     pub(crate) fn open_beside(&mut self, number: usize, life: u64) {
         for which in 0..self.beside.len() {
             let opened = self.scenario.beside[which].opened;
-            let delay = nanos(self.nodes[number].dice.beside.span(opened));
+            let delay = nanos(self.nodes[number].rng.beside.span(opened));
             let open = OpenGroup {
                 key: self.beside[which].key.clone(),
                 machine: MACHINE.to_owned(),
@@ -128,7 +129,7 @@ impl World {
     fn schedule_next_beside(&mut self, which: usize, number: usize) {
         if let Some(operation) = self.scenario.beside[which].operations.get(number) {
             let at = nanos(operation.at);
-            self.schedule(at, Happening::Beside { which, number });
+            self.schedule(at, SimEvent::ExtraGroupState { which, number });
         }
     }
 
@@ -175,7 +176,7 @@ impl World {
         if let Some(living) = self.nodes[number].life.as_ref()
             && let Some(one) = self.beside.get_mut(which)
         {
-            let replica = &living.seats[which + 1].replica;
+            let replica = &living.hosted[which + 1].replica;
             one.checkers.replied(spot, operation, reply, replica);
         }
     }
@@ -232,7 +233,7 @@ impl World {
             if let Some(life) = self.nodes[peer].life.as_ref()
                 && let Some(view) = life.peer.view(one.group)
             {
-                let replica = &life.seats[which + 1].replica;
+                let replica = &life.hosted[which + 1].replica;
                 one.checkers.verify(spot, &view, replica);
             }
         }

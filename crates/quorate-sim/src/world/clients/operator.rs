@@ -12,11 +12,11 @@ use quorate_core::{ClientOp, CloseCode, Input, Member, Reply, RequestId};
 use crate::{
     scenario::Storage,
     util::clock::nanos,
-    world::{World, faults::inject::Lift},
+    world::{World, faults::inject::FaultEnd},
 };
 
 /// Where the numbers of operators' requests begin; clients' are far below.
-pub(crate) const ERRANDS: u64 = 1 << 62;
+pub(crate) const ADMIN_OPS: u64 = 1 << 62;
 
 /// How long a peer that stops gracefully waits for the group.
 const STOP_PATIENCE: Duration = Duration::from_millis(1_800);
@@ -26,7 +26,7 @@ const LAPSE: Duration = Duration::from_millis(2_500);
 
 /// What an operator waits for.
 #[derive(Clone, Debug)]
-pub(crate) struct Errand {
+pub(crate) struct AdminOp {
     peer: usize,
     member: Member,
     what: What,
@@ -46,7 +46,7 @@ enum What {
     Stop(Duration),
 }
 
-impl Errand {
+impl AdminOp {
     /// Tells whether its peer is this one.
     pub(crate) fn is_at(&self, peer: usize) -> bool {
         self.peer == peer
@@ -57,13 +57,13 @@ impl World {
     /// Has an operator at `peer` wish that another voter led; returns the wish's number, or nothing
     /// if the peer does not run.
     pub fn transfer(&mut self, peer: usize, to: Option<usize>, patience: Duration) -> Option<u64> {
-        self.send_errand(peer, What::Transfer(to), patience)
+        self.send_admin_op(peer, What::Transfer(to), patience)
     }
 
     /// Has an operator wish that `peer` left; returns the wish's number, or nothing if the peer
     /// does not run.
     pub fn leave(&mut self, peer: usize, dissolve: bool, patience: Duration) -> Option<u64> {
-        self.send_errand(peer, What::Leave { dissolve }, patience)
+        self.send_admin_op(peer, What::Leave { dissolve }, patience)
     }
 
     /// Returns what became of a wish, once it is known.
@@ -74,7 +74,7 @@ impl World {
     /// Has a peer leave, if the cluster survives that, and come back after `away`.
     pub(crate) fn leave_for(&mut self, peer: usize, away: Duration, patience: Duration) {
         if self.may_leave(peer) {
-            self.send_errand(peer, What::LeaveFor(away), patience);
+            self.send_admin_op(peer, What::LeaveFor(away), patience);
         }
     }
 
@@ -83,11 +83,11 @@ impl World {
     /// A peer with a disk keeps its seat and only hands the lead over.
     pub(crate) fn stop_for(&mut self, peer: usize, away: Duration) {
         if self.scenario.storage == Storage::Disk || self.may_leave(peer) {
-            self.send_errand(peer, What::Stop(away), STOP_PATIENCE);
+            self.send_admin_op(peer, What::Stop(away), STOP_PATIENCE);
         }
     }
 
-    fn send_errand(&mut self, peer: usize, what: What, patience: Duration) -> Option<u64> {
+    fn send_admin_op(&mut self, peer: usize, what: What, patience: Duration) -> Option<u64> {
         let to = match what {
             What::Transfer(to) => to.map(|to| self.nodes[to].peer),
             _ => None,
@@ -111,17 +111,17 @@ impl World {
             let node = &mut self.nodes[peer];
             node.leaving_until = node.leaving_until.max(lapsed);
         }
-        let number = ERRANDS + self.next_errand;
-        self.next_errand += 1;
+        let number = ADMIN_OPS + self.next_admin_op;
+        self.next_admin_op += 1;
         let genesis = self.view(peer).and_then(|view| view.genesis);
         let since = genesis.map_or(0, |one| self.checkers.configurations_in(one).len());
-        let errand = Errand {
+        let admin_op = AdminOp {
             peer,
             member,
             what,
             since,
         };
-        self.errands.insert(number, errand);
+        self.admin_ops.insert(number, admin_op);
         let input = Input::Client {
             group: self.group,
             request: RequestId(number),
@@ -161,23 +161,23 @@ impl World {
     }
 
     /// Returns how many wishes at peers that are well wait for an answer.
-    pub(crate) fn errands(&self) -> usize {
-        let peers = self.errands.values().map(|errand| errand.peer);
+    pub(crate) fn admin_ops(&self) -> usize {
+        let peers = self.admin_ops.values().map(|admin_op| admin_op.peer);
         peers.filter(|peer| self.healed.contains(peer)).count()
     }
 
     /// Takes the answer to a wish.
-    pub(crate) fn errand_done(&mut self, number: usize, request: u64, reply: Reply) {
-        let Some(errand) = self.errands.remove(&request) else {
+    pub(crate) fn admin_op_done(&mut self, number: usize, request: u64, reply: Reply) {
+        let Some(admin_op) = self.admin_ops.remove(&request) else {
             let detail = format!("request {request} is answered again: {reply:?}");
             return self.found_at(number, "answered-once", detail);
         };
-        let Errand {
+        let AdminOp {
             peer,
             member,
             what,
             since,
-        } = errand;
+        } = admin_op;
         self.mark(match (&what, &reply) {
             (What::Transfer(_), Reply::Done) => "operator: lead handed over",
             (What::Transfer(_), _) => "operator: lead not handed over",
@@ -198,8 +198,11 @@ impl World {
         match what {
             What::LeaveFor(away) if done => {
                 // Not at once: a peer that has left is still there for a moment, and stays out.
-                let rest = self.nodes[peer].dice.operator.below(400);
-                self.lift_after(Duration::from_millis(rest), Lift::Stop(peer, member, away));
+                let rest = self.nodes[peer].rng.operator.below(400);
+                self.end_fault_after(
+                    Duration::from_millis(rest),
+                    FaultEnd::Stop(peer, member, away),
+                );
             }
             What::Stop(away) => {
                 // With memory only, a peer that goes without having left is one that dies: the
@@ -258,7 +261,7 @@ impl World {
     fn say_goodbye(&mut self, peer: usize, away: Duration) {
         self.end(peer, "stops", Some(CloseCode::Shutdown));
         let away = if self.calm { Duration::ZERO } else { away };
-        self.lift_after(away, Lift::Start(peer));
+        self.end_fault_after(away, FaultEnd::Start(peer));
     }
 
     /// Stops a peer that was told that it has left; nothing starts it again.

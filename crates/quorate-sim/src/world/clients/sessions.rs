@@ -23,7 +23,7 @@ use crate::{
         rng::{DurationRange, Rng},
         violation::Found,
     },
-    world::{Happening, World},
+    world::{SimEvent, World},
 };
 
 /// Requests with numbers from here on are those of named clients.
@@ -63,7 +63,7 @@ pub(crate) struct NamedClients {
 #[derive(Debug)]
 struct Client {
     /// For when and where it asks to be registered.
-    dice: Rng,
+    rng: Rng,
     /// Its id: a history, and the index of its registration there.
     id: Option<(GenesisId, Index)>,
     /// Whether it has asked, or is about to ask, to be registered.
@@ -83,7 +83,7 @@ struct Client {
 struct Job {
     client: usize,
     /// For when and where it is tried; its own, so that leaving one out re-rolls no other.
-    dice: Rng,
+    rng: Rng,
     /// The client's id and the command's number.
     name: Option<((GenesisId, Index), u64)>,
     command: Bytes,
@@ -115,7 +115,7 @@ impl NamedClients {
     fn add_client(&mut self) -> usize {
         let number = self.clients.len();
         self.clients.push(Client {
-            dice: Rng::new(self.seed, "named client", number as u64),
+            rng: Rng::new(self.seed, "named client", number as u64),
             id: None,
             registering: false,
             refused: 0,
@@ -128,10 +128,10 @@ impl NamedClients {
     }
 
     /// Returns the dice of a plan.
-    fn dice(&mut self, plan: Plan) -> Option<&mut Rng> {
+    fn rng(&mut self, plan: Plan) -> Option<&mut Rng> {
         match plan {
-            Plan::Register(client) => self.clients.get_mut(client).map(|one| &mut one.dice),
-            Plan::Try(operation) => self.jobs.get_mut(&operation).map(|job| &mut job.dice),
+            Plan::Register(client) => self.clients.get_mut(client).map(|one| &mut one.rng),
+            Plan::Try(operation) => self.jobs.get_mut(&operation).map(|job| &mut job.rng),
         }
     }
 }
@@ -161,13 +161,13 @@ impl World {
         }
         // An operation is known by when, where and who, which leaving others out does not change.
         let mark = self.at ^ ((client as u64) << 56) ^ ((peer as u64) << 48);
-        let mut dice = Rng::new(named.seed, "named operation", mark);
-        let repeats = [0, 0, 0, 1, 3][dice.index(5)];
+        let mut rng = Rng::new(named.seed, "named operation", mark);
+        let repeats = [0, 0, 0, 1, 3][rng.index(5)];
         named.jobs.insert(
             operation,
             Job {
                 client,
-                dice,
+                rng,
                 name: None,
                 command,
                 patience,
@@ -277,13 +277,13 @@ impl World {
     /// Draws through which peer a plan is carried out.
     fn draw_peer(&mut self, plan: Plan) -> usize {
         let peers = self.peers();
-        self.named.dice(plan).map_or(0, |dice| dice.index(peers))
+        self.named.rng(plan).map_or(0, |rng| rng.index(peers))
     }
 
     fn plan_later(&mut self, plan: Plan) {
-        let pause = self.named.dice(plan).map(|dice| dice.span(PAUSE));
+        let pause = self.named.rng(plan).map(|rng| rng.span(PAUSE));
         let at = self.at + nanos(pause.unwrap_or_default());
-        self.schedule(at, Happening::Named(plan));
+        self.schedule(at, SimEvent::Named(plan));
     }
 
     /// Sends a request of a named client to a peer; returns false if the peer does not run.
@@ -352,7 +352,7 @@ impl World {
             return;
         };
         // Numbers may be left out.
-        let number = client.next + u64::from(job.dice.below(8) == 0);
+        let number = client.next + u64::from(job.rng.below(8) == 0);
         client.next = number + 1;
         client.open.insert(number);
         job.name = Some((id, number));
@@ -361,7 +361,7 @@ impl World {
             sequence: number,
             open: 0,
         };
-        let twice = job.dice.below(10) == 0;
+        let twice = job.rng.below(10) == 0;
         let ledger = self.checkers.clients.ledger(id.0);
         ledger.names.name(name, operation);
         if twice {

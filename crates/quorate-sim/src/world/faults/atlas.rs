@@ -190,7 +190,7 @@ impl World {
         for peer in 0..self.peers() {
             self.note_whole(peer);
         }
-        let copied = self.at_large.map(|copy| copy.peer);
+        let copied = self.live_clone.map(|copy| copy.peer);
         if copied.is_some_and(|copied| loses.or(leaves) != Some(copied)) {
             return false;
         }
@@ -278,7 +278,7 @@ impl World {
             let applies = applied > Index(0) && applied >= log.base;
             let stays_up = end.is_none() && !self.is_about_to_end(*peer);
             let has_state = stays_up && applies && !self.lacks_state(*peer);
-            let is_copy = self.at_large.is_some_and(|copy| copy.peer == *peer);
+            let is_copy = self.live_clone.is_some_and(|copy| copy.peer == *peer);
             let whole = node.kept.hurt.is_none() && !is_copy;
             let source = from_log || has_state;
             votes && stays && whole && source && Some(log.last) >= begins

@@ -5,15 +5,15 @@
 //! later boot of the original. So a disk is copied while its peer dies, and the copy is started
 //! only once the peer is back and every other one runs and remembers, durably, that it is; and only
 //! where a quorum stands without it, since the peer comes back as somebody else; and none of them
-//! may forget until it has ended (see [`crate::world::faults::atlas`]). What is left out is what the protocol does
-//! not claim to survive.
+//! may forget until it has ended (see [`crate::world::faults::atlas`]). What is left out is what
+//! the protocol does not claim to survive.
 
 use std::time::Duration;
 
 use quorate_core::{Boot, Configuration, Member};
 use quorate_store::MemoryFiles;
 
-use super::inject::Lift;
+use super::inject::FaultEnd;
 use crate::{check::Synced, env::vault::Vault, scenario::Storage, world::World};
 
 /// A disk as it once was.
@@ -33,7 +33,7 @@ pub(crate) struct Image {
 
 /// A copy that was started, or is about to be.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct AtLarge {
+pub(crate) struct LiveClone {
     pub(crate) peer: usize,
     member: Member,
 }
@@ -66,9 +66,9 @@ impl World {
             beside,
         };
         if self.crash(peer, away) {
-            let number = self.next_lift;
+            let number = self.next_fault_end;
             self.images.insert(number, image);
-            self.lift_after(away + after, Lift::Copy(number));
+            self.end_fault_after(away + after, FaultEnd::Copy(number));
         }
     }
 
@@ -82,7 +82,7 @@ impl World {
             return self.leave_out("fault left out: not survivable");
         }
         let Image { peer, member, .. } = image;
-        self.at_large = Some(AtLarge { peer, member });
+        self.live_clone = Some(LiveClone { peer, member });
         let machine = match image.beside {
             None => {
                 self.mark("copy: started in the place of its original");
@@ -95,7 +95,7 @@ impl World {
             }
             Some(lasts) => {
                 self.mark("copy: started beside its original");
-                self.lift_after(lasts, Lift::Unplug);
+                self.end_fault_after(lasts, FaultEnd::Unplug);
                 let twin = self.nodes.len() - 1;
                 self.nodes[twin].peer = self.nodes[peer].peer;
                 twin
@@ -123,7 +123,7 @@ impl World {
         };
         let views = (0..self.peers()).filter_map(|peer| self.view(peer));
         later
-            && self.at_large.is_none()
+            && self.live_clone.is_none()
             && !self.is_shrinking()
             && known.into_iter().all(|known| known == Some(boot))
             && replaceable(&image.configuration)
@@ -137,8 +137,8 @@ impl World {
     pub(crate) fn begin_anew(&mut self, number: usize) {
         self.mark("copy: its incarnation has ended");
         self.end(number, "ends its incarnation", None);
-        if self.at_large.is_some_and(|copy| copy.peer == number) {
-            self.at_large = None;
+        if self.live_clone.is_some_and(|copy| copy.peer == number) {
+            self.live_clone = None;
         }
         self.start(number);
     }
@@ -148,20 +148,20 @@ impl World {
         let twin = self.nodes.len() - 1;
         self.end(twin, "is unplugged", None);
         self.nodes[twin].disk.wipe();
-        self.at_large = None;
+        self.live_clone = None;
     }
 
     /// Has an operator take the machine beside the others away, and empty a directory that was
     /// brought back and has not found out that it is disowned.
     pub(crate) fn clear_copies(&mut self) {
-        let Some(copy) = self.at_large else {
+        let Some(copy) = self.live_clone else {
             return;
         };
         let twin = self.nodes.len() - 1;
         if self.nodes[twin].life.is_some() {
             return self.unplug();
         }
-        self.at_large = None;
+        self.live_clone = None;
         if self.nodes[copy.peer].life.is_none() || self.member(copy.peer) == Some(copy.member) {
             self.mark("copy: emptied by an operator");
             self.end(copy.peer, "is emptied", None);

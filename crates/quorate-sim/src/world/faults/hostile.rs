@@ -59,19 +59,19 @@ impl Hostile {
     }
 
     /// Returns what goes out instead of a frame.
-    fn alter(self, lane: Lane, frame: Bytes, dice: &mut Rng) -> Altered {
-        if lane == Lane::Bulk && dice.chance(self.lies) {
-            return Altered::Goes(lie(&frame, dice).unwrap_or(frame));
+    fn alter(self, lane: Lane, frame: Bytes, rng: &mut Rng) -> Altered {
+        if lane == Lane::Bulk && rng.chance(self.lies) {
+            return Altered::Goes(lie(&frame, rng).unwrap_or(frame));
         }
         if matches!(lane, Lane::Entries(_))
-            && let Some(lie) = other_entries(&frame, self.lies, dice)
+            && let Some(lie) = other_entries(&frame, self.lies, rng)
         {
             return Altered::Goes(lie);
         }
-        if !dice.chance(self.garbles) {
+        if !rng.chance(self.garbles) {
             return Altered::Goes(frame);
         }
-        let garbled = garble(&frame, dice);
+        let garbled = garble(&frame, rng);
         let readable = match lane {
             Lane::Control => decode_control(&garbled).is_ok(),
             Lane::Entries(_) => decode_replication(garbled.clone()).is_ok(),
@@ -95,78 +95,78 @@ enum Altered {
 }
 
 /// Makes nonsense of a frame.
-fn garble(frame: &[u8], dice: &mut Rng) -> Bytes {
+fn garble(frame: &[u8], rng: &mut Rng) -> Bytes {
     let mut bytes = frame.to_vec();
-    match dice.below(8) {
-        0 => bytes.truncate(dice.index(bytes.len().max(1))),
-        1 => bytes.extend(nonsense(dice)),
-        2 => bytes = nonsense(dice).collect(),
+    match rng.below(8) {
+        0 => bytes.truncate(rng.index(bytes.len().max(1))),
+        1 => bytes.extend(nonsense(rng)),
+        2 => bytes = nonsense(rng).collect(),
         3 => bytes.clear(),
         // A number that says that very much follows.
         4 => {
-            let at = dice.index(bytes.len().max(1));
+            let at = rng.index(bytes.len().max(1));
             let most = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
             bytes.splice(at..at, most);
         }
-        5 => flip(&mut bytes, dice),
-        _ => exaggerate(&mut bytes, dice),
+        5 => flip(&mut bytes, rng),
+        _ => exaggerate(&mut bytes, rng),
     }
     bytes.into()
 }
 
 /// Puts one of the greatest numbers in the place of a number.
-fn exaggerate(bytes: &mut Vec<u8>, dice: &mut Rng) {
-    let from = dice.index(bytes.len().max(1));
+fn exaggerate(bytes: &mut Vec<u8>, rng: &mut Rng) {
+    let from = rng.index(bytes.len().max(1));
     let length = bytes.iter().skip(from).position(|byte| *byte < 0x80);
     let to = length.map_or(bytes.len(), |length| from + length + 1);
     // A varint, as all numbers of messages are.
     let mut most = [0xff; 10];
-    (most[0], most[9]) = (0xff - dice.below(4) as u8, 1);
+    (most[0], most[9]) = (0xff - rng.below(4) as u8, 1);
     bytes.splice(from..to, most);
 }
 
 /// Makes another chunk of a chunk's frame; nothing if it is none.
-fn lie(frame: &Bytes, dice: &mut Rng) -> Option<Bytes> {
+fn lie(frame: &Bytes, rng: &mut Rng) -> Option<Bytes> {
     let sent = decode_bulk(frame.clone()).ok()?;
     let mut chunk = sent.chunk.to_vec();
-    match dice.below(4) {
-        0 => chunk.truncate(dice.index(chunk.len().max(1))),
-        1 => chunk.extend(nonsense(dice)),
-        2 => chunk = nonsense(dice).collect(),
-        _ => flip(&mut chunk, dice),
+    match rng.below(4) {
+        0 => chunk.truncate(rng.index(chunk.len().max(1))),
+        1 => chunk.extend(nonsense(rng)),
+        2 => chunk = nonsense(rng).collect(),
+        _ => flip(&mut chunk, rng),
     }
     let chunk = chunk.into();
     Some(encode_bulk(&BulkChunk { chunk, ..sent }))
 }
 
 /// Makes other entries of those that are replayed, by `chance`; nothing if it is another frame.
-fn other_entries(frame: &Bytes, chance: u32, dice: &mut Rng) -> Option<Bytes> {
+fn other_entries(frame: &Bytes, chance: u32, rng: &mut Rng) -> Option<Bytes> {
     let Ok((address, Replication::Replayed(mut sent))) = decode_replication(frame.clone()) else {
         return None;
     };
-    if sent.entries.is_empty() || !dice.chance(chance) {
+    if sent.entries.is_empty() || !rng.chance(chance) {
         return None;
     }
     let mut entries = sent.entries.to_vec();
-    let at = dice.index(entries.len());
-    match dice.coin() {
-        true => entries[at].body = Body::Command(nonsense(dice).collect()),
+    let at = rng.index(entries.len());
+    match rng.coin() {
+        true => entries[at].body = Body::Command(nonsense(rng).collect()),
         false => drop(entries.remove(at)),
     }
     sent.entries = entries.into();
     Some(encode_replication(&address, &Replication::Replayed(sent)))
 }
 
-fn nonsense(dice: &mut Rng) -> impl Iterator<Item = u8> + '_ {
-    let length = dice.scaled(1, NONSENSE);
-    (0..length).map(|_| dice.below(256) as u8)
+fn nonsense(rng: &mut Rng) -> impl Iterator<Item = u8> + '_ {
+    let length = rng.scaled(1, NONSENSE);
+    (0..length).map(|_| rng.below(256) as u8)
 }
 
 /// Turns one bit around.
-fn flip(bytes: &mut [u8], dice: &mut Rng) {
-    let at = dice.index(bytes.len().max(1));
+fn flip(bytes: &mut [u8], rng: &mut Rng) {
+    let at = rng.index(bytes.len().max(1));
     if let Some(byte) = bytes.get_mut(at) {
-        *byte ^= 1 << dice.below(8);
+        *byte ^= 1 << rng.below(8);
     }
 }
 
@@ -233,7 +233,7 @@ impl World {
             self.eavesdrop(over, &frame);
         }
         let node = &mut self.nodes[number];
-        let sent = match hostile.alter(lane, frame.clone(), &mut node.dice.hostile) {
+        let sent = match hostile.alter(lane, frame.clone(), &mut node.rng.hostile) {
             Altered::Goes(sent) => sent,
             Altered::Readable(other) => {
                 self.try_out(over, lane, other);
@@ -342,10 +342,10 @@ mod tests {
 
     #[test]
     fn a_lie_is_a_chunk_of_the_same_fetch_with_other_bytes() -> Result<(), Malformed> {
-        let mut dice = Rng::new(1, "hostile", 0);
+        let mut rng = Rng::new(1, "hostile", 0);
         let honest = decode_bulk(chunk())?;
         for _ in 0..200 {
-            let lie = decode_bulk(lie(&chunk(), &mut dice).unwrap())?;
+            let lie = decode_bulk(lie(&chunk(), &mut rng).unwrap())?;
             assert_eq!((lie.session, lie.fetch), (honest.session, honest.fetch));
             assert_ne!(lie.chunk, honest.chunk);
         }
@@ -354,14 +354,14 @@ mod tests {
 
     #[test]
     fn what_stays_readable_does_not_arrive_but_for_chunks() {
-        let mut dice = Rng::new(1, "hostile", 0);
+        let mut rng = Rng::new(1, "hostile", 0);
         let all = Hostile {
             garbles: crate::util::rng::MILLION,
             ..Hostile::default()
         };
         let mut arrived = 0;
         for _ in 0..500 {
-            let sent = all.alter(Lane::Control, Bytes::from_static(b"\x01\x02"), &mut dice);
+            let sent = all.alter(Lane::Control, Bytes::from_static(b"\x01\x02"), &mut rng);
             if let Altered::Goes(sent) = sent {
                 assert!(decode_control(&sent).is_err());
                 arrived += 1;
@@ -369,7 +369,7 @@ mod tests {
         }
         assert!(arrived > 300, "{arrived}");
         let none = Hostile::default();
-        let same = none.alter(Lane::Bulk, chunk(), &mut dice);
+        let same = none.alter(Lane::Bulk, chunk(), &mut rng);
         assert_eq!(same, Altered::Goes(chunk()));
     }
 

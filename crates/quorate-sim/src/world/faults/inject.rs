@@ -20,12 +20,12 @@ use crate::{
     },
     util::clock::nanos,
     workload::machine::DIVERGES,
-    world::{Happening, World},
+    world::{SimEvent, World},
 };
 
 /// What ends a fault.
 #[derive(Clone, Debug)]
-pub(crate) enum Lift {
+pub(crate) enum FaultEnd {
     Start(usize),
     Stop(usize, Member, Duration),
     Resume(usize),
@@ -45,7 +45,7 @@ pub(crate) enum Lift {
     Hostile(usize),
 }
 
-impl Lift {
+impl FaultEnd {
     /// Returns the peer that stays as it is while this is not carried out, if it is about one.
     pub(crate) fn peer(&self) -> Option<usize> {
         match self {
@@ -71,7 +71,7 @@ impl Lift {
     }
 }
 
-impl Lift {
+impl FaultEnd {
     /// Says for people what is over.
     fn tell(&self) -> String {
         match self {
@@ -126,23 +126,23 @@ impl World {
             } => self.nodes[peer].doomed = Some((effects, away)),
             FaultKind::Pause { peer, lasts } => {
                 self.pause(peer);
-                self.lift_after(lasts, Lift::Resume(peer));
+                self.end_fault_after(lasts, FaultEnd::Resume(peer));
             }
             FaultKind::Partition { side, lasts } => {
                 let mut ways = self.ways_into(&side);
                 ways.extend(ways.clone().into_iter().map(|(from, to)| (to, from)));
                 self.cut(&ways);
-                self.lift_after(lasts, Lift::Mend(ways));
+                self.end_fault_after(lasts, FaultEnd::Mend(ways));
             }
             FaultKind::Deaf { side, lasts } => {
                 let ways = self.ways_into(&side);
                 self.cut(&ways);
-                self.lift_after(lasts, Lift::Mend(ways));
+                self.end_fault_after(lasts, FaultEnd::Mend(ways));
             }
             FaultKind::Apart { one, other, lasts } => {
                 let ways = vec![(one, other), (other, one)];
                 self.cut(&ways);
-                self.lift_after(lasts, Lift::Mend(ways));
+                self.end_fault_after(lasts, FaultEnd::Mend(ways));
             }
             FaultKind::Reset { one, other } => {
                 self.network.reset(self.at, one, other, &mut self.later);
@@ -150,7 +150,7 @@ impl World {
             }
             FaultKind::Storm { weather, lasts } => {
                 self.network.set_weather(Some(weather));
-                self.lift_after(lasts, Lift::Weather);
+                self.end_fault_after(lasts, FaultEnd::Weather);
             }
             FaultKind::Narrow {
                 one,
@@ -165,11 +165,11 @@ impl World {
             }
             FaultKind::Forgotten { peer, lasts } => {
                 self.tell_others(peer, Input::Lost);
-                self.lift_after(lasts, Lift::Found(peer));
+                self.end_fault_after(lasts, FaultEnd::Found(peer));
             }
             FaultKind::NoDials { chance, lasts } => {
                 self.network.set_no_dials(chance);
-                self.lift_after(lasts, Lift::Dials);
+                self.end_fault_after(lasts, FaultEnd::Dials);
             }
             kind => self.slow_down(kind),
         }
@@ -180,15 +180,15 @@ impl World {
         match kind {
             FaultKind::SlowDisk { peer, delay, lasts } => {
                 self.nodes[peer].slow_disk = Some(delay);
-                self.lift_after(lasts, Lift::Disk(peer));
+                self.end_fault_after(lasts, FaultEnd::Disk(peer));
             }
             FaultKind::LateReports { peer, delay, lasts } => {
                 self.nodes[peer].late_reports = Some(delay);
-                self.lift_after(lasts, Lift::Reports(peer));
+                self.end_fault_after(lasts, FaultEnd::Reports(peer));
             }
             FaultKind::SlowPeer { peer, delay, lasts } => {
                 self.nodes[peer].slow_steps = Some(delay);
-                self.lift_after(lasts, Lift::Steps(peer));
+                self.end_fault_after(lasts, FaultEnd::Steps(peer));
             }
             FaultKind::MachineFailure { peer, times, away } => {
                 self.fail_machine(peer, times, away);
@@ -199,7 +199,7 @@ impl World {
                 lasts,
             } => {
                 self.nodes[peer].hostile.garble(chance);
-                self.lift_after(lasts, Lift::Hostile(peer));
+                self.end_fault_after(lasts, FaultEnd::Hostile(peer));
             }
             FaultKind::WrongChunks {
                 peer,
@@ -207,7 +207,7 @@ impl World {
                 lasts,
             } => {
                 self.nodes[peer].hostile.lie(chance);
-                self.lift_after(lasts, Lift::Hostile(peer));
+                self.end_fault_after(lasts, FaultEnd::Hostile(peer));
             }
             FaultKind::Darkness { away, apart } => self.fail_power(away, apart),
             kind => self.have_operator(kind),
@@ -248,12 +248,12 @@ impl World {
             FaultKind::ReadError { peer, lasts } => {
                 if self.crash(peer, lasts / 2) {
                     self.nodes[peer].disk.set_unreadable(true);
-                    self.lift_after(lasts, Lift::Unreadable(peer));
+                    self.end_fault_after(lasts, FaultEnd::Unreadable(peer));
                 }
             }
             FaultKind::NoSpace { peer, lasts } => {
                 self.nodes[peer].disk.set_full(true);
-                self.lift_after(lasts, Lift::Full(peer));
+                self.end_fault_after(lasts, FaultEnd::Full(peer));
             }
             FaultKind::WriteError { peer, away } => self.fail_disk(peer, Fails::Write, true, away),
             FaultKind::SyncError { peer, power, away } => {
@@ -320,7 +320,7 @@ impl World {
         };
         node.failing = Some((false, away));
         self.mark("machine: poisons a group");
-        self.lift_after(Duration::from_millis(1), Lift::DiskLost(number, life));
+        self.end_fault_after(Duration::from_millis(1), FaultEnd::DiskLost(number, life));
     }
 
     /// Tells whether a peer has lost its state, also if it has not heard of that, or is about to.
@@ -349,14 +349,14 @@ impl World {
             self.nodes[number].loses = Loses::Nothing;
         }
         self.end(number, "ends: it is poisoned", None);
-        self.lift_after(away, Lift::Start(number));
+        self.end_fault_after(away, FaultEnd::Start(number));
     }
 
     /// Makes the way between two peers slow, both ways.
     fn narrow(&mut self, (one, other): (usize, usize), rate: u64, lasts: Duration) {
         self.network.set_rate(self.at, one, other, Some(rate));
         self.network.set_rate(self.at, other, one, Some(rate));
-        self.lift_after(lasts, Lift::Widen(one, other));
+        self.end_fault_after(lasts, FaultEnd::Widen(one, other));
     }
 
     /// Kills a peer, if the cluster survives that, and starts it again after `away`; tells whether
@@ -371,7 +371,7 @@ impl World {
         }
         let killed = self.kill(number);
         if killed {
-            self.lift_after(away, Lift::Start(number));
+            self.end_fault_after(away, FaultEnd::Start(number));
         }
         killed
     }
@@ -421,11 +421,11 @@ impl World {
         let node = &mut self.nodes[number];
         node.kept.ended(log);
         let loses = std::mem::take(&mut node.loses);
-        node.disk.crash(loses, &mut node.dice.crash);
+        node.disk.crash(loses, &mut node.rng.crash);
         self.checkers.died(number);
         self.each_beside(|checkers| checkers.died(number));
         self.named_died(number);
-        self.errands.retain(|_, errand| !errand.is_at(number));
+        self.admin_ops.retain(|_, admin_op| !admin_op.is_at(number));
         self.free_lock(number);
         self.schedule_network();
     }
@@ -517,52 +517,52 @@ impl World {
             .collect()
     }
 
-    pub(crate) fn lift_after(&mut self, time: Duration, lift: Lift) {
-        let number = self.next_lift;
-        self.next_lift += 1;
-        self.lifts.insert(number, lift);
+    pub(crate) fn end_fault_after(&mut self, time: Duration, lift: FaultEnd) {
+        let number = self.next_fault_end;
+        self.next_fault_end += 1;
+        self.fault_ends.insert(number, lift);
         let at = self.at.saturating_add(nanos(time));
-        self.schedule(at, Happening::Lift(number));
+        self.schedule(at, SimEvent::FaultEnd(number));
     }
 
     /// Ends a fault, if it was not ended before.
     pub(crate) fn lift(&mut self, number: u64) {
-        if let Some(lift) = self.lifts.remove(&number) {
+        if let Some(lift) = self.fault_ends.remove(&number) {
             self.trace.fault(self.at, || lift.tell());
-            self.carry_out_lift(lift);
+            self.end_fault(lift);
         }
     }
 
-    pub(crate) fn carry_out_lift(&mut self, lift: Lift) {
+    pub(crate) fn end_fault(&mut self, lift: FaultEnd) {
         match lift {
-            Lift::Start(peer) => {
+            FaultEnd::Start(peer) => {
                 if self.healed.contains(&peer) {
                     self.start(peer);
                 }
             }
-            Lift::Stop(peer, member, away) => self.stop_left(peer, member, away),
-            Lift::Resume(peer) => {
+            FaultEnd::Stop(peer, member, away) => self.stop_left(peer, member, away),
+            FaultEnd::Resume(peer) => {
                 let ways = self.ways_of(peer);
                 self.mend(&ways);
                 self.resume(peer);
             }
-            Lift::Mend(ways) => self.mend(&ways),
-            Lift::Weather => self.network.set_weather(None),
-            Lift::Widen(one, other) => {
+            FaultEnd::Mend(ways) => self.mend(&ways),
+            FaultEnd::Weather => self.network.set_weather(None),
+            FaultEnd::Widen(one, other) => {
                 self.network.set_rate(self.at, one, other, None);
                 self.network.set_rate(self.at, other, one, None);
             }
-            Lift::Disk(peer) => self.nodes[peer].slow_disk = None,
-            Lift::Reports(peer) => self.nodes[peer].late_reports = None,
-            Lift::Steps(peer) => self.nodes[peer].slow_steps = None,
-            Lift::Found(peer) => self.tell_others(peer, Input::Found),
-            Lift::Dials => self.network.set_no_dials(0),
-            Lift::Full(peer) => self.nodes[peer].disk.set_full(false),
-            Lift::Unreadable(peer) => self.nodes[peer].disk.set_unreadable(false),
-            Lift::DiskLost(peer, life) => self.disk_lost(peer, life),
-            Lift::Copy(image) => self.start_copy(image),
-            Lift::Unplug => self.unplug(),
-            Lift::Hostile(peer) => self.nodes[peer].hostile.end(),
+            FaultEnd::Disk(peer) => self.nodes[peer].slow_disk = None,
+            FaultEnd::Reports(peer) => self.nodes[peer].late_reports = None,
+            FaultEnd::Steps(peer) => self.nodes[peer].slow_steps = None,
+            FaultEnd::Found(peer) => self.tell_others(peer, Input::Found),
+            FaultEnd::Dials => self.network.set_no_dials(0),
+            FaultEnd::Full(peer) => self.nodes[peer].disk.set_full(false),
+            FaultEnd::Unreadable(peer) => self.nodes[peer].disk.set_unreadable(false),
+            FaultEnd::DiskLost(peer, life) => self.disk_lost(peer, life),
+            FaultEnd::Copy(image) => self.start_copy(image),
+            FaultEnd::Unplug => self.unplug(),
+            FaultEnd::Hostile(peer) => self.nodes[peer].hostile.end(),
         }
     }
 

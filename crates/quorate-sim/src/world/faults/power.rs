@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate_core::{Bootstrap, Genesis};
 
-use super::inject::Lift;
+use super::inject::FaultEnd;
 use crate::{env::disk::Loses, scenario::Storage, world::World};
 
 impl World {
@@ -27,7 +27,7 @@ impl World {
             }
             self.nodes[number].loses = Loses::Any;
             self.end(number, "loses power", None);
-            self.lift_after(after, Lift::Start(number));
+            self.end_fault_after(after, FaultEnd::Start(number));
             after += apart;
         }
     }
@@ -38,7 +38,7 @@ impl World {
         let Some(living) = self.checkers.living_one().filter(|_| founded) else {
             return false;
         };
-        if self.scenario.storage == Storage::Memory || self.at_large.is_some() {
+        if self.scenario.storage == Storage::Memory || self.live_clone.is_some() {
             return false;
         }
         let orderly = (0..self.peers()).all(|peer| {

@@ -25,7 +25,7 @@ use crate::{
         permanent::{PermanentFault, PermanentFaultKind},
     },
     util::rng::DurationRange,
-    world::{World, faults::inject::Lift, node::Life},
+    world::{World, faults::inject::FaultEnd, node::Life},
 };
 
 /// How long a disk that stays slow takes.
@@ -45,9 +45,9 @@ impl World {
     /// others can do without them; tells whether any does.
     pub(crate) fn heal_quorum(&mut self) -> bool {
         // Whose disk is lost has nothing any more that could be counted on.
-        let lost = |_: &u64, lift: &mut Lift| matches!(lift, Lift::DiskLost(..));
-        for (_, lift) in self.lifts.extract_if(.., lost).collect::<Vec<_>>() {
-            self.carry_out_lift(lift);
+        let lost = |_: &u64, lift: &mut FaultEnd| matches!(lift, FaultEnd::DiskLost(..));
+        for (_, lift) in self.fault_ends.extract_if(.., lost).collect::<Vec<_>>() {
+            self.end_fault(lift);
         }
         let broken = self.stay_broken();
         if broken.is_empty() {
@@ -82,7 +82,7 @@ impl World {
             return broken;
         };
         // A voter that is about to go may be one that those who are healed cannot do without.
-        if self.scenario.apart || self.at_large.is_some() || self.is_anyone_leaving() {
+        if self.scenario.apart || self.live_clone.is_some() || self.is_anyone_leaving() {
             return broken;
         }
         for peer in 0..self.peers() {
@@ -249,10 +249,10 @@ impl World {
                 living.failures.end();
             }
         }
-        let lifts = std::mem::take(&mut self.lifts);
-        for (_, lift) in lifts {
+        let fault_ends = std::mem::take(&mut self.fault_ends);
+        for (_, lift) in fault_ends {
             if lift.peer().is_none_or(|peer| self.healed.contains(&peer)) {
-                self.carry_out_lift(lift);
+                self.end_fault(lift);
             }
         }
         self.network.heal(self.at, &mut self.later);
@@ -358,8 +358,8 @@ impl World {
     /// Returns a peer that was told meanwhile that it has left, and that nothing else starts anew.
     pub(crate) fn left_over(&self) -> Option<usize> {
         let started = |peer: usize| {
-            let mut lifts = self.lifts.values();
-            lifts.any(|lift| lift.peer() == Some(peer))
+            let mut fault_ends = self.fault_ends.values();
+            fault_ends.any(|lift| lift.peer() == Some(peer))
         };
         let left = |peer: &usize| self.view(*peer).is_some_and(|view| view.has_left());
         let mut peers = self.healed.iter().copied();

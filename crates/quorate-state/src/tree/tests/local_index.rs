@@ -10,13 +10,18 @@ use super::{
 use crate::tree::{Assembly, LocalNodeIndex};
 
 /// Looks into a tree as far as it differs from what is familiar; returns the bytes that took.
-fn look(assembly: &mut Assembly, tree: &Tree, familiar: &mut LocalNodeIndex, nodes: u64) -> usize {
+fn look(
+    assembly: &mut Assembly,
+    tree: &Tree,
+    local_index: &mut LocalNodeIndex,
+    nodes: u64,
+) -> usize {
     let (mut left, mut bytes) = (vec![((0, tree.len()), false)], 0);
     while let Some(((start, end), known)) = left.pop() {
         let outline = tree.read_outline((start, end), nodes, known).unwrap();
         bytes += outline.len();
         let outlined = assembly
-            .offer_outline((start, end), &outline, familiar)
+            .offer_outline((start, end), &outline, local_index)
             .unwrap();
         let all = [&outlined.here, &outlined.nodes, &outlined.leaves];
         let told = all.into_iter().flatten().map(|(_, end)| *end).max();
@@ -29,9 +34,9 @@ fn look(assembly: &mut Assembly, tree: &Tree, familiar: &mut LocalNodeIndex, nod
 }
 
 fn familiar_of(tree: &Tree) -> LocalNodeIndex {
-    let mut familiar = LocalNodeIndex::new(tree);
-    while familiar.advance(10_000) {}
-    familiar
+    let mut local_index = LocalNodeIndex::new(tree);
+    while local_index.advance(10_000) {}
+    local_index
 }
 
 #[test]
@@ -79,11 +84,11 @@ fn what_came_of_a_snapshot_need_not_be_fetched_for_the_next() {
         begun.offer(&read(&old, part, 1, 1).unwrap()).unwrap();
     }
     let (there, _) = begun.items();
-    let mut familiar = LocalNodeIndex::new(&Tree::new(SALT));
-    familiar.add(begun);
-    while familiar.advance(1_000) {}
+    let mut local_index = LocalNodeIndex::new(&Tree::new(SALT));
+    local_index.add(begun);
+    while local_index.advance(1_000) {}
     let mut assembly = Assembly::new(new.digest(), new.len(), SALT);
-    look(&mut assembly, &new, &mut familiar, 20);
+    look(&mut assembly, &new, &mut local_index, 20);
     let (found, _) = assembly.items();
     assert!(found < there && found > there / 2, "{found} of {there}");
     fetch(&mut assembly, &new, || (u64::MAX, 1 << 20));

@@ -375,14 +375,14 @@ fn a_buried_tree_is_freed_in_slices_and_a_living_one_stays() {
         Kind::Inner(inner) => std::sync::Arc::downgrade(&inner.children[0].node),
         Kind::Leaf(_) => unreachable!("tall enough"),
     };
-    let mut graveyard = DropQueue::default();
-    graveyard.defer_drop(changed);
+    let mut drop_queue = DropQueue::default();
+    drop_queue.defer_drop(changed);
     let mut slices = 1;
-    while graveyard.sweep(1) {
+    while drop_queue.sweep(1) {
         slices += 1;
     }
     assert!(slices >= dying, "{slices} slices for {dying} nodes");
     assert!(watched.upgrade().is_none());
-    assert!(graveyard.is_empty() && !graveyard.sweep(10));
+    assert!(drop_queue.is_empty() && !drop_queue.sweep(10));
     assert_eq!(content(&living), model);
 }

@@ -27,7 +27,7 @@ use crate::{
         log::{DiskLog, Log},
     },
     limits::{IDENTITY_TIME, NETWORK_NAME, OPERATION_TIMEOUT},
-    mailbox::{queue::Door, shared::Hall},
+    mailbox::{queue::Mailbox, shared::Shared},
     model::recovery::RecoveryReport,
 };
 
@@ -38,7 +38,7 @@ pub struct NetworkBuilder {
     name: String,
     secret_key: Option<[u8; 32]>,
     listen: Listen,
-    finding: Finding,
+    discovery: Discovery,
     known: Vec<(PeerId, Vec<Address>)>,
     tickets: Vec<Ticket>,
     notes: Vec<(String, String)>,
@@ -56,7 +56,7 @@ enum Listen {
 }
 
 #[derive(Clone, Debug)]
-enum Finding {
+enum Discovery {
     /// The directory where this user's peers on this machine meet.
     Default,
     In(PathBuf),
@@ -69,7 +69,7 @@ impl NetworkBuilder {
             name: name.to_owned(),
             secret_key: None,
             listen: Listen::Loopback,
-            finding: Finding::Default,
+            discovery: Discovery::Default,
             known: Vec::new(),
             tickets: Vec::new(),
             notes: Vec::new(),
@@ -100,7 +100,8 @@ impl NetworkBuilder {
     /// use quorate::prelude::*;
     ///
     /// let net = Network::builder("shop").data_dir("shop-data").build().await?;
-    /// let group = net.group(GroupKey::named("orders")).bootstrap(Bootstrap::Expect(3)).open().await?;
+    /// let group = net.group(GroupKey::named("orders"));
+    /// let group = group.bootstrap(Bootstrap::Expect(3)).open().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -133,7 +134,8 @@ impl NetworkBuilder {
     /// let mut maps = Vec::new();
     /// for _ in 0..3 {
     ///     let net = Network::builder("fleet").in_process(&switchboard).build().await?;
-    ///     let group = net.group(GroupKey::named("places")).bootstrap(Bootstrap::Expect(3)).open().await?;
+    ///     let group = net.group(GroupKey::named("places"));
+    ///     let group = group.bootstrap(Bootstrap::Expect(3)).open().await?;
     ///     maps.push((net, group.map::<String, u64>("places")));
     /// }
     /// maps[0].1.insert("north".to_owned(), 4).await?;
@@ -150,14 +152,14 @@ impl NetworkBuilder {
     /// Finds peers of this machine in `directory` instead of in the one that this user's peers
     /// share.
     pub fn rendezvous(mut self, directory: impl Into<PathBuf>) -> Self {
-        self.finding = Finding::In(directory.into());
+        self.discovery = Discovery::In(directory.into());
         self
     }
 
     /// Does not look for peers of this machine: only those are dialed that were named, by
     /// [`Self::add_peer`] or a ticket, and whom these and earlier acquaintances tell of.
     pub fn without_rendezvous(mut self) -> Self {
-        self.finding = Finding::Off;
+        self.discovery = Discovery::Off;
         self
     }
 
@@ -168,7 +170,8 @@ impl NetworkBuilder {
     }
 
     /// Adds the peer that a ticket names, and takes the ticket for a wish to join: groups that are
-    /// opened without a [`crate::Bootstrap`] are joined and never founded. May be called with several.
+    /// opened without a [`crate::Bootstrap`] are joined and never founded. May be called with
+    /// several.
     ///
     /// A ticket of another network is refused by [`Self::build`] and [`Self::mount`], with
     /// [`BuildError::TicketOfAnotherNetwork`]. The groups' keys follow from it by
@@ -268,8 +271,8 @@ impl NetworkBuilder {
             let key = endpoint.secret_key().to_bytes();
             let directory = self.open_data_dir(Some(key)).await?;
             let (transport, events) = Transport::new(endpoint, self.tuning.clone());
-            let carrier = transport.clone().into();
-            let network = self.start(carrier, events, None, directory).await?;
+            let any = transport.clone().into();
+            let network = self.start(any, events, None, directory).await?;
             Ok((network, transport))
         })
     }
@@ -317,24 +320,24 @@ impl NetworkBuilder {
     /// Puts this peer's card where others look, and begins to look for theirs.
     async fn meet(
         &self,
-        carrier: &AnyTransport,
+        transport: &AnyTransport,
         network: NetworkId,
-    ) -> Result<Option<driver::Finding>, BuildError> {
-        let root = match (&self.finding, &self.listen) {
-            (Finding::Off, _) => return Ok(None),
+    ) -> Result<Option<driver::Discovery>, BuildError> {
+        let root = match (&self.discovery, &self.listen) {
+            (Discovery::Off, _) => return Ok(None),
             (_, Listen::Within(switchboard)) => {
-                return Ok(Some(driver::Finding {
-                    sightings: switchboard.watch(network, carrier.peer()),
+                return Ok(Some(driver::Discovery {
+                    discovery_events: switchboard.watch(network, transport.peer()),
                     place: None,
                 }));
             }
-            (Finding::Default, _) => None,
-            (Finding::In(directory), _) => Some(directory.as_path()),
+            (Discovery::Default, _) => None,
+            (Discovery::In(directory), _) => Some(directory.as_path()),
         };
         let rendezvous = Rendezvous::open(root, network)?;
-        let me = carrier.peer();
+        let me = transport.peer();
         let card = self.notes.iter().fold(
-            PeerRecord::here(carrier.addresses()),
+            PeerRecord::here(transport.addresses()),
             |card, (name, text)| card.note(name, text),
         );
         let until = Instant::now() + IDENTITY_TIME;
@@ -347,15 +350,15 @@ impl NetworkBuilder {
                 registered => break registered?,
             }
         };
-        Ok(Some(driver::Finding {
-            sightings: registration.watch(),
+        Ok(Some(driver::Discovery {
+            discovery_events: registration.watch(),
             place: Some((rendezvous, registration, card)),
         }))
     }
 
     async fn start(
         self,
-        carrier: AnyTransport,
+        transport: AnyTransport,
         events: quorate_net::Events,
         router: Option<Router>,
         directory: Option<DataDir>,
@@ -364,10 +367,10 @@ impl NetworkBuilder {
         let draw = |at: usize| u64::from_le_bytes(std::array::from_fn(|byte| draws[at * 8 + byte]));
         let options = StoreOptions::new(Incarnation(draw(0)), draw(3), draw(2));
         let started = start_log(directory, options).await?;
-        let peer = carrier.peer();
+        let peer = transport.peer();
         let network = NetworkId::from_name(&self.name);
-        let finding = self.meet(&carrier, network).await?;
-        let meets = finding.as_ref().is_some_and(|it| it.place.is_some());
+        let discovery = self.meet(&transport, network).await?;
+        let meets = discovery.as_ref().is_some_and(|it| it.place.is_some());
         let invited = !self.tickets.is_empty();
         let from_tickets = self.tickets.into_iter();
         let from_tickets = from_tickets.map(|ticket| (ticket.peer, ticket.addresses));
@@ -378,8 +381,8 @@ impl NetworkBuilder {
             seed: draw(1),
             planted: Planted::default(),
         };
-        let hall = Arc::new(Hall {
-            door: Door::default(),
+        let shared = Arc::new(Shared {
+            mailbox: Mailbox::default(),
             clock: Clock::start(),
             meters: Arc::default(),
             peer,
@@ -395,20 +398,20 @@ impl NetworkBuilder {
             finished: Semaphore::new(0),
         });
         let driver = Driver::new(Parts {
-            hall: Arc::clone(&hall),
+            shared: Arc::clone(&shared),
             peer: Peer::new(config, started.recovered),
             log: started.log,
-            carrier: carrier.clone(),
+            transport: transport.clone(),
             events,
-            finding,
+            discovery,
             known,
             book: started.book,
         });
         let inner = Inner {
-            metrics: Metrics::new(&hall.meters, &hall, &carrier),
-            hall,
+            metrics: Metrics::new(&shared.meters, &shared, &transport),
+            shared,
             driver: tokio::spawn(driver.run()),
-            carrier,
+            transport,
             router,
             recovery: started.report,
         };

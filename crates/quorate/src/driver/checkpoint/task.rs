@@ -50,14 +50,16 @@ mod error;
 mod space;
 mod spawn;
 
-use self::error::{GONE, NoneGood, Trouble, is_foreign, may_pass, text};
+use self::error::{CheckpointTaskError, GONE, NoneGood, is_foreign, may_pass, text};
 use crate::{
     base::clock,
     data_dir::{STAGING, volume},
     driver::group::{jobs::written, staging},
     limits::CHECKPOINT_JOBS,
     model::{
-        checkpoints::{Activity, CheckpointFailure, Checkpoints, Naming, Shelf, StartedFrom},
+        checkpoints::{
+            Activity, CheckpointFailure, CheckpointHandle, Checkpoints, Naming, StartedFrom,
+        },
         meter::CheckpointMeter,
     },
 };
@@ -71,7 +73,7 @@ const LOOK: Duration = Duration::from_millis(20);
 
 /// The way to a keeper.
 #[derive(Debug)]
-pub(in crate::driver) struct Keeper {
+pub(in crate::driver) struct CheckpointTask {
     jobs: mpsc::Sender<(u64, Job)>,
     /// Rises when what was asked before is to be abandoned.
     era: Arc<AtomicU64>,
@@ -82,7 +84,7 @@ pub(in crate::driver) struct Keeper {
 
 /// What the application wants of a keeper.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::driver) struct Wishes {
+pub(in crate::driver) struct CheckpointOptions {
     /// When the state is kept: the core sees to that, and people are told.
     pub(in crate::driver) policy: CheckpointPolicy,
     /// Whether a checkpoint of another kind may be stepped over.
@@ -129,17 +131,17 @@ pub(in crate::driver) enum Outcome {
     Ran(BlockingJob),
 }
 
-impl Keeper {
+impl CheckpointTask {
     /// Starts the keeper of a group whose machine has this name.
     pub(in crate::driver) fn start(
         directory: &Path,
         (group, machine): (GroupId, &str),
-        wishes: Wishes,
+        options: CheckpointOptions,
         (meter, told): (CheckpointMeter, mpsc::Sender<Kept>),
-    ) -> (Self, Shelf) {
+    ) -> (Self, CheckpointHandle) {
         let (jobs, asked) = mpsc::channel(CHECKPOINT_JOBS);
         let (names, to_name) = mpsc::channel(CHECKPOINT_JOBS);
-        let (shown, status) = watch::channel(Checkpoints::of(wishes.policy));
+        let (shown, status) = watch::channel(Checkpoints::of(options.policy));
         let era = Arc::new(AtomicU64::new(0));
         let writes = Arc::new(AtomicU64::new(0));
         let work = Work {
@@ -150,7 +152,7 @@ impl Keeper {
                 now: Arc::clone(&era),
                 job: 0,
             },
-            wishes,
+            options,
             vault: None,
             history: None,
             duplicated: None,
@@ -159,17 +161,17 @@ impl Keeper {
             told,
         };
         let task = tokio::spawn(work.run((asked, to_name), Arc::clone(&writes)));
-        let keeper = Self {
+        let checkpoint_task = Self {
             jobs,
             era,
             writes,
             task,
         };
-        let shelf = Shelf {
+        let checkpoint_handle = CheckpointHandle {
             shown: status,
             names,
         };
-        (keeper, shelf)
+        (checkpoint_task, checkpoint_handle)
     }
 
     /// Asks for the latest checkpoint of a history; what is under way is of another one.
@@ -216,7 +218,7 @@ struct Work {
     /// What kind of state it keeps.
     fingerprint: String,
     era: Era,
-    wishes: Wishes,
+    options: CheckpointOptions,
     /// The vault of the history, once there is one.
     vault: Option<Checkpointer>,
     history: Option<GenesisId>,
@@ -328,18 +330,22 @@ impl Work {
         }
     }
 
-    async fn find(&mut self, path: &Path, genesis: GenesisId) -> Result<Option<Counted>, Trouble> {
+    async fn find(
+        &mut self,
+        path: &Path,
+        genesis: GenesisId,
+    ) -> Result<Option<Counted>, CheckpointTaskError> {
         let began = Instant::now();
         let vault = self.open(path).await?.vault().clone();
         let wanted = Wanted {
             fingerprint: &self.fingerprint,
-            accept_older: self.wishes.accept_older,
+            accept_older: self.options.accept_older,
             not_before: Index(0),
         };
         let latest = vault
             .latest(wanted, |checkpoint, parts| {
                 let digest = Digest(checkpoint.about.digest);
-                load((genesis, digest), parts, self.wishes.opaque, &self.era)
+                load((genesis, digest), parts, self.options.opaque, &self.era)
             })
             .await?;
         let skipped: Vec<String> = latest.skipped.iter().map(with_causes).collect();
@@ -377,7 +383,7 @@ impl Work {
     }
 
     /// Opens the vault of the history, or finds it open.
-    async fn open(&mut self, path: &Path) -> Result<&mut Checkpointer, Trouble> {
+    async fn open(&mut self, path: &Path) -> Result<&mut Checkpointer, CheckpointTaskError> {
         if self.vault.is_none() {
             let until = Instant::now() + LET_GO;
             let (vault, opened) = loop {
@@ -465,7 +471,7 @@ impl Work {
         }
     }
 
-    async fn write(&mut self, state: &Counted) -> Result<(), Trouble> {
+    async fn write(&mut self, state: &Counted) -> Result<(), CheckpointTaskError> {
         let began = Instant::now();
         let genesis = self.history.ok_or("there is no history")?;
         let Fork { anchor, tree } = &state.fork;
@@ -561,7 +567,7 @@ impl Era {
 }
 
 /// Hashes a state in slices.
-async fn digest_of(tree: &Tree, era: &Era) -> Result<Digest, Trouble> {
+async fn digest_of(tree: &Tree, era: &Era) -> Result<Digest, CheckpointTaskError> {
     let mut digesting = tree.digesting();
     loop {
         if era.is_over() {
@@ -576,9 +582,9 @@ async fn digest_of(tree: &Tree, era: &Era) -> Result<Digest, Trouble> {
 
 /// Frees a state in slices.
 async fn free(tree: Tree) {
-    let mut graveyard = DropQueue::default();
-    graveyard.defer_drop(tree);
-    while graveyard.sweep(SWEEP_SLICE) {
+    let mut drop_queue = DropQueue::default();
+    drop_queue.defer_drop(tree);
+    while drop_queue.sweep(SWEEP_SLICE) {
         tokio::task::yield_now().await;
     }
 }

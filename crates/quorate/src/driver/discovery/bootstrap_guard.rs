@@ -14,7 +14,7 @@ impl Driver {
     /// a history from it.
     pub(in crate::driver) fn note_history(&mut self, op: &DiskOp) {
         // For peers in memory this would be looked at with each write.
-        if self.hall.data_dir().is_none() {
+        if self.shared.data_dir().is_none() {
             return;
         }
         let known = self.reminded.get(&op.group);
@@ -53,8 +53,8 @@ impl Driver {
 
     /// Reminds of a history here; nothing if there is none, or this peer has left it.
     pub(in crate::driver) fn remind(&mut self, group: GroupId, history: Option<GenesisId>) {
-        let place = self.finding.as_ref().and_then(|it| it.place.as_ref());
-        let (Some(directory), Some((_, registration, _))) = (self.hall.data_dir(), place) else {
+        let place = self.discovery.as_ref().and_then(|it| it.place.as_ref());
+        let (Some(directory), Some((_, registration, _))) = (self.shared.data_dir(), place) else {
             return;
         };
         let left = self.peer.view(group).is_some_and(|view| view.has_left());

@@ -32,7 +32,7 @@ use tokio::{sync::watch, task::spawn_blocking, time::timeout};
 
 use crate::{
     data_dir,
-    mailbox::{group_shared::Seat, request::Request, shared::Hall},
+    mailbox::{group_shared::GroupShared, request::Request, shared::Shared},
     model::{peers::PeerStatus, status::GroupStatus},
 };
 
@@ -40,16 +40,20 @@ use crate::{
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Begins to look for the right to found a group; tells the driver when this peer has it.
-pub(in crate::driver) fn seek(rendezvous: &Rendezvous, hall: &Arc<Hall>, seat: &Seat) {
-    let (group, status) = (seat.group, seat.status.clone());
-    let (rendezvous, hall) = (rendezvous.clone(), Arc::clone(hall));
+pub(in crate::driver) fn seek(
+    rendezvous: &Rendezvous,
+    shared: &Arc<Shared>,
+    group_shared: &GroupShared,
+) {
+    let (group, status) = (group_shared.group, group_shared.status.clone());
+    let (rendezvous, shared) = (rendezvous.clone(), Arc::clone(shared));
     tokio::spawn(async move {
         // If the driver has stopped, nobody wants to know.
-        let tell = |of| drop(hall.door.enter(Request::Reminded { group, of }));
-        let home = hall.data_dir().map(Path::to_owned);
+        let tell = |of| drop(shared.mailbox.enter(Request::Reminded { group, of }));
+        let home = shared.data_dir().map(Path::to_owned);
         if let Some(lock) = wait(rendezvous, (group, home), status, tell).await {
             // If the driver has stopped, the lock is free again.
-            drop(hall.door.enter(Request::Founder { group, lock }));
+            drop(shared.mailbox.enter(Request::Founder { group, lock }));
         }
     });
 }

@@ -29,17 +29,17 @@ use quorate_net::Address;
 use crate::{data_dir::AddressBook, limits::FORGET_DIALS};
 
 /// Where a peer can be reached.
-pub(in crate::driver) type Whereabouts = (PeerId, Vec<Address>);
+pub(in crate::driver) type PeerAddrs = (PeerId, Vec<Address>);
 
 /// Who knows whom, as far as this peer is concerned.
 #[derive(Debug, Default)]
-pub(in crate::driver) struct Acquaintances {
+pub(in crate::driver) struct PeerExchange {
     /// Links that stand, and whether their peers have proven a group's key.
     links: BTreeMap<LinkId, (PeerId, bool)>,
     /// Where peers with a link say that they are.
     said: BTreeMap<PeerId, Vec<Address>>,
     /// Peers of this peer's directory.
-    sighted: BTreeSet<PeerId>,
+    discovered: BTreeSet<PeerId>,
     /// Peers that are in it no more, and to which there is a link all the same.
     missing: BTreeSet<PeerId>,
     /// Peers that are known by being told of, and how often in a row they were not reached.
@@ -51,14 +51,14 @@ pub(in crate::driver) struct Acquaintances {
 #[derive(PartialEq, Eq, Debug, Default)]
 pub(in crate::driver) struct News {
     /// Where a peer can be reached, in the place of what was known.
-    pub(in crate::driver) found: Option<Whereabouts>,
+    pub(in crate::driver) found: Option<PeerAddrs>,
     /// Where peers may be reached, too.
-    pub(in crate::driver) told: Vec<Whereabouts>,
+    pub(in crate::driver) told: Vec<PeerAddrs>,
     /// What to pass on, and to whom.
-    pub(in crate::driver) pass_on: Option<(Whereabouts, Vec<LinkId>)>,
+    pub(in crate::driver) pass_on: Option<(PeerAddrs, Vec<LinkId>)>,
 }
 
-impl Acquaintances {
+impl PeerExchange {
     /// Begins with those whom the address book has, of whom the `named` ones are never forgotten.
     pub(in crate::driver) fn new(book: AddressBook, named: &BTreeSet<PeerId>) -> Self {
         let told = book.contacts().keys().filter(|peer| !named.contains(peer));
@@ -98,8 +98,8 @@ impl Acquaintances {
     }
 
     /// A peer is in the same directory.
-    pub(in crate::driver) fn sighted(&mut self, peer: PeerId) {
-        self.sighted.insert(peer);
+    pub(in crate::driver) fn discovered(&mut self, peer: PeerId) {
+        self.discovered.insert(peer);
         self.missing.remove(&peer);
         self.told.remove(&peer);
         self.book.forget(peer);
@@ -110,7 +110,7 @@ impl Acquaintances {
     /// Not while there is a link to it: then it lives, or did a moment ago, and it is the directory
     /// that has lost its card.
     pub(in crate::driver) fn lost(&mut self, peer: PeerId) -> bool {
-        self.sighted.remove(&peer);
+        self.discovered.remove(&peer);
         let linked = self.is_linked(peer);
         if linked {
             self.missing.insert(peer);
@@ -119,19 +119,21 @@ impl Acquaintances {
     }
 
     /// The peer of a link has proven a group's key; returns what to tell it.
-    pub(in crate::driver) fn proven(&mut self, link: LinkId, me: Whereabouts) -> Vec<Whereabouts> {
+    pub(in crate::driver) fn proven(&mut self, link: LinkId, me: PeerAddrs) -> Vec<PeerAddrs> {
         let Some((peer, proven)) = self.links.get_mut(&link) else {
             return Vec::new();
         };
         *proven = true;
         let peer = *peer;
-        let sighted = self.sighted.contains(&peer);
+        let discovered = self.discovered.contains(&peer);
         let others = self
             .said
             .iter()
-            .filter(|(other, _)| **other != peer && !(sighted && self.sighted.contains(other)))
+            .filter(|(other, _)| {
+                **other != peer && !(discovered && self.discovered.contains(other))
+            })
             .map(|(other, addresses)| (*other, addresses.clone()));
-        let me = (!sighted).then_some(me);
+        let me = (!discovered).then_some(me);
         me.into_iter().chain(others).collect()
     }
 
@@ -141,7 +143,7 @@ impl Acquaintances {
         &mut self,
         link: LinkId,
         me: PeerId,
-        peers: Vec<Whereabouts>,
+        peers: Vec<PeerAddrs>,
         knows: impl Fn(PeerId) -> bool,
     ) -> News {
         let mut news = News::default();
@@ -150,13 +152,13 @@ impl Acquaintances {
         };
         for (peer, addresses) in peers {
             let first_hand = peer == by;
-            let sighted = self.sighted.contains(&peer);
+            let discovered = self.discovered.contains(&peer);
             if first_hand {
                 self.said.insert(peer, addresses.clone());
                 let to = self.to_be_told_of(peer);
                 news.pass_on = Some(((peer, addresses.clone()), to));
             }
-            let needless = sighted || (self.is_linked(peer) && !first_hand);
+            let needless = discovered || (self.is_linked(peer) && !first_hand);
             let room = self.told.len() < PEERS || self.told.contains_key(&peer);
             if peer == me || needless || addresses.is_empty() || !room {
                 continue;
@@ -196,8 +198,9 @@ impl Acquaintances {
 
     /// The links to those who should know where `peer` is.
     fn to_be_told_of(&self, peer: PeerId) -> Vec<LinkId> {
-        let sighted = self.sighted.contains(&peer);
-        let wants = |other: &PeerId| *other != peer && !(sighted && self.sighted.contains(other));
+        let discovered = self.discovered.contains(&peer);
+        let wants =
+            |other: &PeerId| *other != peer && !(discovered && self.discovered.contains(other));
         let proven = self.links.iter().filter(|(_, (_, proven))| *proven);
         proven
             .filter(|(_, (other, _))| wants(other))
@@ -216,13 +219,13 @@ mod tests {
         PeerId([n; 32])
     }
 
-    fn at(n: u8) -> Whereabouts {
+    fn at(n: u8) -> PeerAddrs {
         (peer(n), vec![Address::Ip(([127, 0, 0, n], 9).into())])
     }
 
     /// Peers 1 to `n` on links of their numbers, all of them proven.
-    fn met(n: u8) -> Acquaintances {
-        let mut met = Acquaintances::default();
+    fn met(n: u8) -> PeerExchange {
+        let mut met = PeerExchange::default();
         for i in 1..=n {
             met.up(LinkId(i.into()), peer(i));
             met.proven(LinkId(i.into()), at(0));
@@ -230,7 +233,7 @@ mod tests {
         met
     }
 
-    fn hear(met: &mut Acquaintances, link: u64, said: Vec<Whereabouts>) -> News {
+    fn hear(met: &mut PeerExchange, link: u64, said: Vec<PeerAddrs>) -> News {
         met.hear(LinkId(link), ME, said, |_| false)
     }
 
@@ -259,7 +262,7 @@ mod tests {
     fn peers_of_one_directory_are_told_nothing_of_each_other() {
         let mut met = met(0);
         for n in [1, 2] {
-            met.sighted(peer(n));
+            met.discovered(peer(n));
             met.up(LinkId(n.into()), peer(n));
             assert_eq!(met.proven(LinkId(n.into()), at(0)), []);
         }
@@ -317,7 +320,7 @@ mod tests {
     fn whoever_is_missing_in_the_directory_is_forgotten_with_its_last_link() {
         let mut met = met(0);
         for n in [1, 2, 3, 4] {
-            met.sighted(peer(n));
+            met.discovered(peer(n));
         }
         assert!(met.lost(peer(1)), "there is no link to it");
         for (link, n) in [(2, 2), (3, 3), (4, 4), (5, 4)] {
@@ -328,7 +331,7 @@ mod tests {
             assert!(!met.lost(peer(n)));
         }
         // One puts its card back, one says itself where it is.
-        met.sighted(peer(2));
+        met.discovered(peer(2));
         let news = met.hear(LinkId(3), ME, vec![at(3)], |_| true);
         assert_eq!(news.found, Some(at(3)));
         let gone: Vec<_> = [2, 3, 4, 5].map(|link| met.down(LinkId(link))).into();
@@ -345,17 +348,17 @@ mod tests {
         for n in [1, 2] {
             book.note(peer(n), &at(n).1);
         }
-        let mut met = Acquaintances::new(book, &[peer(1)].into());
+        let mut met = PeerExchange::new(book, &[peer(1)].into());
         for n in [3, 4, 5] {
             met.up(LinkId(n.into()), peer(n));
             met.proven(LinkId(n.into()), at(0));
         }
-        met.sighted(peer(4));
+        met.discovered(peer(4));
         hear(&mut met, 3, vec![at(3), at(8)]);
         hear(&mut met, 4, vec![at(4)]);
         hear(&mut met, 5, vec![at(5)]);
-        met.sighted(peer(5));
-        let known = |met: &Acquaintances| -> Vec<_> {
+        met.discovered(peer(5));
+        let known = |met: &PeerExchange| -> Vec<_> {
             met.book.contacts().keys().map(|peer| peer.0[0]).collect()
         };
         assert_eq!(known(&met), [1, 2, 3], "the others are in the directory");

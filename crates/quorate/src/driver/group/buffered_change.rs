@@ -14,7 +14,7 @@ const SMALL: usize = 52;
 
 /// A change that is remembered.
 #[derive(Debug)]
-pub(in crate::driver) enum Remembered {
+pub(in crate::driver) enum BufferedChange {
     Small(Small),
     Large(Change),
 }
@@ -30,7 +30,7 @@ pub(in crate::driver) struct Small {
     value: Option<u8>,
 }
 
-impl Remembered {
+impl BufferedChange {
     /// Returns the entry that made the change.
     pub(in crate::driver) fn cursor(&self) -> Cursor {
         match self {
@@ -73,7 +73,7 @@ impl Remembered {
     }
 }
 
-impl From<Change> for Remembered {
+impl From<Change> for BufferedChange {
     fn from(change: Change) -> Self {
         let (key, value) = (&change.key, change.value.as_deref());
         let (start, end) = (key.len(), key.len() + value.map_or(0, <[u8]>::len));
@@ -115,14 +115,14 @@ mod tests {
                 key: vec![1; key].into(),
                 value: value.map(|value| vec![2; value].into()),
             };
-            let remembered = Remembered::from(change.clone());
+            let remembered = BufferedChange::from(change.clone());
             assert_eq!(remembered.cursor(), change.cursor);
             assert_eq!(remembered.key(), change.key);
             assert_eq!(remembered.len(), key + value.unwrap_or(0));
-            let small = matches!(remembered, Remembered::Small(_));
+            let small = matches!(remembered, BufferedChange::Small(_));
             assert_eq!(small, remembered.len() <= SMALL);
             assert_eq!(remembered.change(), change);
         }
-        assert_eq!(size_of::<Remembered>(), size_of::<Change>());
+        assert_eq!(size_of::<BufferedChange>(), size_of::<Change>());
     }
 }

@@ -12,14 +12,14 @@ use bytes::Bytes;
 use quorate_core::{Cursor, GenesisId};
 use quorate_state::Change;
 
-use super::buffered_change::Remembered;
+use super::buffered_change::BufferedChange;
 use crate::{
     base::{
-        broadcast::{Feed, Limit},
+        broadcast::{Broadcast, Limit},
         replacement::Replacement,
     },
     limits::{BUFFERED_CHANGE_BYTES, BUFFERED_CHANGES, SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
-    model::changes::{Batch, ChangesError, ChangesTap, Since, Told},
+    model::changes::{Batch, ChangesError, ChangesSubscriber, Since, Told},
 };
 pub(crate) use resume::{Pending, Recovery, Replays};
 
@@ -28,19 +28,19 @@ const OVERHEAD: usize = 64;
 
 /// A group's changes.
 #[derive(Debug, Default)]
-pub(crate) struct History {
+pub(crate) struct ChangeLog {
     genesis: Option<GenesisId>,
     /// Everything after this cursor is in `past`.
     from: Cursor,
-    past: VecDeque<Remembered>,
+    past: VecDeque<BufferedChange>,
     bytes: usize,
     /// Up to where those who listen know all, while a state that was lost is made anew.
     known: Option<Cursor>,
     /// Subscribers by the prefix of the keys they listen to.
-    feeds: BTreeMap<Bytes, Feed<Told, Cursor>>,
+    feeds: BTreeMap<Bytes, Broadcast<Told, Cursor>>,
 }
 
-impl History {
+impl ChangeLog {
     /// Tells whether anybody listens; then they must be told what a state is replaced by.
     pub(in crate::driver) fn is_watched(&self) -> bool {
         self.feeds.values().any(|feed| !feed.is_idle())
@@ -63,7 +63,7 @@ impl History {
             }
         }
         for change in changes {
-            let remembered = Remembered::from(change);
+            let remembered = BufferedChange::from(change);
             self.bytes += remembered.len() + OVERHEAD;
             self.past.push_back(remembered);
         }
@@ -129,7 +129,7 @@ impl History {
         &mut self,
         prefix: Bytes,
         since: Since,
-    ) -> Result<ChangesTap, ChangesError> {
+    ) -> Result<ChangesSubscriber, ChangesError> {
         let after = self.begins(since)?;
         let limit = Limit {
             items: SUBSCRIBER_CHANGES,
@@ -137,11 +137,11 @@ impl History {
         };
         self.feeds.retain(|_, feed| !feed.is_idle());
         let feed = self.feeds.entry(prefix.clone());
-        let tap = feed.or_insert_with(|| Feed::new(limit)).subscribe();
+        let subscriber = feed.or_insert_with(|| Broadcast::new(limit)).subscribe();
         if let Some(after) = after {
-            self.preload(&tap, &prefix, after);
+            self.preload(&subscriber, &prefix, after);
         }
-        Ok(tap)
+        Ok(subscriber)
     }
 
     /// Returns the cursor after which a stream is to begin, unless it is the present, if it can.
@@ -165,8 +165,8 @@ impl History {
     }
 
     /// Gives a new subscriber what is remembered after a cursor.
-    fn preload(&self, tap: &ChangesTap, prefix: &Bytes, after: Cursor) {
-        let old = |change: &Remembered| change.cursor().index <= after.index;
+    fn preload(&self, subscriber: &ChangesSubscriber, prefix: &Bytes, after: Cursor) {
+        let old = |change: &BufferedChange| change.cursor().index <= after.index;
         let first = self.past.partition_point(old);
         let (front, back) = self.past.as_slices();
         let late: Vec<Change> = front
@@ -174,9 +174,9 @@ impl History {
             .chain(back)
             .skip(first)
             .filter(|change| change.key().starts_with(prefix))
-            .map(Remembered::change)
+            .map(BufferedChange::change)
             .collect();
-        tap.preload(late.chunk_by(|a, b| a.cursor == b.cursor).map(|entry| {
+        subscriber.preload(late.chunk_by(|a, b| a.cursor == b.cursor).map(|entry| {
             let bytes = entry.iter().map(cost).sum();
             (Told::Changes(Batch::from(entry)), bytes)
         }));
@@ -196,10 +196,10 @@ impl History {
 
     /// Forgets the oldest entry, all its changes at once.
     fn forget_oldest(&mut self) {
-        let Some(oldest) = self.past.front().map(Remembered::cursor) else {
+        let Some(oldest) = self.past.front().map(BufferedChange::cursor) else {
             return;
         };
-        while self.past.front().map(Remembered::cursor) == Some(oldest) {
+        while self.past.front().map(BufferedChange::cursor) == Some(oldest) {
             if let Some(change) = self.past.pop_front() {
                 self.bytes -= change.len() + OVERHEAD;
             }
@@ -250,9 +250,9 @@ mod tests {
     }
 
     /// Takes all that is there: the batches as (index, keys), or what is missing up to.
-    fn drain(tap: &ChangesTap) -> Vec<Result<(u64, usize), u64>> {
+    fn drain(subscriber: &ChangesSubscriber) -> Vec<Result<(u64, usize), u64>> {
         let mut taken = Vec::new();
-        while let Poll::Ready(next) = tap.poll_take(&Context::from_waker(Waker::noop())) {
+        while let Poll::Ready(next) = subscriber.poll_take(&Context::from_waker(Waker::noop())) {
             taken.push(match next {
                 Taken::Item(Told::Changes(batch)) => Ok((batch[0].cursor.index.0, batch.len())),
                 Taken::Item(Told::Replaced(with)) => Err(with.anchor().index.0),
@@ -263,12 +263,12 @@ mod tests {
         taken
     }
 
-    fn subscribe(history: &mut History, since: Since) -> ChangesTap {
+    fn subscribe(history: &mut ChangeLog, since: Since) -> ChangesSubscriber {
         let subscribed = history.subscribe(Bytes::from_static(b"a"), since);
         subscribed.expect("the past is remembered")
     }
 
-    fn refused(history: &mut History, since: Since) -> ChangesError {
+    fn refused(history: &mut ChangeLog, since: Since) -> ChangesError {
         let subscribed = history.subscribe(Bytes::from_static(b"a"), since);
         subscribed.map(|_| ()).expect_err("the past is forgotten")
     }
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn whoever_resumes_gets_the_rest_once_and_then_the_present() {
         for from in 0..=5 {
-            let mut history = History::default();
+            let mut history = ChangeLog::default();
             for index in 1..=5 {
                 history.record(vec![
                     change(index, "a1"),
@@ -289,16 +289,19 @@ mod tests {
                     change(index, "b"),
                 ]);
             }
-            let tap = subscribe(&mut history, Since::Cursor(cursor(from)));
+            let subscriber = subscribe(&mut history, Since::Cursor(cursor(from)));
             history.record(vec![change(6, "b"), change(7, "a1")]);
             let late = (from + 1..=5).map(|index| Ok((index, 2)));
-            assert_eq!(drain(&tap), late.chain([Ok((7, 1))]).collect::<Vec<_>>());
+            assert_eq!(
+                drain(&subscriber),
+                late.chain([Ok((7, 1))]).collect::<Vec<_>>()
+            );
         }
     }
 
     #[test]
     fn subscribers_share_the_bytes_of_a_change() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         let live = subscribe(&mut history, Since::Now);
         let other_prefix = history.subscribe(Bytes::new(), Since::Now).unwrap();
         let large = Change {
@@ -308,8 +311,8 @@ mod tests {
         history.record(vec![large.clone()]);
         let resumed = subscribe(&mut history, Since::Cursor(cursor(0)));
         let addresses = |it: &Change| (it.key.as_ptr(), it.value.as_ref().unwrap().as_ptr());
-        for tap in [live, other_prefix, resumed] {
-            let taken = tap.poll_take(&Context::from_waker(Waker::noop()));
+        for subscriber in [live, other_prefix, resumed] {
+            let taken = subscriber.poll_take(&Context::from_waker(Waker::noop()));
             let Poll::Ready(Taken::Item(Told::Changes(batch))) = taken else {
                 panic!("every subscriber gets the change");
             };
@@ -319,7 +322,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_idle_stream_does_not_hold_its_last_change() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         let mut changes = watch(&mut history, Since::Now);
         let observer = history.subscribe(Bytes::from_static(PREFIX), Since::Now);
         history.record(vec![live(1, 0)]);
@@ -335,68 +338,68 @@ mod tests {
 
     #[test]
     fn whoever_begins_now_gets_nothing_old() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         history.record(vec![change(1, "a1")]);
-        let tap = subscribe(&mut history, Since::Now);
+        let subscriber = subscribe(&mut history, Since::Now);
         history.record(vec![change(2, "a1")]);
-        assert_eq!(drain(&tap), [Ok((2, 1))]);
+        assert_eq!(drain(&subscriber), [Ok((2, 1))]);
     }
 
     #[test]
     fn what_is_forgotten_is_refused_and_said_where_to_begin() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         let many = BUFFERED_CHANGES as u64 + 10;
         for index in 1..=many {
             history.record(vec![change(index, "a1")]);
         }
         let refused = refused(&mut history, Since::Cursor(cursor(9)));
         assert_eq!(refused, forgotten(9, 10));
-        let tap = subscribe(&mut history, Since::Cursor(cursor(10)));
-        assert_eq!(drain(&tap).len(), BUFFERED_CHANGES);
+        let subscriber = subscribe(&mut history, Since::Cursor(cursor(10)));
+        assert_eq!(drain(&subscriber).len(), BUFFERED_CHANGES);
     }
 
     #[test]
     fn an_entry_is_remembered_whole_or_not_at_all() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         history.record(vec![change(1, "a1"); BUFFERED_CHANGES]);
         history.record(vec![change(2, "a1")]);
-        let tap = subscribe(&mut history, Since::Cursor(cursor(1)));
-        assert_eq!(drain(&tap), [Ok((2, 1))]);
+        let subscriber = subscribe(&mut history, Since::Cursor(cursor(1)));
+        assert_eq!(drain(&subscriber), [Ok((2, 1))]);
         let refused = refused(&mut history, Since::Cursor(cursor(0)));
         assert_eq!(refused, forgotten(0, 1));
     }
 
     #[test]
     fn a_state_that_is_made_anew_from_the_log_is_no_news() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         history.begin(GENESIS, Cursor::ZERO, None);
-        let tap = subscribe(&mut history, Since::Now);
+        let subscriber = subscribe(&mut history, Since::Now);
         history.record(vec![change(1, "a1"), change(2, "a1")]);
         history.lost_state(cursor(3));
         history.begin(GENESIS, Cursor::ZERO, None);
         history.record(vec![change(1, "a1")]);
         history.record(vec![change(2, "a1"), change(4, "a1")]);
         history.record(vec![change(5, "a1")]);
-        assert_eq!(drain(&tap), [1, 2, 4, 5].map(|index| Ok((index, 1))));
-        let tap = subscribe(&mut history, Since::Cursor(cursor(0)));
-        assert_eq!(drain(&tap), [1, 2, 4, 5].map(|index| Ok((index, 1))));
+        assert_eq!(drain(&subscriber), [1, 2, 4, 5].map(|index| Ok((index, 1))));
+        let subscriber = subscribe(&mut history, Since::Cursor(cursor(0)));
+        assert_eq!(drain(&subscriber), [1, 2, 4, 5].map(|index| Ok((index, 1))));
     }
 
     #[test]
     fn where_a_snapshot_takes_the_place_of_a_lost_state_changes_are_missing() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         history.begin(GENESIS, Cursor::ZERO, None);
-        let tap = subscribe(&mut history, Since::Now);
+        let subscriber = subscribe(&mut history, Since::Now);
         history.lost_state(cursor(3));
         history.begin(GENESIS, Cursor::ZERO, None);
         history.replace(cursor(9), None);
         history.record(vec![change(10, "a1")]);
-        assert_eq!(drain(&tap), [Err(9), Ok((10, 1))]);
+        assert_eq!(drain(&subscriber), [Err(9), Ok((10, 1))]);
     }
 
     #[test]
     fn a_position_of_another_history_is_refused() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         let position = |genesis| Since::Position(Position::new(genesis, cursor(0)));
         let other = |here| ChangesError::OtherHistory {
             asked: GENESIS,
@@ -431,7 +434,7 @@ mod tests {
     }
 
     /// A subscriber to the map called `a`.
-    fn watch(history: &mut History, since: Since) -> Changes<u64, u64> {
+    fn watch(history: &mut ChangeLog, since: Since) -> Changes<u64, u64> {
         let prefix = Bytes::from_static(PREFIX);
         let (reply, asked) = oneshot::channel();
         let subscribed = history.subscribe(prefix.clone(), since);
@@ -463,7 +466,7 @@ mod tests {
 
     #[tokio::test]
     async fn after_an_install_come_the_differences_and_then_the_present() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         let many = 2 * SLICE_DIFFERENCES as u64 + 3;
         let mut changes = watch(&mut history, Since::Now);
         history.record(vec![live(5, 1)]);
@@ -490,7 +493,7 @@ mod tests {
 
     #[tokio::test]
     async fn two_installs_that_were_not_looked_at_are_one() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         let mut changes = watch(&mut history, Since::Now);
         history.replace(cursor(50), replacement((state(0..2), 5), (state(0..9), 50)));
         history.record(vec![live(51, 7)]);
@@ -510,11 +513,11 @@ mod tests {
 
     #[tokio::test]
     async fn whoever_is_ahead_of_the_state_is_not_told_differences_from_before() {
-        let install = |history: &mut History| {
+        let install = |history: &mut ChangeLog| {
             history.replace(cursor(50), replacement((state(0..2), 5), (state(0..9), 50)));
             history.record(vec![live(51, 7)]);
         };
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         let mut ahead = watch(&mut history, Since::Cursor(cursor(30)));
         let mut far_ahead = watch(&mut history, Since::Cursor(cursor(50)));
         install(&mut history);
@@ -525,7 +528,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_history_that_takes_the_place_of_another_removes_what_was_there() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         let mut first = watch(&mut history, Since::Now);
         let empty = || Tree::new(Salt([7; 32]));
         let begin = |before| replacement(before, (empty(), 0));
@@ -549,7 +552,7 @@ mod tests {
 
     #[tokio::test]
     async fn cursors_of_the_history_before_hold_nothing_back() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         history.begin(GENESIS, Cursor::ZERO, None);
         let mut installed = watch(&mut history, Since::Cursor(cursor(60)));
         let mut overrun = watch(&mut history, Since::Cursor(cursor(60)));
@@ -581,7 +584,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_a_checkpoint_held_is_told_to_who_listened_before() {
-        let mut history = History::default();
+        let mut history = ChangeLog::default();
         let mut early = watch(&mut history, Since::Now);
         let loaded = replacement((state(0..0), 0), (state(0..1), 50));
         history.begin(GENESIS, cursor(50), loaded);

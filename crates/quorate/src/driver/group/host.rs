@@ -25,27 +25,27 @@ use tokio::{
 
 use self::readiness::Readiness;
 use super::{
-    change_log::{History, Pending, Recovery, Replays},
-    jobs::{Errands, judge_fork},
+    change_log::{ChangeLog, Pending, Recovery, Replays},
+    jobs::{BlockingJobs, judge_fork},
     staging::Staging,
 };
 use crate::{
     base::{
-        broadcast::{Feed, Limit},
+        broadcast::{Broadcast, Limit},
         clock::{self, Clock},
         replacement::Replacement,
     },
     data_dir::STAGING,
     driver::{
-        checkpoint::task::{Counted, Keeper, Outcome},
+        checkpoint::task::{CheckpointTask, Counted, Outcome},
         trace,
     },
     limits::{SUBMITTED_COMMANDS, SUBSCRIBER_EVENTS},
-    mailbox::{group_shared::Seat, shared::Hall},
+    mailbox::{group_shared::GroupShared, shared::Shared},
     model::{
         changes::Subscription,
-        checkpoints::Shelf,
-        event::EventsTap,
+        checkpoints::CheckpointHandle,
+        event::EventsSubscriber,
         meter::Meter,
         peers::PeerStatus,
         progress::Sessions,
@@ -58,12 +58,12 @@ use crate::{
 /// One group at work.
 #[derive(Debug)]
 pub(in crate::driver) struct Host {
-    seat: Arc<Seat>,
+    group_shared: Arc<GroupShared>,
     status: watch::Sender<GroupStatus>,
     replica: Replica,
-    errands: Errands,
+    jobs: BlockingJobs,
     /// Keeps its checkpoints, if there are any.
-    keeper: Option<Keeper>,
+    checkpoint_task: Option<CheckpointTask>,
     /// Keeps what comes of a catch-up, if there is a disk.
     staging: Option<Staging>,
     /// What the keeper is to do before anything else happens to the state.
@@ -72,8 +72,8 @@ pub(in crate::driver) struct Host {
     asked: VecDeque<StateOp>,
     /// Whether this turn's slice of long work is done.
     sliced: bool,
-    feed: Feed<Event, ()>,
-    history: History,
+    feed: Broadcast<Event, ()>,
+    change_log: ChangeLog,
     /// Reproduces older changes than `history` has, if there is a disk.
     replays: Option<Replays>,
     readiness: Readiness,
@@ -108,31 +108,31 @@ enum Waits {
 
 impl Host {
     pub(in crate::driver) fn new(
-        hall: &Arc<Hall>,
-        errands: Errands,
+        shared: &Arc<Shared>,
+        jobs: BlockingJobs,
         open: &OpenGroup,
         machine: Arc<dyn Machine>,
-        keeper: Option<(Keeper, Shelf)>,
+        checkpoint_task: Option<(CheckpointTask, CheckpointHandle)>,
     ) -> Self {
-        let (keeper, checkpoints) = keeper.unzip();
+        let (checkpoint_task, checkpoints) = checkpoint_task.unzip();
         let (label, form) = (open.key.label(), open.form);
-        let group = errands.group;
-        let mut status = GroupStatus::new(hall.peer, group, form);
-        if hall.succeeds {
+        let group = jobs.group;
+        let mut status = GroupStatus::new(shared.peer, group, form);
+        if shared.succeeds {
             (status.form, status.succeeds) = (Bootstrap::Join, true);
         }
         let (sender, status) = watch::channel(status);
-        let durable = hall.disk.clone().zip(checkpoints.as_ref());
-        let replays = durable.map(|(vaults, shelf)| {
+        let durable = shared.disk.clone().zip(checkpoints.as_ref());
+        let replays = durable.map(|(vaults, checkpoint_handle)| {
             Replays::new(
-                hall,
+                shared,
                 group,
                 Arc::clone(&machine),
                 vaults,
-                shelf.shown.clone(),
+                checkpoint_handle.shown.clone(),
             )
         });
-        let seat = Seat {
+        let group_shared = GroupShared {
             group,
             label: label.to_owned(),
             status,
@@ -140,29 +140,29 @@ impl Host {
             checkpoints,
             feeding: Arc::new(Semaphore::new(SUBMITTED_COMMANDS)),
         };
-        let machine = crate::model::alarm::RowAlarm::new(&hall.meters, label).watching(machine);
+        let machine = crate::model::alarm::RowAlarm::new(&shared.meters, label).watching(machine);
         let mut replica = Replica::new(machine).with_blocking_jobs();
         replica.watch(true);
         Self {
-            seat: Arc::new(seat),
+            group_shared: Arc::new(group_shared),
             status: sender,
             replica,
-            errands,
-            keeper,
-            staging: hall.data_dir().map(|dir| Staging::new(dir.join(STAGING))),
+            jobs,
+            checkpoint_task,
+            staging: shared.data_dir().map(|dir| Staging::new(dir.join(STAGING))),
             waits: None,
             asked: VecDeque::new(),
             sliced: false,
-            feed: Feed::new(Limit {
+            feed: Broadcast::new(Limit {
                 items: SUBSCRIBER_EVENTS,
                 bytes: usize::MAX,
             }),
-            history: History::default(),
+            change_log: ChangeLog::default(),
             replays,
             readiness: Readiness::default(),
             deferred: BTreeSet::new(),
             sessions: Sessions::default(),
-            meter: Meter::new(&hall.meters, label),
+            meter: Meter::new(&shared.meters, label),
             items: 0,
             bytes: 0,
             commands: Some(0),
@@ -183,8 +183,8 @@ impl Host {
         self.status.send_modify(|status| status.elsewhere = of);
     }
 
-    pub(in crate::driver) fn seat(&self) -> Arc<Seat> {
-        Arc::clone(&self.seat)
+    pub(in crate::driver) fn group_shared(&self) -> Arc<GroupShared> {
+        Arc::clone(&self.group_shared)
     }
 
     /// Takes note of whether the log starts behind a state, before that is begun.
@@ -195,12 +195,12 @@ impl Host {
     /// Queues an operation on the state.
     pub(in crate::driver) fn ask(&mut self, op: StateOp) {
         // What is being kept is of a history that is over, or of a state that is lost.
-        if let (StateOp::Begin { .. }, Some(keeper)) = (&op, &self.keeper) {
-            keeper.abandon();
+        if let (StateOp::Begin { .. }, Some(checkpoint_task)) = (&op, &self.checkpoint_task) {
+            checkpoint_task.abandon();
         }
         if matches!(op, StateOp::Begin { .. }) {
             self.readiness.suspend();
-            self.seat.published.take_back();
+            self.group_shared.published.take_back();
         }
         self.asked.push_back(op);
     }
@@ -227,8 +227,8 @@ impl Host {
         }
         self.sliced |= slice;
         let op = self.asked.pop_front()?;
-        if let (StateOp::Begin { genesis }, Some(keeper)) = (&op, &self.keeper)
-            && keeper.begin(*genesis, self.pruned)
+        if let (StateOp::Begin { genesis }, Some(checkpoint_task)) = (&op, &self.checkpoint_task)
+            && checkpoint_task.begin(*genesis, self.pruned)
         {
             self.waits = Some(Waits::Found);
             return Some(None);
@@ -243,7 +243,7 @@ impl Host {
             op,
             StateOp::Begin { .. } | StateOp::Apply { .. } | StateOp::Install { .. }
         ) {
-            self.seat.published.take_back();
+            self.group_shared.published.take_back();
         }
         let before = self.keep_what_is_replaced(&op);
         let begun = match &op {
@@ -265,13 +265,13 @@ impl Host {
             self.meter.applied(began.elapsed());
         }
         if forks {
-            judge_fork(&self.seat.label, began.elapsed());
+            judge_fork(&self.group_shared.label, began.elapsed());
         }
-        if let Some(errand) = self.replica.take_blocking_job() {
-            if errand.is_awaited() {
+        if let Some(job) = self.replica.take_blocking_job() {
+            if job.is_awaited() {
                 self.waits = Some(Waits::Read);
             }
-            self.errands.start(errand);
+            self.jobs.start(job);
             return done;
         }
         if let Some(genesis) = begun {
@@ -283,7 +283,7 @@ impl Host {
             self.commands = restored.map_or(Some(0), |_| led.flatten());
             let anchor = restored.map_or(Cursor::ZERO, |it| it.anchor);
             let replaced = self.replaced(before);
-            self.history.begin(genesis, anchor, replaced);
+            self.change_log.begin(genesis, anchor, replaced);
             return done;
         }
         let is_new = matches!(
@@ -301,14 +301,14 @@ impl Host {
     }
 
     /// Takes an errand back that was run; returns what the peer is told.
-    fn finish(&mut self, errand: BlockingJob) -> Option<StateDone> {
+    fn finish(&mut self, job: BlockingJob) -> Option<StateDone> {
         let (known, mut before) = (self.replica.applied(), None);
-        if errand.is_awaited() {
+        if job.is_awaited() {
             self.waits = None;
-            self.seat.published.take_back();
+            self.group_shared.published.take_back();
             before = self.watched_state();
         }
-        let done = self.replica.finish(errand);
+        let done = self.replica.finish(job);
         self.note(done.as_ref(), known, before, 0);
         self.see_to_checkpoint(done)
     }
@@ -323,16 +323,16 @@ impl Host {
     ) {
         match done {
             Some(StateDone::Applied { items, bytes, .. }) => {
-                if let Some(keeper) = &self.keeper {
-                    keeper.note_writes();
+                if let Some(checkpoint_task) = &self.checkpoint_task {
+                    checkpoint_task.note_writes();
                 }
                 (self.items, self.bytes) = (*items, *bytes);
                 self.commands = self.commands.map(|before| before + commands);
-                self.history.record(self.replica.take_changes());
+                self.change_log.record(self.replica.take_changes());
             }
             Some(StateDone::Failed { .. }) => {
                 self.readiness.lost_state(known.index);
-                self.history.lost_state(known);
+                self.change_log.lost_state(known);
             }
             Some(StateDone::Read {
                 chunk: Some(chunk), ..
@@ -344,7 +344,7 @@ impl Host {
                 (self.items, self.bytes) = (restored.items, restored.bytes);
                 self.commands = None;
                 let replaced = self.replaced(before);
-                self.history.replace(restored.anchor, replaced);
+                self.change_log.replace(restored.anchor, replaced);
             }
             _ => {}
         }
@@ -371,13 +371,13 @@ impl Host {
 
     /// Has the keeper keep what is to be kept; holds an answer back that rests on that.
     fn see_to_checkpoint(&mut self, done: Option<StateDone>) -> Option<StateDone> {
-        let Some(keeper) = &self.keeper else {
+        let Some(checkpoint_task) = &self.checkpoint_task else {
             return done;
         };
         if let Some(fork) = self.replica.take_fork() {
             let (anchor, kept) = (fork.anchor, false);
             let commands = self.commands;
-            let asked = keeper.keep(Counted { fork, commands }, false);
+            let asked = checkpoint_task.keep(Counted { fork, commands }, false);
             return (!asked).then_some(StateDone::Checkpointed { anchor, kept });
         }
         let installed = match &done {
@@ -393,7 +393,7 @@ impl Host {
             fork: Fork { anchor, tree },
             commands: None,
         };
-        keeper.keep(state, true);
+        checkpoint_task.keep(state, true);
         self.waits = done.map(Waits::Kept);
         None
     }
@@ -417,7 +417,7 @@ impl Host {
                 return done;
             }
             Outcome::Written { anchor, kept } => (anchor, kept),
-            Outcome::Ran(errand) => return self.finish(errand),
+            Outcome::Ran(job) => return self.finish(job),
         };
         let is_this = |waits: &mut Waits| match waits {
             Waits::Kept(StateDone::Installed { restored, .. }) => {
@@ -439,7 +439,7 @@ impl Host {
 
     /// Returns the state's items, if anybody watches them; O(1).
     fn watched_state(&mut self) -> Option<(Tree, Cursor)> {
-        let watched = self.history.is_watched();
+        let watched = self.change_log.is_watched();
         watched.then(|| (self.replica.tree().without_opaque(), self.replica.applied()))
     }
 
@@ -459,7 +459,7 @@ impl Host {
         let answer = snapshot.answer(query);
         // Local reads take the published snapshot without asking the driver.
         if self.readiness.is_ready() {
-            self.seat.published.put(snapshot);
+            self.group_shared.published.put(snapshot);
         }
         Ok(answer)
     }
@@ -504,7 +504,7 @@ impl Host {
         }
     }
 
-    pub(in crate::driver) fn subscribe(&mut self) -> EventsTap {
+    pub(in crate::driver) fn subscribe(&mut self) -> EventsSubscriber {
         self.feed.subscribe()
     }
 
@@ -512,14 +512,14 @@ impl Host {
     pub(in crate::driver) fn changes(&mut self, pending: Pending, view: &GroupView<'_>) {
         let recovery = self.recovery();
         if let Some(replays) = &mut self.replays {
-            replays.serve(pending, &mut self.history, view, recovery);
+            replays.serve(pending, &mut self.change_log, view, recovery);
         } else if let Pending::Subscribe {
             prefix,
             since,
             reply,
         } = pending
         {
-            let subscribed = self.history.subscribe(prefix, since);
+            let subscribed = self.change_log.subscribe(prefix, since);
             // A subscriber that has gone needs no answer.
             drop(reply.send(subscribed.map(Subscription::Live)));
         }
@@ -538,7 +538,7 @@ impl Host {
         if let Event::Group { event, .. } = event {
             self.sessions.on_event(event, now.time, Clock::date(now));
             self.meter.on_event(event);
-            trace::group(&self.seat.label, event);
+            trace::group(&self.group_shared.label, event);
             // Reads that have waited for this are answered before the turn is shown.
             self.outvoted &= !matches!(event, GroupEvent::DoubtLifted);
             if matches!(event, GroupEvent::Left) {
@@ -548,7 +548,7 @@ impl Host {
             if matches!(event, GroupEvent::Poisoned { .. }) {
                 // It serves nobody any more, not even from memory.
                 self.poisoned = true;
-                self.seat.published.take_back();
+                self.group_shared.published.take_back();
             }
         }
         match event {
@@ -583,11 +583,11 @@ impl Host {
         self.outvoted = matches!(view.divergence(), Some((DivergenceState::Outvoted, _)));
         self.readiness.observe(view);
         if self.outvoted || !self.readiness.is_ready() {
-            self.seat.published.take_back();
+            self.group_shared.published.take_back();
         }
         let recovery = self.recovery();
         if let Some(replays) = &mut self.replays {
-            replays.retry(&mut self.history, view, recovery);
+            replays.retry(&mut self.change_log, view, recovery);
         }
         if view.session().is_none() {
             self.sessions.none_under_way();
@@ -613,10 +613,10 @@ impl Host {
 
     /// Tells everybody that there will be no more; returns what still ends.
     pub(in crate::driver) fn close(self) -> Option<JoinHandle<()>> {
-        self.seat.published.take_back();
+        self.group_shared.published.take_back();
         self.status
             .send_modify(|status| status.close(clock::today()));
-        self.keeper.map(Keeper::close)
+        self.checkpoint_task.map(CheckpointTask::close)
     }
 }
 

@@ -16,26 +16,26 @@ use crate::{
 
 /// Runs the errands of one group.
 #[derive(Debug)]
-pub(in crate::driver) struct Errands {
+pub(in crate::driver) struct BlockingJobs {
     pub(in crate::driver) group: GroupId,
     /// The way back.
     pub(in crate::driver) told: mpsc::Sender<Kept>,
 }
 
-impl Errands {
+impl BlockingJobs {
     /// Starts an errand; the driver is told when it is run.
-    pub(in crate::driver) fn start(&self, mut errand: BlockingJob) {
+    pub(in crate::driver) fn start(&self, mut job: BlockingJob) {
         let (group, told) = (self.group, self.told.clone());
         spawn_blocking(move || {
-            errand.run();
-            if let Some(why) = errand.failure() {
+            job.run();
+            if let Some(why) = job.failure() {
                 tracing::error!(
                     target: "quorate::sync", %group, why,
                     "the machine cannot write or read its state: nobody can restore it"
                 );
             }
             // A driver that is gone does not want to know.
-            told.blocking_send((group, Outcome::Ran(errand)))
+            told.blocking_send((group, Outcome::Ran(job)))
                 .unwrap_or_default();
         });
     }

@@ -22,7 +22,7 @@ fn member(peer: u8, life: u64) -> Member {
     }
 }
 
-fn standing(genesis: Option<GenesisId>, founding: BootstrapIntent) -> GroupAnnouncement {
+fn announcement(genesis: Option<GenesisId>, founding: BootstrapIntent) -> GroupAnnouncement {
     GroupAnnouncement {
         genesis,
         established: false,
@@ -60,18 +60,20 @@ impl Holder {
 
     fn sees(&mut self, peer: u8, life: u64, takes_part: bool) {
         let genesis = takes_part.then(|| self.genesis.id());
-        let standing = standing(genesis, BootstrapIntent::Never);
-        self.formation.on_standing(member(peer, life), standing);
+        let announcement = announcement(genesis, BootstrapIntent::Never);
+        self.formation
+            .on_announcement(member(peer, life), announcement);
     }
 
     /// Sees a peer of another history that is established.
     fn sees_another_history(&mut self, peer: u8, leader: Option<Member>) {
-        let standing = GroupAnnouncement {
+        let announcement = GroupAnnouncement {
             established: true,
             leader,
-            ..standing(Some(GenesisId([5; 16])), BootstrapIntent::Never)
+            ..announcement(Some(GenesisId([5; 16])), BootstrapIntent::Never)
         };
-        self.formation.on_standing(member(peer, 1), standing);
+        self.formation
+            .on_announcement(member(peer, 1), announcement);
     }
 
     fn is_refused_by(&mut self, peer: u8) {
@@ -80,7 +82,7 @@ impl Holder {
 
     /// Tells whether the genesis is dropped now.
     fn drops(&self) -> bool {
-        let (mut formation, mut out) = (self.formation.clone(), Out::default());
+        let (mut formation, mut out) = (self.formation.clone(), Outbox::default());
         let mut random = Random::new(1, PeerId([3; 32]));
         let holds = Some(self.genesis.id());
         let step = formation.tick(Time(1), holds, self.log, &mut random, &mut out);
@@ -161,7 +163,7 @@ fn who_has_dropped_what_it_accepted_is_asked_once_more() {
         .formation
         .on_accept(member(2, 1), holder.genesis.id());
     let asked = |holder: &Holder| {
-        let (mut formation, mut out) = (holder.formation.clone(), Out::default());
+        let (mut formation, mut out) = (holder.formation.clone(), Outbox::default());
         let mut random = Random::new(1, PeerId([3; 32]));
         let holds = Some(holder.genesis.id());
         formation.tick(Time(1), holds, holder.log, &mut random, &mut out);
@@ -177,10 +179,10 @@ fn proposes(me: u8, others: &[u8]) -> Option<u64> {
     let form = (Bootstrap::Expect(3), Planted::default());
     let mut formation = Formation::new(GroupId([9; 16]), member(me, 1), form, []);
     for peer in others {
-        let expects = standing(None, BootstrapIntent::Together(3));
-        formation.on_standing(member(*peer, 1), expects);
+        let expects = announcement(None, BootstrapIntent::Together(3));
+        formation.on_announcement(member(*peer, 1), expects);
     }
-    let (mut out, mut random) = (Out::default(), Random::new(1, PeerId([me; 32])));
+    let (mut out, mut random) = (Outbox::default(), Random::new(1, PeerId([me; 32])));
     let mut now = Time(1);
     loop {
         formation.tick(now, None, (false, false), &mut random, &mut out);
@@ -203,7 +205,7 @@ fn the_next_founder_proposes_if_the_lowest_does_not() {
 }
 
 /// Opens the group of a holder whose log ends with the genesis.
-fn opened(holder: &Holder, floor: Option<Cursor>, out: &mut Out) -> Group {
+fn opened(holder: &Holder, floor: Option<Cursor>, out: &mut Outbox) -> Group {
     let genesis = &holder.genesis;
     let open = OpenGroup {
         key: GroupKey::named("founders"),
@@ -242,7 +244,7 @@ fn opened(holder: &Holder, floor: Option<Cursor>, out: &mut Out) -> Group {
 #[test]
 fn a_log_that_damage_cut_back_to_its_genesis_is_never_dropped() {
     let holder = Holder::new(false);
-    let mut out = Out::default();
+    let mut out = Outbox::default();
     assert!(opened(&holder, None, &mut out).formation.holds_one());
     let floor = Cursor::new(Term(4), Index(9));
     let damaged = opened(&holder, Some(floor), &mut out);
@@ -258,12 +260,12 @@ fn who_is_poisoned_serves_nobody() {
         wall: Wall(2),
     };
     let asked = |poisoned: bool| {
-        let mut out = Out::default();
+        let mut out = Outbox::default();
         let mut group = opened(&holder, None, &mut out);
         if poisoned {
             group.on_disk_lost(&mut out);
         }
-        let mut out = Out::default();
+        let mut out = Outbox::default();
         let address = Address {
             group: holder.genesis.group,
             genesis: holder.genesis.id(),

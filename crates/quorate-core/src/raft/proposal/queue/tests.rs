@@ -49,20 +49,20 @@ fn passed_on(proposals: impl IntoIterator<Item = Proposal>) -> Proposals {
             sent: false,
         });
     }
-    waiting.forward(leader(), Term(3), &mut Out::default());
+    waiting.forward(leader(), Term(3), &mut Outbox::default());
     assert!(waiting.queue.is_empty());
     waiting
 }
 
-fn replies(act: impl FnOnce(&mut Out)) -> Vec<(u64, Reply)> {
-    let mut out = Out::default();
+fn replies(act: impl FnOnce(&mut Outbox)) -> Vec<(u64, Reply)> {
+    let mut out = Outbox::default();
     act(&mut out);
     let replies = out.replies.into_iter();
     replies.map(|(request, reply)| (request.0, reply)).collect()
 }
 
 /// Takes the answer to one proposal, as it comes in a frame of its own.
-fn answer(waiting: &mut Proposals, number: u64, outcome: ForwardOutcome, out: &mut Out) {
+fn answer(waiting: &mut Proposals, number: u64, outcome: ForwardOutcome, out: &mut Outbox) {
     let again = waiting.answered(number, outcome, out);
     waiting.put_back(again.into_iter().collect());
 }
@@ -82,7 +82,7 @@ fn what_may_be_repeated_goes_back_and_the_rest_waits_for_its_one_answer() {
     // An answer to the copy that was given up is nobody's any more.
     let told = replies(|out| answer(&mut waiting, 1, committed(7), out));
     assert_eq!(told, []);
-    waiting.forward(leader(), Term(4), &mut Out::default());
+    waiting.forward(leader(), Term(4), &mut Outbox::default());
     let told = replies(|out| {
         answer(&mut waiting, 0, committed(7), out);
         answer(&mut waiting, 3, committed(8), out);
@@ -107,7 +107,7 @@ fn what_goes_back_goes_before_what_came_later() {
     });
     let again = [2, 3].map(|number| {
         waiting
-            .answered(number, ForwardOutcome::NotLeader, &mut Out::default())
+            .answered(number, ForwardOutcome::NotLeader, &mut Outbox::default())
             .expect("it waits for another leader")
     });
     waiting.put_back(again.into());
@@ -128,7 +128,7 @@ fn busy_is_unknown_once_another_copy_may_stand() {
     let told = replies(|out| answer(&mut waiting, 0, ForwardOutcome::Busy, out));
     assert_eq!(told, [(0, Reply::Busy)]);
     waiting.resend();
-    waiting.forward(leader(), Term(4), &mut Out::default());
+    waiting.forward(leader(), Term(4), &mut Outbox::default());
     let told = replies(|out| answer(&mut waiting, 2, ForwardOutcome::Busy, out));
     assert_eq!(told, [(1, Reply::Unknown)]);
 }
@@ -170,7 +170,7 @@ fn the_client_table_of_a_snapshot_answers_what_was_in_doubt() {
         sent: false,
     });
     // What was never sent is not in doubt.
-    assert_eq!(waiting.in_doubt(), [name(3), name(0), name(1), name(4)]);
+    assert_eq!(waiting.diverged(), [name(3), name(0), name(1), name(4)]);
     let remembered = Remembered {
         cursor: Cursor::new(Term(2), Index(4)),
         outcome: Bytes::from_static(b"then"),

@@ -2,10 +2,10 @@
 
 use super::*;
 
-const PATIENCE: Duration = Duration::from_millis(200);
+const MAX_TIMEOUT: Duration = Duration::from_millis(200);
 
-fn empty() -> Window {
-    Window::new(Time(1))
+fn empty() -> Inflights {
+    Inflights::new(Time(1))
 }
 
 fn millis(millis: u64) -> Duration {
@@ -18,10 +18,10 @@ fn no_more_frames_are_on_their_way_than_may_be() {
     let mut sent = 0;
     while one.has_room() {
         sent += 1;
-        one.sent(Index(sent), 10, Time(1), PATIENCE);
+        one.sent(Index(sent), 10, Time(1), MAX_TIMEOUT);
     }
     assert_eq!(sent as usize, limits::INFLIGHT_FRAMES);
-    one.answered(Index(1), Time(2), PATIENCE);
+    one.answered(Index(1), Time(2), MAX_TIMEOUT);
     assert!(one.has_room());
 }
 
@@ -32,40 +32,40 @@ fn no_more_bytes_are_on_their_way_than_may_be_but_for_the_last_frame() {
     while one.has_room() {
         last += 1;
         bytes += limits::WINDOW_LEAST - 1;
-        one.sent(Index(last), limits::WINDOW_LEAST - 1, Time(1), PATIENCE);
+        one.sent(Index(last), limits::WINDOW_LEAST - 1, Time(1), MAX_TIMEOUT);
     }
     assert!((limits::WINDOW_FIRST..limits::WINDOW_FIRST + limits::WINDOW_LEAST).contains(&bytes));
-    one.answered(Index(last - 1), Time(2), PATIENCE);
+    one.answered(Index(last - 1), Time(2), MAX_TIMEOUT);
     assert_eq!(one.bytes, limits::WINDOW_LEAST - 1);
-    one.answered(Index(last), Time(3), PATIENCE);
+    one.answered(Index(last), Time(3), MAX_TIMEOUT);
     assert!(one.is_empty() && one.bytes == 0);
 }
 
 #[test]
 fn a_slow_link_is_given_as_long_as_it_was_seen_to_take() {
     let mut one = empty();
-    let slow = PATIENCE * 3;
+    let slow = MAX_TIMEOUT * 3;
     let mut now = Time(1);
-    one.sent(Index(9), 10, now, PATIENCE);
-    one.sent(Index(20), 10, now, PATIENCE);
+    one.sent(Index(9), 10, now, MAX_TIMEOUT);
+    one.sent(Index(20), 10, now, MAX_TIMEOUT);
     // Sent again or not, the answer has taken from the first time on.
-    assert!(one.timed_out(now.after(PATIENCE)));
+    assert!(one.timed_out(now.after(MAX_TIMEOUT)));
     now = now.after(slow);
-    one.answered(Index(9), now, PATIENCE);
+    one.answered(Index(9), now, MAX_TIMEOUT);
     assert!(!one.timed_out(Time(now.after(slow * 2).0 - 1)));
     assert!(one.timed_out(now.after(slow * 2)));
     // Quick answers make it quick again.
     for index in 20..30 {
-        one.answered(Index(index), now, PATIENCE);
-        one.sent(Index(index + 1), 10, now, PATIENCE);
+        one.answered(Index(index), now, MAX_TIMEOUT);
+        one.sent(Index(index + 1), 10, now, MAX_TIMEOUT);
     }
-    assert!(one.timed_out(now.after(PATIENCE)));
+    assert!(one.timed_out(now.after(MAX_TIMEOUT)));
 }
 
 /// A way that carries `rate` bytes a second, `delay` there and back, to a follower that answers at
 /// once; a leader that always has more to send.
 struct Way {
-    window: Window,
+    inflights: Inflights,
     now: Time,
     rate: u64,
     delay: Duration,
@@ -81,7 +81,7 @@ struct Way {
 impl Way {
     fn new(rate: u64, delay: Duration) -> Self {
         Self {
-            window: empty(),
+            inflights: empty(),
             now: Time(1),
             rate,
             delay,
@@ -98,11 +98,11 @@ impl Way {
         let mut answered = 0;
         self.queue = Duration::ZERO;
         loop {
-            while self.window.has_room() {
-                let bytes = self.window.append();
+            while self.inflights.has_room() {
+                let bytes = self.inflights.append();
                 self.last += 1;
-                self.window
-                    .sent(Index(self.last), bytes, self.now, PATIENCE);
+                self.inflights
+                    .sent(Index(self.last), bytes, self.now, MAX_TIMEOUT);
                 self.queue = self.queue.max(self.free.since(self.now));
                 let busy = bytes as u64 * 1_000_000_000 / self.rate;
                 self.free = self.free.max(self.now).after(Duration::from_nanos(busy));
@@ -114,13 +114,13 @@ impl Way {
                 self.answers.push_front((at, upto));
                 return answered;
             }
-            let before = self.window.bytes;
+            let before = self.inflights.bytes;
             self.now = at;
             // Nothing is lost here, but that is not known at once.
-            let early = self.window.timed_out(at) && at.since(Time(1)) > Duration::from_secs(1);
+            let early = self.inflights.timed_out(at) && at.since(Time(1)) > Duration::from_secs(1);
             assert!(!early, "taken for lost after {at:?}");
-            self.window.answered(upto, at, PATIENCE);
-            answered += (before - self.window.bytes) as u64;
+            self.inflights.answered(upto, at, MAX_TIMEOUT);
+            answered += (before - self.inflights.bytes) as u64;
         }
     }
 }
@@ -147,7 +147,7 @@ fn a_slow_way_is_kept_busy_and_what_comes_last_does_not_wait_for_long() {
 fn a_fast_way_is_given_all_there_may_be() {
     let mut way = Way::new(1 << 30, millis(20));
     way.run(millis(500));
-    assert_eq!(way.window.size, limits::INFLIGHT_BYTES);
+    assert_eq!(way.inflights.size, limits::INFLIGHT_BYTES);
     let answered = way.run(Duration::from_secs(20));
     let full = limits::INFLIGHT_BYTES as u64 * 20 * 1_000 / 20;
     assert!(answered > full * 8 / 10, "{answered} of {full}");
@@ -156,21 +156,21 @@ fn a_fast_way_is_given_all_there_may_be() {
 #[test]
 fn an_answer_to_what_was_sent_twice_tells_no_delay() {
     let mut one = empty();
-    one.sent(Index(1), 10, Time(1), PATIENCE);
-    one.answered(Index(1), Time(1).after(millis(50)), PATIENCE);
+    one.sent(Index(1), 10, Time(1), MAX_TIMEOUT);
+    one.answered(Index(1), Time(1).after(millis(50)), MAX_TIMEOUT);
     one.clear();
     let again = Time(1).after(millis(60));
-    one.sent(Index(1), 10, again, PATIENCE);
-    one.answered(Index(1), again.after(millis(1)), PATIENCE);
+    one.sent(Index(1), 10, again, MAX_TIMEOUT);
+    one.answered(Index(1), again.after(millis(1)), MAX_TIMEOUT);
     assert_eq!(one.quickest[0], millis(50));
 }
 
 /// A window that has grown as far as it goes.
-fn large() -> (Window, Time) {
+fn large() -> (Inflights, Time) {
     let mut way = Way::new(1 << 30, millis(20));
     way.run(millis(500));
-    way.window.clear();
-    (way.window, way.now)
+    way.inflights.clear();
+    (way.inflights, way.now)
 }
 
 #[test]
@@ -178,11 +178,11 @@ fn one_queue_halves_the_window_once() {
     let (mut one, now) = large();
     let first = one.highest.0;
     for index in 1..5 {
-        one.sent(Index(first + index), 10, now, PATIENCE);
+        one.sent(Index(first + index), 10, now, MAX_TIMEOUT);
     }
     let late = now.after(millis(150));
     for index in 1..5 {
-        one.answered(Index(first + index), late, PATIENCE);
+        one.answered(Index(first + index), late, MAX_TIMEOUT);
     }
     assert_eq!(one.size, limits::INFLIGHT_BYTES / 2);
 }
@@ -192,8 +192,8 @@ fn who_is_gone_for_long_has_its_window_halved_once_and_the_next_link_begins_anew
     let (mut one, mut now) = large();
     let next = Index(one.highest.0 + 1);
     for _ in 0..10 {
-        one.sent(next, 10, now, PATIENCE);
-        now = now.after(PATIENCE * 100);
+        one.sent(next, 10, now, MAX_TIMEOUT);
+        now = now.after(MAX_TIMEOUT * 100);
         assert!(one.timed_out(now));
         one.clear();
     }
@@ -204,8 +204,8 @@ fn who_is_gone_for_long_has_its_window_halved_once_and_the_next_link_begins_anew
         (limits::WINDOW_FIRST, limits::INFLIGHT_BYTES)
     );
     // What it has lost is sent once more, and is judged like anything else.
-    one.sent(Index(1), limits::WINDOW_FIRST, now, PATIENCE);
-    one.answered(Index(1), now.after(millis(1)), PATIENCE);
+    one.sent(Index(1), limits::WINDOW_FIRST, now, MAX_TIMEOUT);
+    one.answered(Index(1), now.after(millis(1)), MAX_TIMEOUT);
     assert_eq!(one.size, 2 * limits::WINDOW_FIRST);
 }
 
@@ -215,20 +215,20 @@ fn a_way_that_became_longer_is_known_once_the_window_is_least() {
     for _ in 0..200 {
         let next = Index(one.highest.0 + 1);
         let bytes = one.size;
-        one.sent(next, bytes, now, PATIENCE);
+        one.sent(next, bytes, now, MAX_TIMEOUT);
         now = now.after(millis(170));
-        one.answered(next, now, PATIENCE);
+        one.answered(next, now, MAX_TIMEOUT);
     }
     assert_eq!(one.size, limits::INFLIGHT_BYTES);
 }
 
 /// Writes little for some time; returns when that ends.
-fn write(one: &mut Window, mut now: Time, count: u32) -> Time {
+fn write(one: &mut Inflights, mut now: Time, count: u32) -> Time {
     for _ in 0..count {
         let next = Index(one.highest.0 + 1);
-        one.sent(next, 1_000, now, PATIENCE);
+        one.sent(next, 1_000, now, MAX_TIMEOUT);
         now = now.after(millis(20));
-        one.answered(next, now, PATIENCE);
+        one.answered(next, now, MAX_TIMEOUT);
         now = now.after(millis(200));
     }
     now

@@ -3,47 +3,47 @@
 use super::*;
 use crate::cursor::Term;
 
-const PATIENCE: Duration = Duration::from_millis(200);
+const MAX_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A conversation that streams, with nothing on its way.
-fn streaming() -> Conversation {
-    let mut one = Conversation::new(7, Index(5), Time(1));
+fn streaming() -> Progress {
+    let mut one = Progress::new(7, Index(5), Time(1));
     one.restart(Mode::Replicate, Index(5));
     one
 }
 
 #[test]
 fn a_probe_is_one_append_at_a_time() {
-    let mut one = Conversation::new(7, Index(5), Time(1));
+    let mut one = Progress::new(7, Index(5), Time(1));
     assert!(one.has_room());
     one.probed = Cursor::new(Term(1), Index(4));
-    one.sent(Index(4), 0, Time(1), PATIENCE);
+    one.sent(Index(4), 0, Time(1), MAX_TIMEOUT);
     assert!(!one.has_room());
     // An answer from before the probe proves nothing of it.
-    one.acked(Index(3), Index(0), Time(2), PATIENCE);
+    one.acked(Index(3), Index(0), Time(2), MAX_TIMEOUT);
     assert_eq!(one.mode, Mode::Probe);
-    one.acked(Index(4), Index(0), Time(3), PATIENCE);
+    one.acked(Index(4), Index(0), Time(3), MAX_TIMEOUT);
     assert_eq!((one.mode, one.next), (Mode::Replicate, Index(5)));
 }
 
 #[test]
 fn a_timeout_sends_an_empty_probe_after_the_entries_in_flight_and_backs_off() {
     let mut one = streaming();
-    one.sent(Index(9), 10, Time(1), PATIENCE);
-    let first = Time(1).after(PATIENCE);
+    one.sent(Index(9), 10, Time(1), MAX_TIMEOUT);
+    let first = Time(1).after(MAX_TIMEOUT);
     assert!(!one.timed_out(Time(first.0 - 1)));
     assert!(one.timed_out(first));
     one.check_for_loss();
     assert_eq!((one.mode, one.next), (Mode::Probe, Index(10)));
     assert!(one.is_due(Index(9)) && !one.may_carry(1));
     one.probed = Cursor::new(Term(1), Index(9));
-    one.sent(Index(9), 0, first, PATIENCE);
-    assert!(!one.timed_out(first.after(PATIENCE)));
-    assert!(one.timed_out(first.after(PATIENCE * 2)));
+    one.sent(Index(9), 0, first, MAX_TIMEOUT);
+    assert!(!one.timed_out(first.after(MAX_TIMEOUT)));
+    assert!(one.timed_out(first.after(MAX_TIMEOUT * 2)));
     // An ack for a part of the entries must not restart the stream before the rest.
-    one.acked(Index(6), Index(0), first, PATIENCE);
+    one.acked(Index(6), Index(0), first, MAX_TIMEOUT);
     assert_eq!((one.mode, one.matched), (Mode::Probe, Index(6)));
-    one.acked(Index(9), Index(0), first, PATIENCE);
+    one.acked(Index(9), Index(0), first, MAX_TIMEOUT);
     assert_eq!((one.mode, one.next), (Mode::Replicate, Index(10)));
 }
 
@@ -51,38 +51,38 @@ fn a_timeout_sends_an_empty_probe_after_the_entries_in_flight_and_backs_off() {
 fn staged_entries_are_resent_only_after_a_check_has_found_a_gap() {
     let mut one = streaming();
     one.stage(Cursor::new(Term(1), Index(4)));
-    one.sent(Index(6), 10, Time(1), PATIENCE);
-    one.sent(Index(9), 10, Time(1), PATIENCE);
-    let late = Time(1).after(PATIENCE);
+    one.sent(Index(6), 10, Time(1), MAX_TIMEOUT);
+    one.sent(Index(9), 10, Time(1), MAX_TIMEOUT);
+    let late = Time(1).after(MAX_TIMEOUT);
     assert!(one.timed_out(late));
     one.check_for_loss();
     assert!(one.is_due(Index(9)) && !one.may_carry(1));
-    one.sent(Index(9), 0, late, PATIENCE);
+    one.sent(Index(9), 0, late, MAX_TIMEOUT);
     assert!(!one.timed_out(late) && !one.is_due(Index(9)));
-    one.staged(Index(6), late, PATIENCE);
+    one.staged(Index(6), late, MAX_TIMEOUT);
     assert_eq!(one.next, Index(10));
-    one.staged(Index(6), late, PATIENCE);
+    one.staged(Index(6), late, MAX_TIMEOUT);
     assert_eq!(one.next, Index(7));
 }
 
 #[test]
 fn a_match_never_goes_back() {
     let mut one = streaming();
-    one.acked(Index(9), Index(0), Time(1), PATIENCE);
-    one.acked(Index(5), Index(0), Time(2), PATIENCE);
+    one.acked(Index(9), Index(0), Time(1), MAX_TIMEOUT);
+    one.acked(Index(5), Index(0), Time(2), MAX_TIMEOUT);
     assert_eq!(one.matched, Index(9));
 }
 
 #[test]
 fn a_follower_that_begins_its_conversation_anew_is_asked_again() {
     let mut one = streaming();
-    one.acked(Index(9), Index(0), Time(1), PATIENCE);
-    one.sent(Index(10), 10, Time(2), PATIENCE);
+    one.acked(Index(9), Index(0), Time(1), MAX_TIMEOUT);
+    one.sent(Index(10), 10, Time(2), MAX_TIMEOUT);
     // On their way are entries that it will answer, and this was sent before it had them.
-    one.acked(Index(0), Index(0), Time(3), PATIENCE);
+    one.acked(Index(0), Index(0), Time(3), MAX_TIMEOUT);
     assert_eq!(one.mode, Mode::Replicate);
-    one.acked(Index(10), Index(0), Time(4), PATIENCE);
-    one.acked(Index(0), Index(0), Time(5), PATIENCE);
+    one.acked(Index(10), Index(0), Time(4), MAX_TIMEOUT);
+    one.acked(Index(0), Index(0), Time(5), MAX_TIMEOUT);
     assert_eq!((one.mode, one.next), (Mode::Probe, Index(11)));
     assert!(one.is_due(Index(10)));
 }
@@ -90,11 +90,11 @@ fn a_follower_that_begins_its_conversation_anew_is_asked_again() {
 #[test]
 fn a_pause_ends_what_counts_as_steady() {
     let pause = Duration::from_millis(250);
-    let mut one = Conversation::new(7, Index(5), Time(1));
+    let mut one = Progress::new(7, Index(5), Time(1));
     let soon = Time(1).after(Duration::from_millis(100));
-    one.heard(soon, pause);
+    one.last_contact(soon, pause);
     assert_eq!(one.stable_since, Time(1));
     let late = soon.after(Duration::from_millis(300));
-    one.heard(late, pause);
-    assert_eq!((one.stable_since, one.heard), (late, late));
+    one.last_contact(late, pause);
+    assert_eq!((one.stable_since, one.last_contact), (late, late));
 }

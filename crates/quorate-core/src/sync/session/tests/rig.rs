@@ -217,7 +217,7 @@ impl Rig {
         events(&self.out).iter().filter_map(started).collect()
     }
 
-    pub(super) fn set_aside(&self) -> Vec<(Member, Refusal)> {
+    pub(super) fn back_off(&self) -> Vec<(Member, Refusal)> {
         let aside = |event: &&GroupEvent| match event {
             GroupEvent::ProviderSetAside { peer, reason } => Some((member(peer.0[0]), *reason)),
             _ => None,

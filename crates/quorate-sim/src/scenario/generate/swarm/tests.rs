@@ -28,8 +28,8 @@ fn scenarios_differ_in_what_they_do() {
     }
     for name in FEATURES {
         let on = (0..100).filter(|seed| {
-            let mood = Mood::Swarm;
-            Features::draw(mood, *seed).has(name)
+            let mode = SwarmMode::Swarm;
+            Features::draw(mode, *seed).has(name)
         });
         let on = on.count();
         assert!((30..70).contains(&on), "{on} of 100 with {name}");

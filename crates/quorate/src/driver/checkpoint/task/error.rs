@@ -7,7 +7,7 @@ use quorate_net::with_causes;
 use quorate_vault::{LatestError, Skipped, Unusable, VaultError, is_denied};
 
 /// Whatever keeps a keeper from its work: it is told, and tried again.
-pub(super) type Trouble = Box<dyn Error + Send + Sync>;
+pub(super) type CheckpointTaskError = Box<dyn Error + Send + Sync>;
 
 /// What it means that there is no checkpoint, and none that is bad either.
 pub(super) const GONE: &str = "has no checkpoint any more, and the log does not go back to the \
@@ -50,7 +50,7 @@ fn is_unread(why: &Unusable) -> bool {
 }
 
 /// Tells whether the same may succeed a moment later, with nobody doing anything.
-pub(super) fn may_pass(error: &Trouble) -> bool {
+pub(super) fn may_pass(error: &CheckpointTaskError) -> bool {
     if let Some(none) = error.downcast_ref::<NoneGood>() {
         return none.may_pass();
     }
@@ -64,7 +64,7 @@ pub(super) fn may_pass(error: &Trouble) -> bool {
 
 /// Tells whether another program made what is there: to go back behind that is not for this one to
 /// decide.
-pub(super) fn is_foreign(error: &Trouble) -> bool {
+pub(super) fn is_foreign(error: &CheckpointTaskError) -> bool {
     let refused = error.downcast_ref::<LatestError>();
     is_newer(&**error) || matches!(refused, Some(LatestError::OtherFingerprint { .. }))
 }

@@ -58,7 +58,7 @@ impl Work {
             directory: self.directory.clone(),
             fingerprint: self.fingerprint.clone(),
             era: self.era.clone(),
-            wishes: self.wishes,
+            options: self.options,
             vault: None,
             history: self.history,
             duplicated: self.duplicated,

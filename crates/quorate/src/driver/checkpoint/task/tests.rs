@@ -26,30 +26,31 @@ fn state(index: u64, items: u32) -> Counted {
 async fn a_checkpoint_shows_how_far_it_is_and_makes_way_for_one_that_must_be_kept() {
     let directory = tempfile::tempdir().unwrap();
     let (told, mut outcomes) = mpsc::channel(4);
-    let wishes = Wishes {
+    let options = CheckpointOptions {
         policy: CheckpointPolicy::ONLY_RESTORED,
         accept_older: false,
         opaque: None,
     };
     let meter = CheckpointMeter::new(&Meters::default(), "test");
     let group = (GroupId([1; 16]), "test");
-    let (keeper, shelf) = Keeper::start(directory.path(), group, wishes, (meter, told));
-    assert!(keeper.begin(GENESIS, false));
+    let (checkpoint_task, checkpoint_handle) =
+        CheckpointTask::start(directory.path(), group, options, (meter, told));
+    assert!(checkpoint_task.begin(GENESIS, false));
     let (_, begun) = outcomes.recv().await.unwrap();
     assert!(matches!(begun, Outcome::Found { state: None, .. }));
-    let mut status = shelf.shown;
+    let mut status = checkpoint_handle.shown;
 
     // While others write it rests after every few of its slices.
-    assert!(keeper.keep(state(10, 200_000), false));
+    assert!(checkpoint_task.keep(state(10, 200_000), false));
     let is_halfway = |shown: &Checkpoints| {
-        keeper.note_writes();
+        checkpoint_task.note_writes();
         matches!(shown.activity, Activity::InProgress { done, of, .. } if 0 < done && done < of)
     };
     timeout(PATIENCE, status.wait_for(is_halfway))
         .await
         .unwrap()
         .unwrap();
-    assert!(keeper.keep(state(20, 10), true));
+    assert!(checkpoint_task.keep(state(20, 10), true));
     for (index, expected) in [(10, false), (20, true)] {
         let (_, written) = timeout(PATIENCE, outcomes.recv()).await.unwrap().unwrap();
         let Outcome::Written { anchor, kept } = written else {
@@ -60,5 +61,5 @@ async fn a_checkpoint_shows_how_far_it_is_and_makes_way_for_one_that_must_be_kep
     let kept = status.borrow().kept.clone();
     let cursors: Vec<Index> = kept.iter().map(|one| one.about.cursor.index).collect();
     assert_eq!(cursors, [Index(20)]);
-    keeper.close().await.unwrap();
+    checkpoint_task.close().await.unwrap();
 }

@@ -39,7 +39,7 @@ use crate::{
     mailbox::{
         replay::{Resume, Resumed, Start},
         request::Request,
-        shared::Hall,
+        shared::Shared,
     },
     model::{
         changes::{ChangesError, Replayed},
@@ -48,8 +48,8 @@ use crate::{
 };
 
 /// The context that all replays of one group share.
-pub(super) struct Shared {
-    pub(super) hall: Arc<Hall>,
+pub(super) struct ReplayContext {
+    pub(super) shared: Arc<Shared>,
     pub(super) group: GroupId,
     pub(super) machine: Arc<dyn Machine>,
     /// The directory that has one vault for each history.
@@ -59,7 +59,7 @@ pub(super) struct Shared {
 
 /// One subscriber's replay.
 pub(super) struct Replay {
-    shared: Arc<Shared>,
+    context: Arc<ReplayContext>,
     prefix: Bytes,
     after: Position,
     subscriber: mpsc::Sender<Replayed>,
@@ -81,7 +81,7 @@ type Flow = ControlFlow<Option<Replayed>>;
 impl Replay {
     /// Starts a replay of the changes under `prefix`. Dropping the receiver cancels the replay.
     pub(super) fn spawn(
-        shared: Arc<Shared>,
+        context: Arc<ReplayContext>,
         prefix: Bytes,
         after: Position,
         admitted: OwnedSemaphorePermit,
@@ -89,7 +89,7 @@ impl Replay {
         // One slice waits for the subscriber while the replay computes the next.
         let (subscriber, replayed) = mpsc::channel(1);
         let mut replay = Self {
-            shared,
+            context,
             prefix,
             after,
             subscriber: subscriber.clone(),
@@ -115,11 +115,11 @@ impl Replay {
     async fn run(&mut self) -> Option<Replayed> {
         loop {
             if self.slot.is_none() {
-                self.slot = Some(Arc::clone(&self.shared.slots).acquire_owned().await.ok()?);
+                self.slot = Some(Arc::clone(&self.context.slots).acquire_owned().await.ok()?);
             }
             let (start, log) = match self.ask_driver().await? {
-                Ok(Resumed::Live(tap)) => {
-                    return Some(Replayed::Live(tap, self.after.cursor.index));
+                Ok(Resumed::Live(subscriber)) => {
+                    return Some(Replayed::Live(subscriber, self.after.cursor.index));
                 }
                 Ok(Resumed::Log(start, log)) => (start, log),
                 Err(error) => return Some(Replayed::Failed(error)),
@@ -138,14 +138,14 @@ impl Replay {
     async fn ask_driver(&mut self) -> Option<Result<Resumed, ChangesError>> {
         let (reply, answer) = oneshot::channel();
         let request = Request::Resume(Box::new(Resume {
-            group: self.shared.group,
+            group: self.context.group,
             prefix: self.prefix.clone(),
             after: self.after,
             has_state: self.work.is_some(),
             unusable: self.unusable.take(),
             reply,
         }));
-        self.shared.hall.door.enter(request).ok()?;
+        self.context.shared.mailbox.enter(request).ok()?;
         self.wait_for(answer).await.ok()
     }
 
@@ -162,13 +162,13 @@ impl Replay {
             drop(spawn_blocking(move || drop(old)).await);
         }
         let genesis = self.after.genesis;
-        let mut replica = Replica::new(Arc::clone(&self.shared.machine));
+        let mut replica = Replica::new(Arc::clone(&self.context.machine));
         replica.watch(true);
         let Some(checkpoint) = checkpoint else {
             replica.begin_from(genesis, None, Index(0));
             return self.work = Some(Box::new(Work { replica, log }));
         };
-        let vault = self.shared.vaults.join(genesis.to_string());
+        let vault = self.context.vaults.join(genesis.to_string());
         match load(&mut replica, &vault, genesis, &checkpoint).await {
             Ok(()) => self.work = Some(Box::new(Work { replica, log })),
             Err(error) => {
@@ -222,7 +222,7 @@ impl Replay {
             }
             // The semaphore is fair: the permit comes back only if no other replay is queued.
             self.slot = None;
-            self.slot = Arc::clone(&self.shared.slots).try_acquire_owned().ok();
+            self.slot = Arc::clone(&self.context.slots).try_acquire_owned().ok();
         }
         self.release();
         future.await
@@ -277,7 +277,7 @@ async fn load(
     Ok(())
 }
 
-impl std::fmt::Debug for Shared {
+impl std::fmt::Debug for ReplayContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Shared")
             .field("group", &self.group)

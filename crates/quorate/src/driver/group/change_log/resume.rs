@@ -1,6 +1,6 @@
 //! Routing of subscriptions on a durable peer: to the live feed, to a replay, or to a wait.
 //!
-//! [`History`] buffers only recent changes, and none from before the checkpoint that the peer
+//! [`ChangeLog`] buffers only recent changes, and none from before the checkpoint that the peer
 //! started from. An older cursor is reproducible if the log reaches back to a checkpoint at or
 //! before that cursor, or to the first entry. The driver only selects the starting point and
 //! shares its log; a [`Replay`] task does the work.
@@ -17,15 +17,15 @@ use quorate_vault::CheckpointId;
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use super::{
-    History,
-    replay::{Replay, Shared},
+    ChangeLog,
+    replay::{Replay, ReplayContext},
 };
 use crate::{
     base::position::Position,
     limits::{QUEUED_REPLAYS, RUNNING_REPLAYS},
     mailbox::{
         replay::{Resume, Resumed, Start},
-        shared::Hall,
+        shared::Shared,
     },
     model::{
         changes::{ChangesError, Since, Subscribed, Subscription},
@@ -57,7 +57,7 @@ pub(crate) struct Recovery {
 }
 
 enum Route {
-    /// [`History`] serves the request from memory, or refuses it.
+    /// [`ChangeLog`] serves the request from memory, or refuses it.
     Memory,
     Wait,
     Replay(Position, Start),
@@ -67,7 +67,7 @@ enum Route {
 /// The replays of one group on a durable peer.
 #[derive(Debug)]
 pub(crate) struct Replays {
-    shared: Arc<Shared>,
+    context: Arc<ReplayContext>,
     checkpoints: watch::Receiver<Checkpoints>,
     /// Identifies the checkpoints that this machine can load.
     fingerprint: String,
@@ -81,7 +81,7 @@ pub(crate) struct Replays {
 impl Replays {
     /// Prepares replays from the vaults under `vaults`, whose contents `checkpoints` lists.
     pub(crate) fn new(
-        hall: &Arc<Hall>,
+        shared: &Arc<Shared>,
         group: GroupId,
         machine: Arc<dyn Machine>,
         vaults: PathBuf,
@@ -89,8 +89,8 @@ impl Replays {
     ) -> Self {
         Self {
             fingerprint: format!("{}, {}", machine.name(), section::FORMAT),
-            shared: Arc::new(Shared {
-                hall: Arc::clone(hall),
+            context: Arc::new(ReplayContext {
+                shared: Arc::clone(shared),
                 group,
                 machine,
                 vaults,
@@ -104,7 +104,7 @@ impl Replays {
     }
 
     /// Answers the waiting requests that can be answered now.
-    pub(crate) fn retry(&mut self, history: &mut History, view: &GroupView<'_>, at: Recovery) {
+    pub(crate) fn retry(&mut self, history: &mut ChangeLog, view: &GroupView<'_>, at: Recovery) {
         for pending in std::mem::take(&mut self.waiting) {
             self.serve(pending, history, view, at);
         }
@@ -114,7 +114,7 @@ impl Replays {
     pub(crate) fn serve(
         &mut self,
         pending: Pending,
-        history: &mut History,
+        history: &mut ChangeLog,
         view: &GroupView<'_>,
         at: Recovery,
     ) {
@@ -163,7 +163,7 @@ impl Replays {
         &self,
         since: Since,
         has_state: bool,
-        history: &History,
+        history: &ChangeLog,
         view: &GroupView<'_>,
         at: Recovery,
     ) -> Route {
@@ -229,7 +229,7 @@ impl Replays {
     fn spawn(&self, prefix: Bytes, after: Position) -> Subscribed {
         let admitted = Arc::clone(&self.admitted).try_acquire_owned();
         let admitted = admitted.map_err(|_| TOO_MANY)?;
-        let replayed = Replay::spawn(Arc::clone(&self.shared), prefix, after, admitted);
+        let replayed = Replay::spawn(Arc::clone(&self.context), prefix, after, admitted);
         Ok(Subscription::Replay(replayed))
     }
 }

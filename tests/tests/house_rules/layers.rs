@@ -1,0 +1,94 @@
+//! Imports within a crate point one way: from a module to those that are listed before it.
+
+use super::{
+    repository::{crate_sources, report},
+    source::{code_of, line_of, occurrences},
+};
+
+/// The layered top-level modules of each crate, lowest first. A module that is not listed may be
+/// imported by all, and may import none of the listed ones.
+const LAYERS: [(&str, &[&str]); 3] = [
+    ("quorate-core", &["raft", "sync", "group", "peer"]),
+    (
+        "quorate",
+        &[
+            "base", "data_dir", "model", "mailbox", "driver", "api", "testing",
+        ],
+    ),
+    (
+        "quorate-sim",
+        &[
+            "util", "scenario", "workload", "trace", "check", "env", "world", "explorer", "runner",
+        ],
+    ),
+];
+
+/// Modules that only re-export the others.
+const REEXPORTS: [&str; 3] = ["lib", "prelude", "compat"];
+
+#[test]
+fn imports_within_a_crate_point_one_way() {
+    let (mut violations, mut seen) = (Vec::new(), 0);
+    for file in crate_sources() {
+        let layered = LAYERS.iter().find(|it| file.crate_name() == Some(it.0));
+        let (Some((_, layers)), Some((_, path))) = (layered, file.path.split_once("/src/")) else {
+            continue;
+        };
+        let module = path.split(['/', '.']).next().unwrap_or_default();
+        if REEXPORTS.contains(&module) || path.contains("tests") {
+            continue;
+        }
+        let rank = |name: &str| layers.iter().position(|layer| *layer == name);
+        let code = code_of(&file.text);
+        let code = code.split("\nmod tests {").next().unwrap_or_default();
+        for (at, target) in imported_modules(code) {
+            seen += 1;
+            // A name that the crate root re-exports would hide the module that it comes from.
+            if rank(target) > rank(module) || target.starts_with(char::is_uppercase) {
+                violations.push(format!("{}: {target}", file.line(line_of(code, at))));
+            }
+        }
+    }
+    assert!(seen > 500, "only {seen} imports were seen");
+    report(
+        "imports within a crate point one way",
+        "move the shared item to the lower module, and import it by its own path",
+        &violations,
+    );
+}
+
+/// Returns the first segment of every path that starts at `crate`, with its offset.
+fn imported_modules(code: &str) -> Vec<(usize, &str)> {
+    let word = |at: usize| {
+        let rest = code[at..].trim_start();
+        let end = rest.find(|c: char| !c.is_alphanumeric() && c != '_');
+        (code.len() - rest.len(), &rest[..end.unwrap_or(rest.len())])
+    };
+    let mut found = Vec::new();
+    for at in occurrences(code, "crate") {
+        if !code[at..].starts_with("crate::") {
+            continue;
+        }
+        let start = at + "crate::".len();
+        found.push(word(start));
+        let mut depth = 0;
+        for (offset, c) in code[start..].char_indices() {
+            depth += i32::from(c == '{') - i32::from(c == '}');
+            if depth <= 0 {
+                break;
+            }
+            if depth == 1 && matches!(c, '{' | ',') {
+                found.push(word(start + offset + 1));
+            }
+        }
+    }
+    found.retain(|(_, name)| !name.is_empty());
+    found
+}
+
+#[test]
+fn every_branch_of_an_import_is_found() {
+    let code = "use crate::{a::{b, c},\n    d::E,\n};\npub(crate) fn f() { crate::g::h(); }";
+    let found = imported_modules(code).into_iter().map(|(_, name)| name);
+    assert_eq!(found.collect::<Vec<_>>(), ["a", "d", "g"]);
+}
