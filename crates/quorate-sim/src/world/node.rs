@@ -6,7 +6,7 @@ use std::{
 };
 
 use quorate_core::{
-    Bootstrap, Cursor, GenesisId, Input, LinkId, Member, Peer, PeerId, StateOp, Versions,
+    Bootstrap, Cursor, GenesisId, Input, LinkId, Member, Peer, PeerId, Reply, StateOp, Versions,
 };
 use quorate_state::{Fork, Replica};
 
@@ -128,12 +128,25 @@ impl Hosted {
             asked: VecDeque::new(),
         }
     }
+
+    /// Returns the group's replica.
+    pub(crate) fn replica(&self) -> &Replica {
+        &self.replica
+    }
+
+    /// Returns what a client gets for the core's `reply`: the host may refuse a granted read.
+    pub(crate) fn client_reply(&self, reply: &Reply) -> Reply {
+        match reply {
+            Reply::Fresh { .. } if self.replica.has_failed() => Reply::Unavailable,
+            reply => reply.clone(),
+        }
+    }
 }
 
 impl Life {
     /// Returns the replica of the group that the scenario is about.
     pub(crate) fn replica(&self) -> &Replica {
-        &self.hosted[0].replica
+        self.hosted[0].replica()
     }
 }
 
