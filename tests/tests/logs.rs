@@ -107,10 +107,10 @@ async fn a_peer_says_what_matters_and_no_more() {
         &formed,
         "quorate::group",
         info,
-        "the group has a history here",
+        "bootstrapped or joined the group",
     );
     assert_eq!(histories, 3);
-    assert!(count(&formed, "quorate::group", info, "a leader is known") >= 3);
+    assert!(count(&formed, "quorate::group", info, "leader elected") >= 3);
     let known = formed.iter().find(|it| {
         it.fields.get("leader") == Some(&format!("{:?}", cluster.peer(leader).net.peer().short()))
     });
@@ -119,7 +119,7 @@ async fn a_peer_says_what_matters_and_no_more() {
         (known["group"].as_str(), &known["term"]),
         ("\"cluster\"", &term.0.to_string())
     );
-    assert!(count(&formed, "quorate::link", Level::DEBUG, "a link stands") >= 6);
+    assert!(count(&formed, "quorate::link", Level::DEBUG, "link established") >= 6);
 
     // Work as usual is nothing that anybody need read. On a machine that is busy with other things
     // a follower may lag meanwhile, or a leader be missed, which is no work as usual.
@@ -131,44 +131,37 @@ async fn a_peer_says_what_matters_and_no_more() {
     let late = cluster.add().await.unwrap();
     soon(cluster.caught_up(late)).await.unwrap();
     let caught_up = capture.take();
-    assert!(
-        count(
-            &caught_up,
-            "quorate::sync",
-            info,
-            "this peer lags: catching up"
-        ) >= 1
-    );
+    assert!(count(&caught_up, "quorate::sync", info, "catch-up started") >= 1);
     assert!(count(&caught_up, "quorate::sync", info, "caught up") >= 1);
     assert!(
         count(
             &caught_up,
             "quorate::sync",
             Level::DEBUG,
-            "the snapshot is in place"
+            "snapshot installed"
         ) >= 1
     );
     assert!(count(&caught_up, "quorate::sync", Level::TRACE, "restored") >= 1);
 
     // A peer with another key is refused again and again, which is said once by each side.
-    let stranger = Network::builder("cluster")
+    let outsider = Network::builder("cluster")
         .add_peer(cluster.peer(0).net.peer(), cluster.peer(0).net.addresses());
-    let stranger = stranger.without_rendezvous().build().await.unwrap();
+    let outsider = outsider.without_rendezvous().build().await.unwrap();
     let wrong = GroupKey::secret("cluster", [7; 32]);
-    let group = stranger.group(wrong).open().await.unwrap();
+    let group = outsider.group(wrong).open().await.unwrap();
     let mut events = group.events().await.unwrap();
     for _ in 0..3 {
         soon(common::refused(&mut events)).await;
     }
     let refused = capture.take();
-    let warned = count(&refused, "quorate::link", Level::WARN, "a peer was refused");
+    let warned = count(&refused, "quorate::link", Level::WARN, "peer refused");
     assert!((1..=2).contains(&warned), "{warned} warnings");
     assert!(
         count(
             &refused,
             "quorate::link",
             Level::DEBUG,
-            "a peer was refused again"
+            "peer refused again"
         ) >= 2
     );
 

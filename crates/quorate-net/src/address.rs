@@ -16,7 +16,7 @@ pub enum Address {
 
 /// A text is neither a socket address nor a relay's URL.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{text:?} is no address: expected IP:PORT or a relay's https URL")]
+#[error("invalid address {text:?}: expected IP:PORT or a relay's https URL")]
 pub struct AddressError {
     text: String,
 }

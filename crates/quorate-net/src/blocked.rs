@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::RwLock};
 use quorate_core::PeerId;
 
 /// Why a lock is never poisoned.
-const NEVER_POISONED: &str = "nothing panics while it holds the barred";
+const NEVER_POISONED: &str = "nothing panics while it holds the blocked peers";
 
 /// Who is barred until it is said anew.
 #[derive(Debug, Default)]

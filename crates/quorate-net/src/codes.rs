@@ -5,7 +5,7 @@
 //! goes; the transport's own numbers start at [`OWN`], since the core does not decide on them.
 
 use iroh::endpoint::{ConnectionError, VarInt};
-use quorate_core::CloseCode;
+use quorate_core::{CloseCode, Lane};
 
 use crate::limits::REASON;
 
@@ -63,10 +63,20 @@ pub(crate) fn said(number: VarInt, said: &str) -> (Option<CloseCode>, String) {
         _ if !said.is_empty() => format!("the peer closed the link: {said}"),
         (Some(code), _) => format!("the peer closed the link: {}", code.reason()),
         (None, 0) => "the peer's endpoint is gone".to_owned(),
-        (None, OWN) => "the peer has too many strangers at its door".to_owned(),
+        (None, OWN) => "the peer has too many unauthenticated connections".to_owned(),
         (None, number) => format!("the peer closed the link with unknown code {number}"),
     };
     (code, reason)
+}
+
+/// Returns the reason for closing a link because the send queue of `lane` is full.
+pub(crate) fn slow(lane: Lane) -> String {
+    let lane = match lane {
+        Lane::Control => "control",
+        Lane::Entries(_) => "entries",
+        Lane::Bulk => "bulk",
+    };
+    format!("{} ({lane} lane)", CloseCode::Slow.reason())
 }
 
 /// Returns as much of a reason as may travel.
@@ -80,10 +90,8 @@ pub(crate) fn clip(reason: &str) -> &[u8] {
 
 fn lost(error: &ConnectionError) -> String {
     match error {
-        ConnectionError::TimedOut => "the peer has not been heard for too long".to_owned(),
-        ConnectionError::Reset => {
-            "the peer does not know the connection: it was restarted".to_owned()
-        }
+        ConnectionError::TimedOut => "the connection timed out".to_owned(),
+        ConnectionError::Reset => "the peer reset the connection: it has restarted".to_owned(),
         ConnectionError::LocallyClosed => "the endpoint of this peer is closed".to_owned(),
         error => format!("the connection failed: {error}"),
     }

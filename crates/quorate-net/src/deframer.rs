@@ -23,9 +23,9 @@ pub(crate) const HEAD: usize = 4;
 /// Why a stream's bytes are not frames.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum FrameFault {
-    #[error("a frame without content")]
+    #[error("empty frame")]
     Empty,
-    #[error("a frame of {len} bytes where {limit} are allowed")]
+    #[error("frame of {len} bytes exceeds the limit of {limit}")]
     TooLarge { len: usize, limit: usize },
     #[error("the stream ended inside a frame")]
     Truncated,

@@ -74,7 +74,7 @@ pub enum SendError {
     #[error("the link is down")]
     Down,
     /// The frame is empty or larger than its lane allows: an error of the caller.
-    #[error("a frame of {len} bytes where 1 to {limit} are allowed")]
+    #[error("frame of {len} bytes is outside the allowed 1 to {limit}")]
     BadLength {
         /// Its length.
         len: usize,
@@ -82,10 +82,10 @@ pub enum SendError {
         limit: usize,
     },
     /// Only control frames may be sent before the peer has proven itself: an error of the caller.
-    #[error("the peer has not proven itself")]
+    #[error("the peer is not authenticated")]
     Stranger,
     /// The peer does not read what it is sent; the link is being closed for it.
-    #[error("the peer does not read what it is sent")]
+    #[error("the send queue is full: the peer reads too slowly")]
     Slow,
     /// As many entries lanes as a link may have are open: an error of the caller.
     #[error("the link has {ENTRIES_LANES} entries lanes")]
@@ -193,7 +193,7 @@ impl Link {
         pushed.map_err(|refused| match refused {
             Refused::Ended => SendError::Down,
             Refused::Full => {
-                let reason = format!("{}: lane {lane:?}", CloseCode::Slow.reason());
+                let reason = codes::slow(lane);
                 self.close(Closing::Core(CloseCode::Slow), reason);
                 SendError::Slow
             }

@@ -60,7 +60,7 @@ struct Attached {
 
 /// The key is plugged in already; a peer must not be there twice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("peer {} is plugged in already", .0.short())]
+#[error("peer {} is already attached to this in-process network", .0.short())]
 pub struct AlreadyAttached(pub PeerId);
 
 /// One peer's place at a switchboard; clones are handles to the same links.
@@ -321,15 +321,15 @@ impl MemoryTransport {
     fn connect(&self, peer: PeerId) -> Result<End, &'static str> {
         let memory = &self.inner.memory;
         let other = memory.find(self.inner.network, peer);
-        let other = other.ok_or("no such peer is plugged in")?;
+        let other = other.ok_or("no such peer is attached to this in-process network")?;
         if peer == self.peer() {
-            return Err("a peer does not dial itself");
+            return Err("a peer cannot dial itself");
         }
         if self.inner.blocked.holds(peer) || other.inner.blocked.holds(self.peer()) {
             return Err(TORN);
         }
         let stranger = Arc::clone(&other.inner.strangers).try_acquire_owned();
-        let stranger = stranger.map_err(|_| "the peer has too many strangers at its door")?;
+        let stranger = stranger.map_err(|_| "the peer has too many unauthenticated connections")?;
         let exporter = SecretKey::generate().to_bytes();
         let [here, there] = memory_link::draw([self.socket(), other.socket()]);
         let end = |(way, gate), stranger: Option<OwnedSemaphorePermit>| End {

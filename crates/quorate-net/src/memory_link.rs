@@ -162,7 +162,7 @@ impl End {
     fn lock(&self) -> MutexGuard<'_, Intake> {
         self.intake
             .lock()
-            .expect("nothing panics while it holds an end of a line")
+            .expect("nothing panics while it holds an end of a link")
     }
 
     /// Passes on what may pass.
@@ -337,7 +337,7 @@ impl LinkEnd {
         }
         let pushed = self.other().lock().push(lane, frame);
         if pushed == Err(SendError::Slow) {
-            let reason = format!("{}: lane {lane:?}", CloseCode::Slow.reason());
+            let reason = codes::slow(lane);
             self.close(Closing::Core(CloseCode::Slow), reason);
         }
         pushed

@@ -146,7 +146,7 @@ async fn read_stream(mut recv: RecvStream, shared: Arc<Shared>) -> Result<(), Fa
         [INTRODUCTION_TAG] => read_introduction(recv, &shared).await,
         [tag] => Err(Fault::code(
             CloseCode::BadFrame,
-            format!("no stream begins with {tag}"),
+            format!("unknown stream tag {tag}"),
         )),
     }
 }
@@ -175,7 +175,7 @@ async fn read_introduction(recv: RecvStream, shared: &Shared) -> Result<(), Faul
     let _turn = shared.bulk.acquire().await.map_err(|_| Fault::Lost)?;
     let list = read_message(recv, INTRODUCTION).await?;
     let peers = introduction::decode(&list).ok_or_else(|| {
-        let reason = "an introduction that is none".to_owned();
+        let reason = "malformed introduction".to_owned();
         Fault::code(CloseCode::BadFrame, reason)
     })?;
     Ok(shared.data.introduce(peers, list.len()).await?)
@@ -237,7 +237,7 @@ impl Shared {
                 return Ok(());
             }
             if timeout_at(until, ended).await.is_err() {
-                let reason = format!("a second entries lane for group {group:?}");
+                let reason = format!("a second entries lane for group {group}");
                 return Err(Fault::code(CloseCode::Misbehaved, reason));
             }
         }

@@ -58,7 +58,7 @@ pub struct Rendezvous {
 
 /// The right to found a group on this machine; dropping it gives it back.
 #[derive(Debug)]
-#[must_use = "dropping it gives the right back"]
+#[must_use = "dropping it releases the lock"]
 pub struct BootstrapLock {
     _file: File,
 }
@@ -78,7 +78,8 @@ pub struct Found {
 pub enum RendezvousError {
     /// Others than the user may enter or read it.
     #[error(
-        "{} is open to others (mode {mode:03o}): run `chmod 700 {}` or name another directory",
+        "{} is accessible to other users (mode {mode:03o}): run `chmod 700 {}` or use another \
+         directory",
         path.display(), path.display()
     )]
     Open {
@@ -89,7 +90,7 @@ pub enum RendezvousError {
     },
     /// It is not a directory of this user.
     #[error(
-        "{} is not a directory of this user: remove it or name another directory",
+        "{} is not a directory owned by this user: remove it or use another directory",
         path.display()
     )]
     Foreign {
@@ -98,8 +99,8 @@ pub enum RendezvousError {
     },
     /// A living process on this machine has the same identity.
     #[error(
-        "peer {} already runs on this machine, as process {pid}: stop it, or start this one with \
-         another key",
+        "peer {} already runs on this machine, as process {pid}: stop it, or use a different \
+         secret key",
         peer.short()
     )]
     Taken {
@@ -109,7 +110,9 @@ pub enum RendezvousError {
         pid: u32,
     },
     /// A card is larger than others would read.
-    #[error("a card of {len} bytes where {RENDEZVOUS_CARD} are allowed")]
+    #[error(
+        "the peer record has {len} bytes (limit: {RENDEZVOUS_CARD}): use fewer or shorter notes"
+    )]
     CardTooLarge {
         /// Its size.
         len: usize,
@@ -275,7 +278,7 @@ impl Rendezvous {
             .create(true)
             .truncate(true)
             .open(temporary)
-            .map_err(failed("make", temporary))?;
+            .map_err(failed("create", temporary))?;
         file.lock().map_err(failed("lock", temporary))?;
         file.write_all(text.as_bytes())
             .map_err(failed("write", temporary))?;
@@ -286,7 +289,7 @@ impl Rendezvous {
             let pid = card.pid;
             return Err(RendezvousError::Taken { peer, pid });
         }
-        fs::rename(temporary, path).map_err(failed("make", path))?;
+        fs::rename(temporary, path).map_err(failed("create", path))?;
         Ok(file)
     }
 
@@ -372,7 +375,7 @@ fn default_root() -> PathBuf {
 fn ensure_private(path: &Path) -> Result<(), RendezvousError> {
     match make_private(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-            return Err(failed("make", path)(error));
+            return Err(failed("create", path)(error));
         }
         Ok(()) | Err(_) => {}
     }
@@ -382,7 +385,7 @@ fn ensure_private(path: &Path) -> Result<(), RendezvousError> {
 /// Checks that a directory is one for the user alone.
 fn check(path: &Path) -> Result<(), RendezvousError> {
     // Not following links: a link planted by somebody else leads where they like.
-    let found = fs::symlink_metadata(path).map_err(failed("look at", path))?;
+    let found = fs::symlink_metadata(path).map_err(failed("inspect", path))?;
     if !found.is_dir() {
         return Err(RendezvousError::Foreign {
             path: path.to_owned(),
@@ -410,7 +413,7 @@ fn check_private(path: &Path, found: &fs::Metadata) -> Result<(), RendezvousErro
     // A file made here tells who we are, which the standard library does not. Only the superuser
     // can make one in a private directory of somebody else.
     let own = open_lock(&path.join(".sweep"))?;
-    let own = own.metadata().map_err(failed("look at", path))?;
+    let own = own.metadata().map_err(failed("inspect", path))?;
     if own.uid() != found.uid() {
         return Err(RendezvousError::Foreign {
             path: path.to_owned(),

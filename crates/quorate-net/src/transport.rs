@@ -48,7 +48,7 @@ use crate::{
 pub const ALPN: &[u8] = b"/quorate/1";
 
 /// What is said of a link that is closed without a reason.
-pub(crate) const TORN: &str = "the link was torn";
+pub(crate) const TORN: &str = "the link was aborted";
 
 /// Links to peers over one endpoint; clones are handles to the same links.
 ///
@@ -77,7 +77,7 @@ struct Inner {
 
 /// As many dials as allowed are under way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{DIALS} dials are under way")]
+#[error("too many dials in progress (limit: {DIALS})")]
 pub struct TooManyDials;
 
 impl Transport {
@@ -181,7 +181,7 @@ impl Transport {
                     return transport.run(connection, Some((send, recv)), None).await;
                 }
                 Ok(Err(error)) => error,
-                Err(_) => format!("no answer within {DIAL_TIME:?}"),
+                Err(_) => format!("no answer within {} s", DIAL_TIME.as_secs_f32()),
             };
             let failed = Event::DialFailed { peer, error };
             // Nobody to tell: the driver is gone.
@@ -310,7 +310,8 @@ impl Transport {
         peer: PeerId,
         addresses: Vec<Address>,
     ) -> Result<(Connection, SendStream, RecvStream), String> {
-        let id = EndpointId::from_bytes(&peer.0).map_err(|_| "not a peer's key".to_owned())?;
+        let id = EndpointId::from_bytes(&peer.0)
+            .map_err(|_| "the peer id is not a valid public key".to_owned())?;
         let addr = EndpointAddr::from_parts(id, addresses.into_iter().map(Into::into));
         let options = ConnectOptions::new().with_transport_config(self.inner.quic.clone());
         let connecting = self
@@ -342,7 +343,10 @@ impl Transport {
         }
         match Arc::clone(&self.inner.strangers).try_acquire_owned() {
             Ok(stranger) => self.run(connection, None, Some(stranger)).await,
-            Err(_) => connection.close(Closing::Crowded.number(), b"too many strangers"),
+            Err(_) => connection.close(
+                Closing::Crowded.number(),
+                b"too many unauthenticated connections",
+            ),
         }
     }
 
@@ -360,7 +364,7 @@ impl Transport {
             None => match accept_control(&connection, deadline).await {
                 Ok(streams) => streams,
                 Err((code, reason)) => {
-                    debug!(reason, "a stranger is turned away");
+                    debug!(reason, "refused an unauthenticated connection");
                     return connection.close(Closing::Core(code).number(), codes::clip(reason));
                 }
             },
@@ -477,7 +481,7 @@ async fn accept_control(
 fn why_closed(sockets: &[SocketAddr]) -> String {
     let gone = |socket: &SocketAddr| {
         let error = UdpSocket::bind((socket.ip(), 0)).err()?;
-        Some(format!("{socket} cannot be listened on: {error}"))
+        Some(format!("cannot listen on {socket}: {error}"))
     };
     sockets.iter().find_map(gone).unwrap_or_else(|| {
         let sockets: Vec<_> = sockets.iter().map(SocketAddr::to_string).collect();

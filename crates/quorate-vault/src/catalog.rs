@@ -91,7 +91,7 @@ impl Catalog {
                 .ok()?;
             (Digest::of(text) == hash).then_some(text)
         });
-        let text = text.ok_or_else(|| damaged("its last line is not the hash of the others"))?;
+        let text = text.ok_or_else(|| damaged("its checksum does not match"))?;
         let read: Self = objects.parse(name, text, FORMAT)?;
         let catalog = Self {
             // It is written anew in this one.
@@ -99,14 +99,14 @@ impl Catalog {
             ..read
         };
         if catalog.generation != generation {
-            return Err(damaged("it is of another generation"));
+            return Err(damaged("its generation does not match its file name"));
         }
         let ids = catalog.checkpoints.iter().map(|checkpoint| checkpoint.id);
         if !ids.chain([catalog.next_id]).is_sorted_by(|a, b| a < b) {
             return Err(damaged("its checkpoints are out of order"));
         }
         if catalog.next_id.0 > limits::NUMBERS {
-            return Err(damaged("its numbers are impossible"));
+            return Err(damaged("it contains an invalid number"));
         }
         Ok(catalog)
     }

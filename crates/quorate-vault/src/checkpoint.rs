@@ -65,7 +65,7 @@ impl About {
         // Not every time that can be computed can be written down.
         let text = serde_json::to_vec(self).unwrap_or_default();
         let same = serde_json::from_slice::<Self>(&text).is_ok_and(|read| read == *self);
-        (!same).then_some("its time of creation cannot be written")
+        (!same).then_some("its creation time cannot be encoded")
     }
 }
 

@@ -223,7 +223,7 @@ impl Checkpointer {
             self.commit(restored.catalog).await?;
             tracing::warn!(
                 target: "quorate::vault",
-                damaged = %damaged[0], "the list of checkpoints is restored, and all are pinned"
+                damaged = %damaged[0], "rebuilt the checkpoint catalog and pinned all checkpoints"
             );
         } else if self.catalog.generation == 0 {
             self.commit(Catalog::default()).await?;
@@ -254,13 +254,15 @@ impl Checkpointer {
         match self.commit(self.catalog.clone()).await {
             // They are in nobody's way, and the next change takes them along.
             Err(error) if !self.doubt => {
-                tracing::debug!(target: "quorate::vault", %error, "a bad catalog stays");
+                tracing::debug!(target: "quorate::vault", %error,
+                    "cannot replace a damaged catalog"
+                );
                 Ok(Vec::new())
             }
             replaced => {
                 replaced?;
                 let bad_one = &bad[0];
-                tracing::warn!(target: "quorate::vault", %bad_one, "a bad catalog is replaced");
+                tracing::warn!(target: "quorate::vault", %bad_one, "replaced a damaged catalog");
                 Ok(bad)
             }
         }

@@ -23,7 +23,7 @@ pub enum VaultError {
     },
     /// There are checkpoints, and nothing that lists them.
     #[error(
-        "the catalog of the checkpoints in {place} is lost; nothing was changed, and \
+        "the checkpoint catalog in {place} is missing or damaged; nothing was changed, and \
          `quorate checkpoint rebuild-catalog` restores it"
     )]
     CatalogLost {
@@ -34,13 +34,13 @@ pub enum VaultError {
     #[error(transparent)]
     Unusable(#[from] Unusable),
     /// The catalog changes each time it is looked at.
-    #[error("the catalog of {place} is replaced faster than it can be read: try again")]
+    #[error("the catalog in {place} changes faster than it can be read: try again")]
     Restless {
         /// Where the checkpoints lie.
         place: String,
     },
     /// The store did not take a new catalog.
-    #[error("cannot write {object}; the list of checkpoints is as it was: try again")]
+    #[error("cannot write {object}; the checkpoint list is unchanged: try again")]
     Unwritten {
         /// The catalog.
         object: String,
@@ -49,10 +49,7 @@ pub enum VaultError {
         source: object_store::Error,
     },
     /// It is not known whether the store took a new catalog for good.
-    #[error(
-        "cannot tell whether {object} is written; the list of checkpoints is read again before \
-         anything else is done: look there before you try again"
-    )]
+    #[error("cannot tell whether {object} was written: list the checkpoints before you try again")]
     Unsure {
         /// The catalog.
         object: String,
@@ -62,8 +59,8 @@ pub enum VaultError {
     },
     /// Somebody else wrote the next catalog.
     #[error(
-        "{object} is there already: something else writes checkpoints to {place}; this change was \
-         not made, and the list was read again"
+        "{object} already exists: another writer is using {place}; this change was not made, and \
+         the catalog was reloaded"
     )]
     Contended {
         /// The catalog.
@@ -134,18 +131,17 @@ pub enum IdentifierError {
 #[non_exhaustive]
 pub enum CreateError {
     /// It was called off.
-    #[error("the checkpoint was abandoned; the list of checkpoints is as it was")]
+    #[error("the checkpoint was cancelled; the checkpoint list is unchanged")]
     Abandoned,
     /// What the caller says about it cannot be kept.
-    #[error("no checkpoint can be made: {0}; nothing was changed")]
+    #[error("cannot create the checkpoint: {0}; nothing was changed")]
     About(&'static str),
     /// It cannot be called that.
-    #[error("no checkpoint can be made: {0}; nothing was changed")]
+    #[error("cannot create the checkpoint: {0}; nothing was changed")]
     Identifier(#[from] IdentifierError),
     /// The caller's state has a part that is too large.
     #[error(
-        "part {part} of the state has {bytes} bytes, at most {} are possible; the list of \
-         checkpoints is as it was",
+        "part {part} of the state has {bytes} bytes (limit: {}); the checkpoint list is unchanged",
         limits::PART_BYTES
     )]
     PartTooLarge {
@@ -156,19 +152,19 @@ pub enum CreateError {
     },
     /// The caller's state has too many parts.
     #[error(
-        "the state has more than {} parts; the list of checkpoints is as it was",
+        "the state has more than {} parts; the checkpoint list is unchanged",
         limits::PARTS
     )]
     TooManyParts,
     /// Nobody collects them.
     #[error(
-        "there are {} checkpoints already: collect those that are not needed, or unpin them; \
+        "the limit of {} checkpoints is reached: unpin and collect those that are not needed; \
          nothing was changed",
         limits::CHECKPOINTS
     )]
     TooMany,
     /// The store did not take an object.
-    #[error("cannot write {object}; the list of checkpoints is as it was: try again")]
+    #[error("cannot write {object}; the checkpoint list is unchanged: try again")]
     Unwritten {
         /// The part or the manifest.
         object: String,
@@ -209,7 +205,7 @@ pub enum ChangeError {
     #[error("{0}; nothing was changed")]
     Identifier(#[from] IdentifierError),
     /// It has another name, which somebody may look for.
-    #[error("checkpoint {id} is called {identifier:?} already; nothing was changed")]
+    #[error("checkpoint {id} is already named {identifier:?}; nothing was changed")]
     Named {
         /// Which.
         id: CheckpointId,
@@ -218,8 +214,8 @@ pub enum ChangeError {
     },
     /// What a checkpoint that stays consists of cannot be told, so that nothing may be deleted.
     #[error(
-        "cannot tell which parts checkpoint {id} needs, so nothing was removed; it goes by itself \
-         once there are {} newer ones, unless it is pinned",
+        "cannot tell which parts checkpoint {id} needs, so nothing was removed; unless it is \
+         pinned, it is dropped once there are {} newer checkpoints",
         limits::KEPT
     )]
     Unreadable {
@@ -240,9 +236,9 @@ pub enum ChangeError {
 pub enum LatestError {
     /// The state is of another kind than the program's.
     #[error(
-        "checkpoint {id} in {place} holds a state of kind {found:?}, this program has {wanted:?}: \
-         start the program that made it, or start this one with --accept-older, which goes on from \
-         an older checkpoint, the log or the other peers"
+        "checkpoint {id} in {place} holds a state of kind {found:?}, but this program uses \
+         {wanted:?}: start the program that wrote it, or pass --accept-older to recover from an \
+         older checkpoint, the log or the other peers"
     )]
     OtherFingerprint {
         /// The checkpoint.
@@ -279,7 +275,8 @@ pub enum Unusable {
     },
     /// An object was written by a newer version.
     #[error(
-        "{object} has format {found}, this version knows up to {known}: use the one that wrote it"
+        "{object} has format {found}, but this release reads formats up to {known}: use the \
+         release that wrote it"
     )]
     Format {
         /// The object.
@@ -299,7 +296,7 @@ pub enum Unusable {
         source: object_store::Error,
     },
     /// The caller has no use for a state that old.
-    #[error("its cursor {cursor} lies before index {}", not_before.0)]
+    #[error("its cursor {cursor} is before index {}", not_before.0)]
     TooOld {
         /// The checkpoint's cursor.
         cursor: Cursor,
@@ -313,7 +310,7 @@ pub enum Unusable {
         found: String,
     },
     /// The parts are what was written, but no state comes of them.
-    #[error("its parts make no state")]
+    #[error("its parts do not decode as a state")]
     Content(#[source] Box<dyn Error + Send + Sync>),
 }
 
@@ -358,7 +355,7 @@ impl RestoreError {
 
 impl fmt::Display for RestoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "these bytes are no such value: {}", self.0)
+        write!(f, "cannot restore the value: {}", self.0)
     }
 }
 

@@ -73,7 +73,7 @@ impl Parts {
                     return Ok(bytes);
                 }
                 let name = Name::Chunk(entry.object);
-                Err(objects.damaged(name, "its length is not that in the manifest"))
+                Err(objects.damaged(name, "its length does not match the manifest"))
             }
         });
         Self {
@@ -88,7 +88,7 @@ impl Parts {
     /// whole.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Unusable> {
         if self.is_broken {
-            return Err(Unusable::content("a part before could not be read"));
+            return Err(Unusable::content("an earlier part could not be read"));
         }
         let part = self.parts.next().await.transpose();
         self.is_broken = part.is_err();
@@ -136,7 +136,7 @@ impl Vault {
                 Err(why) => why,
             };
             let id = checkpoint.id;
-            tracing::warn!(target: "quorate::vault", %id, %why, "a checkpoint is stepped over");
+            tracing::warn!(target: "quorate::vault", %id, %why, "skipping a checkpoint");
             latest.skipped.push(Skipped { id, why });
         }
         Ok(latest)

@@ -70,7 +70,7 @@ pub(crate) fn make_directory(dir: &Path) -> Result<(), VaultError> {
         match builder.create(path) {
             // Somebody else was faster.
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-            created => created.map_err(failed(path, "make"))?,
+            created => created.map_err(failed(path, "create"))?,
         }
         let above = path.parent().filter(|above| !above.as_os_str().is_empty());
         let above = above.unwrap_or(Path::new("."));
@@ -161,7 +161,8 @@ pub(crate) fn sweep_staged(dir: &Path) -> Result<Staged, VaultError> {
                     let file = entry.path();
                     tracing::warn!(
                         target: "quorate::vault",
-                        file = %file.display(), %error, "cannot remove what a killed write left"
+                        file = %file.display(), %error,
+                            "cannot remove a temporary file of an interrupted write"
                     );
                 }
             }

@@ -73,11 +73,11 @@ impl Manifest {
         let bytes = objects.read_hashed(name, limits::MANIFEST_BYTES).await?;
         let manifest: Self = objects.parse(name, &bytes, FORMAT)?;
         if manifest.id.0 >= limits::NUMBERS {
-            return Err(objects.damaged(name, "its number is impossible"));
+            return Err(objects.damaged(name, "its number is invalid"));
         }
         let longest = manifest.parts.iter().map(|part| part.length).max();
         if longest.is_some_and(|length| length > limits::PART_BYTES as u64) {
-            return Err(objects.damaged(name, "it has a part that is too long"));
+            return Err(objects.damaged(name, "it lists a part that is too long"));
         }
         Ok(manifest)
     }
@@ -94,7 +94,7 @@ impl Manifest {
         };
         if manifest.id != checkpoint.id || manifest.about != about {
             let name = Name::Manifest(checkpoint.manifest);
-            return Err(objects.damaged(name, "it is that of another checkpoint"));
+            return Err(objects.damaged(name, "it belongs to another checkpoint"));
         }
         Ok(manifest.parts)
     }

@@ -170,7 +170,7 @@ impl Objects {
         if Digest::of(&bytes) == hash {
             Ok(bytes)
         } else {
-            Err(self.damaged(name, "its bytes are not those that it is named after"))
+            Err(self.damaged(name, "its content does not match its hash"))
         }
     }
 
@@ -261,8 +261,8 @@ impl Objects {
                 known,
             }),
             Ok(1..) => serde_json::from_slice(bytes)
-                .map_err(|_| self.damaged(name, "it does not say what it should")),
-            _ => Err(self.damaged(name, "it does not say its format")),
+                .map_err(|_| self.damaged(name, "its content is malformed")),
+            _ => Err(self.damaged(name, "it has no format version")),
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Why a checkpoint is pinned after its list was lost.
-const REASON: &str = "the list was restored, and may have lost a pin";
+const REASON: &str = "the catalog was rebuilt and may have lost a pin";
 
 /// What a rebuilding found.
 #[derive(Debug, Default)]

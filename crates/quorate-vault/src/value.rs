@@ -72,7 +72,7 @@ macro_rules! integers {
             }
 
             fn restore(bytes: &[u8]) -> Result<Self, RestoreError> {
-                let bytes = bytes.try_into().map_err(|_| RestoreError("another width"))?;
+                let bytes = bytes.try_into().map_err(|_| RestoreError("wrong length"))?;
                 Ok(Self::from_le_bytes(bytes))
             }
         }
@@ -91,7 +91,7 @@ impl Checkpoint for () {
         if bytes.is_empty() {
             Ok(())
         } else {
-            Err(RestoreError("there should be none"))
+            Err(RestoreError("expected no bytes"))
         }
     }
 }
@@ -120,7 +120,7 @@ impl Checkpoint for bool {
         match bytes {
             [0] => Ok(false),
             [1] => Ok(true),
-            _ => Err(RestoreError("neither true nor false")),
+            _ => Err(RestoreError("invalid boolean")),
         }
     }
 }
@@ -133,7 +133,7 @@ impl Checkpoint for String {
     fn restore(bytes: &[u8]) -> Result<Self, RestoreError> {
         let text = std::str::from_utf8(bytes);
         text.map(str::to_owned)
-            .map_err(|_| RestoreError("no UTF-8"))
+            .map_err(|_| RestoreError("invalid UTF-8"))
     }
 }
 
@@ -162,7 +162,7 @@ impl<T: Checkpoint> Checkpoint for Option<T> {
         match bytes {
             [0] => Ok(None),
             [1, value @ ..] => T::restore(value).map(Some),
-            _ => Err(RestoreError("neither a value nor none")),
+            _ => Err(RestoreError("invalid option tag")),
         }
     }
 }

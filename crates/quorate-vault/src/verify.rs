@@ -42,7 +42,7 @@ impl fmt::Display for Problem {
         fmt::Display::fmt(&self.why, f)?;
         for (at, id) in self.hurts.iter().enumerate() {
             let before = if at == 0 {
-                "; it hurts checkpoint "
+                "; it affects checkpoint "
             } else {
                 ", "
             };
@@ -161,7 +161,7 @@ impl Vault {
                 },
                 Some(length) if *length != used.length => self
                     .objects
-                    .damaged(name, "its length is not that in the manifest"),
+                    .damaged(name, "its length does not match the manifest"),
                 Some(_) => {
                     to_read.push(*hash);
                     continue;

@@ -105,13 +105,16 @@ pub enum DataDirError {
         wanted: PeerId,
     },
     /// It has none of a data directory's files, and is not empty where a new peer was to begin.
-    #[error("{} is no data directory of quorate", path.display())]
+    #[error("{} is not a Quorate data directory", path.display())]
     Foreign {
         /// The directory.
         path: PathBuf,
     },
     /// It was written by a newer version.
-    #[error("{} has format {found}: this version knows {known}", path.display())]
+    #[error(
+        "{} has format {found}, but this release reads formats up to {known}: use the release \
+         that wrote it",
+        path.display())]
     Format {
         /// The file.
         path: PathBuf,
@@ -203,7 +206,7 @@ impl DataDir {
         secret: impl FnOnce() -> [u8; 32],
     ) -> Result<Self, DataDirError> {
         refuse_foreign(path)?;
-        io::make_directory(path).map_err(|error| DataDirError::io(path, "make", error))?;
+        io::make_directory(path).map_err(|error| DataDirError::io(path, "create", error))?;
         let lock = lock(path).await?;
         let mut lived_in = false;
         let identity = match Identity::read(path)? {
@@ -225,11 +228,11 @@ impl DataDir {
                 } else if lived_in {
                     return Err(DataDirError::Damaged {
                         path: log,
-                        what: "the log that was in it is gone",
+                        what: "the log is missing",
                     });
                 } else {
                     io::make_directory(&log)
-                        .map_err(|error| DataDirError::io(&log, "make", error))?;
+                        .map_err(|error| DataDirError::io(&log, "create", error))?;
                 }
                 identity
             }
@@ -374,7 +377,7 @@ fn mend(path: &Path, identity: &Identity, copy: usize) {
         target: "quorate::disk",
         file = %file.display(),
         error = written.as_ref().map(tracing::field::display),
-        "a copy of the identity was bad and is written anew"
+        "rewriting a damaged copy of the identity file"
     );
 }
 
@@ -411,7 +414,7 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
 /// Puts a new peer's identity into a directory, unless there was one before.
 fn begin(path: &Path, identity: Identity) -> Result<Identity, DataDirError> {
     let log = path.join(LOG);
-    io::make_directory(&log).map_err(|error| DataDirError::io(&log, "make", error))?;
+    io::make_directory(&log).map_err(|error| DataDirError::io(&log, "create", error))?;
     refuse_nameless(path)?;
     identity.write(path, 0)?;
     Ok(identity)
@@ -420,9 +423,9 @@ fn begin(path: &Path, identity: Identity) -> Result<Identity, DataDirError> {
 /// Refuses a directory without an identity that has what only a peer leaves there.
 fn refuse_nameless(path: &Path) -> Result<(), DataDirError> {
     let what = if !has_no_log(path)? {
-        "it is gone, and there is a log"
+        "the identity file is missing, but the directory has a log"
     } else if has_checkpoints(path) {
-        "it is gone, and there are checkpoints"
+        "the identity file is missing, but the directory has checkpoints"
     } else {
         return Ok(());
     };

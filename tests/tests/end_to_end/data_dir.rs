@@ -384,10 +384,7 @@ async fn directories_that_are_not_this_peers_are_refused_and_left_as_they_are() 
     let log = ground.directory(2).join("log");
     fs::rename(&log, ground.directory(2).join("elsewhere")).unwrap();
     let error = refusal(soon(ground.build(2)).await);
-    assert!(
-        error.to_string().contains("the log that was in it is gone"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("the log is missing"), "{error}");
     fs::rename(ground.directory(2).join("elsewhere"), &log).unwrap();
     for name in ["identity-a", "identity-b"] {
         fs::remove_file(ground.directory(2).join(name)).unwrap();

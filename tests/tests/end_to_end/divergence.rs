@@ -88,9 +88,12 @@ async fn three_that_all_differ_say_so_and_wait_until_two_have_left() {
             |status: &GroupStatus| matches!(status.doubt, Some((DivergenceState::Disputed, _)));
         let status = soon(group.when().holds(disputed)).await.unwrap();
         let said = status.stall().unwrap().to_string();
-        assert!(said.contains("none has a majority"), "{said}");
         assert!(
-            said.contains("have each peer with another one leave"),
+            said.contains("no state is known to have a majority"),
+            "{said}"
+        );
+        assert!(
+            said.contains("have each peer with a different state leave"),
             "{said}"
         );
         let sum = soon(group.query((), Read::Local)).await;

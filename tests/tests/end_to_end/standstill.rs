@@ -32,7 +32,7 @@ async fn whoever_has_no_group_says_what_it_waits_for() {
     assert!(
         nobody
             .to_string()
-            .starts_with("waiting for peers: none in sight for ")
+            .starts_with("waiting for peers: none discovered for ")
     );
     let (_third_net, _third) = peer_in(place.path(), key(), Bootstrap::Expect(3), lan()).await;
     for group in [&first, &second] {

@@ -73,7 +73,7 @@ impl Rendezvous {
         let place = self.reminders_of(group);
         match make_private(&place) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                return Err(failed("make", &place)(error));
+                return Err(failed("create", &place)(error));
             }
             _ => {}
         }
@@ -84,8 +84,8 @@ impl Rendezvous {
         let text = [HEAD, directory, b"\n"].concat();
         fs::write(&temporary, text).map_err(failed("write", &temporary))?;
         let _sweep = self.sweep_lock()?;
-        fs::rename(&temporary, &path).map_err(failed("make", &path))?;
-        forget_the_oldest(&place).map_err(failed("tidy up", &place))
+        fs::rename(&temporary, &path).map_err(failed("create", &path))?;
+        forget_the_oldest(&place).map_err(failed("clean up", &place))
     }
 
     /// Tells whether the peer's reminder is there.

@@ -37,7 +37,7 @@ pub struct PeerRecord {
 
 /// A text is not a card of a version this reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("not a card that begins with {VERSION:?}")]
+#[error("the peer record does not begin with {VERSION:?}")]
 pub struct CardError;
 
 impl PeerRecord {

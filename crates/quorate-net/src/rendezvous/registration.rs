@@ -135,7 +135,7 @@ impl Own {
     pub(super) fn look(&self) -> Result<Option<Vec<Found>>, RendezvousError> {
         if self.put_back()? {
             let directory = self.rendezvous.dir.display();
-            info!(%directory, "this peer's card was gone and was put back");
+            info!(%directory, "restored this peer's missing rendezvous record");
             return Ok(None);
         }
         self.rendezvous.scan().map(Some)
@@ -169,7 +169,7 @@ impl Own {
             if !self.rendezvous.has_reminder(*group, self.peer)
                 && let Err(error) = self.rendezvous.remind(*group, reminder)
             {
-                warn!(%error, "others are not reminded of a history here");
+                warn!(%error, "cannot restore a bootstrap guard");
             }
         }
     }
@@ -183,6 +183,6 @@ impl Own {
     fn lock(&self) -> MutexGuard<'_, Option<Shown>> {
         self.shown
             .lock()
-            .expect("nothing panics while it holds a card")
+            .expect("nothing panics while it holds a peer record")
     }
 }

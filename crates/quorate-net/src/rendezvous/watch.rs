@@ -84,7 +84,7 @@ async fn watch(own: Arc<Own>, tell: mpsc::Sender<DiscoveryEvent>) {
         let Ok(looked) = looked else { return };
         let failed = looked.as_ref().err();
         if let Some(error) = failed.filter(|_| !fails) {
-            warn!(%error, "the rendezvous directory cannot be used: who is known stays known");
+            warn!(%error, "cannot read the rendezvous directory: keeping the known peers");
         }
         fails = failed.is_some();
         let Ok(Some(seen)) = looked else {

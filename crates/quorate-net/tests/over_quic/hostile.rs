@@ -170,16 +170,16 @@ async fn streams_that_are_not_the_protocol_cost_the_link() {
     let mut friends = Friends::new().await;
     let cases: [(&str, Vec<u8>, CloseCode, &str); 9] = [
         (
-            "a tag that is none",
+            "an unknown tag",
             vec![9],
             CloseCode::BadFrame,
-            "begins with 9",
+            "unknown stream tag 9",
         ),
         (
             "control on a second stream",
             vec![1],
             CloseCode::BadFrame,
-            "begins with 1",
+            "unknown stream tag 1",
         ),
         ("no tag", vec![], CloseCode::BadFrame, "ended inside"),
         (
@@ -203,7 +203,7 @@ async fn streams_that_are_not_the_protocol_cost_the_link() {
             "an empty frame",
             [&entries_header(1)[..], &[0; 4]].concat(),
             CloseCode::BadFrame,
-            "without content",
+            "empty frame",
         ),
         (
             "two frames on a bulk stream",
@@ -352,7 +352,9 @@ async fn a_stranger_that_proves_nothing_is_turned_away() {
         .await
         .unwrap();
     for rogue in [silent, talks] {
-        friends.survive(&rogue, CloseCode::Stranger, "prove").await;
+        friends
+            .survive(&rogue, CloseCode::Stranger, CloseCode::Stranger.reason())
+            .await;
     }
     let ConnectionError::ApplicationClosed(close) = connection.closed().await else {
         panic!("closed without a code")
@@ -397,7 +399,7 @@ async fn strangers_are_bounded_and_members_are_not_among_them() {
     let ConnectionError::ApplicationClosed(close) = turned_away else {
         panic!("{turned_away:?}")
     };
-    assert_eq!(close.reason, "too many strangers");
+    assert_eq!(close.reason, "too many unauthenticated");
     assert!(
         crowd.len() > limits::UNAUTHENTICATED_LINKS,
         "{} came",
@@ -432,7 +434,7 @@ async fn a_peer_that_does_not_read_loses_its_link_and_no_other() {
         };
         assert_eq!(refused, SendError::Slow);
         friends
-            .survive(&rogue, CloseCode::Slow, "does not read")
+            .survive(&rogue, CloseCode::Slow, CloseCode::Slow.reason())
             .await;
     }
 }
@@ -474,7 +476,7 @@ async fn a_peer_that_dies_without_a_word_is_missed() {
     kill.send(()).unwrap();
     let Down { code, reason } = alive.link_down(link).await;
     assert_eq!(code, None);
-    assert!(reason.contains("not been heard"), "{reason}");
+    assert!(reason.contains("timed out"), "{reason}");
     mortal.join().unwrap();
 }
 

@@ -108,7 +108,7 @@ async fn strangers_are_bounded_and_members_are_not_among_them() {
     late.dial(&a);
     let (peer, why) = late.dial_failed().await;
     assert_eq!(peer, a.id());
-    assert!(why.contains("too many strangers"), "{why}");
+    assert!(why.contains("too many unauthenticated"), "{why}");
     alive((&mut a, at_a), (&mut b, at_b)).await;
 }
 
@@ -138,7 +138,7 @@ async fn a_peer_that_takes_nothing_loses_its_link_and_no_other() {
         for (peer, link) in [(&mut a, to_hung), (&mut hung, at_hung)] {
             let Down { code, reason } = peer.link_down(link).await;
             assert_eq!(code, Some(CloseCode::Slow));
-            assert!(reason.contains("does not read"), "{reason}");
+            assert!(reason.contains(CloseCode::Slow.reason()), "{reason}");
         }
         assert_eq!(a.transport.send(to_hung, lane, frame), Err(SendError::Down));
         alive((&mut a, at_a), (&mut b, at_b)).await;

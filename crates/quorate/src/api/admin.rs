@@ -25,7 +25,7 @@ use crate::{
 ///
 /// It does nothing before it is first polled. Dropping it later does not take the wish back: it
 /// may or may not be fulfilled. The deadline counts from the first poll.
-#[must_use = "a wish does nothing unless it is awaited"]
+#[must_use = "a request does nothing unless it is awaited"]
 pub struct AdminRequest<E, T = ()> {
     ask: Call<AdminCall>,
     judge: fn(Result<Reply, CallError>) -> Result<T, E>,
@@ -36,20 +36,20 @@ pub struct AdminRequest<E, T = ()> {
 #[non_exhaustive]
 pub enum TransferError {
     /// The peer that was to lead does not vote in the group.
-    #[error("the peer that was to lead does not vote in the group: name one of its voters")]
+    #[error("the target peer is not a voter of the group: name one of its voters")]
     NotVoter,
     /// Nobody else votes.
-    #[error("nobody else votes in the group: there is nobody to hand over to")]
+    #[error("cannot transfer leadership: the group has no other voter")]
     LastVoter,
     /// Too many wishes are under way; try again later.
     #[error(
-        "too many such requests are in progress (limit: {} per group): try again later",
+        "too many admin requests are in progress (limit: {} per group): try again later",
         quorate_core::limits::ADMIN_REQUESTS
     )]
     Busy,
     /// It did not come about until the deadline: no leader, no quorum, or the peer that was to
     /// lead was not reached. It may still come about.
-    #[error("leadership was not handed over until the deadline")]
+    #[error("the leadership transfer timed out and may still complete: check the group's status")]
     Unavailable,
     /// The network is closed on this peer.
     #[error("the network is closed on this peer")]
@@ -61,16 +61,19 @@ pub enum TransferError {
 #[non_exhaustive]
 pub enum LeaveError {
     /// This peer is the last voter: the group would end with it.
-    #[error("this peer is the group's last voter: the group ends with it, so dissolve it instead")]
+    #[error("this peer is the group's last voter and cannot leave: dissolve the group to end it")]
     LastVoter,
     /// Too many wishes are under way; try again later.
     #[error(
-        "too many such requests are in progress (limit: {} per group): try again later",
+        "too many admin requests are in progress (limit: {} per group): try again later",
         quorate_core::limits::ADMIN_REQUESTS
     )]
     Busy,
     /// It did not come about until the deadline: no leader or no quorum. It may still come about.
-    #[error("the seat was not given up until the deadline: no leader or no quorum")]
+    #[error(
+        "leaving the group timed out (no leader or no quorum) and may still complete: check the \
+         group's status"
+    )]
     Unavailable,
     /// The network is closed on this peer.
     #[error("the network is closed on this peer")]
@@ -164,7 +167,7 @@ impl<E, T> Future for AdminRequest<E, T> {
 
 impl<E, T> fmt::Debug for AdminRequest<E, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Wish").finish_non_exhaustive()
+        f.debug_struct("AdminRequest").finish_non_exhaustive()
     }
 }
 

@@ -70,10 +70,10 @@ pub enum ClientError {
     )]
     Busy,
     /// No leader or no quorum until the deadline.
-    #[error("no leader or no quorum until the deadline: no client was registered")]
+    #[error("no leader or no quorum before the deadline: no client was registered")]
     Unavailable,
     /// The deadline came, or the network was closed here, while the registration was under way.
-    #[error("it is not known whether a client was registered")]
+    #[error("it is not known whether a client was registered: register another one")]
     Unknown,
     /// The network is closed on this peer.
     #[error("the network is closed on this peer")]

@@ -83,7 +83,8 @@ impl<I> Retry<I> {
             )),
             Comparison::Equal if self.named => Err(Rejected::Incomparable(
                 "it equals the expected value but has other bytes (a `HashMap`, a `HashSet` or an \
-                 older schema), and a named write cannot be retried; use `Client::write`",
+                 older schema), and a write with an idempotency key cannot be proposed again; use \
+                 `Client::write`",
             )),
             Comparison::Equal if self.retries == RETRIES => Err(Rejected::Incomparable(
                 "other writers keep storing it with different bytes; try again",

@@ -186,7 +186,10 @@ impl<M: StateMachine> Future for Querying<M> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let snapshot = ready!(Pin::new(&mut self.reading).poll(cx))?;
-        let query = self.query.take().expect("an operation is over once");
+        let query = self
+            .query
+            .take()
+            .expect("the future was polled after it completed");
         let (group, rows) = (&self.group, UndecodableRows::default());
         let state = View::new(snapshot.tree()).reporting_to(&rows);
         let answer = group.machine.query(state, query);

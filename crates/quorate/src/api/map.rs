@@ -363,7 +363,9 @@ fn encode<V: Serialize + DeserializeOwned>(value: &V) -> Result<Vec<u8>, Rejecte
 fn previous<V: DeserializeOwned>(outcome: &Bytes) -> Result<Option<V>, Undecoded> {
     match single(outcome)? {
         MapOutcome::Previous(value) => optional(value),
-        _ => Err(Undecoded::foreign("of another operation")),
+        _ => Err(Undecoded::foreign(
+            "it is the outcome of a different operation",
+        )),
     }
 }
 
@@ -373,7 +375,9 @@ fn exchanged<V: DeserializeOwned>(outcome: &Bytes) -> Result<Exchange<V>, Undeco
             swapped,
             current: optional(current)?,
         }),
-        _ => Err(Undecoded::foreign("of another operation")),
+        _ => Err(Undecoded::foreign(
+            "it is the outcome of a different operation",
+        )),
     }
 }
 
@@ -388,7 +392,9 @@ fn replaced(outcome: &Bytes) -> Result<u64, Undecoded> {
             Ok(replacing.count() as u64)
         }
         Outcome::Refused(refusal) => Err(Undecoded::Refused(refusal)),
-        _ => Err(Undecoded::foreign("of another command")),
+        _ => Err(Undecoded::foreign(
+            "it is the outcome of a different command",
+        )),
     }
 }
 
@@ -396,7 +402,9 @@ fn single(outcome: &Bytes) -> Result<MapOutcome<'_>, Undecoded> {
     match Outcome::decode(outcome) {
         Ok(Outcome::One(OpOutcome::Map(outcome))) => Ok(outcome),
         Ok(Outcome::Refused(refusal)) => Err(Undecoded::Refused(refusal)),
-        Ok(_) => Err(Undecoded::foreign("of another command")),
+        Ok(_) => Err(Undecoded::foreign(
+            "it is the outcome of a different command",
+        )),
         Err(error) => Err(Undecoded::foreign(error)),
     }
 }

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// How a group is to be opened; made by [`crate::Network::group`].
-#[must_use = "a group is opened by `open`"]
+#[must_use = "a builder does nothing until `open` is called"]
 pub struct GroupBuilder<M = Collections> {
     shared: Arc<Shared>,
     key: GroupKey,
@@ -37,37 +37,42 @@ pub enum OpenError {
     #[error("the network is closed on this peer")]
     Closed,
     /// This peer has as many groups open as it may.
-    #[error("a peer has at most {most} groups open: use another peer for the rest")]
+    #[error("too many open groups (limit: {most} per peer): open the others on another peer")]
     TooManyGroups {
         /// As many as there may be.
         most: usize,
     },
     /// A group must be expected to have at least one peer.
-    #[error("a group is founded by at least one peer: expect 1 or more")]
+    #[error("cannot bootstrap a group with 0 peers: expect at least 1")]
     NobodyExpected,
     /// More founders are expected than a group may have voters.
-    #[error("a group is founded by at most {most} peers: expect fewer and let the rest join")]
+    #[error(
+        "a group can be bootstrapped by at most {most} peers: expect fewer and let the rest join"
+    )]
     TooManyExpected {
         /// As many as there may be.
         most: usize,
     },
     /// The group's profile is one that no group could live with.
-    #[error("the profile of the group cannot be used: {flaw}")]
+    #[error("invalid group profile: {flaw}")]
     Profile {
         /// What is wrong with it.
         flaw: &'static str,
     },
     /// A machine of the application has no name, or one of this crate's machines'.
     #[error(
-        "{name:?} cannot be the name of a machine: give it one that is not empty and does not \
-         begin with {RESERVED:?}"
+        "invalid state machine name {name:?}: use a name that is not empty and does not begin \
+         with {RESERVED:?}"
     )]
     MachineName {
         /// Its name.
         name: String,
     },
     /// The machine runs no version, or one before the first, which is 1.
-    #[error("a machine runs at least one version, from 1 on: not {first}..={last}")]
+    #[error(
+        "invalid state machine versions {first}..={last}: use a non-empty range that starts at 1 \
+         or higher"
+    )]
     MachineVersions {
         /// The first version that it says it runs.
         first: u32,

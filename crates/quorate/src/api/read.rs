@@ -118,7 +118,7 @@ impl<T> Reading<T> {
             self.stage = Stage::Asked(asked);
         }
         let Stage::Asked(ask) = &mut self.stage else {
-            unreachable!("it has just been asked");
+            unreachable!("the stage was set above");
         };
         Poll::Ready(match ready!(Pin::new(ask).poll(cx)) {
             Ok(Ok(answer)) => Ok(answer),
@@ -191,8 +191,14 @@ fn ask(
 /// An answer of another kind than the question; cannot happen, and is an error rather than a
 /// panic in an application's task.
 pub(crate) fn mismatch(answer: &Answer) -> ReadError {
+    let kind = match answer {
+        Answer::Value(_) => "a value",
+        Answer::Len(_) => "a length",
+        Answer::Page(..) => "a page",
+        Answer::Snapshot(_) => "a snapshot",
+    };
     ReadError::Decoding {
-        reason: format!("the driver answered another question: {answer:?}"),
+        reason: format!("internal error: the driver unexpectedly answered with {kind}"),
     }
 }
 

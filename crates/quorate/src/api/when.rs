@@ -19,7 +19,7 @@ pub struct When {
 
 /// The network was closed before the condition came true.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the network was closed before the condition came true")]
+#[error("the network was closed before the condition was met")]
 #[non_exhaustive]
 pub struct WhenClosed;
 

@@ -54,20 +54,23 @@ pub enum WriteError<I> {
         value: I,
     },
     /// There was no leader, or no quorum, until the deadline. Surely not applied.
-    #[error("no leader or no quorum until the deadline: the write was not applied")]
+    #[error("no leader or no quorum before the deadline: the write was not applied")]
     Unavailable {
         /// What was to be written.
         value: I,
     },
     /// The write lost its place to another leader's entries. Surely never applied.
-    #[error("the write lost its place to another leader's entries and will never be applied")]
+    #[error("a new leader overwrote the write's log entry: the write was not applied, try again")]
     Superseded {
         /// What was to be written.
         value: I,
     },
     /// The client is not known, or not any more. Not applied by this request; an earlier one of the
     /// same name may have been.
-    #[error("the client is not known, or not any more: this request applied nothing")]
+    #[error(
+        "the client is unknown or has expired: this attempt was not applied, but an earlier one \
+         may have been"
+    )]
     Expired {
         /// What was to be written.
         value: I,
@@ -75,7 +78,8 @@ pub enum WriteError<I> {
     /// The write was answered before, and the answer is no longer kept; or the client has said
     /// that it would not repeat it. Not applied by this request.
     #[error(
-        "its answer is not kept, or its client has closed this number: this request applied nothing"
+        "the result for this idempotency key is no longer stored, or the client has completed \
+         this sequence number: this attempt was not applied, but an earlier one may have been"
     )]
     Dropped {
         /// What was to be written.
@@ -93,14 +97,19 @@ pub enum WriteError<I> {
     #[error("it is not known whether the write was or will be applied")]
     Unknown,
     /// The write is larger than a command may be. Surely not applied.
-    #[error("the write is larger than a command may be: {} bytes", COMMAND)]
+    #[error(
+        "the write is larger than the limit of {} bytes per command: split it",
+        COMMAND
+    )]
     TooLarge,
     /// The state refused the write, on every peer alike. It changed nothing and never will.
     #[error("the write was refused: {0}")]
     Refused(Refusal),
     /// The write was applied, but what it answered does not decode as this handle's types: another
     /// peer uses other types.
-    #[error("the write at cursor {cursor} was applied; its outcome does not decode: {reason}")]
+    #[error(
+        "the write at cursor {cursor} was applied, but its outcome cannot be decoded: {reason}"
+    )]
     Decoding {
         /// Where the write stands in the log.
         cursor: Cursor,
@@ -337,7 +346,10 @@ impl<I, O> Write<I, O> {
         &mut self,
         answer: Option<Result<Reply, CallError>>,
     ) -> Result<Committed<O>, WriteError<I>> {
-        let value = self.input.take().expect("an operation is over once");
+        let value = self
+            .input
+            .take()
+            .expect("the future was polled after it completed");
         let Some(answer) = answer else {
             let rejected = self.ask.as_ref().err().cloned();
             return Err(rejected

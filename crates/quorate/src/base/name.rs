@@ -52,16 +52,19 @@ pub struct IdempotencyKey {
 #[non_exhaustive]
 pub enum NameError {
     /// It has too few or too many parts.
-    #[error("a client is GENESIS/INDEX, and a request GENESIS/INDEX/SEQ or GENESIS/INDEX/SEQ/OPEN")]
+    #[error(
+        "expected GENESIS/INDEX for a client id, or GENESIS/INDEX/SEQ or GENESIS/INDEX/SEQ/OPEN \
+         for an idempotency key"
+    )]
     Parts,
     /// Its first part is no genesis.
-    #[error("a name begins with a genesis: 32 lower-case hexadecimal digits")]
+    #[error("GENESIS must be 32 lower-case hexadecimal digits")]
     Genesis,
     /// A part is no number.
-    #[error("INDEX, SEQ and OPEN are decimal numbers from 1 on and below 2^64")]
+    #[error("INDEX, SEQ and OPEN must be decimal numbers from 1 to 2^64 - 1")]
     Number,
     /// The lowest number still open is above the request's own.
-    #[error("OPEN is at most SEQ")]
+    #[error("OPEN must not be greater than SEQ")]
     Open,
 }
 

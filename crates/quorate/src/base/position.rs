@@ -34,13 +34,13 @@ pub struct Position {
 #[non_exhaustive]
 pub enum PositionError {
     /// It has not the three parts.
-    #[error("a position is GENESIS/TERM/INDEX")]
+    #[error("expected a position of the form GENESIS/TERM/INDEX")]
     Parts,
     /// Its first part is no genesis.
-    #[error("a position begins with a genesis: 32 lower-case hexadecimal digits")]
+    #[error("the GENESIS of a position must be 32 lower-case hexadecimal digits")]
     Genesis,
     /// Its term or index is no number.
-    #[error("a position ends in a term and an index: two decimal numbers below 2^64")]
+    #[error("the TERM and INDEX of a position must be decimal numbers below 2^64")]
     Number,
 }
 

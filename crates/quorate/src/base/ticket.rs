@@ -72,7 +72,7 @@ pub enum TicketError {
     #[error("the ticket is damaged: copy it again")]
     Damaged,
     /// A newer release made it.
-    #[error("the ticket is of version {version}, which this release does not read: update it")]
+    #[error("the ticket has version {version}, which this release cannot read: upgrade Quorate")]
     Newer {
         /// The ticket's version.
         version: u8,

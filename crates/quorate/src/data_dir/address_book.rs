@@ -64,7 +64,7 @@ impl AddressBook {
                 target: "quorate::disk",
                 path = %directory.join(NAME).display(),
                 why,
-                "it is not known any more where peers of other machines were"
+                "cannot load the saved addresses of remote peers"
             );
             Contacts::new()
         });
@@ -130,7 +130,7 @@ async fn write(directory: PathBuf, _lock: Arc<DirLock>, mut texts: watch::Receiv
                 target: "quorate::disk",
                 path = %directory.join(NAME).display(),
                 %error,
-                "where peers of other machines are cannot be kept for the next start"
+                "cannot save the addresses of remote peers for the next start"
             );
         }
     }

@@ -70,8 +70,11 @@ impl RealFiles {
         let result = self.carry_out(&op).map_err(|error| {
             let kind = kind_of(&error);
             if kind == FileError::Device {
-                let directory = self.path.display();
-                tracing::error!(target: "quorate::disk", %directory, ?op, %error, "a file failed");
+                let file = self.subject(&op);
+                tracing::error!(
+                    target: "quorate::disk", file = %file.display(), %error,
+                    "a file operation failed"
+                );
             }
             // A file that could not be opened is not found by what follows: that says nothing new.
             if kind != FileError::NotFound || self.failure.is_none() {
@@ -196,7 +199,7 @@ impl RealFiles {
                 let length = metadata.len();
                 files.push(Listed { name, length });
             } else if ours {
-                return Err(io::Error::other(format!("{name} is no file")));
+                return Err(io::Error::other(format!("{name} is not a regular file")));
             }
         }
         Ok(files)
@@ -234,7 +237,9 @@ impl RealFiles {
         if is_plain(name) {
             Ok(self.path.join(name))
         } else {
-            Err(io::Error::other(format!("{name:?} is no plain name")))
+            Err(io::Error::other(format!(
+                "{name:?} is not a plain file name"
+            )))
         }
     }
 }
@@ -255,7 +260,9 @@ fn open(path: &Path, create: bool) -> io::Result<File> {
 fn read_range(file: &File, offset: u64, length: u64) -> io::Result<Bytes> {
     let there = file.metadata()?.len().saturating_sub(offset);
     if length.min(there) > LONGEST_SEGMENT {
-        return Err(io::Error::other("the file is longer than any segment"));
+        return Err(io::Error::other(
+            "the file is larger than the largest log segment",
+        ));
     }
     let wanted = usize::try_from(length.min(there)).map_err(io::Error::other)?;
     let mut bytes = vec![0; wanted];

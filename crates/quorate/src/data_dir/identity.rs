@@ -93,11 +93,11 @@ impl Identity {
             (Copy::Failed(error), _) | (_, Copy::Failed(error)) => Err(error),
             (Copy::Good(_), Copy::Good(_)) => Err(DataDirError::Damaged {
                 path: directory.join(NAMES[0]),
-                what: "it and its copy name two different peers",
+                what: "the two copies of the identity file name different peers",
             }),
             (a, _) => Err(DataDirError::Damaged {
                 path: directory.join(NAMES[usize::from(matches!(a, Copy::Missing))]),
-                what: "neither it nor its copy is what was written",
+                what: "both copies of the identity file are corrupt",
             }),
         }
     }

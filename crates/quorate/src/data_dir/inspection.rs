@@ -60,7 +60,7 @@ pub fn inspect(path: &Path) -> Result<Inspection, DataDirError> {
     if (lived_in && has_no_log(path)?) || !log.is_dir() {
         return Err(DataDirError::Damaged {
             path: log,
-            what: "the log that was in it is gone",
+            what: "the log is missing",
         });
     }
     let mut tries = TRIES;
@@ -156,7 +156,9 @@ fn read_if_there(path: &Path) -> Result<Option<Bytes>, DataDirError> {
 fn read(path: &Path) -> std::io::Result<Bytes> {
     let file = File::open(path)?;
     if file.metadata()?.len() > LONGEST_SEGMENT {
-        return Err(std::io::Error::other("the file is longer than any segment"));
+        return Err(std::io::Error::other(
+            "the file is larger than the largest log segment",
+        ));
     }
     let mut bytes = Vec::new();
     file.take(LONGEST_SEGMENT).read_to_end(&mut bytes)?;

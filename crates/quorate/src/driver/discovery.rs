@@ -85,7 +85,7 @@ impl Driver {
         match registration.update(&new) {
             Ok(()) => *card = new,
             Err(error) => {
-                tracing::warn!(target: "quorate::net", %error, "a new address is not told yet");
+                tracing::warn!(target: "quorate::net", %error, "cannot publish the new address");
             }
         }
     }

@@ -15,20 +15,20 @@ const SYNC: &str = "quorate::sync";
 /// Writes down what happened to peers; `news` tells whether a refusal was not there before.
 pub(super) fn link(event: &Event, news: bool) {
     match event {
-        Event::PeerUp { peer } => debug!(target: LINK, peer = peer.short(), "a link stands"),
+        Event::PeerUp { peer } => debug!(target: LINK, peer = peer.short(), "link established"),
         Event::PeerDown { peer, code } => {
             let why = code.map(CloseCode::reason);
-            debug!(target: LINK, peer = peer.short(), why, "the link is gone");
+            debug!(target: LINK, peer = peer.short(), why, "link closed");
         }
         Event::PeerRefused { peer, code } if news => {
-            warn!(target: LINK, peer = peer.short(), why = code.reason(), "a peer was refused");
+            warn!(target: LINK, peer = peer.short(), why = code.reason(), "peer refused");
         }
         Event::PeerRefused { peer, code } => {
             let why = code.reason();
-            debug!(target: LINK, peer = peer.short(), why, "a peer was refused again");
+            debug!(target: LINK, peer = peer.short(), why, "peer refused again");
         }
         Event::IncarnationEnded => {
-            warn!(target: LINK, "the peer is disowned as a copy: its incarnation has ended");
+            warn!(target: LINK, "the data directory is stale or a copy: its incarnation has ended");
         }
         _ => {}
     }
@@ -36,38 +36,37 @@ pub(super) fn link(event: &Event, news: bool) {
 
 /// Writes down that a dial came to nothing.
 pub(super) fn dial_failed(peer: PeerId, why: &str) {
-    debug!(target: LINK, peer = peer.short(), why, "a dial failed");
+    debug!(target: LINK, peer = peer.short(), why, "dial failed");
 }
 
 /// Writes down that no link can stand any more.
 pub(super) fn endpoint_closed(why: &str) {
-    error!(target: LINK, why, "this peer can reach nobody any more: its network is closed");
+    error!(target: LINK, why, "the endpoint closed: this peer is stopping");
 }
 
 /// Writes down what happened in the group called `label`.
 pub(super) fn group(label: &str, event: &GroupEvent) {
     match event {
         GroupEvent::Formed { genesis } => {
-            info!(target: GROUP, group = label, %genesis, "the group has a history here");
+            info!(target: GROUP, group = label, %genesis, "bootstrapped or joined the group");
         }
         GroupEvent::Dissolved { genesis, into } => {
-            let what = "the group was founded twice: this history is given up for another one";
+            let what = "split brain resolved: discarding this empty history for another one";
             info!(target: GROUP, group = label, %genesis, %into, "{what}");
         }
         GroupEvent::Conflict { other } => {
-            let what =
-                "the group was founded twice, and both histories are in use: they do not mix";
+            let what = "split brain: two histories of the group have writes and cannot be merged";
             error!(target: GROUP, group = label, %other, "{what}");
         }
         GroupEvent::LeaderChanged { term, leader } => match leader {
             Some(leader) => {
                 let leader = leader.peer.short();
-                info!(target: GROUP, group = label, term = term.0, leader, "a leader is known");
+                info!(target: GROUP, group = label, term = term.0, leader, "leader elected");
             }
             None => debug!(target: GROUP, group = label, term = term.0, "no leader is known"),
         },
         GroupEvent::RoleChanged { term, role } => {
-            debug!(target: GROUP, group = label, term = term.0, ?role, "the role changed");
+            debug!(target: GROUP, group = label, term = term.0, ?role, "role changed");
         }
         GroupEvent::ConfigurationChanged {
             configuration,
@@ -75,29 +74,33 @@ pub(super) fn group(label: &str, event: &GroupEvent) {
         } => {
             let (voters, learners) = (configuration.voters.len(), configuration.learners.len());
             if *committed && !configuration.is_joint() {
-                info!(target: GROUP, group = label, voters, learners, "the members changed");
+                info!(target: GROUP, group = label, voters, learners, "membership changed");
             } else {
-                debug!(target: GROUP, group = label, ?configuration, committed, "members change");
+                debug!(target: GROUP, group = label, ?configuration, committed,
+                    "membership change in progress"
+                );
             }
         }
-        GroupEvent::Left => info!(target: GROUP, group = label, "this peer gave up its seat"),
+        GroupEvent::Left => info!(target: GROUP, group = label, "this peer left the group"),
         GroupEvent::CommittedTruncationRefused { peer } => {
-            let what = "a leader asked to drop what is committed: refused";
+            let what = "refused a leader's request to truncate committed entries";
             error!(target: GROUP, group = label, peer = peer.short(), "{what}");
         }
         GroupEvent::StateLost { at, text } => {
-            let what = "the machine panicked: its state is made anew";
+            let what = "the state machine panicked: rebuilding its state";
             error!(target: GROUP, group = label, after = %at, text, "{what}");
         }
         GroupEvent::Upgraded { version } => {
-            info!(target: GROUP, group = label, version, "the state machine is upgraded");
+            info!(target: GROUP, group = label, version, "state machine upgraded");
         }
         GroupEvent::CannotRun { version, runs } => {
-            let what = "this peer's state machine cannot run the version in effect";
+            let what = "this peer's state machine does not support the active version";
             error!(target: GROUP, group = label, version, %runs, "{what}");
         }
         GroupEvent::Poisoned { reason } => {
-            error!(target: GROUP, group = label, reason, "this peer takes no part any more");
+            error!(target: GROUP, group = label, reason,
+                "this peer stopped participating in the group"
+            );
         }
         _ => sync(label, event),
     }
@@ -107,7 +110,7 @@ pub(super) fn group(label: &str, event: &GroupEvent) {
 fn sync(label: &str, event: &GroupEvent) {
     match event {
         GroupEvent::SessionStarted { session } => {
-            info!(target: SYNC, group = label, session = session.0, "this peer lags: catching up");
+            info!(target: SYNC, group = label, session = session.0, "catch-up started");
         }
         GroupEvent::RestoreStarted {
             session,
@@ -132,37 +135,43 @@ fn sync(label: &str, event: &GroupEvent) {
             trace!(target: SYNC, group = label, from = from.short(), verified, total, "restored");
         }
         GroupEvent::ProviderSetAside { peer, reason } if *reason == Refusal::WrongChunk => {
-            let what = "a provider sent what is not of the snapshot";
+            let what = "a provider sent a chunk that failed verification";
             warn!(target: SYNC, group = label, peer = peer.short(), "{what}");
         }
         GroupEvent::ProviderSetAside { peer, reason } => {
-            debug!(target: SYNC, group = label, peer = peer.short(), ?reason, "not asked for now");
+            debug!(target: SYNC, group = label, peer = peer.short(), ?reason,
+                "backing off from a provider"
+            );
         }
         GroupEvent::Restored { session, anchor } => {
             let session = session.0;
-            debug!(target: SYNC, group = label, session, %anchor, "the snapshot is in place");
+            debug!(target: SYNC, group = label, session, %anchor, "snapshot installed");
         }
         GroupEvent::CaughtUp { session, applied } => {
             let session = session.0;
             info!(target: SYNC, group = label, session, %applied, "caught up");
         }
         GroupEvent::Diverged { anchor, peer } => {
-            let what = "two peers state different digests at one cursor";
+            let what = "state digests differ between two peers at the same cursor";
             error!(target: SYNC, group = label, %anchor, peer = peer.short(), "{what}");
         }
         GroupEvent::InDoubt { anchor, doubt } => {
-            error!(target: SYNC, group = label, %anchor, ?doubt, "the state here is in doubt");
+            error!(target: SYNC, group = label, %anchor, ?doubt,
+                "state diverged: no longer applying entries"
+            );
         }
-        GroupEvent::DoubtLifted => info!(target: SYNC, group = label, "the doubt is lifted"),
+        GroupEvent::DoubtLifted => info!(target: SYNC, group = label, "divergence cleared"),
         GroupEvent::SnapshotCut { anchor, items } => {
-            debug!(target: SYNC, group = label, %anchor, items, "a snapshot is kept for others");
+            debug!(target: SYNC, group = label, %anchor, items, "snapshot taken for a catch-up");
         }
         GroupEvent::SnapshotForgotten { anchor } => {
-            debug!(target: SYNC, group = label, %anchor, "a snapshot is forgotten");
+            debug!(target: SYNC, group = label, %anchor, "snapshot released");
         }
         GroupEvent::FetchRefused { peer, reason } => {
-            debug!(target: SYNC, group = label, peer = peer.short(), ?reason, "not served");
+            debug!(target: SYNC, group = label, peer = peer.short(), ?reason,
+                "snapshot request refused"
+            );
         }
-        other => debug!(target: SYNC, group = label, event = ?other, "something happened"),
+        other => debug!(target: SYNC, group = label, event = ?other, "group event"),
     }
 }

@@ -154,7 +154,7 @@ impl<D: IntoRequest> Future for Call<D> {
                     };
                     return Poll::Ready(answered.map_err(|_| CallError::Gone));
                 }
-                Stage::Over => panic!("an operation was polled after it was over"),
+                Stage::Over => panic!("the future was polled after it completed"),
             }
         }
     }

@@ -111,7 +111,7 @@ impl Mailbox {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue
             .lock()
-            .expect("nothing panics while it holds the door")
+            .expect("nothing panics while it holds the mailbox")
     }
 }
 

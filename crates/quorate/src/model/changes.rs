@@ -114,7 +114,7 @@ pub enum ChangesError {
     /// This peer was handed a snapshot in the place of entries, at this anchor. Nothing is lost:
     /// the differences between the state before and the snapshot follow, as changes at the anchor,
     /// then what was changed after it.
-    #[error("a snapshot at cursor {0} took the place of entries: the differences follow")]
+    #[error("this peer installed a snapshot at cursor {0}: the differences follow")]
     Lagged(Cursor),
     /// Changes up to and including this cursor are missing, because the subscriber was too slow.
     /// Read the state at this cursor or later; the stream goes on right after it.
@@ -132,8 +132,8 @@ pub enum ChangesError {
     /// A replay can also end with this error after some changes, if the peer compacts its log past
     /// the replay. `asked` is then the cursor that the replay had reached.
     #[error(
-        "the changes after cursor {asked} are forgotten here, those after {first} are not: \
-         read the state and go on from its cursor"
+        "the changes after cursor {asked} are no longer retained (the oldest available cursor is \
+         {first}): read the state and resume from its cursor"
     )]
     Forgotten {
         /// What was asked for.
@@ -143,7 +143,9 @@ pub enum ChangesError {
     },
     /// The position that was asked for is of another history than the group has here, or this
     /// peer has none yet; the stream ends. Read the state, and go on from its cursor.
-    #[error("the position is of history {asked}, which is not the group's{}", present(.here))]
+    #[error(
+        "the position belongs to history {asked}, not to the group's current history{}",
+        present(.here))]
     OtherHistory {
         /// The history that was asked for.
         asked: GenesisId,
@@ -151,7 +153,7 @@ pub enum ChangesError {
         here: Option<GenesisId>,
     },
     /// A change does not decode as this handle's types: another peer uses other types.
-    #[error("the change at cursor {cursor} does not decode as this handle's types: {reason}")]
+    #[error("the change at cursor {cursor} cannot be decoded as this handle's types: {reason}")]
     Decoding {
         /// The entry that made it.
         cursor: Cursor,
@@ -172,7 +174,7 @@ pub enum ChangesError {
 
 fn present(here: &Option<GenesisId>) -> String {
     match here {
-        Some(here) => format!(" ({here}): read the state and go on from its cursor"),
+        Some(here) => format!(" ({here}): read the state and resume from its cursor"),
         None => " (none yet): wait until this peer has caught up".to_owned(),
     }
 }
@@ -399,10 +401,12 @@ where
 {
     let cursor = change.cursor;
     let failed = |reason: String| ChangesError::Decoding { cursor, reason };
-    let (_, _, key) = split_key(&change.key).ok_or_else(|| failed("no collection".to_owned()))?;
+    let (_, _, key) = split_key(&change.key)
+        .ok_or_else(|| failed("the key belongs to no collection".to_owned()))?;
     Ok(Change {
         cursor,
-        key: decode_key(key).ok_or_else(|| failed("the key is none of this type".to_owned()))?,
+        key: decode_key(key)
+            .ok_or_else(|| failed("the stored key has a different type".to_owned()))?,
         value: change
             .value
             .as_ref()

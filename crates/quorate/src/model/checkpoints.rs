@@ -135,7 +135,7 @@ pub enum NamingError {
     #[error(transparent)]
     Refused(#[from] ChangeError),
     /// This peer keeps no checkpoints, or the network is closed on it.
-    #[error("no checkpoints are kept on this peer, or not any more")]
+    #[error("this peer has no data directory, or its network is closed")]
     Closed,
 }
 
@@ -145,7 +145,7 @@ pub enum NamingError {
 pub enum CheckpointError {
     /// This peer keeps none, it could not be written, or not in time: [`Group::checkpoints`] says
     /// more.
-    #[error("no checkpoint was written in time; one may still be")]
+    #[error("no checkpoint was written before the deadline; one may still complete")]
     Unavailable,
     /// Too many ask for one already.
     #[error(

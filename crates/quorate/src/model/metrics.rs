@@ -60,32 +60,32 @@ pub(crate) struct OfLink {
 #[derive(Debug, MetricsGroup)]
 #[metrics(default, name = "group")]
 pub(crate) struct GroupMetrics {
-    /// Whether the peer is in this role
+    /// 1 if this peer has this Raft role
     pub(crate) role: Family<OfRole, Gauge>,
-    /// Whether the peer counts for quorums
+    /// 1 if this peer is a voter
     pub(crate) voter: Family<OfGroup, Gauge>,
-    /// The latest term
+    /// Current Raft term
     pub(crate) term: Family<OfGroup, Gauge>,
-    /// The last index known to be committed
+    /// Highest log index known to be committed
     pub(crate) commit_index: Family<OfGroup, Gauge>,
-    /// The last index that the state has applied
+    /// Highest log index applied to the state machine
     pub(crate) applied_index: Family<OfGroup, Gauge>,
-    /// The last index of the log
+    /// Index of the last log entry
     pub(crate) last_index: Family<OfGroup, Gauge>,
-    /// The last index that the log does not hold any more
+    /// Highest log index removed by compaction
     pub(crate) base_index: Family<OfGroup, Gauge>,
     /// Items in the state
     pub(crate) items: Family<OfGroup, Gauge>,
     /// Bytes of keys and values in the state
     pub(crate) state_bytes: Family<OfGroup, Gauge>,
-    /// How often the leader changed or was lost
+    /// Times the leader changed or was lost
     pub(crate) leader_changes: Family<OfGroup, Counter>,
-    /// On the leader, entries that a member lacks
+    /// Replication lag of a member in entries, reported by the leader
     pub(crate) follower_lag_entries: Family<OfPeer, Gauge>,
-    /// From the arrival of a write at this peer to its outcome
+    /// Write latency, from arrival at this peer to the outcome
     #[default(Family::with_constructor(histogram))]
     pub(crate) commit_seconds: Family<OfGroup, Histogram>,
-    /// What it took to apply one batch of entries
+    /// Time to apply one batch of entries
     #[default(Family::with_constructor(histogram))]
     pub(crate) apply_seconds: Family<OfGroup, Histogram>,
     /// Bytes of proposed entries that are not committed
@@ -100,23 +100,23 @@ pub(crate) struct GroupMetrics {
 #[derive(Debug, Default, MetricsGroup)]
 #[metrics(name = "sync")]
 pub(crate) struct SyncMetrics {
-    /// Catch-ups that this peer has begun
+    /// Catch-up sessions started by this peer
     pub(crate) sessions: Family<OfGroup, Counter>,
-    /// Whether this peer is catching up
+    /// 1 if this peer is catching up
     pub(crate) session_active: Family<OfGroup, Gauge>,
-    /// Bytes of keys and values that a provider brought
+    /// Bytes of keys and values fetched from a provider
     pub(crate) fetched_bytes: Family<OfProvider, Counter>,
-    /// Items that a provider brought
+    /// Items fetched from a provider
     pub(crate) fetched_items: Family<OfProvider, Counter>,
-    /// Snapshots that are kept for others
+    /// Snapshots held for peers that are catching up
     pub(crate) snapshots_held: Family<OfGroup, Gauge>,
-    /// Bytes that they keep in memory and the state does not
+    /// Bytes that held snapshots use in addition to the live state
     pub(crate) pinned_bytes: Family<OfGroup, Gauge>,
-    /// Snapshots that were cut for others
+    /// Snapshots taken for peers that are catching up
     pub(crate) snapshots_cut: Family<OfGroup, Counter>,
-    /// Parts of snapshots that were read for others
+    /// Snapshot chunks served to other peers
     pub(crate) served_chunks: Family<OfGroup, Counter>,
-    /// Bytes of these parts
+    /// Bytes of snapshot chunks served to other peers
     pub(crate) served_bytes: Family<OfGroup, Counter>,
 }
 
@@ -124,13 +124,13 @@ pub(crate) struct SyncMetrics {
 #[derive(Debug, MetricsGroup)]
 #[metrics(default, name = "checkpoint")]
 pub(crate) struct CheckpointMetrics {
-    /// The last index that the latest checkpoint holds
+    /// Log index of the latest checkpoint
     pub(crate) index: Family<OfGroup, Gauge>,
     /// Checkpoints that could not be written or read
     pub(crate) failures: Family<OfGroup, Counter>,
-    /// Bytes of parts that no earlier checkpoint had
+    /// Bytes written for checkpoints, after deduplication
     pub(crate) written_bytes: Family<OfGroup, Counter>,
-    /// From the fork of a state until it is kept
+    /// Time from the start of a checkpoint until it is durable
     #[default(Family::with_constructor(|| Histogram::new(CHECKPOINT_SECONDS.to_vec())))]
     pub(crate) seconds: Family<OfGroup, Histogram>,
 }
@@ -139,7 +139,7 @@ pub(crate) struct CheckpointMetrics {
 #[derive(Debug, Default, MetricsGroup)]
 #[metrics(name = "checkpoints")]
 pub(crate) struct CheckpointsMetrics {
-    /// Checkpoints that are kept
+    /// Checkpoints on disk
     pub(crate) kept: Family<OfGroup, Gauge>,
     /// Checkpoints that this peer has written since it started
     pub(crate) written: Family<OfGroup, Counter>,
@@ -149,11 +149,11 @@ pub(crate) struct CheckpointsMetrics {
 #[derive(Debug, Default, MetricsGroup)]
 #[metrics(name = "link")]
 pub(crate) struct LinkMetrics {
-    /// Links that stand
+    /// Established links
     pub(crate) up: Gauge,
-    /// The round trip as QUIC estimates it
+    /// Round-trip time as estimated by QUIC
     pub(crate) round_trip_microseconds: Family<OfLink, Gauge>,
-    /// Bytes of frames that QUIC has not taken yet
+    /// Bytes in the send queues of a link
     pub(crate) queue_bytes: Family<OfLink, Gauge>,
 }
 
@@ -161,11 +161,11 @@ pub(crate) struct LinkMetrics {
 #[derive(Debug, Default, MetricsGroup)]
 #[metrics(name = "driver")]
 pub(crate) struct DriverMetrics {
-    /// Turns of the driver
+    /// Iterations of the event loop of the driver
     pub(crate) turns: Counter,
-    /// Requests that wait for the driver
+    /// Requests queued for the driver
     pub(crate) door_requests: Gauge,
-    /// Bytes of commands and keys that wait for the driver
+    /// Bytes of commands and keys queued for the driver
     pub(crate) door_bytes: Gauge,
 }
 

@@ -42,17 +42,20 @@ pub enum ReadError {
     Busy,
     /// The state here did not become fresh enough until the deadline: no leader, no quorum, or
     /// this peer lags.
-    #[error("the state here did not become fresh enough until the deadline")]
+    #[error("the read timed out: there is no leader or no quorum, or this peer is lagging")]
     Unavailable,
     /// The group runs a newer version of its state machine than this peer's program can read: see
     /// [`crate::GroupStatus::version`].
-    #[error("the group runs a newer version of its state machine than this program can read")]
+    #[error(
+        "the group runs a newer state machine version than this program supports: upgrade the \
+         program"
+    )]
     TooOld,
     /// The network is closed on this peer.
     #[error("the network is closed on this peer")]
     Closed,
     /// What is stored is not what this handle's types expect: another peer uses other types.
-    #[error("what is stored does not decode as this handle's types: {reason}")]
+    #[error("the stored data cannot be decoded as this handle's types: {reason}")]
     Decoding {
         /// Why.
         reason: String,

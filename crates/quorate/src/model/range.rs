@@ -235,7 +235,7 @@ fn take<'a, K: Key, V: DeserializeOwned>(
 }
 
 fn typed_key<K: Key>(key: &[u8]) -> Result<K, ReadError> {
-    decode_key(key).ok_or_else(|| undecodable("the key is none of this type"))
+    decode_key(key).ok_or_else(|| undecodable("the stored key has a different type"))
 }
 
 /// Returns the smallest byte string that is greater than `key`.

@@ -70,7 +70,7 @@ impl RecoveryReport {
     pub(crate) fn trace(&self) {
         let path = self.path.display();
         let (entries, bytes, took) = (self.entries, self.read, self.took);
-        tracing::debug!(target: "quorate::disk", %path, entries, bytes, ?took, "the log is read");
+        tracing::debug!(target: "quorate::disk", %path, entries, bytes, ?took, "log recovered");
         if let Some(torn) = self.torn {
             tracing::info!(
                 target: "quorate::disk",
@@ -78,11 +78,19 @@ impl RecoveryReport {
                 segment = torn.at.segment,
                 offset = torn.at.offset,
                 bytes = torn.bytes,
-                "a torn tail is cut: what was being written when the process ended"
+                "truncated a torn write at the end of the log"
             );
         }
         for damage in &self.damage {
-            tracing::warn!(target: "quorate::disk", %path, ?damage, "the log is damaged");
+            tracing::warn!(
+                target: "quorate::disk",
+                %path,
+                segment = damage.at.map(|at| at.segment),
+                offset = damage.at.map(|at| at.offset),
+                group = damage.group.map(tracing::field::display),
+                index = damage.index.map(|index| index.0),
+                "the log is damaged"
+            );
         }
         for (group, cursor) in &self.repaired {
             tracing::warn!(
@@ -92,12 +100,18 @@ impl RecoveryReport {
         }
         if self.foreign > 0 {
             let files = self.foreign;
-            tracing::warn!(target: "quorate::disk", %path, files, "foreign files are set aside");
+            tracing::warn!(target: "quorate::disk", %path, files,
+                "moved aside segment files of another log"
+            );
         }
         if self.ended {
-            tracing::warn!(target: "quorate::disk", %path, "another life of the directory begins");
+            tracing::warn!(target: "quorate::disk", %path,
+                "the data directory starts a new incarnation"
+            );
         } else if self.bad_copies > 0 {
-            tracing::warn!(target: "quorate::disk", %path, "a copy of the superblock was bad");
+            tracing::warn!(target: "quorate::disk", %path,
+                "repaired a damaged copy of the superblock"
+            );
         }
     }
 }

@@ -116,8 +116,8 @@ pub enum StallReason {
 }
 
 /// What is said of a peer that can only join, and nobody.
-const LIFE_OVER: &str =
-    "the earlier life of this peer's directory is over, and nobody to join is in sight";
+const INCARNATION_ENDED: &str =
+    "this peer's previous incarnation has ended, and no peer to join has been discovered";
 
 impl StallReason {
     /// Looks for what is in the way.
@@ -218,61 +218,62 @@ impl Stall {
     /// Says what would help, in words.
     pub fn help(&self) -> &'static str {
         if self.refused.is_some() {
-            return "start all peers with one network name and one group key";
+            return "start all peers with the same network name and group key";
         }
         match self.cause {
             StallReason::Closed => "open the network again",
-            StallReason::Left => "start this peer again to come back as a new member",
+            StallReason::Left => "restart this peer to rejoin as a new member",
             StallReason::Poisoned(_) => {
-                "start this peer again: it comes back as a new member and fetches the state"
+                "restart this peer: it rejoins as a new member and fetches the state"
             }
             StallReason::OtherVersion { version, runs } if version > runs.last() => {
-                "start this peer again with the program that the other members run"
+                "restart this peer with the program version that the other members run"
             }
             StallReason::OtherVersion { .. } => {
-                "the group upgrades once all of its members can run a version that this one can"
+                "upgrade the other members: the group upgrades once all members support a version \
+                 that this peer supports"
             }
             StallReason::NobodyInSight => {
-                "start another peer of this network, or give this one the address or ticket of one"
+                "start another peer of this network, or give this peer the address or ticket of one"
             }
             StallReason::EarlierLifeOver => {
-                "start the other members; if there were none, the log as it was is set aside in \
-                 the data directory, as lost-*, and a new peer with another directory begins \
-                 empty, once this one has stopped"
+                "start the other members; if there are none, stop this peer and start one with a \
+                 new data directory, which begins empty (the old log is kept in this data \
+                 directory as lost-*)"
             }
             StallReason::HistoryElsewhere { .. } => {
-                "start that peer, with this group, and this one joins it; or remove the \
-                 directory, if nothing in it is wanted any more; or found the group regardless, \
-                 with the form `alone` (`--form alone`): then there are two histories, which do \
-                 not mix"
+                "start that peer with this group, and this peer will join it; or remove the \
+                 directory, which deletes its data; or use `--bootstrap alone`, which creates a \
+                 second history that can never be merged with the first"
             }
-            StallReason::Founding { .. } => "start the others, or found the group with fewer peers",
+            StallReason::Founding { .. } => {
+                "start the other peers, or bootstrap the group with fewer"
+            }
             StallReason::NoGroup { .. } => {
-                "it is joined as soon as one of them has it; one peer must be told to found it"
+                "bootstrap the group on one peer, and this peer will join it"
             }
             StallReason::Dissolved { .. } => {
-                "bring back the network to its members, or wake them; it is joined as soon as one \
-                 of them is in sight"
+                "start its members or restore the network to them, and this peer will join it"
             }
             StallReason::NotAdmitted | StallReason::CatchingUp { .. } => {
-                "this takes care of itself while the group decides"
+                "no action is needed while the group has a quorum"
             }
             StallReason::NoQuorum { .. } | StallReason::OnlyLearner { .. } => {
-                "bring back the network between them, wake those that hang, and start those that \
-                 have stopped again with their data directories; a voter without one cannot come \
-                 back as itself, and without a majority of the others the group must be founded \
-                 anew, by a peer with the form `alone`"
+                "restore the network, resume hung peers, and restart stopped peers with their \
+                 data directories; a voter without its data directory cannot rejoin as a voter, \
+                 and if a majority is lost for good, the group must be bootstrapped again \
+                 (`--bootstrap alone`) and starts empty"
             }
             StallReason::Diverged { doubt, .. } => doubt_in_words(doubt).1,
-            StallReason::NoLeader => "an election is under way",
+            StallReason::NoLeader => "an election is in progress",
             StallReason::LogCutShort => {
-                "if there were others, start them; the log as it was is set aside in the data \
-                 directory, as lost-*; a new peer with another directory and the form `alone` \
-                 begins empty, once this one has stopped"
+                "start the other members; if there are none, stop this peer and start one with a \
+                 new data directory and `--bootstrap alone`, which begins empty (the old log is \
+                 kept in this data directory as lost-*)"
             }
             StallReason::NoState => {
-                "it is read from a checkpoint, or fetched from the others; if it does not come, \
-                 `quorate status` says behind `checkpoint` what is in the way"
+                "the state is loaded from a checkpoint or fetched from other peers; if this \
+                 persists, see the `checkpoint` line of `quorate status`"
             }
         }
     }
@@ -283,22 +284,26 @@ impl Stall {
         match &self.cause {
             StallReason::Closed => write!(f, "the network is closed on this peer"),
             StallReason::Poisoned(reason) => {
-                write!(f, "this peer takes no part for {ago}: {reason}")
+                write!(f, "this peer stopped participating {ago} ago: {reason}")
             }
             StallReason::OtherVersion { version, runs } => {
                 let old = *version > runs.last();
                 let how = if old { "old" } else { "new" };
                 write!(
                     f,
-                    "too {how} for {ago}: the group's machine is at version {version}, this \
-                     program runs {runs}"
+                    "program too {how} for {ago}: the group's state machine is at version \
+                     {version}, this program supports {runs}"
                 )
             }
             StallReason::Diverged { anchor, doubt } => {
                 let (what, _) = doubt_in_words(*doubt);
-                write!(f, "nothing is applied for {ago}: at cursor {anchor} {what}")
+                write!(
+                    f,
+                    "state diverged {ago} ago, so no entries are applied: at cursor {anchor} \
+                     {what}"
+                )
             }
-            StallReason::Left => write!(f, "this peer gave up its seat {ago} ago"),
+            StallReason::Left => write!(f, "this peer left the group {ago} ago"),
             StallReason::NotAdmitted => {
                 write!(f, "the group has not admitted this peer for {ago}")
             }
@@ -310,17 +315,17 @@ impl Stall {
                 let voters = Count(*voters, "voter");
                 write!(
                     f,
-                    "this peer only learns, and {voters} cannot be reached for {ago}"
+                    "this peer is a learner and has reached none of {voters} for {ago}"
                 )
             }
             StallReason::NoLeader => write!(f, "no leader for {ago}"),
             StallReason::LogCutShort => {
                 write!(
                     f,
-                    "damage took the end of the log, and no other voter is known, for {ago}"
+                    "stalled for {ago}: the end of the log is damaged, and no other voter is known"
                 )
             }
-            StallReason::NoState => write!(f, "this peer has no state for {ago}"),
+            StallReason::NoState => write!(f, "this peer has had no state for {ago}"),
             StallReason::CatchingUp {
                 phase,
                 items,
@@ -343,15 +348,15 @@ impl Stall {
 fn doubt_in_words(doubt: DivergenceState) -> (&'static str, &'static str) {
     match doubt {
         DivergenceState::Outvoted => (
-            "most voters have another state than this peer",
-            "it fetches theirs by itself; look for what made them differ: a machine that is not \
-             deterministic, another program, bad memory",
+            "this peer's state differs from that of a majority of the voters",
+            "this peer fetches the majority's state automatically; look for the cause: a \
+             non-deterministic state machine, a different program or faulty memory",
         ),
         DivergenceState::Disputed => (
-            "states differ, and none has a majority of the voters that this peer has heard",
-            "bring back the voters that are missing; if all are there, choose a state by local \
-             reads, have each peer with another one leave, and start it with an empty data \
-             directory",
+            "the peers' states differ, and no state is known to have a majority of the voters",
+            "restart the missing voters; if none is missing, choose a state by comparing local \
+             reads, then have each peer with a different state leave and restart it with an empty \
+             data directory, which discards its state",
         ),
     }
 }
@@ -360,28 +365,28 @@ fn doubt_in_words(doubt: DivergenceState) -> (&'static str, &'static str) {
 fn describe_waiting(f: &mut fmt::Formatter<'_>, cause: &StallReason, ago: &Ago) -> fmt::Result {
     match cause {
         StallReason::NobodyInSight => {
-            write!(f, "waiting for peers: none in sight for {ago}")
+            write!(f, "waiting for peers: none discovered for {ago}")
         }
-        StallReason::EarlierLifeOver => write!(f, "{LIFE_OVER} for {ago}"),
+        StallReason::EarlierLifeOver => write!(f, "{INCARNATION_ENDED} for {ago}"),
         StallReason::HistoryElsewhere { directory } => write!(
             f,
-            "waiting for {ago} for the peer of {}, which has a history of this group",
+            "waiting for {ago} for the peer with data directory {}, which already holds this group",
             directory.display()
         ),
         StallReason::Founding { wanted, here } => {
             write!(
                 f,
-                "waiting for founders for {ago}: {here} of {wanted} are here"
+                "waiting to bootstrap for {ago}: {here} of {wanted} peers are connected"
             )
         }
         StallReason::NoGroup { in_sight } => {
             let peers = Count(*in_sight, "peer");
-            write!(f, "no group found for {ago}, with {peers} in sight")
+            write!(f, "no group found for {ago}, with {peers} discovered")
         }
         StallReason::Dissolved { into } => {
             write!(
                 f,
-                "the group was founded twice; waiting for the history {into} for {ago}"
+                "the group was bootstrapped twice; waiting for {ago} to join history {into}"
             )
         }
         _ => write!(f, "waiting for {ago}"),
@@ -394,9 +399,9 @@ fn describe_catch_up(
     (items, total): (u64, u64),
 ) -> fmt::Result {
     match phase {
-        SessionPhase::Asking => write!(f, "asking for a snapshot"),
+        SessionPhase::Asking => write!(f, "requesting a snapshot"),
         SessionPhase::Restoring => write!(f, "{items} of {total} items restored"),
-        SessionPhase::Replaying => write!(f, "applying what was written since"),
+        SessionPhase::Replaying => write!(f, "applying the entries after the snapshot"),
     }
 }
 
@@ -408,8 +413,8 @@ impl fmt::Display for Stall {
             let before = if at == 0 { " (" } else { ", " };
             let what = match (peer.said_goodbye(), peer.link) {
                 (true, _) => "stopped",
-                (_, LinkState::Down) => "without a link",
-                _ => "out of sight",
+                (_, LinkState::Down) => "disconnected",
+                _ => "unreachable",
             };
             let ago = Ago(now - peer.since);
             write!(f, "{before}{} {what} for {ago}", peer.peer.short())?;

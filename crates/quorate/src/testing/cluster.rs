@@ -63,7 +63,7 @@ pub struct ClusterPeer {
 
 /// How a cluster is to be made; see [`Cluster::builder`].
 #[derive(Clone, Debug)]
-#[must_use = "a cluster is made by `start`"]
+#[must_use = "a builder does nothing until `start` is called"]
 pub struct ClusterBuilder {
     peers: usize,
     seed: u64,
@@ -79,10 +79,10 @@ pub struct ClusterBuilder {
 #[non_exhaustive]
 pub enum ClusterError {
     /// A cluster has at least one peer.
-    #[error("a cluster has at least one peer")]
+    #[error("a cluster needs at least one peer")]
     Empty,
     /// The directory where the peers meet could not be made.
-    #[error("the directory where the peers meet could not be made")]
+    #[error("cannot create the cluster's rendezvous directory")]
     Directory(#[from] io::Error),
     /// A peer could not be made.
     #[error(transparent)]

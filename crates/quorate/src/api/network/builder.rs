@@ -33,7 +33,7 @@ use crate::{
 
 /// Makes a peer; see [`Network::builder`].
 #[derive(Clone, Debug)]
-#[must_use = "a peer is made by `build` or `mount`"]
+#[must_use = "a builder does nothing until `build` or `mount` is called"]
 pub struct NetworkBuilder {
     name: String,
     secret_key: Option<[u8; 32]>,
@@ -450,7 +450,7 @@ async fn start_log(
     let recovering = tokio::task::spawn_blocking(move || directory.recover(options, &runtime));
     let panicked = |_| DataDirError::Damaged {
         path: path.clone(),
-        what: "reading the log failed in a way that should not be",
+        what: "log recovery panicked",
     };
     let found = recovering.await.map_err(panicked)??;
     let report = RecoveryReport::new(&path, &found, began.elapsed());

@@ -17,7 +17,7 @@ pub enum BuildError {
     Rendezvous(#[source] RendezvousError),
     /// A living process on this machine has the same identity, or a peer at the same switchboard.
     #[error(
-        "peer {} already runs on this machine, as process {pid}: stop it, or give this one another \
+        "peer {} already runs on this machine, as process {pid}: stop it, or use a different \
          secret key",
         peer.short()
     )]
@@ -29,8 +29,8 @@ pub enum BuildError {
     },
     /// A ticket is of another network.
     #[error(
-        "the ticket is of network {ticket:?} and this peer of network {network:?}: name the \
-         ticket's network, or get a ticket of this one"
+        "the ticket is for network {ticket:?}, but this peer is in network {network:?}: use the \
+         ticket's network name, or get a ticket for this network"
     )]
     TicketOfAnotherNetwork {
         /// The ticket's network.
@@ -40,7 +40,7 @@ pub enum BuildError {
     },
     /// The network's name is longer than [`crate::limits::NETWORK_NAME`].
     #[error(
-        "the network's name has {len} bytes where {} are allowed",
+        "the network name has {len} bytes (limit: {}): choose a shorter name",
         crate::limits::NETWORK_NAME
     )]
     NetworkName {
@@ -51,9 +51,7 @@ pub enum BuildError {
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     /// A note's name is not one word, or one that cards use themselves.
-    #[error(
-        "{name:?} cannot be the name of a note: take one word other than pid, started, address"
-    )]
+    #[error("invalid note name {name:?}: use one word other than pid, started or address")]
     Note {
         /// The name.
         name: String,

@@ -64,7 +64,7 @@ impl Driver {
             None => registration.forget(group, directory),
         };
         if let Err(error) = done {
-            tracing::warn!(%error, "the others of this machine are not told what is kept here");
+            tracing::warn!(%error, "cannot update the bootstrap guard of this data directory");
         }
         match history {
             Some(history) => self.reminded.insert(group, history),

@@ -92,7 +92,7 @@ async fn wait(
             }
             Ok(Ok(None)) => {}
             Ok(Err(error)) => {
-                tracing::warn!(%error, "the right to found a group cannot be asked for");
+                tracing::warn!(%error, "cannot take the bootstrap lock");
             }
             // The runtime is going down.
             Err(_) => return None,
@@ -112,7 +112,7 @@ fn elsewhere(
     own: Option<&BootstrapGuard>,
 ) -> Option<BootstrapGuard> {
     let found = rendezvous.reminders(group).unwrap_or_else(|error| {
-        tracing::warn!(%error, "what was founded on this machine cannot be looked up");
+        tracing::warn!(%error, "cannot read the bootstrap guards");
         Vec::new()
     });
     // This peer's own history is in its own way nowhere. But one key may have had two directories.
@@ -142,7 +142,7 @@ async fn knows_all(rendezvous: &Rendezvous, status: &mut watch::Receiver<GroupSt
         let there = match spawn_blocking(move || looking.scan()).await {
             Ok(Ok(there)) => there,
             Ok(Err(error)) => {
-                tracing::warn!(%error, "who is on this machine cannot be seen");
+                tracing::warn!(%error, "cannot list the peers on this machine");
                 Vec::new()
             }
             Err(_) => return false,

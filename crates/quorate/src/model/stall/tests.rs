@@ -1,4 +1,4 @@
-//! What is said of a group that stands still.
+//! Tests of the stall reasons and their messages.
 
 use std::sync::Arc;
 
@@ -45,18 +45,18 @@ fn said(status: &GroupStatus, seconds: i64) -> Option<String> {
 }
 
 #[test]
-fn a_peer_whose_earlier_life_is_over_says_why_it_founds_nothing() {
+fn a_peer_whose_incarnation_ended_says_why_it_does_not_bootstrap() {
     let mut status = status(&[]);
     (status.genesis, status.succeeds) = (None, true);
     assert_said(
         &status,
         5,
-        &["earlier life", "start the other members", "lost-*"],
+        &["previous incarnation", "start the other members", "lost-*"],
     );
 }
 
 #[test]
-fn a_peer_that_founds_nothing_beside_another_history_names_its_directory_and_the_ways_out() {
+fn a_bootstrap_guard_names_the_existing_directory_and_the_options() {
     let mut status = status(&[seen(2, GONE, None)]);
     (status.genesis, status.form) = (None, Bootstrap::Auto { locked: true });
     status.elsewhere = Some(BootstrapGuard {
@@ -64,11 +64,11 @@ fn a_peer_that_founds_nothing_beside_another_history_names_its_directory_and_the
         directory: "/data/shop-1".into(),
     });
     let ways = [
-        "start that peer, with this group",
+        "start that peer with this group",
         "remove the directory",
-        "--form alone",
+        "--bootstrap alone",
     ];
-    let why = "waiting for 5 s for the peer of /data/shop-1, which has a history";
+    let why = "waiting for 5 s for the peer with data directory /data/shop-1, which already holds";
     assert_said(&status, 5, &[&[why], &ways[..]].concat());
     // It may run, and have opened other groups only.
     status.peers = [seen(2, UP, None)].into();
@@ -77,7 +77,7 @@ fn a_peer_that_founds_nothing_beside_another_history_names_its_directory_and_the
 
 #[track_caller]
 fn assert_said(status: &GroupStatus, seconds: i64, words: &[&str]) {
-    let said = said(status, seconds).expect("it stands still");
+    let said = said(status, seconds).expect("the group is stalled");
     for word in words {
         assert!(said.contains(word), "{word} is not in: {said}");
     }
@@ -87,7 +87,7 @@ const UP: LinkState = LinkState::Up;
 const GONE: LinkState = LinkState::OutOfSight;
 
 #[test]
-fn a_group_that_decides_does_not_stand_still() {
+fn a_group_with_a_leader_and_a_quorum_is_not_stalled() {
     let mut led = status(&[seen(2, UP, None), seen(3, GONE, None)]);
     led.leader = Some(member(2));
     assert_eq!(said(&led, 0), None);
@@ -103,32 +103,32 @@ fn whoever_waits_for_a_group_is_told_what_it_waits_for() {
     assert_said(
         &alone,
         12,
-        &["waiting for peers: none in sight for 12 s; start another"],
+        &["waiting for peers: none discovered for 12 s; start another"],
     );
     alone.peers = [seen(2, UP, None), seen(3, LinkState::Down, None)].into();
     assert_said(
         &alone,
         150,
-        &["no group found for 2 min, with 2 peers in sight"],
+        &["no group found for 2 min, with 2 peers discovered"],
     );
     alone.awaits = Some(GenesisId([7; 16]));
     assert_said(
         &alone,
         5,
-        &["founded twice; waiting for the history 0707", "for 5 s"],
+        &["bootstrapped twice; waiting for 5 s to join history 0707"],
     );
     alone.awaits = None;
     alone.form = Bootstrap::Expect(3);
     assert_said(
         &alone,
         1,
-        &["waiting for founders for 1 s: 2 of 3 are here"],
+        &["waiting to bootstrap for 1 s: 2 of 3 peers are connected"],
     );
     alone.refused = Some((PeerId([3; 32]), CloseCode::WrongKey));
     assert_said(
         &alone,
         1,
-        &["0303030303 was refused: the peer has another key"],
+        &["0303030303 was refused: ", CloseCode::WrongKey.reason()],
     );
     alone.refused = Some((PeerId([2; 32]), CloseCode::WrongKey));
     let said = said(&alone, 1).unwrap();
@@ -141,7 +141,7 @@ fn who_is_missing_is_named_with_what_became_of_it() {
     let mut lost = status(&[goodbye, seen(3, LinkState::Down, None)]);
     let words = [
         "no quorum for 3 h: 2 of 3 voters missing",
-        "(0202020202 stopped for 30 s, 0303030303 without a link for 30 s)",
+        "(0202020202 stopped for 30 s, 0303030303 disconnected for 30 s)",
     ];
     assert_said(&lost, 3 * 3_600, &words);
     // A leader that has lost its followers says so before it steps down.
@@ -152,7 +152,7 @@ fn who_is_missing_is_named_with_what_became_of_it() {
     assert_said(
         &lost,
         4,
-        &["this peer gave up its seat 4 s ago; start this peer again"],
+        &["this peer left the group 4 s ago; restart this peer"],
     );
     lost.left = false;
     lost.me = Some(member(4));
@@ -167,7 +167,7 @@ fn who_is_missing_is_named_with_what_became_of_it() {
     assert_said(
         &lost,
         5,
-        &["this peer only learns, and 3 voters cannot be reached for 5 s"],
+        &["this peer is a learner and has reached none of 3 voters for 5 s"],
     );
 }
 
@@ -176,7 +176,10 @@ fn a_peer_whose_program_is_too_old_says_which_version_it_lacks() {
     let mut status = status(&[seen(2, UP, None), seen(3, UP, None)]);
     status.version = 3;
     status.versions = Versions::new(1..=2).unwrap();
-    let words = ["too old for 7 s", "at version 3, this program runs 1..=2"];
+    let words = [
+        "too old for 7 s",
+        "at version 3, this program supports 1..=2",
+    ];
     assert_said(&status, 7, &words);
     status.versions = Versions::new(4..=4).unwrap();
     assert_said(&status, 7, &["too new for 7 s", "upgrades once all"]);
@@ -188,7 +191,7 @@ fn an_election_a_poisoning_and_the_end_are_told_apart() {
     assert_said(
         &status,
         0,
-        &["no leader for 0 s (0303030303 out of sight", "election"],
+        &["no leader for 0 s (0303030303 unreachable", "election"],
     );
     status.log_cut_short = true;
     assert_said(&status, 0, &["no leader", "election"]);
@@ -199,15 +202,18 @@ fn an_election_a_poisoning_and_the_end_are_told_apart() {
     assert_said(
         &status,
         3,
-        &["took the end of the log", "for 3 s; if there were others"],
+        &[
+            "for 3 s: the end of the log is damaged",
+            "start the other members",
+        ],
     );
     status.poisoned = Some("two entries at one place");
     assert_said(
         &status,
         9,
         &[
-            "no part for 9 s: two entries at one place",
-            "start this peer",
+            "stopped participating 9 s ago: two entries at one place",
+            "restart this peer",
         ],
     );
     status.closed = true;
