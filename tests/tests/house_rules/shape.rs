@@ -147,9 +147,10 @@ fn files_tell_their_story() {
 #[test]
 fn a_module_with_children_is_a_file_beside_its_folder() {
     // Cargo would build `tests/common.rs` or `examples/common.rs` as a program of its own.
-    let shared = |path: &str| path.ends_with("/common/mod.rs");
-    let violations = files(|path| path.ends_with("/mod.rs") && !shared(path));
-    let violations: Vec<String> = violations.into_iter().map(|file| file.path).collect();
+    let is_old_style =
+        |path: &String| path.ends_with("/mod.rs") && !path.ends_with("/common/mod.rs");
+    let paths = files(|_| true).into_iter().map(|file| file.path);
+    let violations: Vec<String> = paths.filter(is_old_style).collect();
     report(
         "there is one module style",
         "rename x/mod.rs to x.rs",
