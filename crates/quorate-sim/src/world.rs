@@ -65,6 +65,8 @@ pub struct World {
     pub(crate) scenario: Scenario,
     /// The user's machine, if the peers run one.
     pub(crate) tested: Option<Tested>,
+    /// The bug that each peer's core is started with.
+    pub(crate) planted: quorate_core::Planted,
     pub(crate) at: u64,
     queue: Queue,
     pub(crate) nodes: Vec<Node>,
@@ -208,6 +210,7 @@ impl World {
             .collect();
         nodes.push(Node::twin(&scenario));
         let mut world = Self {
+            planted: scenario.bug.into(),
             at: 0,
             queue: Queue::default(),
             numbers,

@@ -68,7 +68,7 @@ impl World {
             peer: node.peer,
             network: NetworkId::from_name("simulated"),
             seed: Rng::new(seed, "peer seed", machine * 1_000_000 + lives).draw(),
-            planted: self.scenario.bug.into(),
+            planted: self.planted,
         };
         node.kept.renew(member);
         let form = self.form_at_start(number);
