@@ -258,22 +258,25 @@ impl Tested {
             },
             op => {
                 let done = replica.execute(op);
-                let installed = matches!(
-                    done,
-                    Some(StateDone::Installed {
-                        restored: Some(_),
-                        ..
-                    })
-                );
-                let result = if installed {
-                    self.judge_state(replica.view(), &|| {
-                        format!("a snapshot at {}", replica.applied())
-                    })
-                } else {
-                    Ok(())
-                };
+                let result = self.judge_install(replica, done.as_ref());
                 (done, result)
             }
+        }
+    }
+
+    /// Checks the state invariants if `done` reports an installed snapshot.
+    pub(crate) fn judge_install(
+        &self,
+        replica: &Replica,
+        done: Option<&StateDone>,
+    ) -> Result<(), Found> {
+        match done {
+            Some(StateDone::Installed {
+                restored: Some(_), ..
+            }) => self.judge_state(replica.view(), &|| {
+                format!("a snapshot at {}", replica.applied())
+            }),
+            _ => Ok(()),
         }
     }
 

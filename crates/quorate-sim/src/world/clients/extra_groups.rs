@@ -176,8 +176,9 @@ impl World {
         if let Some(living) = self.nodes[number].life.as_ref()
             && let Some(one) = self.beside.get_mut(which)
         {
-            let replica = &living.hosted[which + 1].replica;
-            one.checkers.replied(spot, operation, reply, replica);
+            let hosted = &living.hosted[which + 1];
+            let (reply, replica) = (hosted.client_reply(reply), hosted.replica());
+            one.checkers.replied(spot, operation, &reply, replica);
         }
     }
 
@@ -233,7 +234,7 @@ impl World {
             if let Some(life) = self.nodes[peer].life.as_ref()
                 && let Some(view) = life.peer.view(one.group)
             {
-                let replica = &life.hosted[which + 1].replica;
+                let replica = life.hosted[which + 1].replica();
                 one.checkers.verify(spot, &view, replica);
             }
         }
