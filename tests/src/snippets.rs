@@ -1,16 +1,16 @@
-//! The documentation's Rust snippets, as tests: one that does not compile is not documentation.
+//! Compiles the Rust snippets of the documentation as doctests.
 
-/// The first thing a newcomer reads.
+/// The README.
 #[doc = include_str!("../../README.md")]
 #[derive(Debug)]
 pub struct Readme;
 
-/// What every call guarantees.
+/// The consistency page.
 #[doc = include_str!("../../book/src/consistency.md")]
 #[derive(Debug)]
 pub struct Consistency;
 
-/// From a clone to a program of one's own.
+/// The quick start.
 #[doc = include_str!("../../book/src/quick-start.md")]
 #[derive(Debug)]
 pub struct QuickStart;

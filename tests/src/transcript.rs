@@ -1,7 +1,7 @@
 //! Transcripts: what documentation shows of a terminal, compared with what happens.
 //!
 //! A page shows terminals as blocks with the info string `console`. The first line is the command,
-//! behind a dollar sign; the rest is what the screen shows, as typed or as printed. What differs
+//! after a dollar sign; the rest is what the screen shows, as typed or as printed. What differs
 //! from run to run (times of day, durations, the ids of peers, ports) is the same after
 //! [`normal`], and everything else must agree to the letter: a page that shows what the program
 //! does not print fails its test.
@@ -19,7 +19,7 @@ pub struct Transcript {
 
 impl Transcript {
     /// Returns the arguments that the command gives to the program `package`, run by cargo: what
-    /// stands behind the two dashes.
+    /// follows the two dashes.
     ///
     /// # Panics
     /// If it runs something else.
@@ -80,7 +80,7 @@ pub fn transcripts(page: &str) -> Vec<Transcript> {
 }
 
 /// Returns every command that a page tells people to type, with its line, counted from one: what
-/// stands behind a dollar sign in its `console` blocks, continued lines put together.
+/// follows a dollar sign in its `console` blocks, continued lines put together.
 pub fn commands(page: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut shown = false;
@@ -95,7 +95,7 @@ pub fn commands(page: &str) -> Vec<(usize, String)> {
             (None, Some(command)) if shown => (at + 1, command.to_owned()),
             _ => continue,
         };
-        // What stands behind two blanks and a hash is a remark for the reader.
+        // Text after two spaces and a hash is a comment.
         if let Some((typed, _)) = command.split_once("  #") {
             command = typed.trim_end().to_owned();
         }

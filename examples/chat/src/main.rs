@@ -1,22 +1,20 @@
 //! A chat without a server.
 //!
-//! Start it in a few terminals of one machine:
+//! Start it in several terminals of one machine:
 //!
 //! ```text
 //! cargo run -p chat -- --name ada
 //! cargo run -p chat -- --name grace
 //! ```
 //!
-//! Every process is a peer and holds the whole chat. There is no first one: whoever starts finds
-//! the others, and whoever stays keeps what was said. The program has three parts, and what they
-//! do with the library is all there is to it:
+//! Every process is an equal peer and holds the whole chat. The program has three parts:
 //!
-//! - this file: becoming a peer, opening the group, leaving;
-//! - `room.rs`: what a message is, how it gets a place among the others, how it is read;
-//! - `terminal.rs`: lines in, lines out; nothing of the library.
+//! - this file starts the peer, opens the group and shuts down;
+//! - `room.rs` stores, orders and reads the messages;
+//! - `terminal.rs` handles input and output, and does not use Quorate.
 
 #![forbid(unsafe_code)]
-// A chat prints.
+// The chat prints to the terminal.
 #![allow(clippy::print_stdout)]
 
 mod room;
@@ -34,20 +32,20 @@ use crate::{
     terminal::{Line, note, show},
 };
 
-/// Lines that wait to be said: nobody types more before the first has its place.
+/// The most typed lines that can wait to be sent.
 const UNSAID: usize = 64;
 
-/// How long finding the others may take before the program says what it waits for.
+/// How long the program waits for other peers before it reports the delay.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// A chat without a server, for the terminals of one machine.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
-    /// What the others call you
+    /// Your name in the chat
     #[arg(long, value_parser = terminal::name)]
     name: String,
-    /// Where you meet them
+    /// The room to join
     #[arg(long, default_value = "lobby", value_parser = terminal::name)]
     room: String,
 }
@@ -55,20 +53,20 @@ struct Arguments {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
-    // A peer of the network called "chat". It has a key of its own, listens on a free port of
-    // 127.0.0.1, and finds the network's other peers on this machine by itself.
+    // Starts a peer of the network "chat". It generates a key, listens on a free port of 127.0.0.1,
+    // and discovers the other peers on this machine.
     let net = Network::builder("chat").build().await?;
-    // A room is a group: its members replicate one log. Nobody says who founds it. If there is
-    // one, this peer joins it; if not, one peer founds it and the others join.
+    // Each room is a group. The peer joins the group if it exists. Otherwise one peer bootstraps it
+    // and the others join.
     let group = net.group(GroupKey::named(&arguments.room)).open().await?;
     let room = Room::new(&net, &group, &arguments.name);
     let result = chat(&room, &group, &arguments).await;
-    // In good order: the others need not find out by themselves that this peer is gone.
+    // A graceful shutdown spares the other peers a timeout.
     net.close().await;
     result
 }
 
-/// Enters, talks until the user leaves, and says so to the others.
+/// Joins the room and runs the chat until the user quits.
 async fn chat(room: &Room, group: &Group, arguments: &Arguments) -> anyhow::Result<()> {
     let mut lines = terminal::lines();
     let place = &arguments.room;
@@ -81,12 +79,12 @@ async fn chat(room: &Room, group: &Group, arguments: &Arguments) -> anyhow::Resu
         arguments.name
     ));
     let mut news = room.news().await?;
-    // Saying may have to wait for a new leader. A task of its own waits, so that what the others
-    // say shows meanwhile; it takes one line after the other, so that they stay in order.
+    // A write may have to wait for a new leader. A separate task sends the lines in order, so that
+    // incoming messages are still shown meanwhile.
     let (unsaid, waiting) = mpsc::channel(UNSAID);
     let mut talker = tokio::spawn(talk(room.clone(), waiting));
     let result = converse(room, &mut news, &mut lines, unsaid).await;
-    // What was typed before is still said, and a goodbye, but nobody waits for it for long.
+    // Sends the remaining lines and the leave message, with a timeout.
     if tokio::time::timeout(PATIENCE, &mut talker).await.is_err() {
         talker.abort();
         note("the others were not told that you leave: nobody answers");
@@ -94,7 +92,7 @@ async fn chat(room: &Room, group: &Group, arguments: &Arguments) -> anyhow::Resu
     result
 }
 
-/// Waits until this peer holds what the room holds; false if the user does not want to wait.
+/// Waits until this peer has caught up. Returns false if the user quits first.
 async fn enter(group: &Group, lines: &mut mpsc::Receiver<Line>) -> anyhow::Result<bool> {
     let when = group.when();
     let mut told = false;
@@ -104,7 +102,7 @@ async fn enter(group: &Group, lines: &mut mpsc::Receiver<Line>) -> anyhow::Resul
                 Ok(status) => return Ok(status.map(|_| true)?),
                 Err(_) if told => {}
                 Err(_) => {
-                    // Why it takes long, in words: who is missing, and what would help.
+                    // A stall names the missing peers and the next step.
                     if let Some(why) = group.status().stall() {
                         note(&format!("{why}"));
                     }
@@ -120,7 +118,7 @@ async fn enter(group: &Group, lines: &mut mpsc::Receiver<Line>) -> anyhow::Resul
     }
 }
 
-/// Shows what happens and passes on what the user says, until the user leaves.
+/// Prints incoming messages and handles input until the user quits.
 async fn converse(
     room: &Room,
     news: &mut News,
@@ -149,7 +147,7 @@ async fn converse(
     }
 }
 
-/// Says that the user came, one line after the other, and that the user left.
+/// Sends the join message, each typed line in order, and the leave message.
 async fn talk(room: Room, mut unsaid: mpsc::Receiver<String>) {
     if let Err(error) = room.come().await {
         note(&format!("the others were not told that you came: {error}"));

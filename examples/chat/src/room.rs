@@ -1,18 +1,14 @@
-//! The room: what is said in it, and who is there.
+//! The chat room: its messages and its list of people.
 //!
-//! The messages are a map from numbers to messages. A message's number is its place: one more
-//! than that of the message before it. Several people speak at the same moment, so a number is
-//! taken by a *compare and exchange*: the message is put there only if nothing is there yet. Who
-//! comes second is told what is there, shows it, and tries the next number. So
+//! The messages are a map from consecutive numbers to messages. A sender claims the next number by
+//! compare-and-set, and tries the following number if another sender was first. As a result:
 //!
-//! - no message takes another's place, and none is lost;
-//! - numbers have no gaps, and their order is the order in which the group decided: what a late
-//!   peer reads from the map is what the others saw live;
-//! - saying something again, because nobody answered, is harmless: if the first try came through,
-//!   the message itself stands in its place, and that is seen.
+//! - No message overwrites another.
+//! - The numbers follow the log order, so a late peer reads the order that the others saw live.
+//! - A retry after a timeout is safe, because it finds its own message if the first try committed.
 //!
-//! Rejected: a clock's time as the key (two people, one millisecond; and clocks differ), and each
-//! peer's own counter beside its id (no clash, but an order that nobody saw).
+//! Timestamps would not work as keys, because clocks differ and can collide. A counter per peer
+//! would not collide, but would sort the messages in an order that no user saw.
 
 use std::{
     collections::VecDeque,
@@ -30,43 +26,43 @@ use serde::{Deserialize, Serialize};
 /// How many messages the room keeps.
 pub(crate) const KEPT: u64 = 200;
 
-/// How long a link may take to come about.
+/// How long a link may be down before its peer is shown as silent.
 const MOMENT: TimeDelta = TimeDelta::seconds(5);
 
-/// One message, as the group holds it.
+/// A stored message.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Said {
-    /// The name of who said it.
+    /// The sender's name.
     pub(crate) name: String,
-    /// When, in seconds since 1970, by the clock of who said it: for people to read.
+    /// The sender's Unix time in seconds, for display only.
     pub(crate) at: i64,
-    /// What.
+    /// The content.
     pub(crate) what: What,
-    /// The peer that said it, and its own count: no two messages are equal.
+    /// The sending peer and its counter, which make each message unique.
     by: (String, u64),
 }
 
-/// What can be said.
+/// The content of a message.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum What {
-    /// I am here.
+    /// The sender joined.
     Came,
     /// A line of text.
     Said(String),
-    /// I am gone.
+    /// The sender left.
     Left,
 }
 
-/// Somebody in the room.
+/// A person in the room.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Person {
-    /// What the others call them.
+    /// The person's name.
     pub(crate) name: String,
-    /// Since when they are here, as [`Said::at`].
+    /// When the person joined, in the format of [`Said::at`].
     pub(crate) since: i64,
 }
 
-/// The room as one of its people sees it; clones are the same.
+/// One peer's handle to the room. Clones share their counters.
 #[derive(Clone, Debug)]
 pub(crate) struct Room {
     group: Group,
@@ -74,14 +70,14 @@ pub(crate) struct Room {
     people: Map<String, Person>,
     name: String,
     peer: String,
-    /// How many messages this peer has tried to say.
+    /// How many messages this peer has tried to send.
     mine: Arc<AtomicU64>,
-    /// The highest number this peer has seen taken.
+    /// The highest message number that this peer has seen.
     latest: Arc<AtomicU64>,
 }
 
 impl Room {
-    /// Looks at the room that `group` holds; writes nothing.
+    /// Creates a handle to the room in `group`, without writing anything.
     pub(crate) fn new(net: &Network, group: &Group, name: &str) -> Self {
         Self {
             group: group.clone(),
@@ -94,7 +90,7 @@ impl Room {
         }
     }
 
-    /// Says something to all; returns its number once a majority of the peers has it.
+    /// Sends a message. Returns its number once a quorum has it.
     pub(crate) async fn say(&self, what: What) -> anyhow::Result<u64> {
         let said = Said {
             name: self.name.clone(),
@@ -109,14 +105,14 @@ impl Room {
                 .messages
                 .compare_exchange(number, None, Some(said.clone()));
             match put.await {
-                // It is there now, or it has been there since an earlier try.
+                // This attempt or an earlier one stored the message.
                 Ok(done) if done.outcome.current.as_ref() == Some(&said) => break,
-                // Somebody else was first.
+                // Another message took this number.
                 Ok(_) => number += 1,
-                // Nobody answered in time: it may be there or not. The same again finds out.
+                // The write may have been applied. Repeating it reveals the result.
                 Err(WriteError::Unknown) => doubtful = true,
                 Err(WriteError::Unavailable { .. }) if doubtful => {}
-                // Anything else says that the message surely is not there.
+                // The other errors are not retried.
                 Err(error) => return Err(error.into()),
             }
         }
@@ -125,9 +121,9 @@ impl Room {
         Ok(number)
     }
 
-    /// Removes what has become too old by the message `number`.
+    /// Removes the messages that are too old once message `number` exists.
     ///
-    /// Whoever speaks does it, and for all who did not come to it: usually it is one message.
+    /// That is usually one message, but more if an earlier sender crashed before its cleanup.
     async fn forget(&self, number: u64) -> anyhow::Result<()> {
         for item in self.messages.iter(Read::Local).await? {
             let (old, _) = item?;
@@ -139,7 +135,7 @@ impl Room {
         Ok(())
     }
 
-    /// Puts this peer on the list of those who are here, and says so.
+    /// Adds this peer to the list of people and announces it.
     pub(crate) async fn come(&self) -> anyhow::Result<()> {
         let me = Person {
             name: self.name.clone(),
@@ -150,17 +146,17 @@ impl Room {
         Ok(())
     }
 
-    /// Takes this peer from the list of those who are here, and says so.
+    /// Removes this peer from the list of people and announces it.
     pub(crate) async fn leave(&self) -> anyhow::Result<()> {
         self.people.remove(self.peer.clone()).await?;
         self.say(What::Left).await?;
         Ok(())
     }
 
-    /// Returns who is here, by name; and, of those who went silent without a goodbye, since when.
+    /// Returns the people sorted by name, each with the time since when it is unreachable, if it
+    /// is.
     ///
-    /// Who crashed could not take themselves from the list. But every peer sees how its links to
-    /// the others stand, and that shows here, once a link had the time to come about.
+    /// A crashed peer cannot remove itself from the list, so the link state marks it as silent.
     pub(crate) async fn people(
         &self,
         now: DateTime<Utc>,
@@ -177,10 +173,9 @@ impl Room {
         Ok(here)
     }
 
-    /// Follows what is said: first what the room keeps, then what comes.
+    /// Subscribes to the stored messages, followed by all new ones.
     pub(crate) async fn news(&self) -> anyhow::Result<News> {
-        // One consistent snapshot, which knows its cursor: the changes after that cursor are
-        // exactly what is not in it.
+        // The changes after the snapshot's cursor are exactly those that the snapshot lacks.
         let kept = self.messages.iter(Read::Local).await?;
         let changes = self.messages.changes(Since::Cursor(kept.cursor()));
         Ok(News {
@@ -193,22 +188,22 @@ impl Room {
     }
 }
 
-/// What is said, in order; see [`Room::news`].
+/// The room's messages in order; see [`Room::news`].
 pub(crate) struct News {
     room: Room,
-    /// What was read and not yet shown.
+    /// Messages that were read but not yet returned.
     read: VecDeque<(u64, Said)>,
     /// The cursor up to which changes are missing.
     missed: Option<Cursor>,
     changes: Changes<u64, Said>,
-    /// The number of the last message that was shown.
+    /// The number of the last returned message.
     shown: u64,
 }
 
 impl News {
-    /// Waits for the next message; nothing when the network is closed.
+    /// Waits for the next message. Returns `None` once the network is closed.
     ///
-    /// Cancel-safe: what was taken from the changes is kept here until it is returned.
+    /// Cancel-safe: a received change stays in `self` until it is returned.
     pub(crate) async fn next(&mut self) -> anyhow::Result<Option<Said>> {
         loop {
             while let Some((number, said)) = self.read.pop_front() {
@@ -218,7 +213,7 @@ impl News {
                     return Ok(Some(said));
                 }
             }
-            // What was missed is in the map; messages that were shown already are passed over.
+            // Rereads the map after missed changes. The loop above skips duplicates.
             if let Some(cursor) = self.missed {
                 let kept = self.room.messages.iter(Read::AtLeast(cursor)).await?;
                 self.read = kept.collect::<Result<_, _>>()?;
@@ -226,14 +221,14 @@ impl News {
                 continue;
             }
             match self.changes.next().await {
-                // A message that became too old and was removed has no value.
+                // The removal of an old message has no value.
                 Some(Ok(change)) => {
                     let said = change.value.map(|said| (change.key, said));
                     self.read.extend(said);
                 }
-                // This peer was cut off for long and was handed a snapshot: what it missed follows.
+                // This peer restored a snapshot. The differences follow as changes.
                 Some(Err(ChangesError::Lagged(_))) => {}
-                // This task did not come to take the changes for so long that some were dropped.
+                // This task read too slowly, and changes were dropped.
                 Some(Err(ChangesError::Missed(cursor))) => self.missed = Some(cursor),
                 Some(Err(error)) => return Err(error.into()),
                 None => return Ok(None),
@@ -289,7 +284,7 @@ mod tests {
         let taken: BTreeSet<u64> = numbers.iter().copied().collect();
         assert_eq!(taken, (1..=60).collect(), "each has a place of its own");
         let seen = take(&mut live, 60).await;
-        // Who comes late sees what the others saw.
+        // A late reader sees the same order.
         let last = rooms[2].messages.len(Read::Linearizable).await.unwrap();
         assert_eq!(last, 60);
         let mut late = rooms[2].news().await.unwrap();
@@ -307,11 +302,11 @@ mod tests {
         assert_eq!(room.messages.len(Read::Linearizable).await, Ok(KEPT));
         let seen = take(&mut news, KEPT as usize + 20).await;
         assert_eq!(seen[0].what, text(1));
-        // As after a time in which nobody took the changes: nothing is shown again.
+        // Simulates missed changes: no message is shown twice.
         news.missed = Some(room.group.status().applied);
         room.say(What::Left).await.unwrap();
         assert_eq!(take(&mut news, 1).await[0].what, What::Left);
-        // An answer may come before this peer itself has applied the write.
+        // A write can be acknowledged before this peer has applied it.
         assert_eq!(room.messages.len(Read::Linearizable).await, Ok(KEPT));
         let mut late = room.news().await.unwrap();
         assert_eq!(take(&mut late, 1).await[0].what, text(22));
@@ -335,7 +330,7 @@ mod tests {
         let here = rooms[0].people(later).await.unwrap();
         assert_eq!(here.len(), 1);
         assert_eq!((here[0].0.name.as_str(), here[0].1), ("grace", None));
-        // Grace's process dies: the others still list her, and say since when nobody hears her.
+        // After Grace's peer crashes, she is still listed, but as silent.
         cluster.kill(1);
         let lost = |status: &quorate::GroupStatus| !linked(status);
         rooms[0].group.when().holds(lost).await.unwrap();

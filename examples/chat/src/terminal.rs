@@ -1,8 +1,7 @@
-//! Lines in, lines out.
+//! Terminal input and output.
 //!
-//! What a user types stands on the screen as it was typed; what appears with a time and a name is
-//! what the room holds, in the order in which everybody sees it. Lines of the program itself
-//! begin with two dashes.
+//! Typed lines stay on the screen as typed. Replicated messages have a time and a name, and appear
+//! in the same order for every user. Status lines start with two dashes.
 
 use std::io::BufRead as _;
 
@@ -11,33 +10,33 @@ use tokio::sync::mpsc;
 
 use crate::room::{Person, Said, What};
 
-/// Lines that were typed ahead of the program.
+/// The most input lines that are buffered.
 const TYPED: usize = 16;
 
 /// The longest name, in characters.
 const NAME: usize = 24;
 
-/// One line of the user's.
+/// A parsed line of input.
 #[derive(Debug)]
 pub(crate) enum Line {
-    /// To be said to all.
+    /// A message to send.
     Said(String),
-    /// Who is here?
+    /// Lists the people in the room.
     Who,
-    /// Leaves the chat; so do the end of the input and Ctrl-C.
+    /// Leaves the chat. End of input and Ctrl-C do the same.
     Quit,
-    /// A command that there is not.
+    /// An unknown command.
     Unknown(String),
 }
 
-/// Reads standard input on a thread of its own: such a read cannot be cancelled, and must keep
-/// nothing else from ending.
+/// Reads standard input on its own thread, because that read cannot be cancelled and must not block
+/// the shutdown.
 pub(crate) fn lines() -> mpsc::Receiver<Line> {
     let (typed, lines) = mpsc::channel(TYPED);
     let interrupted = typed.clone();
     tokio::spawn(async move {
         if tokio::signal::ctrl_c().await.is_ok() {
-            // Nobody listens any more: the program ends anyhow.
+            // The send fails only if the program is already exiting.
             drop(interrupted.send(Line::Quit).await);
         }
     });
@@ -64,7 +63,7 @@ fn parse(line: &str) -> Option<Line> {
     })
 }
 
-/// Accepts names that fit into a line: of people, and of rooms.
+/// Validates the name of a person or a room.
 pub(crate) fn name(text: &str) -> Result<String, String> {
     let fits = |c: char| c.is_alphanumeric() || ['-', '_', '.'].contains(&c);
     if text.is_empty() || text.chars().count() > NAME || !text.chars().all(fits) {
@@ -75,12 +74,12 @@ pub(crate) fn name(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// Prints what the program itself has to say.
+/// Prints a status line.
 pub(crate) fn note(text: &str) {
     println!("-- {text}");
 }
 
-/// Prints a message as everybody has it.
+/// Prints a message.
 pub(crate) fn show(said: &Said) {
     let (time, name) = (clock(said.at), clean(&said.name));
     match &said.what {
@@ -90,7 +89,7 @@ pub(crate) fn show(said: &Said) {
     }
 }
 
-/// Prints who is here.
+/// Prints the people in the room.
 pub(crate) fn list(people: &[(Person, Option<i64>)]) {
     for (person, silent) in people {
         let (name, since) = (clean(&person.name), clock(person.since));
@@ -111,7 +110,7 @@ fn clock(seconds: i64) -> String {
     )
 }
 
-/// Leaves out what would move the cursor or ring the bell: others write what is shown here.
+/// Removes control characters, because other peers wrote the text.
 fn clean(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).collect()
 }

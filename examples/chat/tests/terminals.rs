@@ -1,8 +1,7 @@
-//! The chat as people use it: each in a terminal, the README's story line by line.
+//! Runs the README's chat sessions in pseudo-terminals and compares the screens.
 //!
-//! Every program runs in a pseudo-terminal. The next line is typed once everybody's screen shows
-//! what the last one led to, so the screens do not depend on timing, and in the end they must be
-//! what the README shows.
+//! Each line is typed only after every screen shows the effect of the previous one, so the screens
+//! do not depend on timing.
 
 use std::path::Path;
 
@@ -39,7 +38,7 @@ fn three_people_talk_one_leaves_and_comes_back() {
     ada.types("he says that every time");
     all_see([&mut ada, &mut grace], "ada: he says");
     let mut again = start(place.path(), again_shown);
-    // He came once before, and sees that too.
+    // The history already has one "alan came", so skip past it.
     again.sees("ada: he says");
     all_see([&mut ada, &mut grace, &mut again], "alan came");
     again.types("I can read that, you know");

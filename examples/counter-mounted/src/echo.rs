@@ -1,4 +1,4 @@
-//! The application's own protocol: it says back what it is told.
+//! An echo protocol, which stands for the application's own iroh protocol.
 
 use quorate::iroh::{
     Endpoint, EndpointAddr,
@@ -6,13 +6,13 @@ use quorate::iroh::{
     protocol::{AcceptError, ProtocolHandler},
 };
 
-/// What the protocol is called when endpoints agree on one.
+/// The protocol's ALPN identifier.
 pub(crate) const ALPN: &[u8] = b"/echo/1";
 
 /// The longest message, in bytes.
 const LONGEST: usize = 1_024;
 
-/// The side that answers.
+/// The echo server.
 #[derive(Debug)]
 pub(crate) struct Echo;
 
@@ -30,7 +30,7 @@ impl ProtocolHandler for Echo {
     }
 }
 
-/// The side that asks.
+/// Sends `text` to the echo server at `other` and returns the reply.
 pub(crate) async fn ask(
     endpoint: &Endpoint,
     other: EndpointAddr,

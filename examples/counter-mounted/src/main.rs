@@ -1,9 +1,8 @@
-//! Quorate as a guest: on an endpoint and a router that the application owns.
+//! Quorate on an iroh endpoint and router that the application owns.
 //!
-//! An application that already speaks iroh need not open a second socket, nor have a second
-//! identity: it mounts the network on its endpoint, and puts the protocol that it gets back on its
-//! router, beside its own. Here that is an echo. Three such nodes run in this one process; they
-//! count together, and greet each other over the same connections' endpoint.
+//! An application that already uses iroh needs no second socket or identity. It mounts the network
+//! on its endpoint, and registers the returned protocol on its router. This example runs three
+//! nodes in one process. They share a counter and also serve an echo protocol.
 //!
 //! ```text
 //! node                               node
@@ -14,7 +13,7 @@
 //! ```
 
 #![forbid(unsafe_code)]
-// An example prints.
+// The example prints to the terminal.
 #![allow(clippy::print_stdout)]
 
 mod echo;
@@ -28,10 +27,10 @@ use quorate::{
 
 use crate::echo::Echo;
 
-/// How often each node counts.
+/// How many times each node increments the counter.
 const COUNTS: u64 = 100;
 
-/// One application: its endpoint and router, and its seat in the group.
+/// One application instance, with its router and its Quorate peer.
 struct Node {
     router: Router,
     net: Network,
@@ -43,17 +42,17 @@ async fn main() -> anyhow::Result<()> {
     let nodes = try_join_all((0..3).map(|_| start())).await?;
     println!("3 nodes, each with one endpoint for two protocols");
 
-    // All count at once, and no count is lost.
+    // All nodes increment concurrently, and no increment is lost.
     try_join_all(nodes.iter().map(count)).await?;
     let counted = nodes[0].counter.get("total", Read::Linearizable).await?;
     println!("they counted to {} together", counted.unwrap_or(0));
 
-    // The application's own protocol goes on beside it, on the same endpoints.
+    // The echo protocol runs on the same endpoints.
     let (first, last) = (&nodes[0].router, &nodes[2].router);
     let answer = echo::ask(first.endpoint(), last.endpoint().addr(), "are you there?").await?;
     println!("the echo between the first and the last says: {answer}");
 
-    // The network is closed without the endpoint: that is the application's.
+    // Closing a network leaves the application's endpoint open.
     join_all(nodes.iter().map(|node| node.net.close())).await;
     let answer = echo::ask(first.endpoint(), last.endpoint().addr(), "still there?").await?;
     println!("after the networks are closed it says: {answer}");
@@ -62,7 +61,7 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn start() -> anyhow::Result<Node> {
-    // An endpoint as the application wants it: here on this machine only, without any relay.
+    // The application configures the endpoint: here loopback only, without relays.
     let endpoint = Endpoint::builder(Loopback::default()).bind().await?;
     let net = Network::builder("counter-mounted");
     let (net, protocol) = net.mount(endpoint.clone()).await?;
@@ -70,7 +69,7 @@ async fn start() -> anyhow::Result<Node> {
         .accept(echo::ALPN, Echo)
         .accept(quorate::ALPN, protocol)
         .spawn();
-    // Three are expected: whoever comes first waits for the others, and they found it together.
+    // The first three peers bootstrap the group together.
     let group = net
         .group(GroupKey::named("count"))
         .bootstrap(Bootstrap::Expect(3));
@@ -84,7 +83,7 @@ async fn start() -> anyhow::Result<Node> {
     })
 }
 
-/// Counts on from whatever is there: the others do the same at the same time.
+/// Increments the shared counter `COUNTS` times with compare-and-set.
 async fn count(node: &Node) -> anyhow::Result<()> {
     let mut seen = None;
     for _ in 0..COUNTS {
@@ -95,7 +94,7 @@ async fn count(node: &Node) -> anyhow::Result<()> {
                 .counter
                 .compare_exchange(total, seen, Some(next))
                 .await?;
-            // What is there now: our count, or that of another node, from which we go on.
+            // The next attempt starts from the current value, whichever node wrote it.
             seen = done.outcome.current;
             if done.outcome.swapped {
                 break;

@@ -1,4 +1,4 @@
-//! The program as people run it: what the README shows.
+//! Runs the program and compares its output with the README.
 
 use quorate_tests::{
     terminal::{Terminal, meeting_place},

@@ -1,4 +1,4 @@
-//! The two programs as people use them, each in two terminals: what the README shows.
+//! Runs each program in two terminals and compares the screens with the README.
 
 use std::path::Path;
 

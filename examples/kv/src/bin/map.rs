@@ -1,28 +1,28 @@
-//! A key-value store on equal peers: start it in as many terminals as you like.
+//! A replicated key-value store. Start it in any number of terminals.
 
 #![forbid(unsafe_code)]
-#![allow(clippy::print_stdout)] // It answers on the terminal.
+#![allow(clippy::print_stdout)] // The example prints to the terminal.
 
 use quorate::prelude::*;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    // One peer of the network "kv"; others on this machine are found by themselves.
+    // Starts a peer of the network "kv", which discovers the other peers on this machine.
     let net = Network::builder("kv").build().await?;
-    // Joins the group if there is one; if not, one of the peers founds it.
+    // Joins the group if it exists. Otherwise one of the peers bootstraps it.
     let group = net.group(GroupKey::named("stock")).open().await?;
     group.when().caught_up().await?;
     println!("ready: put KEY VALUE, get KEY, delete KEY, list");
 
-    // One of the group's maps. They come to be by being written to.
+    // A map is created by its first write.
     let stock = group.map::<String, String>("stock");
-    // Waiting for a line blocks this task only: the peer runs in tasks of its own.
+    // Reading a line blocks only this task. The peer runs in its own tasks.
     for line in std::io::stdin().lines() {
         if let Err(error) = answer(&stock, &line?).await {
             println!("{error}");
         }
     }
-    // In good order: the others need not find out by themselves.
+    // A graceful shutdown spares the other peers a timeout.
     net.close().await;
     Ok(())
 }
@@ -30,8 +30,8 @@ async fn main() -> anyhow::Result<()> {
 async fn answer(stock: &Map<String, String>, line: &str) -> anyhow::Result<()> {
     match line.split_whitespace().collect::<Vec<_>>()[..] {
         ["put", key, value] => {
-            // Returns once a majority of the voters has it: with its cursor, its place in the log,
-            // and with its outcome, the value that was there.
+            // Returns once a quorum has the write. The result has the write's cursor and its
+            // outcome, which is the previous value.
             let done = stock.insert(key.to_owned(), value.to_owned()).await?;
             println!("{key} is {value}, was {:?}", done.outcome);
         }
@@ -39,11 +39,11 @@ async fn answer(stock: &Map<String, String>, line: &str) -> anyhow::Result<()> {
             let done = stock.remove(key.to_owned()).await?;
             println!("{key} is gone, was {:?}", done.outcome);
         }
-        // Sees every write that was acknowledged anywhere before it began. `Read::Local` would
-        // cost no message and see what this peer has; `Read::AtLeast(done.cursor)` one's own.
+        // A linearizable read sees every acknowledged write. `Read::Local` sends no message but may
+        // be stale. `Read::AtLeast(done.cursor)` sees at least your own write.
         ["get", key] => println!("{key} is {:?}", stock.get(key, Read::Linearizable).await?),
         ["list"] => {
-            // One consistent snapshot, in the order of the keys, while writes go on.
+            // Iterates over one consistent snapshot in key order, without blocking writes.
             for item in stock.iter(Read::Linearizable).await? {
                 let (key, value) = item?;
                 println!("{key} is {value}");

@@ -1,24 +1,24 @@
-//! A bank as a state machine: what its commands do, and what its queries answer.
+//! A bank as a state machine.
 //!
-//! A command is applied by every peer, at the same place of the log, to the same accounts. So what
-//! would be a race elsewhere is a plain `if` here: nobody can spend in between. In return, `apply`
-//! must follow from the accounts and the command alone: no clock, no chance, no hash order.
+//! Every peer applies the same commands in the same order, one at a time, so a balance check needs
+//! no lock. In return, `apply` must depend only on the state and the command: no clock, no
+//! randomness and no hash order.
 
 use quorate::{ApplyContext, ItemError, StateMachine, Table, View};
 use serde::{Deserialize, Serialize};
 
-/// Accounts, between which money is moved but never made.
+/// A bank whose transfers never create or destroy money.
 pub(crate) struct Bank;
 
-/// Who owns how much: a map in the group's state, which catch-up brings to late peers.
+/// The balance of each owner. The table is part of the group's replicated state.
 const BALANCES: Table<String, u64> = Table::new(1);
 
-/// What can be done.
+/// A write to the bank.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// Opens an account with so much in it.
+    /// Opens an account with an initial balance.
     Open { owner: String, amount: u64 },
-    /// Moves money, if there is enough.
+    /// Transfers money if the balance is sufficient.
     Move {
         from: String,
         to: String,
@@ -26,19 +26,19 @@ pub(crate) enum Command {
     },
 }
 
-/// What came of it: a refusal is an outcome, the same on every peer.
+/// The new balance of the opened or debited account, or a refusal. Equal on every peer.
 pub(crate) type Outcome = Result<u64, Refusal>;
 
-/// Why nothing was changed.
+/// The reason why a command changed nothing.
 #[derive(Serialize, Deserialize, Debug, PartialEq)]
 pub(crate) enum Refusal {
-    /// There is such an account already.
+    /// The account already exists.
     Exists,
-    /// There is no such account.
+    /// The account does not exist.
     NoAccount(String),
-    /// There is too little in it.
+    /// The balance, given here, is too low.
     Balance(u64),
-    /// There would be too much in it.
+    /// The receiving balance would overflow.
     Overflow,
     /// The owner's name is too long, or the stored account does not decode.
     Item(ItemError),
@@ -50,11 +50,11 @@ impl From<ItemError> for Refusal {
     }
 }
 
-/// What can be asked.
+/// A read of the bank.
 pub(crate) enum Query {
-    /// How much somebody owns.
+    /// The balance of one owner.
     Balance(String),
-    /// How much there is in all.
+    /// The sum of all balances.
     Sum,
 }
 
@@ -64,7 +64,7 @@ impl StateMachine for Bank {
     type Query = Query;
     type Answer = Result<Option<u64>, ItemError>;
 
-    /// Part of the group's identity: peers with another machine are in another group.
+    /// Part of the group's identity: a machine with another name is in another group.
     fn name(&self) -> &str {
         "example.bank"
     }
@@ -78,7 +78,7 @@ impl StateMachine for Bank {
                 BALANCES.try_insert(cx, &owner, &amount)?;
                 Ok(amount)
             }
-            // All of it or nothing: what was changed before an error is undone.
+            // An error rolls back all changes of the transaction.
             Command::Move { from, to, amount } => cx.transaction(|cx| {
                 let had = balance(cx, &from)?;
                 let left = had.checked_sub(amount).ok_or(Refusal::Balance(had))?;
@@ -137,7 +137,7 @@ mod tests {
         assert!(left.iter().all(|left| outcomes.contains(left)));
         let refused = |outcome: &&Outcome| **outcome == Err(Refusal::Balance(10));
         assert_eq!(outcomes.iter().filter(refused).count(), 7);
-        // What was taken from ada before the refusal is hers again.
+        // The overflow rolls back the debit from ada.
         let refused = bank.execute(to("croesus", 1)).await.unwrap();
         assert_eq!(refused.outcome, Err(Refusal::Overflow));
         for (owner, owns) in [("ada", 10), ("grace", 90)] {

@@ -1,7 +1,7 @@
-//! The same library with a state machine of one's own in the place of the maps: a bank.
+//! A group that runs a custom state machine, a bank, instead of the built-in maps.
 
 #![forbid(unsafe_code)]
-#![allow(clippy::print_stdout)] // It answers on the terminal.
+#![allow(clippy::print_stdout)] // The example prints to the terminal.
 
 mod bank;
 
@@ -12,7 +12,7 @@ use crate::bank::{Bank, Command, Query};
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let net = Network::builder("kv").build().await?;
-    // The group's state is the bank's: commands, outcomes, queries and answers are its types.
+    // The group's handle takes its command, outcome, query and answer types from `Bank`.
     let bank = net.group(GroupKey::named("bank")).machine(Bank);
     let bank = bank.open().await?;
     bank.when().caught_up().await?;
@@ -33,7 +33,7 @@ async fn answer(bank: &Group<Bank>, line: &str) -> anyhow::Result<()> {
                 owner: owner.to_owned(),
                 amount: amount.parse()?,
             };
-            // `execute` answers when the command is committed and applied: with its outcome.
+            // `execute` returns the outcome once the command is committed and applied.
             println!("{:?}", bank.execute(command).await?.outcome);
         }
         ["move", from, to, amount] => {
