@@ -1,7 +1,7 @@
 //! The chat room: its messages and its list of people.
 //!
 //! The messages are a map from consecutive numbers to messages. A sender claims the next number by
-//! compare-and-set, and tries the following number if another sender was first. As a result:
+//! compare-and-swap, and tries the following number if another sender was first. As a result:
 //!
 //! - No message overwrites another.
 //! - The numbers follow the log order, so a late peer reads the order that the others saw live.

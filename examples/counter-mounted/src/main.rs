@@ -83,7 +83,7 @@ async fn start() -> anyhow::Result<Node> {
     })
 }
 
-/// Increments the shared counter `COUNTS` times with compare-and-set.
+/// Increments the shared counter `COUNTS` times with compare-and-swap.
 async fn count(node: &Node) -> anyhow::Result<()> {
     let mut seen = None;
     for _ in 0..COUNTS {
