@@ -8,6 +8,7 @@ pub(crate) mod checkpoints;
 pub(crate) mod clients;
 pub(crate) mod events;
 pub(crate) mod faults;
+pub(crate) mod host;
 pub(crate) mod liveness;
 pub(crate) mod lock;
 pub(crate) mod node;
@@ -24,7 +25,7 @@ use std::{
 use quorate_core::{
     Configuration, GroupId, GroupKey, GroupView, Input, LinkId, Member, PeerId, Reply, Versions,
 };
-use quorate_state::View;
+use quorate_state::{BlockingJob, View};
 
 use self::{
     clients::{
@@ -37,6 +38,7 @@ use self::{
         copied::{Image, LiveClone},
         inject::FaultEnd,
     },
+    host::HostId,
     lock::Lock,
     node::Node,
     queue::Queue,
@@ -129,29 +131,17 @@ pub(crate) enum SimEvent {
         peer: usize,
         life: u64,
     },
-    /// A peer's disk has been idle for a while, or busy for a longer one.
-    Seal {
-        peer: usize,
-        life: u64,
-        busy: bool,
-    },
-    /// A peer's disk tries again what there was no space for.
-    Space {
+    /// The deadline of a peer's store timer may have come.
+    StoreTimer {
         peer: usize,
         life: u64,
     },
-    /// A peer's replica does its next operation.
-    State {
-        peer: usize,
-        life: u64,
-        place: usize,
-    },
-    /// A peer has written a checkpoint.
-    Checkpoint {
-        peer: usize,
-        life: u64,
-        place: usize,
-    },
+    /// A state host runs its next operation.
+    State(HostId),
+    /// An attempt to write a checkpoint ends.
+    Checkpoint(HostId),
+    /// A blocking job finishes.
+    Job(HostId, Box<BlockingJob>),
     /// A peer is told something from outside.
     Tell {
         peer: usize,
@@ -451,12 +441,10 @@ impl World {
             SimEvent::Turn { peer, life } => self.turn(peer, life),
             SimEvent::Wake { peer, life } => self.wake(peer, life),
             SimEvent::Disk { peer, life } => self.work_disk(peer, life),
-            SimEvent::Seal { peer, life, busy } => self.seal_disk(peer, life, busy),
-            SimEvent::Space { peer, life } => self.retry_disk(peer, life),
-            SimEvent::State { peer, life, place } => self.work_state(peer, life, place),
-            SimEvent::Checkpoint { peer, life, place } => {
-                self.finish_checkpoint(peer, life, place);
-            }
+            SimEvent::StoreTimer { peer, life } => self.tick_store(peer, life),
+            SimEvent::State(host) => self.run_state_op(host),
+            SimEvent::Checkpoint(host) => self.finish_checkpoint(host),
+            SimEvent::Job(host, job) => self.finish_job(host, *job),
             SimEvent::ExtraGroupState { which, number } => self.operate_beside(which, number),
             SimEvent::Tell { peer, life, input } => self.give(peer, life, *input),
             SimEvent::Start(peer) => self.end_fault(FaultEnd::Start(peer)),
@@ -586,12 +574,10 @@ impl SimEvent {
             Self::Turn { peer, .. }
             | Self::Wake { peer, .. }
             | Self::Disk { peer, .. }
-            | Self::Seal { peer, .. }
-            | Self::Space { peer, .. }
-            | Self::State { peer, .. }
-            | Self::Checkpoint { peer, .. }
+            | Self::StoreTimer { peer, .. }
             | Self::Tell { peer, .. }
             | Self::Start(peer) => Some(*peer),
+            Self::State(host) | Self::Checkpoint(host) | Self::Job(host, _) => Some(host.peer),
             Self::Network(NetworkEvent::Dial { from, .. } | NetworkEvent::Failed { from, .. }) => {
                 Some(*from)
             }

@@ -8,13 +8,15 @@
 //! [`tree::assembly`] (moving it between peers), [`space`] (who owns which keys), [`machine`] (what
 //! commands may do, in bytes), [`typed`], [`table`] and [`sequence`] (machines as applications
 //! write them), [`opaque`] (those whose state is no set of items), [`collections`] (the machine
-//! most groups run), [`replica`] (what the core talks to), [`value`] (how values are encoded).
+//! most groups run), [`replica`] (executes the core's operations), [`host`] (queues them and asks
+//! for I/O), [`value`] (how values are encoded).
 
 #![forbid(unsafe_code)]
 
 pub mod clients;
 pub mod collections;
 mod compat;
+pub mod host;
 pub mod limits;
 pub mod machine;
 pub mod opaque;
@@ -31,6 +33,7 @@ mod verdict;
 pub use clients::ClientLimits;
 pub use collections::Collections;
 pub use compat::UndecodableRows;
+pub use host::{HostEffect, HostStep, StateHost};
 pub use machine::{ApplyContext, Change, Machine, View};
 pub use opaque::OpaqueMachine;
 pub use replica::{BlockingJob, Fork, Replica};

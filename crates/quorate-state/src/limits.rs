@@ -1,5 +1,11 @@
 //! Every limit of the state, with the reason for its number.
 
+use std::time::Duration;
+
+/// The delay before the failed checkpoint of an installed snapshot is written again. The usual
+/// cause is a full disk, which does not clear within milliseconds.
+pub const CHECKPOINT_RETRY: Duration = Duration::from_secs(1);
+
 /// Bytes of a key: longer ones belong into the value, since separators repeat them in inner nodes.
 pub const KEY: usize = 8 << 10;
 

@@ -33,6 +33,7 @@ mod scan;
 mod segment;
 pub mod store;
 pub mod superblock;
+mod timer;
 
 pub use file::{FileDone, FileError, FileId, FileOp, FileOpId, FileRequest, FileResult, Listed};
 pub use gap::{FindCheckpoint, LogGap};
@@ -48,3 +49,4 @@ pub use recovery::{
 pub use replay::genesis_entry;
 pub use report::{Damage, Report, Torn};
 pub use store::{DiskCompletion, Store, StoreEffects};
+pub use timer::StoreTimer;

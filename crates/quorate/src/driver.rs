@@ -302,7 +302,9 @@ fn take_kept(
     done: &mut VecDeque<Input>,
     (group, outcome): Kept,
 ) {
-    let answer = hosts.get_mut(&group).and_then(|host| host.kept(outcome));
+    let answer = hosts
+        .get_mut(&group)
+        .and_then(|host| host.complete(outcome));
     done.extend(answer.map(|done| Input::State { group, done }));
 }
 

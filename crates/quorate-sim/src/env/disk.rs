@@ -7,11 +7,11 @@
 
 use std::collections::VecDeque;
 
-use quorate_core::{Boot, DiskOp, GroupId, Incarnation, Member, Planted, Recovered};
+use quorate_core::{Boot, DiskOp, GroupId, Incarnation, Member, Planted, Recovered, Time};
 use quorate_store::{
     DiskCompletion, Fate, FileError, FileOp, FileOpId, FileRequest, FileResult, LogGap,
     MemoryFiles, Opened, Recovery, RecoveryError, Report, Store, StoreEffects, StoreOptions,
-    Unsynced,
+    StoreTimer, Unsynced,
 };
 
 use super::{rot, vault::Vault};
@@ -76,6 +76,7 @@ impl Ills {
 struct Running {
     store: Store,
     effects: StoreEffects,
+    timer: StoreTimer,
     queue: VecDeque<FileRequest>,
     /// Segments that began.
     begun: u32,
@@ -122,6 +123,7 @@ impl Disk {
                     self.running = Some(Running {
                         store: opened.store,
                         effects: StoreEffects::default(),
+                        timer: StoreTimer::default(),
                         queue: VecDeque::new(),
                         begun: 0,
                         copied: false,
@@ -241,26 +243,26 @@ impl Disk {
             .is_some_and(|running| !running.queue.is_empty())
     }
 
-    /// Tells whether the store should be sealed when it has been idle for a while.
-    pub(crate) fn needs_seal(&self) -> bool {
-        self.running
-            .as_ref()
-            .is_some_and(|running| running.store.needs_seal())
+    /// Updates the store's timer and returns its deadline.
+    pub(crate) fn update_timer(&mut self, now: Time) -> Option<Time> {
+        let running = self.running.as_mut()?;
+        running.timer.update(now, &running.store);
+        running.timer.deadline()
     }
 
-    /// Tells whether the store should be sealed when it has been busy for a while.
-    pub(crate) fn is_unsealed(&self) -> bool {
-        self.running
-            .as_ref()
-            .is_some_and(|running| running.store.is_unsealed())
-    }
-
-    /// Seals the store, if it still needs that.
-    pub(crate) fn seal(&mut self, done: &mut Vec<DiskCompletion>) {
+    /// Seals the log and retries a write that found no space, as far as that is due.
+    pub(crate) fn tick(&mut self, now: Time, done: &mut Vec<DiskCompletion>) {
         if let Some(running) = &mut self.running {
-            running.store.seal(&mut running.effects);
+            let (store, effects) = (&mut running.store, &mut running.effects);
+            running.timer.tick(now, store, effects);
             running.run_cached(&mut self.files, &mut self.ills, done);
         }
+    }
+
+    /// Returns whether there is space, if that has changed since the last call.
+    pub(crate) fn take_space_change(&mut self) -> Option<bool> {
+        let running = self.running.as_mut()?;
+        running.timer.take_space_change(&running.store)
     }
 
     /// Finishes the sync under way, and what follows up to the next one.
@@ -283,14 +285,6 @@ impl Disk {
     pub(crate) fn is_short_of_space(&self) -> bool {
         let running = self.running.as_ref();
         running.is_some_and(|running| running.store.is_short_of_space())
-    }
-
-    /// Tries again what there was no space for.
-    pub(crate) fn retry(&mut self, done: &mut Vec<DiskCompletion>) {
-        if let Some(running) = &mut self.running {
-            running.store.retry(&mut running.effects);
-            running.run_cached(&mut self.files, &mut self.ills, done);
-        }
     }
 
     /// Limits the log and the checkpoints to `bytes` together.
@@ -426,6 +420,7 @@ impl Running {
 
     fn execute(&mut self, request: FileRequest, files: &mut MemoryFiles, ills: &mut Ills) {
         let (id, result) = ills.execute(request, files);
+        self.timer.completed(id);
         self.store.completed(id, &result, &mut self.effects);
         self.take_requests();
     }

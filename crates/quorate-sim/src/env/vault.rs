@@ -35,7 +35,6 @@ pub(crate) struct Kept {
 
 /// What checkpoints have of a history that begins.
 pub(crate) struct Found {
-    pub(crate) genesis: GenesisId,
     pub(crate) fork: Option<Fork>,
     /// Where the newest was cut, be it good or not.
     pub(crate) newest: Index,
@@ -87,11 +86,7 @@ impl Vault {
             }
             kept.stepped_over = true;
         }
-        Some(Found {
-            genesis,
-            fork,
-            newest,
-        })
+        Some(Found { fork, newest })
     }
 
     /// Returns the oldest intact checkpoint that closes a gap in a damaged log.

@@ -6,11 +6,14 @@ use std::{
 };
 
 use quorate_core::{
-    Bootstrap, Cursor, GenesisId, Input, LinkId, Member, Peer, PeerId, Reply, StateOp, Versions,
+    Bootstrap, Cursor, GenesisId, Input, LinkId, Member, Peer, PeerId, Reply, Versions,
 };
-use quorate_state::{Fork, Replica};
+use quorate_state::{Replica, StateHost};
 
-use super::faults::{atlas::Kept, hostile::Hostile};
+use super::{
+    checkpoints::CheckpointWrite,
+    faults::{atlas::Kept, hostile::Hostile},
+};
 use crate::{
     env::disk::{Disk, Loses},
     scenario::{PeerPlan, Scenario},
@@ -49,6 +52,8 @@ pub(crate) struct Node {
     pub(crate) loses: Loses,
     pub(crate) slow_steps: Option<DurationRange>,
     pub(crate) late_reports: Option<DurationRange>,
+    /// Whether every checkpoint write fails.
+    pub(crate) checkpoints_fail: bool,
     /// What it makes of what it sends.
     pub(crate) hostile: Hostile,
     pub(crate) rng: NodeRng,
@@ -69,6 +74,7 @@ pub(crate) struct NodeRng {
     pub(crate) hostile: Rng,
     pub(crate) vault: Rng,
     pub(crate) staging: Rng,
+    pub(crate) jobs: Rng,
     pub(crate) beside: Rng,
 }
 
@@ -95,51 +101,46 @@ pub(crate) struct Life {
     pub(crate) hosted: Vec<Hosted>,
     /// Whether the end of a sync is scheduled.
     pub(crate) writing: bool,
-    /// Whether a seal is scheduled: for when the disk is idle, and for when it never is.
-    pub(crate) sealing: [bool; 2],
+    /// When the next [`super::SimEvent::StoreTimer`] is scheduled; `u64::MAX` if none is.
+    pub(crate) store_timer_at: u64,
     /// How often the machine still fails.
     pub(crate) failures: Failures,
-    /// Whether it was told that there is no space.
-    pub(crate) full: bool,
 }
 
-/// What a running peer has of one group.
+/// The state of one group in a running peer.
 #[derive(Debug)]
 pub(crate) struct Hosted {
-    pub(crate) replica: Replica,
-    /// The history that it is of.
-    pub(crate) state: Option<GenesisId>,
-    /// Where its state was another one's last, or a checkpoint's.
+    pub(crate) state: StateHost,
+    /// The history whose checkpoints were loaded last.
+    pub(crate) genesis: Option<GenesisId>,
+    /// The cursor of the last snapshot or checkpoint that the core was told replaced the state.
     pub(crate) restored: Cursor,
-    /// The checkpoint that is being written.
-    pub(crate) writing_checkpoint: Option<(GenesisId, Fork)>,
-    /// What the replica is still to do; the first is under way.
-    pub(crate) asked: VecDeque<StateOp>,
+    pub(crate) checkpoint: Option<CheckpointWrite>,
+    /// Whether a [`super::SimEvent::State`] is scheduled.
+    pub(crate) op_scheduled: bool,
 }
 
 impl Hosted {
-    /// Takes a seat with a replica that has no state yet.
-    pub(crate) fn new(replica: Replica) -> Self {
+    pub(crate) fn new(state: StateHost) -> Self {
         Self {
-            replica,
-            state: None,
+            state,
+            genesis: None,
             restored: Cursor::ZERO,
-            writing_checkpoint: None,
-            asked: VecDeque::new(),
+            checkpoint: None,
+            op_scheduled: false,
         }
     }
 
     /// Returns the group's replica.
     pub(crate) fn replica(&self) -> &Replica {
-        &self.replica
+        self.state.replica()
     }
 
     /// Returns what a client gets for the core's `reply`: the host may refuse a granted read.
     pub(crate) fn client_reply(&self, reply: &Reply) -> Reply {
-        match reply {
-            Reply::Fresh { .. } if self.replica.has_failed() => Reply::Unavailable,
-            reply => reply.clone(),
-        }
+        let is_read = matches!(reply, Reply::Fresh { .. });
+        let refusal = self.state.read_refusal().filter(|_| is_read);
+        refusal.unwrap_or_else(|| reply.clone())
     }
 }
 
@@ -171,6 +172,7 @@ impl Node {
             loses: Loses::default(),
             slow_steps: None,
             late_reports: None,
+            checkpoints_fail: false,
             hostile: Hostile::default(),
             rng: NodeRng {
                 steps: rng("steps"),
@@ -185,6 +187,7 @@ impl Node {
                 hostile: rng("hostile"),
                 vault: rng("vault"),
                 staging: rng("staging"),
+                jobs: rng("jobs"),
                 beside: rng("groups beside"),
             },
         }

@@ -10,7 +10,7 @@ use quorate_core::{
     Bootstrap, GroupProfile, Input, Member, NetworkId, OpenGroup, Peer, PeerConfig, Recovered,
     Versions,
 };
-
+use quorate_state::StateHost;
 use quorate_store::{RecoveryError, Report};
 
 use super::{
@@ -73,7 +73,7 @@ impl World {
         node.kept.renew(member);
         let form = self.form_at_start(number);
         let failures = Failures::default();
-        let hosted = self.hosted(&failures);
+        let hosted = self.new_hosts(&failures, versions);
         self.nodes[number].life = Some(Life {
             number: lives,
             member,
@@ -89,8 +89,7 @@ impl World {
             hosted,
             failures,
             writing: false,
-            sealing: [false; 2],
-            full: false,
+            store_timer_at: u64::MAX,
         });
         self.open(number, lives, form);
         self.open_beside(number, lives);
@@ -98,13 +97,17 @@ impl World {
         self.want_lock(number, form);
     }
 
-    /// Makes the replicas of a peer that starts, one for each group; the first fails as it is told.
-    fn hosted(&self, failures: &Failures) -> Vec<Hosted> {
+    /// Creates one state host per group. `failures` and `versions` apply to the first group.
+    fn new_hosts(&self, failures: &Failures, versions: Versions) -> Vec<Hosted> {
         let (limits, bug) = (self.scenario.client_limits, self.scenario.bug.into());
         let first = machine::replica_of_peer(self.tested.as_ref(), limits, bug, failures);
+        let first = StateHost::new(first).with_max_version(versions.last());
         let others = self.beside.iter();
-        let others = others.map(|_| machine::replica(None, limits, bug));
-        iter::once(first).chain(others).map(Hosted::new).collect()
+        let others = others.map(|_| StateHost::new(machine::replica(None, limits, bug)));
+        let hosts = iter::once(first).chain(others);
+        hosts
+            .map(|host| Hosted::new(host.with_storage(self.has_checkpoints())))
+            .collect()
     }
 
     /// Returns how the present start of a peer opens the group.

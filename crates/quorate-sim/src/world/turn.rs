@@ -3,20 +3,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Effect, Effects, Input, Lane, LinkId, Reply, RequestId, StateOp};
-
-use quorate_store::{
-    DiskCompletion,
-    limits::{SEAL_BUSY, SEAL_IDLE, SPACE_RETRY},
-};
+use quorate_core::{Effect, Effects, Input, Lane, LinkId, Reply, RequestId};
+use quorate_store::DiskCompletion;
 
 use super::{
     SimEvent, World,
     clients::{extra_groups::BESIDE, operator::ADMIN_OPS, sessions::TRIES},
     faults::inject::FaultEnd,
+    host::HostId,
 };
 use crate::{
-    env::{gate::Gate, vault::Found},
+    env::gate::Gate,
     scenario::operation::Action,
     util::{clock::nanos, violation::Spot},
 };
@@ -67,6 +64,7 @@ impl World {
         }
         idle &= self.let_settle(number, life, &mut effects) == 0;
         self.effects = effects;
+        self.end_host_turns(number, life);
         let Some(living) = self.nodes[number].living(life) else {
             return;
         };
@@ -273,12 +271,12 @@ impl World {
     fn carry_out(&mut self, number: usize, life: u64, effect: Effect) {
         let at = self.at;
         match effect {
-            Effect::Send { link, lane, frame } => self.send(number, life, (link, lane, frame)),
+            Effect::Send { link, lane, frame } => self.send(number, life, link, lane, frame),
             Effect::Disk(op) => {
                 let spot = self.spot(number);
                 self.checkers.submitted(spot, &op);
                 self.each_beside(|checkers| checkers.submitted(spot, &op));
-                self.judge_pruning(number, life, &op);
+                self.check_compaction(number, life, &op);
                 let mut done = Vec::new();
                 self.nodes[number].disk.submit(op, &mut done);
                 self.finish_disk(number, life, done);
@@ -294,14 +292,8 @@ impl World {
                 self.finish_disk(number, life, done);
             }
             Effect::State { group, op } => {
-                let place = self.place_of(group);
-                if let Some(living) = self.nodes[number].living(life) {
-                    let asked = &mut living.hosted[place].asked;
-                    asked.push_back(op);
-                    if asked.len() == 1 {
-                        self.plan_state(number, life, place);
-                    }
-                }
+                let (peer, place) = (number, self.place_of(group));
+                self.push_state_op(HostId { peer, life, place }, op);
             }
             Effect::Reply { request, reply } if request.0 >= BESIDE => {
                 self.answered_beside(number, request, &reply);
@@ -324,6 +316,7 @@ impl World {
                 self.close(number, life, link, code);
             }
             Effect::Event(event) => {
+                self.notify_host(number, life, &event);
                 self.take_event(number, event);
             }
             Effect::Mark(name) => self.take_mark(number, name),
@@ -343,7 +336,7 @@ impl World {
         }
     }
 
-    fn send(&mut self, number: usize, life: u64, (link, lane, frame): (LinkId, Lane, Bytes)) {
+    fn send(&mut self, number: usize, life: u64, link: LinkId, lane: Lane, frame: Bytes) {
         let Some(living) = self.nodes[number].living(life) else {
             return;
         };
@@ -394,27 +387,30 @@ impl World {
         *self.marks.entry(name).or_insert(0) += 1;
     }
 
-    fn plan_disk(&mut self, number: usize, life: u64) {
+    /// Schedules the end of a running sync.
+    fn schedule_sync(&mut self, number: usize, life: u64) {
         let node = &mut self.nodes[number];
         let delay = node.disk_delay();
-        let busy = node.disk.is_busy();
-        let wanted = [node.disk.needs_seal(), node.disk.is_unsealed()];
-        let Some(living) = node.living(life) else {
-            return;
-        };
-        let before = living.sealing;
-        living.sealing = [before[0] | wanted[0], before[1] | wanted[1]];
-        let seals = living.sealing;
-        if busy && !living.writing {
-            living.writing = true;
+        if node.disk.is_busy()
+            && let Some(living) = node.living(life)
+            && !std::mem::replace(&mut living.writing, true)
+        {
             self.schedule(self.at + delay(), SimEvent::Disk { peer: number, life });
         }
-        for (busy, wait) in [(false, SEAL_IDLE), (true, SEAL_BUSY)] {
-            let place = usize::from(busy);
-            if seals[place] && !before[place] {
-                let (at, peer) = (self.at + nanos(wait), number);
-                self.schedule(at, SimEvent::Seal { peer, life, busy });
-            }
+    }
+
+    /// Schedules the store timer's deadline, unless an earlier event is scheduled.
+    fn schedule_store_timer(&mut self, number: usize, life: u64) {
+        let node = &mut self.nodes[number];
+        let Some(living) = node.life.as_mut().filter(|living| living.number == life) else {
+            return;
+        };
+        let deadline = node.disk.update_timer(living.clock.now(self.at).time);
+        let due = deadline.and_then(|deadline| living.clock.when(deadline));
+        let due = due.map_or(u64::MAX, |due| due.max(self.at));
+        if due < living.store_timer_at {
+            living.store_timer_at = due;
+            self.schedule(due, SimEvent::StoreTimer { peer: number, life });
         }
     }
 
@@ -430,17 +426,16 @@ impl World {
         self.finish_disk(number, life, done);
     }
 
-    /// Seals a peer's log, if nothing is being written or it is `busy` all the time.
-    pub(crate) fn seal_disk(&mut self, number: usize, life: u64, busy: bool) {
-        let node = &mut self.nodes[number];
-        let Some(living) = node.living(life) else {
+    /// Seals a peer's log or retries a write, if that is due.
+    pub(crate) fn tick_store(&mut self, number: usize, life: u64) {
+        let (at, node) = (self.at, &mut self.nodes[number]);
+        let Some(living) = node.living(life).filter(|it| it.store_timer_at == at) else {
             return;
         };
-        living.sealing[usize::from(busy)] = false;
+        living.store_timer_at = u64::MAX;
+        let now = living.clock.now(at).time;
         let mut done = Vec::new();
-        if busy || node.disk.needs_seal() {
-            node.disk.seal(&mut done);
-        }
+        node.disk.tick(now, &mut done);
         self.finish_disk(number, life, done);
     }
 
@@ -475,104 +470,11 @@ impl World {
         for cold in self.nodes[number].disk.wants_copies(self.group) {
             self.give(number, life, Input::Cold(cold));
         }
-        self.tell_space(number, life);
-        self.plan_disk(number, life);
-    }
-
-    /// Tells a peer whether there is space, if that has changed; while there is none, has the disk
-    /// try again.
-    fn tell_space(&mut self, number: usize, life: u64) {
-        let full = self.nodes[number].disk.is_short_of_space();
-        let Some(living) = self.nodes[number].living(life) else {
-            return;
-        };
-        if full != std::mem::replace(&mut living.full, full) {
-            self.give(number, life, Input::Space { enough: !full });
-            if full {
-                self.schedule_retry(number, life);
-            }
+        if let Some(enough) = self.nodes[number].disk.take_space_change() {
+            self.give(number, life, Input::Space { enough });
         }
-    }
-
-    fn schedule_retry(&mut self, number: usize, life: u64) {
-        let at = self.at + nanos(SPACE_RETRY);
-        self.schedule(at, SimEvent::Space { peer: number, life });
-    }
-
-    /// Lets a disk that was full try again.
-    pub(crate) fn retry_disk(&mut self, number: usize, life: u64) {
-        let node = &mut self.nodes[number];
-        if node.living(life).is_none() || !node.disk.is_short_of_space() {
-            return;
-        }
-        let mut done = Vec::new();
-        node.disk.retry(&mut done);
-        self.finish_disk(number, life, done);
-        self.schedule_retry(number, life);
-    }
-
-    /// Plans the first operation that a replica has not done yet.
-    fn plan_state(&mut self, peer: usize, life: u64, place: usize) {
-        let node = &mut self.nodes[peer];
-        let mut delay = node.state_delay();
-        let load = nanos(node.plan.load_delay);
-        let first = node
-            .living(life)
-            .and_then(|living| living.hosted[place].asked.front());
-        if matches!(first, Some(StateOp::Begin { .. } | StateOp::Install { .. })) {
-            delay += load;
-        }
-        self.schedule(self.at + delay, SimEvent::State { peer, life, place });
-    }
-
-    /// Lets a peer's replica do its next operation.
-    pub(crate) fn work_state(&mut self, number: usize, life: u64, place: usize) {
-        let spot = self.spot(number);
-        let living = self.nodes[number].living(life);
-        let Some(op) = living.and_then(|life| life.hosted[place].asked.pop_front()) else {
-            return;
-        };
-        let kept = self.kept_for(number, &op);
-        let chunk = self.note_restore(number, &op);
-        let Some(living) = self.nodes[number].living(life) else {
-            return;
-        };
-        let seat = &mut living.hosted[place];
-        let more = !seat.asked.is_empty();
-        let checkers = match place.checked_sub(1) {
-            None => &mut self.checkers,
-            Some(beside) => &mut self.beside[beside].checkers,
-        };
-        checkers.asked(spot, &seat.replica, &op);
-        let before = seat.replica.applied();
-        let done = match (&self.tested, kept) {
-            (_, Some(found)) => {
-                let Found {
-                    genesis,
-                    fork,
-                    newest,
-                } = found;
-                Some(seat.replica.begin_from(genesis, fork, newest))
-            }
-            (None, None) => seat.replica.execute(op),
-            (Some(tested), None) => {
-                let (done, result) = tested.execute(&mut seat.replica, op);
-                checkers.note(spot, result);
-                done
-            }
-        };
-        if let Some(done) = &done {
-            checkers.executed(spot, &seat.replica, before, done);
-        }
-        self.see_to_checkpoint((number, life, place), done.as_ref());
-        self.see_to_staging((number, life, place), done.as_ref(), chunk);
-        if more {
-            self.plan_state(number, life, place);
-        }
-        if let Some(done) = done {
-            let group = self.group_at(place);
-            self.give(number, life, Input::State { group, done });
-        }
+        self.schedule_sync(number, life);
+        self.schedule_store_timer(number, life);
     }
 
     /// Begins a client's operation at a peer that runs.

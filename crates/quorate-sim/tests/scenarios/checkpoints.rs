@@ -1,28 +1,31 @@
 //! Peers that keep their states: logs stay short, and starts go on from what was kept.
 
+mod host;
 mod space;
 
 use std::time::Duration;
 
 use quorate_core::{Bootstrap, CheckpointPolicy};
-use quorate_sim::{FaultKind, Storage, World};
+use quorate_sim::{FaultKind, Scenario, Storage, World};
 
 use crate::cluster::{Load, settle, wait, world, write, write_at_last};
 
 const AWAY: Duration = Duration::from_millis(200);
 
-/// Three voters with data directories that keep their states every 50 entries, and hardly more log
-/// than that.
-fn three(seed: u64) -> World {
-    let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
-        scenario.storage = Storage::Disk;
-        scenario.profile.keep_log = true;
-        scenario.profile.reserve_entries = 8;
-        scenario.profile.checkpoints = Some(CheckpointPolicy {
-            entries: Some(50),
-            ..CheckpointPolicy::default()
-        });
+/// Gives peers a data directory, a checkpoint every 50 entries, and little log retention.
+fn checkpoint_often(scenario: &mut Scenario) {
+    scenario.storage = Storage::Disk;
+    scenario.profile.keep_log = true;
+    scenario.profile.reserve_entries = 8;
+    scenario.profile.checkpoints = Some(CheckpointPolicy {
+        entries: Some(50),
+        ..CheckpointPolicy::default()
     });
+}
+
+/// Returns three voters that checkpoint often.
+fn three(seed: u64) -> World {
+    let mut world = world(seed, &[Bootstrap::Expect(3); 3], checkpoint_often);
     settle(&mut world);
     world
 }

@@ -15,4 +15,5 @@ mod rare;
 mod removal;
 mod rewriting;
 mod tail;
+mod timer;
 mod unreadable;

@@ -22,8 +22,8 @@ use std::{
 
 use quorate_core::{Boot, DiskOp, GroupId, Member, Time};
 use quorate_store::{
-    DiskCompletion, FileOp, FileOpId, FileRequest, FileResult, Store, StoreEffects,
-    limits::{SEAL_BUSY, SEAL_IDLE, SPACE_RETRY, segment_bytes},
+    DiskCompletion, FileOp, FileOpId, FileRequest, FileResult, Store, StoreEffects, StoreTimer,
+    limits::segment_bytes,
 };
 use tokio::sync::{mpsc, watch};
 
@@ -54,17 +54,7 @@ pub(crate) struct DiskLog {
     results: mpsc::Receiver<Results>,
     /// What woke the driver and was taken from the queue by it.
     first: Option<Results>,
-    /// When to seal, if nothing is written until then.
-    seal_at: Option<Time>,
-    /// When to seal in any case.
-    seal_by: Option<Time>,
-    /// When to try again what there was no space for.
-    retry_at: Option<Time>,
-    /// Whether the core was told that there is no space.
-    full: bool,
-    /// The last request of what is tried again for lack of space: until its result has come nobody
-    /// knows whether there is some.
-    retrying: Option<FileOpId>,
+    timer: StoreTimer,
     /// Whether it was said that the disk has failed.
     failed: bool,
     /// The free bytes on the volume, as the disk thread has last measured them.
@@ -132,12 +122,7 @@ impl Log {
         let Self::Disk(log) = self else {
             return None;
         };
-        if log.retrying.is_some() {
-            return None;
-        }
-        let full = log.store.is_short_of_space();
-        let before = std::mem::replace(&mut log.full, full);
-        (before != full).then_some(!full)
+        log.timer.take_space_change(&log.store)
     }
 
     /// Returns true if [`Self::take_free_space`] has a value. A turn may already have taken the
@@ -164,10 +149,7 @@ impl Log {
     pub(super) fn deadline(&self) -> Option<Time> {
         match self {
             Self::Memory => None,
-            Self::Disk(log) => {
-                let due = [log.seal_at, log.seal_by, log.retry_at];
-                due.into_iter().flatten().min()
-            }
+            Self::Disk(log) => log.timer.deadline(),
         }
     }
 
@@ -243,11 +225,7 @@ impl DiskLog {
             requests: Some(requests),
             results,
             first: None,
-            seal_at: None,
-            seal_by: None,
-            retry_at: None,
-            full: false,
-            retrying: None,
+            timer: StoreTimer::default(),
             failed: false,
             free,
             reported_free: None,
@@ -260,16 +238,7 @@ impl DiskLog {
             self.take(&results);
             next = self.results.try_recv().ok();
         }
-        let mut seals = [self.seal_at, self.seal_by].into_iter().flatten();
-        if seals.any(|at| at <= now) {
-            (self.seal_at, self.seal_by) = (None, None);
-            self.store.seal(&mut self.effects);
-        }
-        if self.retry_at.is_some_and(|at| at <= now) {
-            self.retry_at = None;
-            self.store.retry(&mut self.effects);
-            self.retrying = self.effects.files.last().map(|request| request.id);
-        }
+        self.timer.tick(now, &mut self.store, &mut self.effects);
         self.pass_on(now, done);
     }
 
@@ -279,9 +248,8 @@ impl DiskLog {
     }
 
     fn take(&mut self, results: &Results) {
-        let last = results.last().map(|(id, _)| *id);
-        self.retrying = self.retrying.filter(|retried| last < Some(*retried));
         for (id, result) in results {
+            self.timer.completed(*id);
             self.store.completed(*id, result, &mut self.effects);
         }
     }
@@ -299,14 +267,7 @@ impl DiskLog {
                 self.effects.files = files;
             }
         }
-        let needs_seal = self.store.needs_seal();
-        let seal_at = self.seal_at.unwrap_or_else(|| now.after(SEAL_IDLE));
-        self.seal_at = needs_seal.then_some(seal_at);
-        let seal_by = self.seal_by.unwrap_or_else(|| now.after(SEAL_BUSY));
-        self.seal_by = self.store.is_unsealed().then_some(seal_by);
-        let short = self.store.is_short_of_space();
-        let retry_at = self.retry_at.unwrap_or_else(|| now.after(SPACE_RETRY));
-        self.retry_at = short.then_some(retry_at);
+        self.timer.update(now, &self.store);
         if self.store.failure().is_some() && !std::mem::replace(&mut self.failed, true) {
             let path = self.path.display();
             tracing::error!(

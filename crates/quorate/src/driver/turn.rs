@@ -184,7 +184,7 @@ impl Driver {
                         let view = self.peer.view(group);
                         host.note_pruned(view.is_some_and(|view| view.base > Cursor::ZERO));
                     }
-                    host.ask(op);
+                    host.push(op);
                 }
             }
             Effect::Reply { request, reply } => self.reply(request, reply),

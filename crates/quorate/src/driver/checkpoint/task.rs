@@ -32,7 +32,7 @@ use quorate_core::{CheckpointPolicy, Cursor, Digest, GenesisId, GroupId, Index};
 use quorate_net::with_causes;
 use quorate_state::{
     BlockingJob, Fork,
-    limits::{HASH_SLICE, SWEEP_SLICE},
+    limits::{CHECKPOINT_RETRY, HASH_SLICE, SWEEP_SLICE},
     replica::salt,
     tree::{Assembly, DropQueue, OpaqueKind, Rebuild, Tree, section},
 };
@@ -63,9 +63,6 @@ use crate::{
         meter::CheckpointMeter,
     },
 };
-
-/// How long a keeper waits before it tries again to keep what must be kept.
-const RETRY: Duration = Duration::from_secs(1);
 
 /// How long a keeper waits for the one before it to let go of a vault, and how often it looks.
 const LET_GO: Duration = Duration::from_secs(30);
@@ -176,15 +173,11 @@ impl CheckpointTask {
 
     /// Asks for the latest checkpoint of a history; what is under way is of another one.
     pub(in crate::driver) fn begin(&self, genesis: GenesisId, pruned: bool) -> bool {
-        self.abandon();
         self.ask(Job::Begin { genesis, pruned })
     }
 
     /// Has a state kept; false if the keeper is gone.
     pub(in crate::driver) fn keep(&self, state: Counted, must: bool) -> bool {
-        if must {
-            self.abandon();
-        }
         self.ask(Job::Keep { state, must })
     }
 
@@ -316,7 +309,7 @@ impl Work {
                 // To go on without a state is dear: what may pass is waited for.
                 Err(error) if may_pass(&error) && Instant::now() < until && !self.era.is_over() => {
                     self.failed(text(&*error));
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(CHECKPOINT_RETRY).await;
                 }
                 found => break found,
             }
@@ -465,7 +458,7 @@ impl Work {
                     if !must {
                         return false;
                     }
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(CHECKPOINT_RETRY).await;
                 }
             }
         }

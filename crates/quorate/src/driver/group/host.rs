@@ -2,20 +2,18 @@
 
 mod readiness;
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use quorate_core::{
-    Bootstrap, Cursor, DivergenceState, Event, GroupEvent, GroupView, Index, MemberView, Now,
-    OpenGroup, Reply, RequestId, StateDone, StateOp, Verdict,
+    Bootstrap, Cursor, Event, GenesisId, GroupEvent, GroupView, Index, MemberView, Now, OpenGroup,
+    Reply, RequestId, StateDone, StateOp,
 };
 use quorate_net::rendezvous::{BootstrapGuard, BootstrapLock};
-use quorate_state::{BlockingJob, Fork, Machine, Replica, tree::Tree};
+use quorate_state::{
+    BlockingJob, HostEffect, Machine, Replica, StateHost,
+    tree::{Assembly, Tree},
+};
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, watch},
@@ -26,7 +24,7 @@ use tokio::{
 use self::readiness::Readiness;
 use super::{
     change_log::{ChangeLog, Pending, Recovery, Replays},
-    jobs::{BlockingJobs, judge_fork},
+    jobs::{BlockingJobs, warn_of_slow_fork},
     staging::Staging,
 };
 use crate::{
@@ -60,18 +58,12 @@ use crate::{
 pub(in crate::driver) struct Host {
     group_shared: Arc<GroupShared>,
     status: watch::Sender<GroupStatus>,
-    replica: Replica,
+    state: StateHost,
     jobs: BlockingJobs,
     /// Keeps its checkpoints, if there are any.
     checkpoint_task: Option<CheckpointTask>,
     /// Keeps what comes of a catch-up, if there is a disk.
     staging: Option<Staging>,
-    /// What the keeper is to do before anything else happens to the state.
-    waits: Option<Waits>,
-    /// What the peer has asked of the state and is not done.
-    asked: VecDeque<StateOp>,
-    /// Whether this turn's slice of long work is done.
-    sliced: bool,
     feed: Broadcast<Event, ()>,
     change_log: ChangeLog,
     /// Reproduces older changes than `history` has, if there is a disk.
@@ -85,25 +77,17 @@ pub(in crate::driver) struct Host {
     bytes: u64,
     /// Commands that led to the state; nothing if it came from others, who do not tell.
     commands: Option<u64>,
-    /// Whether this peer takes no part in the group any more.
-    poisoned: bool,
-    /// Whether the state is known to be the wrong one.
-    outvoted: bool,
     /// Whether the log starts behind a state that only a checkpoint or the others have.
     pruned: bool,
     /// Held as long as this peer has the group open and its seat, if it may found it.
     founder: Option<BootstrapLock>,
 }
 
-/// What a group's state waits for.
-#[derive(Debug)]
-enum Waits {
-    /// Where it begins.
-    Found,
-    /// That it is kept, before this is answered.
-    Kept(StateDone),
-    /// That it is read.
-    Read,
+/// The state before a step that may change it.
+struct Before {
+    applied: Cursor,
+    /// The items, if the step may replace them and a change stream is open.
+    watched: Option<(Tree, Cursor)>,
 }
 
 impl Host {
@@ -141,18 +125,15 @@ impl Host {
             feeding: Arc::new(Semaphore::new(SUBMITTED_COMMANDS)),
         };
         let machine = crate::model::alarm::RowAlarm::new(&shared.meters, label).watching(machine);
-        let mut replica = Replica::new(machine).with_blocking_jobs();
+        let mut replica = Replica::new(machine);
         replica.watch(true);
         Self {
             group_shared: Arc::new(group_shared),
             status: sender,
-            replica,
+            state: StateHost::new(replica).with_storage(checkpoint_task.is_some()),
             jobs,
             checkpoint_task,
             staging: shared.data_dir().map(|dir| Staging::new(dir.join(STAGING))),
-            waits: None,
-            asked: VecDeque::new(),
-            sliced: false,
             feed: Broadcast::new(Limit {
                 items: SUBSCRIBER_EVENTS,
                 bytes: usize::MAX,
@@ -166,8 +147,6 @@ impl Host {
             items: 0,
             bytes: 0,
             commands: Some(0),
-            poisoned: false,
-            outvoted: false,
             pruned: false,
             founder: None,
         }
@@ -193,146 +172,168 @@ impl Host {
     }
 
     /// Queues an operation on the state.
-    pub(in crate::driver) fn ask(&mut self, op: StateOp) {
-        // What is being kept is of a history that is over, or of a state that is lost.
-        if let (StateOp::Begin { .. }, Some(checkpoint_task)) = (&op, &self.checkpoint_task) {
-            checkpoint_task.abandon();
-        }
+    pub(in crate::driver) fn push(&mut self, op: StateOp) {
         if matches!(op, StateOp::Begin { .. }) {
             self.readiness.suspend();
             self.group_shared.published.take_back();
         }
-        self.asked.push_back(op);
+        self.state.push(op);
+        self.run_effects();
     }
 
     pub(in crate::driver) fn is_idle(&self) -> bool {
-        self.waits.is_some() || self.asked.is_empty()
+        self.state.is_idle()
     }
 
     pub(in crate::driver) fn begin_turn(&mut self) {
-        self.sliced = false;
+        self.state.begin_turn();
     }
 
-    /// Does the next operation; nothing if there is none to be done in this turn, else its answer.
+    /// Runs the next operation and returns its reply, if it has one yet. Returns `None` if no
+    /// operation can run in this turn.
     pub(in crate::driver) fn work(&mut self) -> Option<Option<StateDone>> {
-        if self.waits.is_some() {
-            return None;
-        }
-        let slice = matches!(
-            self.asked.front()?,
-            StateOp::Hash { .. } | StateOp::Weigh { .. } | StateOp::Gather { .. } | StateOp::Sweep
-        );
-        if slice && self.sliced {
-            return None;
-        }
-        self.sliced |= slice;
-        let op = self.asked.pop_front()?;
-        if let (StateOp::Begin { genesis }, Some(checkpoint_task)) = (&op, &self.checkpoint_task)
-            && checkpoint_task.begin(*genesis, self.pruned)
-        {
-            self.waits = Some(Waits::Found);
-            return Some(None);
-        }
-        let done = self.run(op, None, Index(0));
-        Some(self.see_to_checkpoint(done))
-    }
-
-    /// Does an operation; a state that begins does so from `kept`, though `newest` may be newer.
-    fn run(&mut self, op: StateOp, kept: Option<Counted>, newest: Index) -> Option<StateDone> {
-        if matches!(
-            op,
-            StateOp::Begin { .. } | StateOp::Apply { .. } | StateOp::Install { .. }
-        ) {
+        let op = self.state.next_op()?;
+        let applies = matches!(op, StateOp::Apply { .. });
+        let replaces = matches!(op, StateOp::Begin { .. } | StateOp::Install { .. });
+        let forks = matches!(op, StateOp::Cut { .. } | StateOp::Checkpoint { .. });
+        let commands = commands_of(op);
+        if applies {
             self.group_shared.published.take_back();
         }
-        let before = self.keep_what_is_replaced(&op);
-        let begun = match &op {
-            StateOp::Begin { genesis } => Some(*genesis),
-            _ => None,
-        };
-        let chunk = self.note_restore(&op);
+        let before = self.prepare(replaces);
         let began = Instant::now();
-        let applies = matches!(op, StateOp::Apply { .. });
-        let forks = matches!(op, StateOp::Cut { .. } | StateOp::Checkpoint { .. });
-        let known = self.replica.applied();
-        let (kept, led) = kept.map(|it| (it.fork, it.commands)).unzip();
-        let commands = commands_of(&op);
-        let done = match begun {
-            Some(genesis) => Some(self.replica.begin_from(genesis, kept, newest)),
-            None => self.replica.execute(op),
-        };
+        let step = self.state.step()?;
         if applies {
             self.meter.applied(began.elapsed());
         }
         if forks {
-            judge_fork(&self.group_shared.label, began.elapsed());
+            warn_of_slow_fork(&self.group_shared.label, began.elapsed());
         }
-        if let Some(job) = self.replica.take_blocking_job() {
-            if job.is_awaited() {
-                self.waits = Some(Waits::Read);
+        self.record(step.result(), before, Some(commands));
+        let failure = self.run_effects();
+        Some(step.into_reply().or(failure))
+    }
+
+    /// Takes the result of background work, and returns the reply for the core, if any.
+    pub(in crate::driver) fn complete(&mut self, outcome: Outcome) -> Option<StateDone> {
+        match outcome {
+            Outcome::Found {
+                genesis,
+                state,
+                newest,
+                staged,
+            } => {
+                let (files, staged) = staged.into_iter().unzip();
+                if let Some(staging) = &mut self.staging {
+                    staging.take_over(files);
+                }
+                Some(self.finish_load(genesis, state, newest, staged))
             }
-            self.jobs.start(job);
-            return done;
+            Outcome::Written { anchor, kept } => self.state.checkpoint_written(anchor, kept),
+            Outcome::Ran(job) => self.finish_job(job),
         }
-        if let Some(genesis) = begun {
-            let restored = match &done {
-                Some(StateDone::Begun { restored, .. }) => restored.as_deref(),
-                _ => None,
-            };
-            (self.items, self.bytes) = restored.map_or((0, 0), |it| (it.items, it.bytes));
-            self.commands = restored.map_or(Some(0), |_| led.flatten());
-            let anchor = restored.map_or(Cursor::ZERO, |it| it.anchor);
-            let replaced = self.replaced(before);
-            self.change_log.begin(genesis, anchor, replaced);
-            return done;
-        }
-        let is_new = matches!(
-            &done,
-            Some(StateDone::Verified {
-                verdict: Verdict::Kept { .. },
-                ..
-            })
-        );
-        if let Some((staging, chunk)) = self.staging.as_mut().zip(chunk.filter(|_| is_new)) {
-            staging.keep(chunk);
-        }
-        self.note(done.as_ref(), known, before, commands);
-        done
     }
 
-    /// Takes an errand back that was run; returns what the peer is told.
-    fn finish(&mut self, job: BlockingJob) -> Option<StateDone> {
-        let (known, mut before) = (self.replica.applied(), None);
-        if job.is_awaited() {
-            self.waits = None;
-            self.group_shared.published.take_back();
-            before = self.watched_state();
-        }
-        let done = self.replica.finish(job);
-        self.note(done.as_ref(), known, before, 0);
-        self.see_to_checkpoint(done)
-    }
-
-    /// Takes note of what has become of the state, which was at `known`.
-    fn note(
+    fn finish_load(
         &mut self,
-        done: Option<&StateDone>,
-        known: Cursor,
-        before: Option<(Tree, Cursor)>,
-        commands: u64,
-    ) {
+        genesis: GenesisId,
+        checkpoint: Option<Counted>,
+        newest: Index,
+        staged: Vec<Assembly>,
+    ) -> StateDone {
+        let before = self.prepare(true);
+        let (fork, commands) = checkpoint.map(|it| (it.fork, it.commands)).unzip();
+        let begun = self.state.checkpoint_loaded(genesis, fork, newest, staged);
+        self.record(Some(&begun), before, commands.flatten());
+        begun
+    }
+
+    fn finish_job(&mut self, job: BlockingJob) -> Option<StateDone> {
+        let before = self.prepare(job.is_awaited());
+        let step = self.state.job_finished(job);
+        self.record(step.result(), before, None);
+        let failure = self.run_effects();
+        step.into_reply().or(failure)
+    }
+
+    /// Carries out the state host's effects. If the checkpoint task does not accept the request of
+    /// an operation, returns the reply to that operation.
+    fn run_effects(&mut self) -> Option<StateDone> {
+        let mut failure = None;
+        while let Some(effect) = self.state.pop_effect() {
+            match (effect, &self.checkpoint_task, &mut self.staging) {
+                (HostEffect::RunJob(job), ..) => self.jobs.start(job),
+                (HostEffect::CancelCheckpoints, Some(task), _) => task.abandon(),
+                (HostEffect::LoadCheckpoint { genesis }, Some(task), _) => {
+                    if !task.begin(genesis, self.pruned) {
+                        failure = Some(self.finish_load(genesis, None, Index(0), Vec::new()));
+                    }
+                }
+                (HostEffect::WriteCheckpoint { fork, required }, Some(task), _) => {
+                    let (anchor, commands) = (fork.anchor, self.commands);
+                    // Without the task, an installed snapshot is never acknowledged.
+                    if !task.keep(Counted { fork, commands }, required) && !required {
+                        failure = self.state.checkpoint_written(anchor, false);
+                    }
+                }
+                (
+                    HostEffect::BeginStaging {
+                        genesis,
+                        session,
+                        items,
+                        digest,
+                    },
+                    _,
+                    Some(staging),
+                ) => staging.begin(genesis, session, items, digest),
+                (HostEffect::StageChunk(chunk), _, Some(staging)) => staging.keep(chunk),
+                (HostEffect::ClearStaging, _, Some(staging)) => staging.clear(),
+                _ => {
+                    unreachable!("a state host asks for storage only if there is a data directory")
+                }
+            }
+        }
+        failure
+    }
+
+    /// Prepares for a step, which may replace the whole state if `replaces` is true. O(1).
+    fn prepare(&mut self, replaces: bool) -> Before {
+        if replaces {
+            self.group_shared.published.take_back();
+        }
+        let watched = replaces && self.change_log.is_watched();
+        Before {
+            applied: self.state.replica().applied(),
+            watched: watched.then(|| self.current_items()),
+        }
+    }
+
+    /// Updates counters and change streams after a step. `commands` is the number of commands in
+    /// the applied batch or in the loaded checkpoint.
+    fn record(&mut self, done: Option<&StateDone>, before: Before, commands: Option<u64>) {
         match done {
+            Some(StateDone::Begun {
+                genesis, restored, ..
+            }) => {
+                let restored = restored.as_deref();
+                (self.items, self.bytes) = restored.map_or((0, 0), |it| (it.items, it.bytes));
+                self.commands = restored.map_or(Some(0), |_| commands);
+                let anchor = restored.map_or(Cursor::ZERO, |it| it.anchor);
+                let replaced = self.replaced(before.watched);
+                self.change_log.begin(*genesis, anchor, replaced);
+            }
             Some(StateDone::Applied { items, bytes, .. }) => {
                 if let Some(checkpoint_task) = &self.checkpoint_task {
                     checkpoint_task.note_writes();
                 }
                 (self.items, self.bytes) = (*items, *bytes);
-                self.commands = self.commands.map(|before| before + commands);
-                self.change_log.record(self.replica.take_changes());
+                self.commands = self.commands.zip(commands).map(|(sum, more)| sum + more);
+                let changes = self.state.replica_mut().take_changes();
+                self.change_log.record(changes);
             }
             Some(StateDone::Failed { .. }) => {
-                self.readiness.lost_state(known.index);
-                self.change_log.lost_state(known);
+                self.readiness.lost_state(before.applied.index);
+                self.change_log.lost_state(before.applied);
             }
             Some(StateDone::Read {
                 chunk: Some(chunk), ..
@@ -343,119 +344,33 @@ impl Host {
             }) => {
                 (self.items, self.bytes) = (restored.items, restored.bytes);
                 self.commands = None;
-                let replaced = self.replaced(before);
+                let replaced = self.replaced(before.watched);
                 self.change_log.replace(restored.anchor, replaced);
             }
             _ => {}
         }
     }
 
-    /// Takes note of a snapshot that is to be restored; returns the chunk that comes for it.
-    fn note_restore(&mut self, op: &StateOp) -> Option<Bytes> {
-        let staging = self.staging.as_mut()?;
-        match op {
-            StateOp::Restore {
-                session,
-                items,
-                digest,
-                genesis,
-                ..
-            } => {
-                staging.begin((*genesis, *session), (*items, *digest));
-                None
-            }
-            StateOp::Verify { chunk, .. } => Some(chunk.clone()),
-            _ => None,
-        }
-    }
-
-    /// Has the keeper keep what is to be kept; holds an answer back that rests on that.
-    fn see_to_checkpoint(&mut self, done: Option<StateDone>) -> Option<StateDone> {
-        let Some(checkpoint_task) = &self.checkpoint_task else {
-            return done;
-        };
-        if let Some(fork) = self.replica.take_fork() {
-            let (anchor, kept) = (fork.anchor, false);
-            let commands = self.commands;
-            let asked = checkpoint_task.keep(Counted { fork, commands }, false);
-            return (!asked).then_some(StateDone::Checkpointed { anchor, kept });
-        }
-        let installed = match &done {
-            Some(StateDone::Installed { restored, .. }) => restored.as_ref(),
-            _ => None,
-        };
-        let Some(anchor) = installed.map(|restored| restored.anchor) else {
-            return done;
-        };
-        let tree = self.replica.tree().clone();
-        // A keeper that is gone keeps nothing, and then this is never answered.
-        let state = Counted {
-            fork: Fork { anchor, tree },
-            commands: None,
-        };
-        checkpoint_task.keep(state, true);
-        self.waits = done.map(Waits::Kept);
-        None
-    }
-
-    /// Takes what the keeper has done; returns what the peer is told.
-    pub(in crate::driver) fn kept(&mut self, outcome: Outcome) -> Option<StateDone> {
-        let (anchor, kept) = match outcome {
-            Outcome::Found {
-                genesis,
-                state,
-                newest,
-                staged,
-            } => {
-                self.waits = None;
-                let done = self.run(StateOp::Begin { genesis }, state, newest);
-                let (files, begun): (Vec<_>, Vec<_>) = staged.into_iter().unzip();
-                begun.into_iter().for_each(|one| self.replica.stage(one));
-                if let Some(staging) = &mut self.staging {
-                    staging.take_over(files);
-                }
-                return done;
-            }
-            Outcome::Written { anchor, kept } => (anchor, kept),
-            Outcome::Ran(job) => return self.finish(job),
-        };
-        let is_this = |waits: &mut Waits| match waits {
-            Waits::Kept(StateDone::Installed { restored, .. }) => {
-                restored.as_ref().is_some_and(|it| it.anchor == anchor)
-            }
-            _ => false,
-        };
-        match self.waits.take_if(is_this) {
-            Some(Waits::Kept(done)) => kept.then_some(done),
-            _ => Some(StateDone::Checkpointed { anchor, kept }),
-        }
-    }
-
-    /// Keeps the state that an operation may replace, if anybody watches it; O(1).
-    fn keep_what_is_replaced(&mut self, op: &StateOp) -> Option<(Tree, Cursor)> {
-        let replaces = matches!(op, StateOp::Begin { .. } | StateOp::Install { .. });
-        replaces.then(|| self.watched_state()).flatten()
-    }
-
-    /// Returns the state's items, if anybody watches them; O(1).
-    fn watched_state(&mut self) -> Option<(Tree, Cursor)> {
-        let watched = self.change_log.is_watched();
-        watched.then(|| (self.replica.tree().without_opaque(), self.replica.applied()))
+    /// Returns the state's items and its cursor. O(1).
+    fn current_items(&mut self) -> (Tree, Cursor) {
+        let replica = self.state.replica_mut();
+        (replica.tree().without_opaque(), replica.applied())
     }
 
     /// What those who watch are told of a state that was replaced by the present one.
     fn replaced(&mut self, before: Option<(Tree, Cursor)>) -> Option<Replacement> {
-        let now = (self.replica.tree().without_opaque(), self.replica.applied());
+        let now = self.current_items();
         before.map(|before| Replacement::new(before, now, Handle::current()))
     }
 
     /// Answers a query from the state as it is, and publishes it for the next ones; not if it is
     /// the state of a newer machine than this one, which would read it wrongly, or if it is lost.
     pub(in crate::driver) fn answer(&mut self, query: &Query) -> Result<Answer, Reply> {
-        if let Some(refusal) = self.refusal() {
+        if let Some(refusal) = self.state.read_refusal() {
             return Err(refusal);
         }
-        let snapshot = Snapshot::new(self.replica.applied(), self.replica.tree().clone());
+        let replica = self.state.replica_mut();
+        let snapshot = Snapshot::new(replica.applied(), replica.tree().clone());
         let answer = snapshot.answer(query);
         // Local reads take the published snapshot without asking the driver.
         if self.readiness.is_ready() {
@@ -466,7 +381,7 @@ impl Host {
 
     /// Returns true if a local read must wait, because the state is not ready for it yet.
     pub(in crate::driver) fn defers_local_reads(&self) -> bool {
-        !self.readiness.is_ready() && self.refusal().is_none()
+        !self.readiness.is_ready() && self.state.read_refusal().is_none()
     }
 
     /// Records that `request` is a local read that the core handles as a linearizable one.
@@ -488,19 +403,6 @@ impl Host {
             Reply::Unavailable if is_local && self.defers_local_reads() => Err(Reply::Unknown),
             Reply::Unavailable if is_local => self.answer(query),
             refused => Err(refused),
-        }
-    }
-
-    /// Returns the reason why the state answers no read at all, if there is one.
-    fn refusal(&self) -> Option<Reply> {
-        if self.poisoned {
-            Some(Reply::Closed)
-        } else if self.replica.has_failed() || self.outvoted {
-            Some(Reply::Unavailable)
-        } else if self.replica.version() > *self.replica.machine().versions().end() {
-            Some(Reply::TooOld)
-        } else {
-            None
         }
     }
 
@@ -526,9 +428,8 @@ impl Host {
     }
 
     fn recovery(&self) -> Recovery {
-        let begins = |op: &StateOp| matches!(op, StateOp::Begin { .. });
         Recovery {
-            loading: matches!(self.waits, Some(Waits::Found)) || self.asked.iter().any(begins),
+            loading: self.state.is_loading(),
             caught_up: self.readiness.is_ready(),
         }
     }
@@ -539,15 +440,13 @@ impl Host {
             self.sessions.on_event(event, now.time, Clock::date(now));
             self.meter.on_event(event);
             trace::group(&self.group_shared.label, event);
-            // Reads that have waited for this are answered before the turn is shown.
-            self.outvoted &= !matches!(event, GroupEvent::DoubtLifted);
+            self.state.on_event(event);
             if matches!(event, GroupEvent::Left) {
                 // Whoever comes next may found the group anew, should it have ended.
                 self.founder = None;
             }
             if matches!(event, GroupEvent::Poisoned { .. }) {
                 // It serves nobody any more, not even from memory.
-                self.poisoned = true;
                 self.group_shared.published.take_back();
             }
         }
@@ -580,9 +479,10 @@ impl Host {
         peers: &Arc<[PeerStatus]>,
         now: DateTime<Utc>,
     ) {
-        self.outvoted = matches!(view.divergence(), Some((DivergenceState::Outvoted, _)));
+        self.state.end_turn(view);
+        self.run_effects();
         self.readiness.observe(view);
-        if self.outvoted || !self.readiness.is_ready() {
+        if self.state.is_outvoted() || !self.readiness.is_ready() {
             self.group_shared.published.take_back();
         }
         let recovery = self.recovery();
@@ -603,12 +503,6 @@ impl Host {
         };
         self.status
             .send_if_modified(|status| status.refresh(view, &shown));
-        if let Some(staging) = self.staging.as_mut().filter(|it| it.is_used())
-            && self.status.borrow().is_caught_up()
-        {
-            staging.clear();
-            self.replica.unstage();
-        }
     }
 
     /// Tells everybody that there will be no more; returns what still ends.

@@ -42,7 +42,7 @@ impl BlockingJobs {
 }
 
 /// Says so if writes had to wait for a state to be forked.
-pub(in crate::driver) fn judge_fork(group: &str, took: Duration) {
+pub(in crate::driver) fn warn_of_slow_fork(group: &str, took: Duration) {
     if took >= SLOW_FORK {
         let took_ms = took.as_millis() as u64;
         tracing::warn!(

@@ -67,8 +67,10 @@ impl Staging {
     /// Begins with another snapshot; what came of the last ones stays.
     pub(in crate::driver) fn begin(
         &mut self,
-        (genesis, SessionId(session)): (GenesisId, SessionId),
-        (items, digest): (u64, Digest),
+        genesis: GenesisId,
+        SessionId(session): SessionId,
+        items: u64,
+        digest: Digest,
     ) {
         self.count += 1;
         let name = format!("{}{session:016x}-{}", prefix(genesis), self.count);
@@ -104,11 +106,6 @@ impl Staging {
             // What is left out is fetched again, if it is needed at all.
             writing.chunks.try_send(chunk).unwrap_or_default();
         }
-    }
-
-    /// Tells whether there may be any file.
-    pub(in crate::driver) fn is_used(&self) -> bool {
-        !self.files.is_empty()
     }
 
     /// Lets go of everything: the state is there.

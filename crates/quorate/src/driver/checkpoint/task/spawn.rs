@@ -5,9 +5,10 @@
 
 use std::sync::{Arc, atomic::AtomicU64};
 
+use quorate_state::limits::CHECKPOINT_RETRY;
 use tokio::time::sleep;
 
-use super::{Counted, RETRY, Work, free};
+use super::{Counted, Work, free};
 use crate::driver::checkpoint::background;
 
 impl Work {
@@ -39,7 +40,7 @@ impl Work {
             self = spare;
             self.failed("the task that writes them has panicked".to_owned());
             next = again.clone().filter(|_| !self.era.is_over());
-            sleep(RETRY).await;
+            sleep(CHECKPOINT_RETRY).await;
         }
         (self, false)
     }

@@ -50,6 +50,7 @@ async fn a_checkpoint_shows_how_far_it_is_and_makes_way_for_one_that_must_be_kep
         .await
         .unwrap()
         .unwrap();
+    checkpoint_task.abandon();
     assert!(checkpoint_task.keep(state(20, 10), true));
     for (index, expected) in [(10, false), (20, true)] {
         let (_, written) = timeout(PATIENCE, outcomes.recv()).await.unwrap().unwrap();

@@ -1,0 +1,406 @@
+//! The state host: the sans-IO policy between the core's state operations and a [`Replica`].
+//!
+//! The driver and the simulator both run a [`StateHost`], so the simulator tests the policy that
+//! production uses. The host queues the core's operations, executes them in order, and asks its
+//! caller for all I/O through [`HostEffect`]s. The caller reports the results back.
+//!
+//! The queue stops in three cases:
+//!
+//! | After | The queue waits for | Reported through |
+//! |---|---|---|
+//! | `Begin` | the latest checkpoint | [`StateHost::checkpoint_loaded`] |
+//! | `Install` of an opaque state | its deserialization | [`StateHost::job_finished`] |
+//! | `Install` | the snapshot's checkpoint | [`StateHost::checkpoint_written`] |
+//!
+//! Invariant: with storage, the core receives `Installed` only after the snapshot is durable. On
+//! that reply the core discards its log up to the snapshot and acknowledges later entries. A crash
+//! before the checkpoint would leave a log that no local state leads up to.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use quorate_core::{
+    Cursor, Digest, DivergenceState, GenesisId, GroupEvent, GroupView, Index, Reply, SessionId,
+    StateDone, StateOp, Verdict,
+};
+
+use crate::{BlockingJob, Fork, Replica, tree::Assembly};
+
+/// Executes one group's state operations and decides about checkpoints, staging and reads.
+///
+/// After every call that takes `&mut self`, the caller drains [`StateHost::pop_effect`].
+#[derive(Debug)]
+pub struct StateHost {
+    replica: Replica,
+    /// Whether the caller stores checkpoints and staged chunks.
+    has_storage: bool,
+    /// The newest machine version that this peer can read.
+    max_version: u32,
+    /// Operations that have not run yet. The core bounds their number.
+    queue: VecDeque<StateOp>,
+    wait: Option<Wait>,
+    effects: VecDeque<HostEffect>,
+    /// Whether a slice of long work has run in this turn.
+    slice_used: bool,
+    /// Whether staging files may exist.
+    has_staged: bool,
+    poisoned: bool,
+    /// Whether a majority has reported another digest than this state's.
+    outvoted: bool,
+}
+
+/// The reason why the queue is stopped.
+#[derive(Debug)]
+enum Wait {
+    Load,
+    Job,
+    /// The `Installed` reply is held until the checkpoint at `anchor` is durable.
+    Checkpoint {
+        anchor: Cursor,
+        reply: StateDone,
+    },
+}
+
+/// I/O that a [`StateHost`] asks of its caller. Effects are carried out in order.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum HostEffect {
+    /// Stop all checkpoint loads and writes that were requested so far. Each is still reported.
+    CancelCheckpoints,
+    /// Load the latest intact checkpoint and the staged chunks of a history, then call
+    /// [`StateHost::checkpoint_loaded`].
+    LoadCheckpoint {
+        /// The history.
+        genesis: GenesisId,
+    },
+    /// Write a checkpoint, then call [`StateHost::checkpoint_written`].
+    WriteCheckpoint {
+        /// The state to write.
+        fork: Fork,
+        /// True for an installed snapshot. A failed write is then retried every
+        /// [`crate::limits::CHECKPOINT_RETRY`] until it succeeds or is cancelled.
+        required: bool,
+    },
+    /// Run the job on another thread, then call [`StateHost::job_finished`].
+    RunJob(BlockingJob),
+    /// Start a staging file for a snapshot. See [`crate::staged`].
+    BeginStaging {
+        /// The snapshot's history.
+        genesis: GenesisId,
+        /// The catch-up that restores the snapshot.
+        session: SessionId,
+        /// The number of items in the snapshot.
+        items: u64,
+        /// The snapshot's root digest.
+        digest: Digest,
+    },
+    /// Append a verified chunk to the latest staging file. The caller may drop the chunk.
+    StageChunk(Bytes),
+    /// Delete the staging files of the current history.
+    ClearStaging,
+}
+
+/// What the replica did in one call.
+#[derive(Debug)]
+#[must_use = "the core waits for the reply"]
+pub struct HostStep {
+    result: Option<StateDone>,
+    held: bool,
+}
+
+impl HostStep {
+    /// Returns the replica's result, even if the core must not see it yet.
+    pub fn result(&self) -> Option<&StateDone> {
+        self.result.as_ref()
+    }
+
+    /// Returns the reply that the core gets now, if any.
+    pub fn into_reply(self) -> Option<StateDone> {
+        self.result.filter(|_| !self.held)
+    }
+}
+
+impl StateHost {
+    /// Creates a host without storage, whose replica hands out its blocking jobs.
+    pub fn new(replica: Replica) -> Self {
+        Self {
+            max_version: *replica.machine().versions().end(),
+            replica: replica.with_blocking_jobs(),
+            has_storage: false,
+            queue: VecDeque::new(),
+            wait: None,
+            effects: VecDeque::new(),
+            slice_used: false,
+            has_staged: false,
+            poisoned: false,
+            outvoted: false,
+        }
+    }
+
+    /// Sets whether the caller stores checkpoints and staged chunks. Without storage, the only
+    /// effect is [`HostEffect::RunJob`], and the group's profile must not ask for checkpoints.
+    #[must_use]
+    pub fn with_storage(mut self, has_storage: bool) -> Self {
+        self.has_storage = has_storage;
+        self
+    }
+
+    /// Overrides the newest machine version that this peer reads, to simulate an upgrade.
+    #[must_use]
+    pub fn with_max_version(mut self, version: u32) -> Self {
+        self.max_version = version;
+        self
+    }
+
+    /// Returns the replica.
+    pub fn replica(&self) -> &Replica {
+        &self.replica
+    }
+
+    /// Returns the replica, to take its tree or its changes. Operations go through [`Self::push`].
+    pub fn replica_mut(&mut self) -> &mut Replica {
+        &mut self.replica
+    }
+
+    /// Takes the oldest effect that the caller has not carried out.
+    pub fn pop_effect(&mut self) -> Option<HostEffect> {
+        self.effects.pop_front()
+    }
+
+    /// Queues an operation of the core.
+    pub fn push(&mut self, op: StateOp) {
+        if self.has_storage && matches!(op, StateOp::Begin { .. }) {
+            // The current state is obsolete, and a required write must not block its successor.
+            self.effects.push_back(HostEffect::CancelCheckpoints);
+        }
+        self.queue.push_back(op);
+    }
+
+    /// Returns true if no operation can run until the caller pushes one or reports a result.
+    pub fn is_idle(&self) -> bool {
+        self.wait.is_some() || self.queue.is_empty()
+    }
+
+    /// Returns true while a `Begin` is queued or waits for its checkpoint.
+    pub fn is_loading(&self) -> bool {
+        let begins = |op: &StateOp| matches!(op, StateOp::Begin { .. });
+        matches!(self.wait, Some(Wait::Load)) || self.queue.iter().any(begins)
+    }
+
+    /// Starts a turn. A turn runs at most one slice of long work, such as hashing a snapshot.
+    pub fn begin_turn(&mut self) {
+        self.slice_used = false;
+    }
+
+    /// Returns the operation that [`Self::step`] would run now.
+    pub fn next_op(&self) -> Option<&StateOp> {
+        let op = self.queue.front().filter(|_| self.wait.is_none())?;
+        (!(self.slice_used && is_slice(op))).then_some(op)
+    }
+
+    /// Runs the next operation, if one can run. Costs as much as [`Replica::execute`].
+    pub fn step(&mut self) -> Option<HostStep> {
+        self.step_with(Replica::execute)
+    }
+
+    /// Like [`Self::step`], with `execute` in place of [`Replica::execute`], so that a test can
+    /// inspect each command. `Begin` does not pass through `execute`.
+    pub fn step_with(
+        &mut self,
+        execute: impl FnOnce(&mut Replica, StateOp) -> Option<StateDone>,
+    ) -> Option<HostStep> {
+        self.slice_used |= is_slice(self.next_op()?);
+        let result = match self.queue.pop_front()? {
+            StateOp::Begin { genesis } => self.begin(genesis),
+            op => {
+                let chunk = self.prepare_staging(&op);
+                let result = execute(&mut self.replica, op);
+                if let Some(chunk) = chunk.filter(|_| result.as_ref().is_some_and(is_new_chunk)) {
+                    self.effects.push_back(HostEffect::StageChunk(chunk));
+                }
+                result
+            }
+        };
+        Some(self.follow_up(result))
+    }
+
+    /// Completes [`HostEffect::LoadCheckpoint`]. `checkpoint` and `newest` are as in
+    /// [`Replica::begin_from`], and `staged` holds what an interrupted catch-up had received.
+    pub fn checkpoint_loaded(
+        &mut self,
+        genesis: GenesisId,
+        checkpoint: Option<Fork>,
+        newest: Index,
+        staged: Vec<Assembly>,
+    ) -> StateDone {
+        self.wait = None;
+        let begun = self.replica.begin_from(genesis, checkpoint, newest);
+        self.has_staged = !staged.is_empty();
+        for assembly in staged {
+            self.replica.stage(assembly);
+        }
+        begun
+    }
+
+    /// Completes [`HostEffect::WriteCheckpoint`], and returns the reply for the core, if any.
+    ///
+    /// A cancelled install gets no reply, because a `Begin` follows it.
+    pub fn checkpoint_written(&mut self, anchor: Cursor, durable: bool) -> Option<StateDone> {
+        let is_awaited =
+            |wait: &mut Wait| matches!(wait, Wait::Checkpoint { anchor: at, .. } if *at == anchor);
+        match self.wait.take_if(is_awaited) {
+            Some(Wait::Checkpoint { reply, .. }) => durable.then_some(reply),
+            _ => Some(StateDone::Checkpointed {
+                anchor,
+                kept: durable,
+            }),
+        }
+    }
+
+    /// Completes [`HostEffect::RunJob`].
+    pub fn job_finished(&mut self, job: BlockingJob) -> HostStep {
+        if job.is_awaited() {
+            self.wait = None;
+        }
+        let result = self.replica.finish(job);
+        self.follow_up(result)
+    }
+
+    /// Takes an event of the group. Reads are answered in the middle of a turn, so the host cannot
+    /// wait for [`Self::end_turn`] to learn of these changes.
+    pub fn on_event(&mut self, event: &GroupEvent) {
+        self.outvoted &= !matches!(event, GroupEvent::DoubtLifted);
+        self.poisoned |= matches!(event, GroupEvent::Poisoned { .. });
+    }
+
+    /// Takes the group's status at the end of a turn. Drops staged chunks once the peer has caught
+    /// up, whether by a snapshot or by the log.
+    pub fn end_turn(&mut self, view: &GroupView<'_>) {
+        self.outvoted = matches!(view.divergence(), Some((DivergenceState::Outvoted, _)));
+        if self.has_staged && is_caught_up(view) {
+            self.has_staged = false;
+            self.replica.unstage();
+            self.effects.push_back(HostEffect::ClearStaging);
+        }
+    }
+
+    /// Returns the reply that every read gets instead of an answer, if the state cannot be read:
+    /// the group is poisoned, the state is lost or outvoted, or its version is too new.
+    pub fn read_refusal(&self) -> Option<Reply> {
+        if self.poisoned {
+            Some(Reply::Closed)
+        } else if self.replica.has_failed() || self.outvoted {
+            Some(Reply::Unavailable)
+        } else if self.replica.version() > self.max_version {
+            Some(Reply::TooOld)
+        } else {
+            None
+        }
+    }
+
+    /// Returns true if a majority has reported another digest than this state's.
+    pub fn is_outvoted(&self) -> bool {
+        self.outvoted
+    }
+
+    fn begin(&mut self, genesis: GenesisId) -> Option<StateDone> {
+        if !self.has_storage {
+            return Some(self.replica.begin_from(genesis, None, Index(0)));
+        }
+        self.wait = Some(Wait::Load);
+        let load = HostEffect::LoadCheckpoint { genesis };
+        self.effects.extend([HostEffect::CancelCheckpoints, load]);
+        None
+    }
+
+    /// Starts a staging file if `op` starts a restore. Returns the chunk that `op` verifies.
+    fn prepare_staging(&mut self, op: &StateOp) -> Option<Bytes> {
+        match *op {
+            _ if !self.has_storage => None,
+            StateOp::Restore {
+                session,
+                items,
+                digest,
+                genesis,
+                ..
+            } => {
+                self.has_staged = true;
+                self.effects.push_back(HostEffect::BeginStaging {
+                    genesis,
+                    session,
+                    items,
+                    digest,
+                });
+                None
+            }
+            StateOp::Verify { ref chunk, .. } => Some(chunk.clone()),
+            _ => None,
+        }
+    }
+
+    /// Starts any pending job or checkpoint, and holds an `Installed` reply back.
+    fn follow_up(&mut self, result: Option<StateDone>) -> HostStep {
+        if let Some(job) = self.replica.take_blocking_job() {
+            if job.is_awaited() {
+                self.wait = Some(Wait::Job);
+            }
+            self.effects.push_back(HostEffect::RunJob(job));
+        }
+        let held = self.has_storage && self.request_checkpoint(result.as_ref());
+        HostStep { result, held }
+    }
+
+    /// Requests the checkpoint that the last operation needs. Returns true if `result` waits for it.
+    fn request_checkpoint(&mut self, result: Option<&StateDone>) -> bool {
+        if let Some(fork) = self.replica.take_fork() {
+            let required = false;
+            self.effects
+                .push_back(HostEffect::WriteCheckpoint { fork, required });
+        }
+        let Some(
+            reply @ StateDone::Installed {
+                restored: Some(restored),
+                ..
+            },
+        ) = result
+        else {
+            return false;
+        };
+        let (anchor, tree) = (restored.anchor, self.replica.tree().clone());
+        let write = HostEffect::WriteCheckpoint {
+            fork: Fork { anchor, tree },
+            required: true,
+        };
+        self.effects.extend([HostEffect::CancelCheckpoints, write]);
+        let reply = reply.clone();
+        self.wait = Some(Wait::Checkpoint { anchor, reply });
+        true
+    }
+}
+
+fn is_slice(op: &StateOp) -> bool {
+    matches!(
+        op,
+        StateOp::Hash { .. } | StateOp::Weigh { .. } | StateOp::Gather { .. } | StateOp::Sweep
+    )
+}
+
+fn is_new_chunk(result: &StateDone) -> bool {
+    matches!(
+        result,
+        StateDone::Verified {
+            verdict: Verdict::Kept { .. },
+            ..
+        }
+    )
+}
+
+/// Returns true if the peer is a member that follows a leader's log and has applied all of it.
+fn is_caught_up(view: &GroupView<'_>) -> bool {
+    (view.configuration.is_voter(view.me) || view.configuration.is_learner(view.me))
+        && view.is_log_caught_up()
+        && view.divergence().is_none()
+        && view.leader.is_some()
+        && view.session().is_none()
+        && view.applied.index >= view.commit
+}
