@@ -211,7 +211,7 @@ impl ClientLimits {
                 };
                 drop_answer(table, &mut totals, &mut record, name.client, oldest);
             }
-            self.make_room(table, (&mut totals, &mut record), name.client, size);
+            self.make_room(table, &mut totals, &mut record, name.client, size);
             Answer::store(table, cursor, name, outcome);
             record.bytes = record.bytes.saturating_add(size);
             totals.bytes = totals.bytes.saturating_add(size);
@@ -226,7 +226,8 @@ impl ClientLimits {
     fn make_room(
         &self,
         table: &mut WriteBehind,
-        (totals, record): (&mut Totals, &mut Record),
+        totals: &mut Totals,
+        record: &mut Record,
         client: Index,
         size: u64,
     ) {

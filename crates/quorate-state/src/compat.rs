@@ -319,6 +319,18 @@ impl crate::tree::DropQueue {
     pub fn bury(&mut self, tree: crate::tree::Tree) {
         self.defer_drop(tree);
     }
+
+    #[deprecated(note = "use `defer_drop_assembly`")]
+    #[doc(hidden)]
+    pub fn bury_assembly(&mut self, assembly: crate::tree::Assembly) {
+        self.defer_drop_assembly(assembly);
+    }
+
+    #[deprecated(note = "use `defer_drop_index`")]
+    #[doc(hidden)]
+    pub fn bury_familiar(&mut self, index: crate::tree::LocalNodeIndex) {
+        self.defer_drop_index(index);
+    }
 }
 
 impl crate::Replica {

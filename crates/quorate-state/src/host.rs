@@ -350,7 +350,8 @@ impl StateHost {
         HostStep { result, held }
     }
 
-    /// Requests the checkpoint that the last operation needs. Returns true if `result` waits for it.
+    /// Requests the checkpoint that the last operation needs. Returns true if `result` waits for
+    /// it.
     fn request_checkpoint(&mut self, result: Option<&StateDone>) -> bool {
         if let Some(fork) = self.replica.take_fork() {
             let required = false;

@@ -214,7 +214,7 @@ pub struct ApplyContext<'a> {
     version: u32,
     /// Where changes are reported, if anybody watches.
     feed: Option<&'a mut Vec<Change>>,
-    unheard: bool,
+    wants_outcome: bool,
     undecodable: UndecodableRows,
 }
 
@@ -233,15 +233,15 @@ impl<'a> ApplyContext<'a> {
             cursor,
             version,
             feed,
-            unheard: false,
+            wants_outcome: true,
             undecodable: UndecodableRows::default(),
         }
     }
 
     /// Says that nobody is told the command's outcome.
-    pub(crate) fn unheard(self) -> Self {
+    pub(crate) fn without_outcome(self) -> Self {
         Self {
-            unheard: true,
+            wants_outcome: false,
             ..self
         }
     }
@@ -251,7 +251,7 @@ impl<'a> ApplyContext<'a> {
     /// Every peer applies a command, and one of them answers for it. Not for machines of
     /// applications: it differs from peer to peer, and what is done to the items must not.
     pub(crate) fn wants_outcome(&self) -> bool {
-        !self.unheard
+        self.wants_outcome
     }
 
     /// Returns the command's place in the log.

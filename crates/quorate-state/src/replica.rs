@@ -55,7 +55,7 @@ pub struct Replica {
     restore: Option<Restore>,
     /// The state as a catch-up found it, to be found again in what it restores.
     local_index: Option<(SessionId, LocalNodeIndex)>,
-    /// What came in an earlier life for a catch-up that did not end, until the next one begins.
+    /// Chunks from before a restart, for a catch-up that did not end, until the next one begins.
     staged: Vec<Assembly>,
     /// The state that is to be kept as a checkpoint, until whoever keeps it takes it.
     fork: Option<Fork>,
@@ -287,8 +287,8 @@ impl Replica {
     }
 
     fn begin(&mut self, genesis: GenesisId) {
-        self.bury_restore();
-        self.bury_familiar();
+        self.drop_restore();
+        self.drop_local_index();
         self.unstage();
         for snapshot in std::mem::take(&mut self.snapshots).into_values() {
             self.drop_queue.defer_drop(snapshot.tree);
@@ -345,7 +345,7 @@ impl Replica {
         }
     }
 
-    fn apply_one(&mut self, cursor: Cursor, entry: &Entry, heard: bool) -> Applied {
+    fn apply_one(&mut self, cursor: Cursor, entry: &Entry, wants_outcome: bool) -> Applied {
         debug_assert!(
             cursor.index == self.applied.index.next() || self.applied.index == Index(0),
             "{cursor} after {}",
@@ -367,7 +367,7 @@ impl Replica {
             {
                 Applied::Superseded
             }
-            Body::Command(command) => Applied::Outcome(self.run(cursor, command, heard)),
+            Body::Command(command) => Applied::Outcome(self.run(cursor, command, wants_outcome)),
             Body::Named(named) => self.apply_named(cursor, named),
             Body::Register { at } => self.clients.register(&mut self.state, cursor, *at),
             Body::Configuration(configuration) => {
@@ -380,11 +380,11 @@ impl Replica {
         }
     }
 
-    fn run(&mut self, cursor: Cursor, command: &[u8], heard: bool) -> Bytes {
+    fn run(&mut self, cursor: Cursor, command: &[u8], wants_outcome: bool) -> Bytes {
         let feed = self.changes.as_mut();
         let mut cx = ApplyContext::new(self.state.machines_mut(), cursor, self.version, feed);
-        if !heard {
-            cx = cx.unheard();
+        if !wants_outcome {
+            cx = cx.without_outcome();
         }
         self.machine.apply(&mut cx, command)
     }
@@ -393,7 +393,7 @@ impl Replica {
         let name = named.client;
         match self.clients.admit(&mut self.state, cursor, name, named.at) {
             Admission::Apply(admitted) => {
-                // Remembered, on every peer, so heard on every peer.
+                // Every peer stores this outcome, so every peer must compute it.
                 let outcome = self.run(cursor, &named.bytes, true);
                 self.clients
                     .remember(&mut self.state, admitted, cursor, name, &outcome);
@@ -488,9 +488,9 @@ impl Replica {
         let restore = self.restore.as_mut().filter(|r| r.session == session)?;
         let finished = restore.assembly.finish().ok();
         let anchor = restore.anchor;
-        self.bury_restore();
+        self.drop_restore();
         let mut tree = finished?;
-        self.bury_familiar();
+        self.drop_local_index();
         if self.planted.has(Canary::ClientTableDropped) {
             clients::items::drop_all(&mut tree);
         }

@@ -136,7 +136,7 @@ pub struct Typed<M>(pub Arc<M>);
 #[non_exhaustive]
 pub enum TypedError {
     /// The machine could not read the command, and changed nothing.
-    #[error("the command is none that this machine knows")]
+    #[error("this state machine cannot decode the command")]
     Malformed,
     /// The command was applied, but its outcome could not be encoded.
     #[error("the outcome cannot be encoded")]

@@ -72,7 +72,8 @@ impl Batch {
         &mut self,
         links: &mut Links,
         group: GroupId,
-        (genesis, into): (GenesisId, GenesisId),
+        genesis: GenesisId,
+        into: GenesisId,
         drop: bool,
     ) -> u64 {
         let (start, head) = self.begin(group, links);

@@ -54,7 +54,8 @@ impl Found {
             mirror,
             scan: Scan::new(
                 superblock.marker,
-                (superblock.seal, superblock.sequence),
+                superblock.seal,
+                superblock.sequence,
                 planted,
             ),
             replay: Replay::default(),

@@ -1,8 +1,8 @@
-//! The batch that is being written.
+//! The pending batch: the records that are being written to the log.
 //!
-//! One write and one sync; with a new segment also its name, and the sync of that. Where there was
-//! no space, the batch waits and is asked for again as a whole: the same bytes in the same place,
-//! so that it does not matter how much of it had been written.
+//! A batch costs one write and one fsync. A new segment also needs its directory entry synced. If
+//! there is no space, the whole batch is retried with the same bytes at the same offset, so a
+//! partial write does not matter.
 
 use bytes::Bytes;
 use quorate_core::GroupId;

@@ -104,10 +104,10 @@ pub struct Opened {
 #[non_exhaustive]
 pub enum RecoveryError {
     /// A file could not be read or written; the directory may be as good as before.
-    #[error("the files cannot be used: {0}")]
+    #[error("cannot access the log files: {0}")]
     File(#[from] FileError),
     /// The directory was written in a format that this version does not know.
-    #[error("format {0} of the data directory is not known to this version")]
+    #[error("the data directory has format {0}, which this version cannot read")]
     Format(u32),
     /// The driver gave back a result that does not fit its request.
     #[error("a result does not fit its request")]
@@ -585,7 +585,8 @@ impl Recovery {
             std::mem::take(&mut self.requests),
             found.superblock,
             found.mirror,
-            (found.segments, found.links),
+            found.segments,
+            found.links,
             &bases,
         );
         let report = std::mem::take(&mut self.report);

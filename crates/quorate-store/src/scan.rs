@@ -86,7 +86,7 @@ type BadPlaces = Vec<(usize, Option<GroupId>, bool)>;
 
 impl Scan {
     /// Starts with what the superblock says.
-    pub(crate) fn new(marker: u64, (seal, known): (Position, u64), planted: Planted) -> Self {
+    pub(crate) fn new(marker: u64, seal: Position, known: u64, planted: Planted) -> Self {
         let mut scan = Self {
             marker,
             believes: planted.has(Canary::ChecksumIgnored),

@@ -184,7 +184,7 @@ impl Change {
                 into,
                 drop,
             } => {
-                facts.bury(genesis, into);
+                facts.add_tombstone(genesis, into);
                 if drop {
                     facts.drop_log(sequence);
                 }

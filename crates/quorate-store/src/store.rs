@@ -6,14 +6,14 @@
 //! * **The log.** Operations become records; records gather in a batch; a batch is one write and
 //!   one sync. While a batch is under way further operations gather in the next, so that under load
 //!   one sync serves every group that waits, and at rest an operation waits for nothing.
-//! * **The superblock** (`mirror`): ballots, and whatever must outlive the segment that
+//! * **The superblock** (`mirror`): hard states, and whatever must outlive the segment that
 //!   says it. A rewrite carries all facts that are due, and the seal. Under load the seal also
 //!   travels in the header of each batch, so that it costs the path of an operation no sync. Where
 //!   there is always another batch, the superblock is told once in a while, too
 //!   ([`limits::SEAL_BUSY`]): what follows may wait for its two syncs.
 //!
 //! Completions of one group come in the order of its operations, whichever pipeline they took: an
-//! append that is reported durable never rests on a ballot that a crash could take back.
+//! append that is reported durable never rests on a vote that a crash could take back.
 //!
 //! An operation is reported durable only after the sync that covers it (and, for a ballot or a
 //! change of genesis, after both copies of the superblock). The first failed request ends the store
@@ -31,7 +31,7 @@
 //! what no recovery can keep.
 
 mod copying;
-mod lives;
+mod incarnation;
 mod removal;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -140,7 +140,8 @@ impl Store {
         requests: Requests,
         superblock: Superblock,
         mirror: Mirror,
-        (segments, links): (Segments, Links),
+        segments: Segments,
+        links: Links,
         bases: &BTreeMap<GroupId, Cursor>,
     ) -> Self {
         let groups = superblock.groups.iter().map(|(group, facts)| {
@@ -205,15 +206,15 @@ impl Store {
         if self.failed.is_some() {
             return;
         }
-        let landed = self
+        let batch = self
             .pending_batch
             .as_mut()
             .map(|pending_batch| pending_batch.note(id, result));
-        if let Some(landed) = landed.filter(|landed| *landed != CompletedBatch::Foreign) {
-            if landed == CompletedBatch::Failed {
+        if let Some(batch) = batch.filter(|batch| *batch != CompletedBatch::Foreign) {
+            if batch == CompletedBatch::Failed {
                 return self.fail(DiskError::Device, effects);
             }
-            if landed == CompletedBatch::Durable
+            if batch == CompletedBatch::Durable
                 && let Some(pending_batch) = self.pending_batch.take()
             {
                 self.complete_batch(pending_batch.batch, effects);
@@ -382,7 +383,7 @@ impl Store {
     fn take_dissolve(&mut self, group: GroupId, genesis: GenesisId, into: GenesisId) -> Needs {
         let drop = self.drop_log(group, genesis);
         let (batch, links) = self.open_batch();
-        Needs::Both(batch.put_dissolve(links, group, (genesis, into), drop))
+        Needs::Both(batch.put_dissolve(links, group, genesis, into, drop))
     }
 
     /// Drops a group's log if it belongs to `genesis`; tells whether it did.

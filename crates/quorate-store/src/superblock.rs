@@ -143,7 +143,7 @@ impl Facts {
     }
 
     /// Adds a history that has dissolved, forgetting the oldest beyond the limit.
-    pub(crate) fn bury(&mut self, genesis: GenesisId, into: GenesisId) {
+    pub(crate) fn add_tombstone(&mut self, genesis: GenesisId, into: GenesisId) {
         if self.tombstones.iter().all(|(known, _)| *known != genesis) {
             self.tombstones.push((genesis, into));
             let beyond = self.tombstones.len().saturating_sub(limits::TOMBSTONES);

@@ -40,7 +40,7 @@ use tokio::{
 };
 
 use self::{
-    checkpoint::task::Kept,
+    checkpoint::task::GroupOutcome,
     discovery::{next_discovery_event, peer_exchange::PeerExchange},
     group::host::Host,
 };
@@ -83,8 +83,8 @@ pub(crate) struct Driver {
     reminded: BTreeMap<GroupId, GenesisId>,
     /// The group whose state was worked on when the last turn's share was used up.
     served_last: GroupId,
-    /// What keepers of checkpoints have done, and their way here.
-    kept: (mpsc::Sender<Kept>, mpsc::Receiver<Kept>),
+    /// The results of checkpoint tasks and blocking jobs.
+    outcomes: (mpsc::Sender<GroupOutcome>, mpsc::Receiver<GroupOutcome>),
     waiters: Waiters<Waiter>,
     /// Subscribers to the events of all groups.
     feed: Broadcast<Event, ()>,
@@ -104,7 +104,7 @@ pub(crate) struct Driver {
     /// When the present round of the turn began.
     now: Now,
     link_reports: LinkReports,
-    // Kept to keep their memory.
+    // GroupOutcome to keep their memory.
     effects: Effects,
     disk: Vec<DiskOp>,
     written: Vec<DiskCompletion>,
@@ -122,7 +122,7 @@ enum Waiter {
     },
     /// Somebody who is told the reply as it is.
     Told(oneshot::Sender<Reply>),
-    Fed {
+    Submit {
         /// Given back with the waiter.
         _room: OwnedSemaphorePermit,
         /// Who waits until the command is taken; nobody after that.
@@ -180,7 +180,7 @@ impl Driver {
             hosts: BTreeMap::new(),
             reminded: BTreeMap::new(),
             served_last: GroupId([0; 16]),
-            kept: mpsc::channel(CHECKPOINT_RESULTS),
+            outcomes: mpsc::channel(CHECKPOINT_RESULTS),
             waiters: Waiters::default(),
             feed: Broadcast::new(Limit {
                 items: SUBSCRIBER_EVENTS,
@@ -250,7 +250,9 @@ impl Driver {
             () = poll_fn(|cx| self.shared.mailbox.poll_ready(cx)) => {}
             event = self.events.recv() => self.first = event,
             () = self.log.ready() => {}
-            Some(kept) = self.kept.1.recv() => take_kept(&mut self.hosts, &mut self.done, kept),
+            Some(outcome) = self.outcomes.1.recv() => {
+                take_outcome(&mut self.hosts, &mut self.done, outcome);
+            }
             event = next_discovery_event(discovery) => self.discovered = Some(event),
             () = alarm.ring() => {}
         }
@@ -276,7 +278,7 @@ impl Driver {
         self.waiters = Waiters::default();
         self.discovery = None;
         self.transport.shutdown().await;
-        self.kept.1.close();
+        self.outcomes.1.close();
         for checkpoint_task in checkpoint_tasks {
             // One that failed has ended, too.
             checkpoint_task.await.unwrap_or_default();
@@ -296,11 +298,11 @@ impl Drop for Driver {
     }
 }
 
-/// Has a group's state go on with what its keeper has done.
-fn take_kept(
+/// Passes the result of background work to its group, and queues the reply for the core.
+fn take_outcome(
     hosts: &mut BTreeMap<GroupId, Host>,
     done: &mut VecDeque<Input>,
-    (group, outcome): Kept,
+    (group, outcome): GroupOutcome,
 ) {
     let answer = hosts
         .get_mut(&group)

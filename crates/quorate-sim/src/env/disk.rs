@@ -202,8 +202,8 @@ impl Disk {
     }
 
     /// Puts other files in the place of these, while nothing runs.
-    pub(crate) fn replace(&mut self, (files, vault): (MemoryFiles, Vault)) {
-        (self.files, self.vault) = (files, vault);
+    pub(crate) fn replace(&mut self, copy: (MemoryFiles, Vault)) {
+        (self.files, self.vault) = copy;
     }
 
     /// Empties the disk, while nothing runs.

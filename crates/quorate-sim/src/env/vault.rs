@@ -1,9 +1,8 @@
-//! Where a simulated machine keeps checkpoints, and how one gets there.
+//! The checkpoint store of a simulated machine.
 //!
-//! The real vault puts files into a directory; what matters to a peer is when a checkpoint counts,
-//! what is left of one that was being written, and that the latest may turn out to be damaged. Here
-//! one takes its time, now and then cannot be written, is gone with the process until it is done,
-//! and then is whole.
+//! The real vault writes files. A peer can observe only when a checkpoint becomes durable and
+//! whether the latest one is damaged, so this model keeps whole states in memory. An unfinished
+//! checkpoint is lost with the process. `world/checkpoints.rs` adds delays and write failures.
 
 use std::collections::BTreeMap;
 
@@ -14,18 +13,18 @@ use quorate_store::LogGap;
 use super::staging::Staging;
 
 /// Checkpoints of one history that stay.
-const STAY: usize = 2;
+const RETAINED: usize = 2;
 
 /// The checkpoints of one machine, the latest last, and what comes of catch-ups.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Vault {
-    kept: Vec<Kept>,
+    kept: Vec<Checkpoint>,
     staging: Staging,
 }
 
 /// One checkpoint.
 #[derive(Clone, Debug)]
-pub(crate) struct Kept {
+pub(crate) struct Checkpoint {
     genesis: GenesisId,
     fork: Fork,
     damaged: bool,
@@ -45,20 +44,20 @@ impl Vault {
     pub(crate) fn keep(&mut self, genesis: GenesisId, fork: Fork) {
         self.kept
             .retain(|kept| kept.genesis != genesis || !kept.stepped_over);
-        self.kept.push(Kept {
+        self.kept.push(Checkpoint {
             genesis,
             // As bytes, as on a disk; one that cannot be written is no use, and is told elsewhere.
             fork: fork.clone().written().unwrap_or(fork),
             damaged: false,
             stepped_over: false,
         });
-        let of_this = |kept: &&Kept| kept.genesis == genesis;
+        let of_this = |kept: &&Checkpoint| kept.genesis == genesis;
         let mut beyond = self
             .kept
             .iter()
             .filter(of_this)
             .count()
-            .saturating_sub(STAY);
+            .saturating_sub(RETAINED);
         self.kept.retain(|kept| {
             let goes = kept.genesis == genesis && beyond > 0;
             beyond -= usize::from(goes);
@@ -91,7 +90,7 @@ impl Vault {
 
     /// Returns the oldest intact checkpoint that closes a gap in a damaged log.
     pub(crate) fn close_gap(&self, gap: &LogGap<'_>) -> Option<LogBase> {
-        let closes = |kept: &&Kept| {
+        let closes = |kept: &&Checkpoint| {
             kept.genesis == gap.genesis && !kept.damaged && gap.is_closed_by(kept.fork.anchor)
         };
         let fork = &self.kept.iter().find(closes)?.fork;
@@ -126,7 +125,7 @@ impl Vault {
 
     /// Counts the checkpoints of a history that were cut at `index` or later, bad ones too.
     pub(crate) fn count(&self, genesis: GenesisId, index: Index) -> usize {
-        let reach = |kept: &&Kept| kept.genesis == genesis && kept.fork.anchor.index >= index;
+        let reach = |kept: &&Checkpoint| kept.genesis == genesis && kept.fork.anchor.index >= index;
         self.kept.iter().filter(reach).count()
     }
 

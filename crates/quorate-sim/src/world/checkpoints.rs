@@ -32,7 +32,8 @@ pub(crate) struct CheckpointWrite {
 }
 
 impl World {
-    /// Makes every checkpoint write of a peer fail, or lets them succeed again. The log still works.
+    /// Makes every checkpoint write of a peer fail, or lets them succeed again. The log still
+    /// works.
     ///
     /// The setting outlasts restarts, and has no effect once [`World::come_back`] ends the faults.
     ///

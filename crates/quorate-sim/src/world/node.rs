@@ -1,4 +1,4 @@
-//! One simulated machine: what is there of a peer whether it runs or not, and its present life.
+//! One simulated machine: its disk and fault settings, and the peer process that runs on it.
 
 use std::{
     collections::{BTreeMap, VecDeque},

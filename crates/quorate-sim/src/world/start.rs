@@ -1,4 +1,4 @@
-//! How a peer is started, and how it and the others find each other.
+//! The start of a simulated peer: log recovery, opening its groups, and discovery.
 
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -1,4 +1,4 @@
-//! A peer's turn: inputs in, effects out, as a driver does it.
+//! A simulated peer's turn: it steps the core through its inbox and carries out the effects.
 
 use std::time::Duration;
 

@@ -136,7 +136,7 @@ pub enum Refusal {
 
 /// The bytes are not an outcome that this version knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the outcome is of another version or another machine")]
+#[error("the outcome comes from another version or another state machine")]
 pub struct OutcomeError;
 
 impl<'a> Command<'a> {

@@ -1,20 +1,18 @@
-//! What takes as long as an opaque state is large: writing it for others, and reading theirs.
+//! Blocking jobs: serialization and deserialization of opaque state, which are O(state size).
 //!
-//! Whatever else a replica does is bounded or done in slices. A machine writes its state in one go,
-//! and for gigabytes that is seconds in which the group's writes would wait, and a leader's
-//! heartbeats. So three operations have two halves where the state is opaque: the replica forks it
-//! (or puts the parts together) and hands over an [`BlockingJob`]; whoever drives it runs that
-//! wherever it likes, gives it back, and has the answer then.
+//! All other work of a replica is bounded or sliced. A machine writes its state in one call, which
+//! takes seconds for gigabytes and would delay writes and heartbeats. Three operations therefore
+//! have two halves for an opaque state. The replica forks or assembles the state and hands out a
+//! [`BlockingJob`]. The caller runs the job on any thread and returns it to get the reply.
 //!
-//! | operation | what is done apart |
+//! | Operation | The job |
 //! |---|---|
-//! | cut | the state is written; later operations go on meanwhile |
-//! | the first slice of gathering | the same |
-//! | install | the state is read; nothing else may be done before that |
+//! | `Cut` | serializes the state; later operations continue meanwhile |
+//! | the first `Gather` | the same |
+//! | `Install` | deserializes the state; no other operation may run until it ends |
 //!
-//! Who does not ask for errands (the simulator, whose time stands still) has each operation run its
-//! own. What is forgotten meanwhile is not answered: as for each errand, what it was for is noted
-//! under its number, and that is dropped with the snapshot, the catch-up or the history.
+//! [`crate::StateHost`] turns jobs on. A bare replica runs each job inside its operation. A job
+//! gets no reply if its snapshot, catch-up or history was dropped while it ran.
 
 use std::{
     any::Any,
@@ -45,11 +43,11 @@ enum Purpose {
     Install { session: SessionId, anchor: Cursor },
 }
 
-/// The errands of one replica.
+/// The jobs of one replica.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BlockingJobs {
     /// Whether whoever drives the replica runs them.
-    apart: bool,
+    external: bool,
     /// What is to be run next.
     next: Option<BlockingJob>,
     /// How many there were.
@@ -110,21 +108,21 @@ impl BlockingJobs {
 }
 
 impl Replica {
-    /// Has whoever drives this replica run its errands; else each operation runs its own.
+    /// Makes the caller run blocking jobs. By default, each operation runs its own.
     #[must_use]
     pub fn with_blocking_jobs(mut self) -> Self {
-        self.jobs.apart = true;
+        self.jobs.external = true;
         self
     }
 
-    /// Takes the errand that the last operation has left, to be asked for after each.
+    /// Takes the job that the last operation created. Call this after every operation.
     ///
     /// [`Replica::finish`] has the operation's answer once it was run.
     pub fn take_blocking_job(&mut self) -> Option<BlockingJob> {
         self.jobs.next.take()
     }
 
-    /// Takes an errand back that was run; returns the answer that waited for it, if anybody does.
+    /// Takes back a finished job, and returns its operation's reply if that is still wanted.
     pub fn finish(&mut self, job: BlockingJob) -> Option<StateDone> {
         let BlockingJob {
             number,
@@ -145,8 +143,8 @@ impl Replica {
                 self.keep_snapshot(anchor, written)
             }
             Purpose::Gather { session } => {
-                self.bury_familiar();
-                let local_index = self.familiar_from(done.as_ref().unwrap_or(&tree));
+                self.drop_local_index();
+                let local_index = self.new_local_index(done.as_ref().unwrap_or(&tree));
                 self.local_index = Some((session, local_index));
                 StateDone::Gathered {
                     session,
@@ -169,7 +167,7 @@ impl Replica {
 
     /// Runs what an operation has left, unless whoever drives this replica does.
     pub(super) fn run_job(&mut self, done: Option<StateDone>) -> Option<StateDone> {
-        if self.jobs.apart {
+        if self.jobs.external {
             return done;
         }
         match self.take_blocking_job() {
@@ -186,7 +184,7 @@ impl Replica {
         debug_assert_eq!(anchor, self.applied, "a snapshot is of the present state");
         let tree = self.tree().fork();
         match self.machine.opaque() {
-            Some(kind) => self.leave(Purpose::Cut { anchor }, kind, tree),
+            Some(kind) => self.queue_job(Purpose::Cut { anchor }, kind, tree),
             None => Some(self.keep_snapshot(anchor, tree)),
         }
     }
@@ -225,7 +223,7 @@ impl Replica {
             return None;
         }
         let tree = self.tree().fork();
-        self.leave(purpose, kind, tree)
+        self.queue_job(purpose, kind, tree)
     }
 
     /// Puts the restored state in the place of this one, or has it read first.
@@ -233,7 +231,7 @@ impl Replica {
         let assembled = self.install(session);
         let restored = match (self.machine.opaque(), assembled) {
             (Some(kind), Some((anchor, tree))) if tree.has_opaque() => {
-                return self.leave(Purpose::Install { session, anchor }, kind, tree);
+                return self.queue_job(Purpose::Install { session, anchor }, kind, tree);
             }
             (None, Some((anchor, tree))) => self.stand_at(anchor, tree),
             _ => None,
@@ -286,7 +284,7 @@ impl Replica {
         StateDone::Failed { at, text }
     }
 
-    fn leave(&mut self, purpose: Purpose, kind: OpaqueKind, tree: Tree) -> Option<StateDone> {
+    fn queue_job(&mut self, purpose: Purpose, kind: OpaqueKind, tree: Tree) -> Option<StateDone> {
         let jobs = &mut self.jobs;
         jobs.count += 1;
         jobs.wanted.push((jobs.count, purpose));
@@ -315,7 +313,7 @@ pub(super) fn said(panic: &(dyn Any + Send)) -> String {
         .downcast_ref::<String>()
         .map(String::as_str)
         .or_else(|| panic.downcast_ref::<&str>().copied());
-    cut_text(text.unwrap_or("a panic without a text"))
+    cut_text(text.unwrap_or("a panic without a message"))
 }
 
 fn cut_text(text: &str) -> String {

@@ -20,7 +20,7 @@ pub(super) struct Restore {
 impl Replica {
     /// Makes a slice of the state ready to be found again.
     pub(super) fn gather(&mut self, session: SessionId) -> StateDone {
-        let mut local_index = self.familiar_to(session);
+        let mut local_index = self.take_local_index(session);
         let more = local_index.advance(limits::HASH_SLICE);
         let any = !local_index.is_empty();
         self.local_index = Some((session, local_index));
@@ -55,14 +55,14 @@ impl Replica {
             return;
         };
         if before.session != session {
-            return self.drop_queue.bury_assembly(before.assembly);
+            return self.drop_queue.defer_drop_assembly(before.assembly);
         }
-        let mut local_index = self.familiar_to(session);
+        let mut local_index = self.take_local_index(session);
         local_index.add(before.assembly);
         self.local_index = Some((session, local_index));
     }
 
-    /// Takes what came in an earlier life for a catch-up of this history: the next one finds it.
+    /// Takes the chunks of a catch-up that a restart interrupted. The next catch-up reuses them.
     ///
     /// To be called right after the history has begun here.
     pub fn stage(&mut self, begun: Assembly) {
@@ -72,24 +72,24 @@ impl Replica {
     /// Lets go of what is staged: the log has brought the state to where it is.
     pub fn unstage(&mut self) {
         for staged in std::mem::take(&mut self.staged) {
-            self.drop_queue.bury_assembly(staged);
+            self.drop_queue.defer_drop_assembly(staged);
         }
     }
 
     /// Takes out what a session finds again; at first the state, and what is staged.
-    fn familiar_to(&mut self, session: SessionId) -> LocalNodeIndex {
+    fn take_local_index(&mut self, session: SessionId) -> LocalNodeIndex {
         if let Some((of, local_index)) = self.local_index.take() {
             if of == session {
                 return local_index;
             }
-            self.drop_queue.bury_familiar(local_index);
+            self.drop_queue.defer_drop_index(local_index);
         }
         let tree = self.tree().clone();
-        self.familiar_from(&tree)
+        self.new_local_index(&tree)
     }
 
     /// Starts with the state, and with what is staged.
-    pub(super) fn familiar_from(&mut self, state: &Tree) -> LocalNodeIndex {
+    pub(super) fn new_local_index(&mut self, state: &Tree) -> LocalNodeIndex {
         let mut local_index = LocalNodeIndex::new(state);
         let staged = std::mem::take(&mut self.staged);
         staged.into_iter().for_each(|begun| local_index.add(begun));
@@ -121,26 +121,26 @@ impl Replica {
     pub(super) fn abandon(&mut self, session: SessionId) {
         self.jobs.abandon(session);
         if self.restore.as_ref().is_some_and(|r| r.session == session) {
-            self.bury_restore();
+            self.drop_restore();
         }
         if self
             .local_index
             .as_ref()
             .is_some_and(|(of, _)| *of == session)
         {
-            self.bury_familiar();
+            self.drop_local_index();
         }
     }
 
-    pub(super) fn bury_restore(&mut self) {
+    pub(super) fn drop_restore(&mut self) {
         if let Some(restore) = self.restore.take() {
-            self.drop_queue.bury_assembly(restore.assembly);
+            self.drop_queue.defer_drop_assembly(restore.assembly);
         }
     }
 
-    pub(super) fn bury_familiar(&mut self) {
+    pub(super) fn drop_local_index(&mut self) {
         if let Some((_, local_index)) = self.local_index.take() {
-            self.drop_queue.bury_familiar(local_index);
+            self.drop_queue.defer_drop_index(local_index);
         }
     }
 }

@@ -113,7 +113,7 @@ pub enum Unfinished {
     Missing,
     /// Every part is there but they make another tree: the digest stands for nothing that could
     /// have been built. What was kept is gone.
-    #[error("the parts do not make the tree of the digest")]
+    #[error("the assembled tree does not match its digest")]
     Mismatch,
 }
 
@@ -205,7 +205,7 @@ impl Assembly {
         }
     }
 
-    /// Verifies the outline of the range `start..end`, and takes over what is familiar.
+    /// Verifies the outline of the range `start..end`, and reuses the local nodes that it names.
     ///
     /// Costs a hash of the outline, and a step for each node that is taken over: none is copied.
     ///
@@ -359,8 +359,14 @@ impl Assembly {
                     node: found.hash,
                     pieces: Box::default(),
                 };
-                let size = (found.count, found.bytes);
-                self.keep_leaf(found.rank, size, encoded, hashed, accepted)?;
+                self.keep_leaf(
+                    found.rank,
+                    found.count,
+                    found.bytes,
+                    encoded,
+                    hashed,
+                    accepted,
+                )?;
                 accepted.new = true;
                 accepted.bytes += encoded.len() as u64;
                 self.bytes += encoded.len() as u64;
@@ -408,8 +414,8 @@ impl Assembly {
         match self.oversize.remove(&rank) {
             Some(oversize) => {
                 let encoded = oversize.pieces.concat();
-                let size = (oversize.count, oversize.bytes);
-                self.keep_leaf(rank, size, &encoded, oversize.hashed, accepted)
+                let (count, bytes) = (oversize.count, oversize.bytes);
+                self.keep_leaf(rank, count, bytes, &encoded, oversize.hashed, accepted)
                     .inspect_err(|_| self.bytes -= encoded.len() as u64)
             }
             None => Ok(()),
@@ -419,7 +425,8 @@ impl Assembly {
     fn keep_leaf(
         &mut self,
         rank: u64,
-        (count, bytes): (u64, u64),
+        count: u64,
+        bytes: u64,
         encoded: &[u8],
         hashed: Hashed,
         accepted: &mut Accepted,

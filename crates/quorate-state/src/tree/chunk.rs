@@ -76,7 +76,7 @@ pub enum ReadError {
     #[error("the range is empty or reversed")]
     Reversed,
     /// The range starts at or behind the last item's end.
-    #[error("the range starts behind the last item")]
+    #[error("the range starts after the last item")]
     OutOfRange,
     /// The offset is not the start of a piece of the leaf at the start of the range.
     #[error("the offset is not within an oversize leaf")]

@@ -1,4 +1,4 @@
-//! Freeing trees in slices: dropping one of ten million items at once would stall for a second.
+//! A queue that frees trees in slices. Dropping ten million items at once would stall for a second.
 
 use std::{collections::btree_map, sync::Arc, vec};
 
@@ -11,7 +11,7 @@ use super::{
 
 /// Trees to be freed, a bounded number of nodes at a time.
 ///
-/// Nodes that a living tree shares are only let go. Dropping the graveyard frees all the rest at
+/// Nodes that a living tree shares are only let go. Dropping the queue frees all the rest at
 /// once.
 #[derive(Default, Debug)]
 pub struct DropQueue {
@@ -32,15 +32,17 @@ impl DropQueue {
     }
 
     /// Takes over what a transfer had gathered; O(1).
-    pub fn bury_assembly(&mut self, assembly: Assembly) {
+    pub fn defer_drop_assembly(&mut self, assembly: Assembly) {
         self.assemblies.push(assembly.into_remains());
     }
 
     /// Takes over what was gathered to be found again; a step for each few hundred items.
-    pub fn bury_familiar(&mut self, local_index: LocalNodeIndex) {
+    pub fn defer_drop_index(&mut self, local_index: LocalNodeIndex) {
         let (nodes, begun) = local_index.into_parts();
         self.local_index.push(nodes);
-        begun.into_iter().for_each(|one| self.bury_assembly(one));
+        begun
+            .into_iter()
+            .for_each(|one| self.defer_drop_assembly(one));
     }
 
     /// Tells whether nothing is left to free.

@@ -1,11 +1,11 @@
-//! What is here already of a tree that is to be restored.
+//! An index of local tree nodes by hash, which lets a restore fetch only the nodes that differ.
 //!
-//! Equal content has one shape and one hash, in whatever tree it stands. So the state that a
-//! restore replaces, and what came of a snapshot that nobody has any more, are kept by the hashes
-//! of their nodes; when an outline names one of these, it is taken over with all below it.
+//! Equal content has one shape and one hash in any tree. The index holds the nodes of the state
+//! that a restore replaces, and those received for snapshots that are no longer available. When an
+//! outline names an indexed node, the restore reuses that node and its subtree.
 //!
-//! Invariant: a node is found by a hash only if it has that content, wherever it came from. So what
-//! was verified against a digest that turned out to be wrong does no harm either.
+//! Invariant: a hash finds a node only if the node has that content, wherever it came from. Nodes
+//! that were verified against a digest that turned out to be wrong therefore do no harm.
 
 use std::{
     collections::{BTreeMap, btree_map},

@@ -66,7 +66,8 @@ impl Tree {
         }
         let node = told.then(|| self.node_of(start, end)).flatten();
         let (level, end) = self.level_of(
-            (start, end),
+            start,
+            end,
             usize::try_from(nodes.max(1)).unwrap_or(usize::MAX),
         );
         let (kind, top, rank) = match node {
@@ -106,7 +107,7 @@ impl Tree {
 
     /// Returns the lowest level at which `nodes` nodes or fewer hold the range, and where that ends
     /// if even the highest one that divides it has more.
-    fn level_of(&self, (start, end): (u64, u64), nodes: usize) -> (u8, u64) {
+    fn level_of(&self, start: u64, end: u64, nodes: usize) -> (u8, u64) {
         let mut height = self.root.node.height();
         let mut level: Vec<(u64, &Child)> = vec![(0, &self.root)];
         while height > 0 {

@@ -38,7 +38,7 @@ pub enum Rejected {
     Digest,
     /// What the digest stands for is not a tree that we could have built. Leaves of the chunk that
     /// could be of one may have been kept.
-    #[error("the tree behind the digest is not canonical")]
+    #[error("the tree with this digest is not canonical")]
     NotCanonical,
     /// The piece belongs to no value known so far.
     #[error("the piece is not wanted")]
@@ -52,7 +52,7 @@ impl Rejected {
             Self::Malformed => "the chunk is malformed",
             Self::Version => "the chunk has an unknown version",
             Self::Digest => "the chunk does not belong to the digest",
-            Self::NotCanonical => "the tree behind the digest is not canonical",
+            Self::NotCanonical => "the tree with this digest is not canonical",
             Self::NotWanted => "the piece is not wanted",
         }
     }

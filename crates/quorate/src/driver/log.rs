@@ -166,7 +166,7 @@ impl Log {
                 // Whoever waits for the disk waits for ever, as for one that does not answer.
                 if !std::mem::replace(&mut log.failed, true) {
                     let path = log.path.display();
-                    tracing::error!(target: "quorate::disk", %path, "the disk's thread has ended");
+                    tracing::error!(target: "quorate::disk", %path, "the disk thread has exited");
                 }
                 std::future::pending().await
             }
@@ -273,8 +273,8 @@ impl DiskLog {
             tracing::error!(
                 target: "quorate::disk",
                 %path,
-                "the disk has failed: what was written last may not be on it; this peer takes no \
-                 part any more until it is started again"
+                "a disk write failed, and the latest writes may not be durable; this peer has \
+                 stopped serving its groups: check the disk, then restart the peer"
             );
         }
     }

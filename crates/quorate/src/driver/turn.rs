@@ -19,7 +19,7 @@ use super::{
     checkpoint::task::{CheckpointOptions, CheckpointTask},
     discovery::bootstrap_lock,
     group::{change_log::Pending, host::Host, jobs::BlockingJobs},
-    take_kept, trace,
+    take_outcome, trace,
 };
 use crate::{
     base::{clock::Clock, name::IdempotencyKey},
@@ -41,8 +41,8 @@ impl Driver {
         self.take_events(now);
         self.take_discovery_event(now);
         self.peer_exchange.keep();
-        while let Ok(kept) = self.kept.1.try_recv() {
-            take_kept(&mut self.hosts, &mut self.done, kept);
+        while let Ok(outcome) = self.outcomes.1.try_recv() {
+            take_outcome(&mut self.hosts, &mut self.done, outcome);
         }
         self.link_reports
             .report(now, &self.transport, &mut self.peer, &mut self.effects);
@@ -225,7 +225,7 @@ impl Driver {
                 waiting.send(reply).unwrap_or_default();
             }
             Waiter::Told(waiting) => waiting.send(reply).unwrap_or_default(),
-            Waiter::Fed {
+            Waiter::Submit {
                 taken: Some(taken), ..
             } => {
                 let taking = match reply {
@@ -234,9 +234,9 @@ impl Driver {
                 };
                 taken.send(taking).unwrap_or_default();
             }
-            Waiter::Fed { taken: None, .. } => {
+            Waiter::Submit { taken: None, .. } => {
                 if !matches!(reply, Reply::Committed { .. }) {
-                    tracing::debug!(target: "quorate::group", ?reply, "a fed command is lost");
+                    tracing::debug!(target: "quorate::group", ?reply, "a submitted write failed");
                 }
             }
             Waiter::Leaving { .. } => {}
@@ -294,7 +294,7 @@ impl Driver {
     fn take_request(&mut self, now: Now, request: Request) {
         match request {
             Request::Write(write) => self.take_write(now, write),
-            Request::Submit(feed) => self.take_fed(now, feed),
+            Request::Submit(feed) => self.take_submit(now, feed),
             Request::Read(read) => self.take_read(now, read),
             Request::Admin { group, op, reply } => {
                 self.admin(now, group, *op, Waiter::Told(reply));
@@ -306,18 +306,18 @@ impl Driver {
                 accept_older,
                 reply,
             } => {
-                let group_shared = self.open(now, group, open, (machine, accept_older));
+                let group_shared = self.open(now, group, open, machine, accept_older);
                 reply.send(group_shared).unwrap_or_default();
             }
             Request::Founder { group, lock } => {
                 if let Some(host) = self.hosts.get_mut(&group) {
-                    host.keep(lock);
+                    host.hold_bootstrap_lock(lock);
                     self.step(now, Input::Founder(group));
                 }
             }
             Request::Reminded { group, of } => {
                 if let Some(host) = self.hosts.get_mut(&group) {
-                    host.reminded(of);
+                    host.set_existing_data_dir(of);
                 }
             }
             Request::Leave { deadline, done } => self.leave(now, deadline, done),
@@ -390,7 +390,7 @@ impl Driver {
         }
     }
 
-    fn take_fed(&mut self, now: Now, feed: SubmitRequest) {
+    fn take_submit(&mut self, now: Now, feed: SubmitRequest) {
         let SubmitRequest {
             group,
             command,
@@ -400,13 +400,13 @@ impl Driver {
         } = feed;
         let command = Command::anonymous(command);
         let op = ClientOp::Write { command, deadline };
-        let waiter = Waiter::Fed {
+        let waiter = Waiter::Submit {
             _room: room,
             taken: Some(taken),
         };
         let request = self.admin(now, group, op, waiter);
         // If it was not refused at once, this peer has it.
-        if let Some(Waiter::Fed { taken, .. }) = self.waiters.get_mut(request)
+        if let Some(Waiter::Submit { taken, .. }) = self.waiters.get_mut(request)
             && let Some(taken) = taken.take()
         {
             taken.send(Ok(())).unwrap_or_default();
@@ -438,8 +438,8 @@ impl Driver {
         Ok(Command { client, bytes })
     }
 
-    /// Gives up this peer's seats, or, if it comes back as itself, the lead; whoever waits is told
-    /// by the end of `done`.
+    /// Leaves all groups. A peer with a data directory only transfers its leadership, because it
+    /// can return. `done` is dropped when all groups have answered.
     fn leave(&mut self, now: Now, deadline: Time, done: oneshot::Sender<()>) {
         let done = Arc::new(done);
         for group in self.hosts.keys().copied().collect::<Vec<_>>() {
@@ -496,7 +496,8 @@ impl Driver {
         now: Now,
         group: GroupId,
         open: Box<OpenGroup>,
-        (machine, accept_older): (Arc<dyn Machine>, bool),
+        machine: Arc<dyn Machine>,
+        accept_older: bool,
     ) -> Option<Arc<GroupShared>> {
         if let Some(host) = self.hosts.get(&group) {
             return Some(host.group_shared());
@@ -518,12 +519,12 @@ impl Driver {
                 accept_older,
                 opaque: machine.opaque(),
             };
-            let told = self.kept.0.clone();
-            CheckpointTask::start(disk, (group, &open.machine), options, (meter, told))
+            let told = self.outcomes.0.clone();
+            CheckpointTask::start(disk, group, &open.machine, options, meter, told)
         });
         let jobs = BlockingJobs {
             group,
-            told: self.kept.0.clone(),
+            told: self.outcomes.0.clone(),
         };
         let host = Host::new(&self.shared, jobs, &open, machine, checkpoint_task);
         let group_shared = host.group_shared();

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::tree::{Assembly, LocalNodeIndex};
 
-/// Looks into a tree as far as it differs from what is familiar; returns the bytes that took.
+/// Looks into a tree as far as it differs from the local nodes; returns the bytes that took.
 fn look(
     assembly: &mut Assembly,
     tree: &Tree,
@@ -33,7 +33,7 @@ fn look(
     bytes
 }
 
-fn familiar_of(tree: &Tree) -> LocalNodeIndex {
+fn index_of(tree: &Tree) -> LocalNodeIndex {
     let mut local_index = LocalNodeIndex::new(tree);
     while local_index.advance(10_000) {}
     local_index
@@ -51,7 +51,7 @@ fn ten_changed_items_of_many_cost_some_kilobytes() {
         new.insert(&key(item), b"changed").unwrap();
     }
     let mut assembly = Assembly::new(new.digest(), new.len(), SALT);
-    let mut bytes = look(&mut assembly, &new, &mut familiar_of(&old), 256);
+    let mut bytes = look(&mut assembly, &new, &mut index_of(&old), 256);
     let outlines = bytes;
     while let Some(part) = assembly.missing(1).first() {
         let chunk = read(&new, part, u64::MAX, 1 << 20).unwrap();
@@ -114,7 +114,7 @@ proptest! {
         }
         let (before, after) = (build(&before), build(&after));
         let mut assembly = Assembly::new(after.digest(), after.len(), SALT);
-        look(&mut assembly, &after, &mut familiar_of(&before), nodes);
+        look(&mut assembly, &after, &mut index_of(&before), nodes);
         fetch(&mut assembly, &after, || (u64::MAX, 1 << 20));
         let tree = assembly.finish().unwrap();
         prop_assert_eq!(tree.digest(), after.digest());

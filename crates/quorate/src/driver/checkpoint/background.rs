@@ -1,19 +1,16 @@
-//! One thread of the process for work that nobody waits for: the checkpoints of all its peers.
+//! The low-priority thread that writes the periodic checkpoints of all peers in the process.
 //!
-//! A million entries take seconds of hashing and encoding. In slices beside the drivers that would
-//! still take from them whatever the slices take, and on a busy machine writers would wait for as
-//! long as a checkpoint is written. So the thread gives way to every other one, as far as the
-//! system lets it say so (a thread's nice value, on Linux), and there is one, however many peers
-//! write.
+//! A million entries take seconds to hash and encode. Even in slices, that work would delay the
+//! drivers on a busy machine. The process therefore has one such thread, with a higher nice value
+//! on Linux.
 //!
-//! That is not enough where the log shares the disk, and the system writes back what it was given:
-//! writers waited ten times as long. So while a group is written to, its checkpoint is worked on
-//! for a seventh of the time, and of several peers only one has its turn. Where nobody writes there
-//! are no pauses. Nor are there any once one checkpoint has taken long: until it is there, the log
-//! that leads to it stays in memory and on the disk, and grows with every write.
+//! Priority is not enough when the log shares the disk: writeback made writers wait ten times as
+//! long. So while a group takes writes, its checkpoint runs for a seventh of the time, and only one
+//! peer's checkpoint runs at once. An idle group is not throttled. Throttling also ends once a
+//! checkpoint has taken 30 seconds, because the log grows in memory and on disk until it is done.
 //!
-//! What somebody does wait for (the state of a start, a restored snapshot that must be kept) is not
-//! done here.
+//! Work that a group waits for does not run here: loading a checkpoint, and writing that of an
+//! installed snapshot.
 
 use std::{
     future::{pending, poll_fn},
@@ -39,7 +36,7 @@ const WORK: Duration = Duration::from_millis(10);
 const REST: Duration = Duration::from_millis(60);
 
 /// For how long rests are taken. A million entries of 100 bytes are kept within a third of it.
-const AT_EASE: Duration = Duration::from_secs(30);
+const THROTTLE_FOR: Duration = Duration::from_secs(30);
 
 /// Whose turn it is.
 static TURN: Semaphore = Semaphore::const_new(1);
@@ -51,7 +48,7 @@ pub(in crate::driver) fn handle() -> Option<&'static Handle> {
 }
 
 /// Does `work`, with rests as long as `writes` grows.
-pub(in crate::driver) async fn with_rests<T>(
+pub(in crate::driver) async fn throttled<T>(
     work: impl Future<Output = T>,
     writes: &AtomicU64,
 ) -> T {
@@ -75,7 +72,7 @@ pub(in crate::driver) async fn with_rests<T>(
         if let Some(done) = stretch.await {
             return done;
         }
-        if writes.load(Ordering::Relaxed) != before && first.elapsed() < AT_EASE {
+        if writes.load(Ordering::Relaxed) != before && first.elapsed() < THROTTLE_FOR {
             sleep(REST).await;
         }
         drop(turn);
@@ -85,7 +82,7 @@ pub(in crate::driver) async fn with_rests<T>(
 fn start() -> Option<Handle> {
     let (tell, told) = mpsc::sync_channel(1);
     let work = move || {
-        give_way();
+        lower_priority();
         let Ok(runtime) = Builder::new_current_thread().enable_time().build() else {
             return;
         };
@@ -100,13 +97,13 @@ fn start() -> Option<Handle> {
 
 /// Lets other threads go first, from now on; those that this one starts do so, too.
 #[cfg(target_os = "linux")]
-fn give_way() {
+fn lower_priority() {
     const NICE: i32 = 10;
     let me = rustix::thread::gettid();
     if let Err(error) = rustix::process::setpriority_process(Some(me), NICE) {
-        tracing::debug!(target: "quorate::disk", %error, "checkpoints do not give way to others");
+        tracing::debug!(target: "quorate::disk", %error, "cannot lower the checkpoint priority");
     }
 }
 
 #[cfg(not(target_os = "linux"))]
-fn give_way() {}
+fn lower_priority() {}

@@ -1,22 +1,22 @@
-//! The keeper of a group's checkpoints: a task beside the driver.
+//! The checkpoint task: it loads and writes one group's checkpoints, off the driver task.
 //!
-//! Checkpoints are files, and to hash and encode a large state takes seconds. So the driver forks
-//! the state, which is O(1), goes on, and is told later. The keeper writes one checkpoint at a
-//! time, in the background (see `background`), in slices between which other tasks have their turn.
+//! Hashing and encoding a large state takes seconds. The driver therefore forks the state in O(1)
+//! and is told the result later. The task writes one checkpoint at a time, on the `background`
+//! thread, in slices that let other tasks run. [`quorate_state::StateHost`] decides what is loaded,
+//! written and cancelled.
 //!
-//! Two answers are waited for: where a state begins, and that a restored snapshot is kept. The
-//! second one must come true, whatever it takes: until then nothing that rests on the snapshot is
-//! acknowledged, so the keeper tries again until there is space. What is under way for another
-//! reason is abandoned then.
+//! A group waits for two results: the checkpoint that it starts from, and the checkpoint of an
+//! installed snapshot. The second write is *required*. Nothing that depends on the snapshot is
+//! acknowledged before it, so the task retries until it succeeds or is cancelled.
 //!
 //! ```text
 //! DIR/checkpoints/GENESIS/    the vault of one history: see `quorate_vault`
 //! ```
 //!
-//! A checkpoint that cannot be read costs no start: the one before it is taken, or none, and the
-//! log and the other peers have the rest. What is wrong is said, and nothing is deleted. A state of
-//! another kind is no damage: then the history has no state here until the application says that an
-//! older one will do.
+//! An unreadable checkpoint does not prevent a start. The task takes the previous checkpoint or
+//! none, and the log and the other peers supply the rest. It reports the damage and deletes
+//! nothing. A checkpoint of another machine or format is not damage: the group then has no state
+//! until the application accepts an older checkpoint.
 
 use std::{
     ops::ControlFlow,
@@ -50,7 +50,7 @@ mod error;
 mod space;
 mod spawn;
 
-use self::error::{CheckpointTaskError, GONE, NoneGood, is_foreign, may_pass, text};
+use self::error::{CheckpointTaskError, GONE, NoneUsable, is_foreign, is_transient, text};
 use crate::{
     base::clock,
     data_dir::{STAGING, volume},
@@ -64,25 +64,25 @@ use crate::{
     },
 };
 
-/// How long a keeper waits for the one before it to let go of a vault, and how often it looks.
-const LET_GO: Duration = Duration::from_secs(30);
-const LOOK: Duration = Duration::from_millis(20);
+/// How long the task waits for its predecessor to unlock a vault, and how often it polls.
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(30);
+const UNLOCK_POLL: Duration = Duration::from_millis(20);
 
-/// The way to a keeper.
+/// The driver's end of a checkpoint task.
 #[derive(Debug)]
 pub(in crate::driver) struct CheckpointTask {
     jobs: mpsc::Sender<(u64, Job)>,
-    /// Rises when what was asked before is to be abandoned.
-    era: Arc<AtomicU64>,
-    /// Rises with what is applied.
+    /// Incremented to cancel all earlier jobs.
+    generation: Arc<AtomicU64>,
+    /// Counts applied batches.
     writes: Arc<AtomicU64>,
     task: JoinHandle<()>,
 }
 
-/// What the application wants of a keeper.
+/// The application's settings for a checkpoint task.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::driver) struct CheckpointOptions {
-    /// When the state is kept: the core sees to that, and people are told.
+    /// When checkpoints are due. The core enforces the policy; the task only shows it.
     pub(in crate::driver) policy: CheckpointPolicy,
     /// Whether a checkpoint of another kind may be stepped over.
     pub(in crate::driver) accept_older: bool,
@@ -90,16 +90,16 @@ pub(in crate::driver) struct CheckpointOptions {
     pub(in crate::driver) opaque: Option<OpaqueKind>,
 }
 
-/// What a keeper is asked for.
+/// A request to the task.
 #[derive(Debug)]
 enum Job {
-    /// To find the latest checkpoint of a history; there should be one if its log is pruned.
-    Begin { genesis: GenesisId, pruned: bool },
-    /// To keep a state; one that `must` be kept, until it is.
-    Keep { state: Counted, must: bool },
+    /// Load the latest checkpoint of a history. One should exist if the log is compacted.
+    Load { genesis: GenesisId, pruned: bool },
+    /// Write a checkpoint. A `required` write is retried until it succeeds.
+    Write { state: Counted, required: bool },
 }
 
-/// A state at one cursor, and how much led to it.
+/// A state at one cursor, with the number of commands that led to it.
 #[derive(Clone, Debug)]
 pub(in crate::driver) struct Counted {
     pub(in crate::driver) fork: Fork,
@@ -107,46 +107,48 @@ pub(in crate::driver) struct Counted {
     pub(in crate::driver) commands: Option<u64>,
 }
 
-/// What a keeper has done, for which group.
-pub(in crate::driver) type Kept = (GroupId, Outcome);
+/// An [`Outcome`] and its group.
+pub(in crate::driver) type GroupOutcome = (GroupId, Outcome);
 
-/// What a keeper has done.
+/// The result of background work.
 #[derive(Debug)]
 pub(in crate::driver) enum Outcome {
-    /// It has looked for a checkpoint of a history.
+    /// A load has ended.
     Found {
         genesis: GenesisId,
         state: Option<Counted>,
         /// Where the newest was cut, whether it could be taken or not; zero if there is none.
         newest: Index,
-        /// What an earlier life has left of a catch-up.
+        /// The staging files of an interrupted catch-up.
         staged: Vec<(PathBuf, Assembly)>,
     },
-    /// It has kept a state, or not.
+    /// A write has ended. `kept` is true if the checkpoint is durable.
     Written { anchor: Cursor, kept: bool },
-    /// None of a keeper's: an errand of the state was run.
+    /// A blocking job has finished. Jobs share the queue of the checkpoint task.
     Ran(BlockingJob),
 }
 
 impl CheckpointTask {
-    /// Starts the keeper of a group whose machine has this name.
+    /// Starts the task of a group. `machine` is the name of its state machine.
     pub(in crate::driver) fn start(
         directory: &Path,
-        (group, machine): (GroupId, &str),
+        group: GroupId,
+        machine: &str,
         options: CheckpointOptions,
-        (meter, told): (CheckpointMeter, mpsc::Sender<Kept>),
+        meter: CheckpointMeter,
+        told: mpsc::Sender<GroupOutcome>,
     ) -> (Self, CheckpointHandle) {
         let (jobs, asked) = mpsc::channel(CHECKPOINT_JOBS);
         let (names, to_name) = mpsc::channel(CHECKPOINT_JOBS);
         let (shown, status) = watch::channel(Checkpoints::of(options.policy));
-        let era = Arc::new(AtomicU64::new(0));
+        let generation = Arc::new(AtomicU64::new(0));
         let writes = Arc::new(AtomicU64::new(0));
-        let work = Work {
+        let work = Worker {
             group,
             directory: directory.to_owned(),
             fingerprint: format!("{machine}, {}", section::FORMAT),
-            era: Era {
-                now: Arc::clone(&era),
+            generation: Generation {
+                now: Arc::clone(&generation),
                 job: 0,
             },
             options,
@@ -157,10 +159,10 @@ impl CheckpointTask {
             shown,
             told,
         };
-        let task = tokio::spawn(work.run((asked, to_name), Arc::clone(&writes)));
+        let task = tokio::spawn(work.run(asked, to_name, Arc::clone(&writes)));
         let checkpoint_task = Self {
             jobs,
-            era,
+            generation,
             writes,
             task,
         };
@@ -171,46 +173,46 @@ impl CheckpointTask {
         (checkpoint_task, checkpoint_handle)
     }
 
-    /// Asks for the latest checkpoint of a history; what is under way is of another one.
-    pub(in crate::driver) fn begin(&self, genesis: GenesisId, pruned: bool) -> bool {
-        self.ask(Job::Begin { genesis, pruned })
+    /// Requests the latest checkpoint of a history. Returns false if the task has ended or is full.
+    pub(in crate::driver) fn load(&self, genesis: GenesisId, pruned: bool) -> bool {
+        self.ask(Job::Load { genesis, pruned })
     }
 
-    /// Has a state kept; false if the keeper is gone.
-    pub(in crate::driver) fn keep(&self, state: Counted, must: bool) -> bool {
-        self.ask(Job::Keep { state, must })
+    /// Requests a checkpoint. Returns false if the task has ended or its queue is full.
+    pub(in crate::driver) fn write(&self, state: Counted, required: bool) -> bool {
+        self.ask(Job::Write { state, required })
     }
 
     fn ask(&self, job: Job) -> bool {
-        let era = self.era.load(Ordering::Acquire);
-        self.jobs.try_send((era, job)).is_ok()
+        let generation = self.generation.load(Ordering::Acquire);
+        self.jobs.try_send((generation, job)).is_ok()
     }
 
-    /// Takes note that something was applied: whoever wrote it is not to wait for checkpoints.
+    /// Records that a batch was applied, which throttles background checkpoints.
     pub(in crate::driver) fn note_writes(&self) {
         self.writes.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Abandons what is being written, and what waits for that.
-    pub(in crate::driver) fn abandon(&self) {
-        self.era.fetch_add(1, Ordering::AcqRel);
+    /// Cancels the running job and all queued ones.
+    pub(in crate::driver) fn cancel(&self) {
+        self.generation.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Ends the keeper, and returns what ends with it.
+    /// Stops the task and returns its join handle.
     pub(in crate::driver) fn close(self) -> JoinHandle<()> {
-        self.abandon();
+        self.cancel();
         self.task
     }
 }
 
-/// A keeper at work.
-struct Work {
+/// The state of the running task.
+struct Worker {
     group: GroupId,
     /// Where the vaults of all histories are.
     directory: PathBuf,
-    /// What kind of state it keeps.
+    /// Identifies the machine and the format of its checkpoints.
     fingerprint: String,
-    era: Era,
+    generation: Generation,
     options: CheckpointOptions,
     /// The vault of the history, once there is one.
     vault: Option<Checkpointer>,
@@ -219,17 +221,18 @@ struct Work {
     duplicated: Option<Cursor>,
     meter: CheckpointMeter,
     shown: watch::Sender<Checkpoints>,
-    told: mpsc::Sender<Kept>,
+    told: mpsc::Sender<GroupOutcome>,
 }
 
-impl Work {
+impl Worker {
     async fn run(
         mut self,
-        (mut asked, mut to_name): (mpsc::Receiver<(u64, Job)>, mpsc::Receiver<Naming>),
+        mut asked: mpsc::Receiver<(u64, Job)>,
+        mut to_name: mpsc::Receiver<Naming>,
         writes: Arc<AtomicU64>,
     ) {
         loop {
-            let (era, job) = tokio::select! {
+            let (generation, job) = tokio::select! {
                 biased;
                 job = asked.recv() => match job {
                     Some(job) => job,
@@ -240,9 +243,9 @@ impl Work {
                     continue;
                 }
             };
-            self.era.job = era;
+            self.generation.job = generation;
             let outcome = match job {
-                Job::Begin { genesis, pruned } => {
+                Job::Load { genesis, pruned } => {
                     let Some(state) = self.begin(genesis).await else {
                         continue;
                     };
@@ -259,10 +262,10 @@ impl Work {
                         staged: self.staged(genesis).await,
                     }
                 }
-                Job::Keep { state, must } => {
+                Job::Write { state, required } => {
                     let anchor = state.fork.anchor;
                     let kept;
-                    (self, kept) = self.keep_apart(state, must, &writes).await;
+                    (self, kept) = self.spawn_write(state, required, &writes).await;
                     Outcome::Written { anchor, kept }
                 }
             };
@@ -303,11 +306,15 @@ impl Work {
         if matches!(path.try_exists(), Ok(false)) {
             return Some(None);
         }
-        let until = Instant::now() + LET_GO;
+        let until = Instant::now() + UNLOCK_TIMEOUT;
         let found = loop {
             match self.find(&path, genesis).await {
                 // To go on without a state is dear: what may pass is waited for.
-                Err(error) if may_pass(&error) && Instant::now() < until && !self.era.is_over() => {
+                Err(error)
+                    if is_transient(&error)
+                        && Instant::now() < until
+                        && !self.generation.is_cancelled() =>
+                {
                     self.failed(text(&*error));
                     tokio::time::sleep(CHECKPOINT_RETRY).await;
                 }
@@ -338,18 +345,24 @@ impl Work {
         let latest = vault
             .latest(wanted, |checkpoint, parts| {
                 let digest = Digest(checkpoint.about.digest);
-                load((genesis, digest), parts, self.options.opaque, &self.era)
+                load(
+                    genesis,
+                    digest,
+                    parts,
+                    self.options.opaque,
+                    &self.generation,
+                )
             })
             .await?;
         let skipped: Vec<String> = latest.skipped.iter().map(with_causes).collect();
         for why in &skipped {
             let path = path.display();
-            tracing::warn!(target: "quorate::disk", %path, %why, "a checkpoint is bad");
+            tracing::warn!(target: "quorate::disk", %path, %why, "skipping a damaged checkpoint");
         }
         let Some((checkpoint, tree)) = latest.loaded else {
             return match skipped.is_empty() {
                 true => Ok(None),
-                false => Err(NoneGood(latest.skipped).into()),
+                false => Err(NoneUsable(latest.skipped).into()),
             };
         };
         let from = StartedFrom {
@@ -364,7 +377,7 @@ impl Work {
             items = checkpoint.about.items,
             bytes = from.bytes,
             took_ms = from.took.as_millis() as u64,
-            "the state goes on from a checkpoint"
+            "loaded a checkpoint"
         );
         let anchor = from.cursor;
         self.shown
@@ -378,13 +391,13 @@ impl Work {
     /// Opens the vault of the history, or finds it open.
     async fn open(&mut self, path: &Path) -> Result<&mut Checkpointer, CheckpointTaskError> {
         if self.vault.is_none() {
-            let until = Instant::now() + LET_GO;
+            let until = Instant::now() + UNLOCK_TIMEOUT;
             let (vault, opened) = loop {
                 match Checkpointer::open_local(path).await {
-                    // The directory is this peer's. Whoever has the vault still is the keeper of
-                    // one that was dropped in this process, and is about to let go of it.
+                    // The directory is this peer's. Only the task of a network that was dropped in
+                    // this process can hold the lock, and that task is about to end.
                     Err(VaultError::Locked { .. }) if Instant::now() < until => {
-                        tokio::time::sleep(LOOK).await;
+                        tokio::time::sleep(UNLOCK_POLL).await;
                     }
                     opened => break opened?,
                 }
@@ -392,12 +405,12 @@ impl Work {
             for damaged in opened.damaged_catalogs {
                 self.failed(format!(
                     "{damaged}; the list is restored, and all on it are pinned: `quorate \
-                     checkpoint unpin` lets those go that are not needed"
+                     checkpoint unpin` releases the ones that you do not need"
                 ));
             }
             tracing::debug!(
                 target: "quorate::disk", removed = opened.leftovers, stay = opened.failed_deletes,
-                why = opened.unswept, "leftovers are swept"
+                why = opened.unswept, "deleted unreferenced checkpoint files"
             );
             self.vault = Some(vault);
             self.show_list();
@@ -406,7 +419,7 @@ impl Work {
         }
         self.vault
             .as_mut()
-            .ok_or_else(|| "there is no vault".into())
+            .ok_or_else(|| "the checkpoint directory is not open".into())
     }
 
     async fn staged(&self, genesis: GenesisId) -> Vec<(PathBuf, Assembly)> {
@@ -420,8 +433,8 @@ impl Work {
         self.directory.join(genesis.to_string())
     }
 
-    /// Keeps a state; tells whether it is kept.
-    async fn keep(&mut self, state: &Counted, must: bool) -> bool {
+    /// Writes a checkpoint, with retries if it is `required`. Returns true if it is durable.
+    async fn write_with_retries(&mut self, state: &Counted, required: bool) -> bool {
         let since = clock::today();
         let mut may_use_ballast = true;
         loop {
@@ -436,8 +449,8 @@ impl Work {
                     self.collect().await;
                     return true;
                 }
-                Err(_) if self.era.is_over() => {
-                    tracing::debug!(target: "quorate::disk", "a checkpoint is abandoned");
+                Err(_) if self.generation.is_cancelled() => {
+                    tracing::debug!(target: "quorate::disk", "cancelled a checkpoint");
                     self.show(Activity::Idle);
                     return false;
                 }
@@ -446,7 +459,7 @@ impl Work {
                     if full && std::mem::take(&mut may_use_ballast) && self.delete_ballast() {
                         continue;
                     }
-                    if full && !must && self.make_room(state.fork.anchor).await {
+                    if full && !required && self.make_room(state.fork.anchor).await {
                         self.show(Activity::Idle);
                         return true;
                     }
@@ -455,7 +468,7 @@ impl Work {
                     let reason = text(&*error);
                     self.failed(reason.clone());
                     self.show(Activity::Delayed { since, reason });
-                    if !must {
+                    if !required {
                         return false;
                     }
                     tokio::time::sleep(CHECKPOINT_RETRY).await;
@@ -466,7 +479,7 @@ impl Work {
 
     async fn write(&mut self, state: &Counted) -> Result<(), CheckpointTaskError> {
         let began = Instant::now();
-        let genesis = self.history.ok_or("there is no history")?;
+        let genesis = self.history.ok_or("the group is not bootstrapped yet")?;
         let Fork { anchor, tree } = &state.fork;
         let tree = &written(tree).await?;
         let about = About {
@@ -476,12 +489,12 @@ impl Work {
             commands: state.commands,
             items: tree.len(),
             state_bytes: tree.bytes(),
-            digest: digest_of(tree, &self.era).await?.0,
+            digest: digest_of(tree, &self.generation).await?.0,
             created: clock::today(),
         };
         let own_files = space::needs_own_files(self, *anchor, tree.bytes());
         let of = tree.sections().count() as u64 * if own_files { 2 } else { 1 };
-        let (path, era) = (self.path(genesis), self.era.clone());
+        let (path, generation) = (self.path(genesis), self.generation.clone());
         let shown = self.shown.clone();
         let vault = self.open(&path).await?;
         let sections = tree.sections();
@@ -494,7 +507,7 @@ impl Work {
         let report = |progress: Progress| {
             written = progress.bytes_written;
             shown.send_modify(|shown| shown.activity.advance(progress.parts_done, of));
-            match era.is_over() {
+            match generation.is_cancelled() {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(()),
             }
@@ -503,7 +516,7 @@ impl Work {
         self.meter.written(written, began.elapsed());
         tracing::debug!(
             target: "quorate::disk",
-            id = %checkpoint.id, cursor = %anchor, bytes = checkpoint.bytes, "a checkpoint is kept"
+            id = %checkpoint.id, cursor = %anchor, bytes = checkpoint.bytes, "wrote a checkpoint"
         );
         Ok(())
     }
@@ -520,7 +533,7 @@ impl Work {
         if let Err(error) = collected {
             // They only take space, and the next one tries again. But if one of those that are
             // pinned cannot be read, none ever goes, and somebody has to know.
-            self.failed(format!("old checkpoints stay: {}", text(&error)));
+            self.failed(format!("cannot delete old checkpoints: {}", text(&error)));
         }
     }
 
@@ -539,31 +552,31 @@ impl Work {
 
     fn failed(&self, text: String) {
         self.meter.failed();
-        tracing::warn!(target: "quorate::disk", error = text, "checkpoints are in trouble");
+        tracing::warn!(target: "quorate::disk", error = text, "a checkpoint operation failed");
         let at = clock::today();
         let failure = Some(CheckpointFailure { at, text });
         self.shown.send_modify(|shown| shown.failure = failure);
     }
 }
 
-/// The present era, and that of a job, which is abandoned once they differ.
+/// The current generation and that of a job. The job is cancelled once they differ.
 #[derive(Clone)]
-struct Era {
+struct Generation {
     now: Arc<AtomicU64>,
     job: u64,
 }
 
-impl Era {
-    fn is_over(&self) -> bool {
+impl Generation {
+    fn is_cancelled(&self) -> bool {
         self.now.load(Ordering::Acquire) > self.job
     }
 }
 
 /// Hashes a state in slices.
-async fn digest_of(tree: &Tree, era: &Era) -> Result<Digest, CheckpointTaskError> {
+async fn digest_of(tree: &Tree, generation: &Generation) -> Result<Digest, CheckpointTaskError> {
     let mut digesting = tree.digesting();
     loop {
-        if era.is_over() {
+        if generation.is_cancelled() {
             return Err(CreateError::Abandoned.into());
         }
         if let Some(digest) = digesting.advance(HASH_SLICE) {
@@ -584,15 +597,16 @@ async fn free(tree: Tree) {
 
 /// Puts a state together from a checkpoint's parts.
 async fn load(
-    (genesis, digest): (GenesisId, Digest),
+    genesis: GenesisId,
+    digest: Digest,
     mut parts: Parts,
     opaque: Option<OpaqueKind>,
-    era: &Era,
+    generation: &Generation,
 ) -> Result<Tree, Unusable> {
     let mut rebuild = Rebuild::new(salt(genesis));
     while let Some(part) = parts.next().await? {
-        if era.is_over() {
-            return Err(Unusable::content("nobody waits for it any more"));
+        if generation.is_cancelled() {
+            return Err(Unusable::content("the load was cancelled"));
         }
         rebuild.push(&part).map_err(Unusable::content)?;
     }

@@ -1,4 +1,8 @@
-//! One group at work: its state, and those who watch it.
+//! The driver's host of one group: it connects a [`StateHost`] to real I/O and to the group's
+//! handles.
+//!
+//! The state host decides what is loaded, written, staged and held back. This module carries out
+//! its effects, publishes snapshots and status, and feeds the change streams and the metrics.
 
 mod readiness;
 
@@ -53,20 +57,20 @@ use crate::{
     },
 };
 
-/// One group at work.
+/// The driver's state for one group.
 #[derive(Debug)]
 pub(in crate::driver) struct Host {
     group_shared: Arc<GroupShared>,
     status: watch::Sender<GroupStatus>,
     state: StateHost,
     jobs: BlockingJobs,
-    /// Keeps its checkpoints, if there are any.
+    /// Present if the peer has a data directory.
     checkpoint_task: Option<CheckpointTask>,
-    /// Keeps what comes of a catch-up, if there is a disk.
+    /// Present if the peer has a data directory.
     staging: Option<Staging>,
     feed: Broadcast<Event, ()>,
     change_log: ChangeLog,
-    /// Reproduces older changes than `history` has, if there is a disk.
+    /// Reproduces older changes than `change_log` has, if there is a disk.
     replays: Option<Replays>,
     readiness: Readiness,
     /// Local reads that wait in the core because the state was not ready; the core bounds them.
@@ -77,10 +81,10 @@ pub(in crate::driver) struct Host {
     bytes: u64,
     /// Commands that led to the state; nothing if it came from others, who do not tell.
     commands: Option<u64>,
-    /// Whether the log starts behind a state that only a checkpoint or the others have.
+    /// Whether the log is compacted, so that the state must come from a checkpoint or a peer.
     pruned: bool,
-    /// Held as long as this peer has the group open and its seat, if it may found it.
-    founder: Option<BootstrapLock>,
+    /// Held while this peer has the group open and has not left, if it may bootstrap the group.
+    bootstrap_lock: Option<BootstrapLock>,
 }
 
 /// The state before a step that may change it.
@@ -148,17 +152,17 @@ impl Host {
             bytes: 0,
             commands: Some(0),
             pruned: false,
-            founder: None,
+            bootstrap_lock: None,
         }
     }
 
-    /// Keeps the right to found the group.
-    pub(in crate::driver) fn keep(&mut self, lock: BootstrapLock) {
-        self.founder = Some(lock);
+    /// Holds the lock that allows this peer to bootstrap the group.
+    pub(in crate::driver) fn hold_bootstrap_lock(&mut self, lock: BootstrapLock) {
+        self.bootstrap_lock = Some(lock);
     }
 
     /// Takes note of which other data directory has a history of the group, if one has.
-    pub(in crate::driver) fn reminded(&mut self, of: Option<BootstrapGuard>) {
+    pub(in crate::driver) fn set_existing_data_dir(&mut self, of: Option<BootstrapGuard>) {
         self.status.send_modify(|status| status.elsewhere = of);
     }
 
@@ -166,7 +170,7 @@ impl Host {
         Arc::clone(&self.group_shared)
     }
 
-    /// Takes note of whether the log starts behind a state, before that is begun.
+    /// Records whether the log is compacted. Called before each `Begin`.
     pub(in crate::driver) fn note_pruned(&mut self, pruned: bool) {
         self.pruned = pruned;
     }
@@ -263,16 +267,16 @@ impl Host {
         while let Some(effect) = self.state.pop_effect() {
             match (effect, &self.checkpoint_task, &mut self.staging) {
                 (HostEffect::RunJob(job), ..) => self.jobs.start(job),
-                (HostEffect::CancelCheckpoints, Some(task), _) => task.abandon(),
+                (HostEffect::CancelCheckpoints, Some(task), _) => task.cancel(),
                 (HostEffect::LoadCheckpoint { genesis }, Some(task), _) => {
-                    if !task.begin(genesis, self.pruned) {
+                    if !task.load(genesis, self.pruned) {
                         failure = Some(self.finish_load(genesis, None, Index(0), Vec::new()));
                     }
                 }
                 (HostEffect::WriteCheckpoint { fork, required }, Some(task), _) => {
                     let (anchor, commands) = (fork.anchor, self.commands);
                     // Without the task, an installed snapshot is never acknowledged.
-                    if !task.keep(Counted { fork, commands }, required) && !required {
+                    if !task.write(Counted { fork, commands }, required) && !required {
                         failure = self.state.checkpoint_written(anchor, false);
                     }
                 }
@@ -286,7 +290,7 @@ impl Host {
                     _,
                     Some(staging),
                 ) => staging.begin(genesis, session, items, digest),
-                (HostEffect::StageChunk(chunk), _, Some(staging)) => staging.keep(chunk),
+                (HostEffect::StageChunk(chunk), _, Some(staging)) => staging.append(chunk),
                 (HostEffect::ClearStaging, _, Some(staging)) => staging.clear(),
                 _ => {
                     unreachable!("a state host asks for storage only if there is a data directory")
@@ -442,8 +446,8 @@ impl Host {
             trace::group(&self.group_shared.label, event);
             self.state.on_event(event);
             if matches!(event, GroupEvent::Left) {
-                // Whoever comes next may found the group anew, should it have ended.
-                self.founder = None;
+                // The next peer may bootstrap the group again if it has ended.
+                self.bootstrap_lock = None;
             }
             if matches!(event, GroupEvent::Poisoned { .. }) {
                 // It serves nobody any more, not even from memory.

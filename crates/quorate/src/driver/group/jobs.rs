@@ -1,7 +1,8 @@
-//! Errands of opaque states: what a machine takes to write or read its state, beside the driver.
+//! Runs blocking jobs, which serialize and deserialize opaque state, off the driver task.
 //!
-//! It may be seconds, and a leader whose driver stands still for that long leads no more. So it is
-//! done on threads for work that blocks, and comes back as what keepers have done does.
+//! A job is O(state size) and may take seconds, and a leader whose driver stalls that long loses
+//! its leadership. Jobs run on tokio's blocking threads and return through the queue of the
+//! checkpoint tasks.
 
 use std::{io, time::Duration};
 
@@ -10,20 +11,20 @@ use quorate_state::{BlockingJob, tree::Tree};
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use crate::{
-    driver::checkpoint::task::{Kept, Outcome},
+    driver::checkpoint::task::{GroupOutcome, Outcome},
     limits::SLOW_FORK,
 };
 
-/// Runs the errands of one group.
+/// Runs the blocking jobs of one group.
 #[derive(Debug)]
 pub(in crate::driver) struct BlockingJobs {
     pub(in crate::driver) group: GroupId,
-    /// The way back.
-    pub(in crate::driver) told: mpsc::Sender<Kept>,
+    /// The driver's queue of results.
+    pub(in crate::driver) told: mpsc::Sender<GroupOutcome>,
 }
 
 impl BlockingJobs {
-    /// Starts an errand; the driver is told when it is run.
+    /// Starts a job. The driver receives it back when it has finished.
     pub(in crate::driver) fn start(&self, mut job: BlockingJob) {
         let (group, told) = (self.group, self.told.clone());
         spawn_blocking(move || {
@@ -31,7 +32,7 @@ impl BlockingJobs {
             if let Some(why) = job.failure() {
                 tracing::error!(
                     target: "quorate::sync", %group, why,
-                    "the machine cannot write or read its state: nobody can restore it"
+                    "cannot serialize or deserialize the state; snapshots of it are unusable"
                 );
             }
             // A driver that is gone does not want to know.
@@ -41,13 +42,13 @@ impl BlockingJobs {
     }
 }
 
-/// Says so if writes had to wait for a state to be forked.
+/// Logs a warning if forking the state has delayed writes.
 pub(in crate::driver) fn warn_of_slow_fork(group: &str, took: Duration) {
     if took >= SLOW_FORK {
         let took_ms = took.as_millis() as u64;
         tracing::warn!(
             target: "quorate::group", group, took_ms,
-            "the machine's state takes long to clone, and writes wait for it"
+            "cloning the machine's state is slow and delays writes"
         );
     }
 }

@@ -1,15 +1,15 @@
-//! Chunks of a snapshot on their way to the disk: who dies in mid-catch-up does not begin anew.
+//! Staging files: received snapshot chunks on disk, so that a restarted peer resumes its catch-up.
 //!
 //! ```text
-//! DIR/staging/GENESIS-SESSION-NUMBER    what came for one snapshot: see `quorate_state::staged`
+//! DIR/staging/GENESIS-SESSION-NUMBER    the chunks of one snapshot: see `quorate_state::staged`
 //! ```
 //!
-//! A restore never waits for this. Chunks go to a thread that writes them; where it cannot keep up,
-//! or the disk is full, some are missing, and are fetched again if they are ever needed. The files
-//! go when the snapshot is in place and kept, or when the log has brought the state here instead.
+//! A restore never waits for these files. A thread writes the chunks. If it falls behind or the
+//! disk is full, chunks are dropped and fetched again when needed. [`quorate_state::StateHost`] has
+//! the files deleted once the peer has caught up, by a snapshot or by the log.
 //!
-//! *Alternative, rejected:* parts of a checkpoint, which each need a name, a sync and a list that
-//! says so; what is verified when it is read needs none of that.
+//! Rejected alternative: storing chunks as parts of a checkpoint. Each part needs a name, an fsync
+//! and a catalog entry, and data that is verified on every read needs none of them.
 
 use std::{
     fs::{self, File},
@@ -32,7 +32,7 @@ use crate::limits::{STAGED_CHUNKS, STAGED_SNAPSHOTS};
 #[derive(Debug)]
 pub(in crate::driver) struct Staging {
     directory: PathBuf,
-    /// The files of the history here, those of earlier lives first.
+    /// The files of the history here, those from before the restart first.
     files: Vec<PathBuf>,
     /// How many files there have been: none is named like another.
     count: u64,
@@ -59,7 +59,7 @@ impl Staging {
         }
     }
 
-    /// Takes over what an earlier life has left of a history.
+    /// Takes over the files of a history from before the restart.
     pub(in crate::driver) fn take_over(&mut self, files: Vec<PathBuf>) {
         self.files = files;
     }
@@ -91,7 +91,7 @@ impl Staging {
                 let path = path.display();
                 tracing::info!(
                     target: "quorate::disk", %path, %error,
-                    "a restart in mid-catch-up would begin anew"
+                    "cannot stage chunks; a restart would fetch them again"
                 );
             }
             if over.load(Ordering::Acquire) {
@@ -101,7 +101,7 @@ impl Staging {
     }
 
     /// Has a chunk written that was new, if there is room.
-    pub(in crate::driver) fn keep(&mut self, chunk: Bytes) {
+    pub(in crate::driver) fn append(&mut self, chunk: Bytes) {
         if let Some(writing) = &self.writing {
             // What is left out is fetched again, if it is needed at all.
             writing.chunks.try_send(chunk).unwrap_or_default();

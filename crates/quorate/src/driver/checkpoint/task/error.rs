@@ -1,40 +1,39 @@
-//! What keeps a keeper from its work: whether that may pass, and in one line what it is and the way
-//! out.
+//! Errors of the checkpoint task: which are transient, and their text with a next step.
 
 use std::{error::Error, path::Path};
 
 use quorate_net::with_causes;
 use quorate_vault::{LatestError, Skipped, Unusable, VaultError, is_denied};
 
-/// Whatever keeps a keeper from its work: it is told, and tried again.
+/// Any failure of the checkpoint task.
 pub(super) type CheckpointTaskError = Box<dyn Error + Send + Sync>;
 
 /// What it means that there is no checkpoint, and none that is bad either.
-pub(super) const GONE: &str = "has no checkpoint any more, and the log does not go back to the \
-                               beginning: the state has to come from the other members; if there \
-                               are none, put the checkpoints back";
+pub(super) const GONE: &str = "has no checkpoint any more, and the log is compacted: this peer \
+                               needs a snapshot from another member; if there is no other member, \
+                               restore the checkpoints from a backup";
 
 /// What else can be done than to start the program that wrote a checkpoint, or the list of them.
-const OR_AWAY: &str = ", or move its checkpoints away: then the log or the other peers have the \
-                       state";
-const OR_OLDER: &str = ", or start this one with --accept-older, which goes on from an older \
-                        checkpoint, the log or the other peers";
+const OR_AWAY: &str = ", or move its checkpoints away so that the state is rebuilt from the log or \
+                       from other peers";
+const OR_OLDER: &str = ", or start this one with --accept-older, which uses an older checkpoint, \
+                        the log or other peers";
 
 /// The way out where a peer may not do what it has to do.
-const GIVE_RIGHT: &str = "give the user that this peer runs as the right to read and write it, and \
-                          start the peer again";
+const GRANT_ACCESS: &str = "give the user that this peer runs as read and write access to it, and \
+                            restart the peer";
 
 /// Of all checkpoints none can be taken.
 #[derive(Debug, thiserror::Error)]
-#[error("no checkpoint is good: {}", listed(.0))]
-pub(super) struct NoneGood(pub(super) Vec<Skipped>);
+#[error("no checkpoint is usable: {}", listed(.0))]
+pub(super) struct NoneUsable(pub(super) Vec<Skipped>);
 
-impl NoneGood {
+impl NoneUsable {
     fn is_denied(&self) -> bool {
         self.0.iter().any(|one| is_denied(&one.why))
     }
 
-    fn may_pass(&self) -> bool {
+    fn is_transient(&self) -> bool {
         !self.is_denied() && self.0.iter().any(|one| is_unread(&one.why))
     }
 }
@@ -50,9 +49,9 @@ fn is_unread(why: &Unusable) -> bool {
 }
 
 /// Tells whether the same may succeed a moment later, with nobody doing anything.
-pub(super) fn may_pass(error: &CheckpointTaskError) -> bool {
-    if let Some(none) = error.downcast_ref::<NoneGood>() {
-        return none.may_pass();
+pub(super) fn is_transient(error: &CheckpointTaskError) -> bool {
+    if let Some(none) = error.downcast_ref::<NoneUsable>() {
+        return none.is_transient();
     }
     match of_vault(&**error) {
         _ if is_denied(&**error) => false,
@@ -86,9 +85,9 @@ fn of_vault<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a VaultError> {
 /// it.
 pub(super) fn text(error: &(dyn Error + 'static)) -> String {
     let line = with_causes(error);
-    let none = error.downcast_ref::<NoneGood>();
-    if is_denied(error) || none.is_some_and(NoneGood::is_denied) {
-        return format!("{line}; {GIVE_RIGHT}");
+    let none = error.downcast_ref::<NoneUsable>();
+    if is_denied(error) || none.is_some_and(NoneUsable::is_denied) {
+        return format!("{line}; {GRANT_ACCESS}");
     }
     match of_vault(error) {
         Some(VaultError::CatalogLost { place }) => {
@@ -96,14 +95,14 @@ pub(super) fn text(error: &(dyn Error + 'static)) -> String {
             let directory = Path::new(place).ancestors().nth(2);
             let directory = directory.unwrap_or(Path::new("DIR")).display();
             format!(
-                "the catalog of the checkpoints in {place} is lost, and no checkpoint is kept \
-                 until it is back: stop the peer, run `quorate checkpoint rebuild-catalog \
+                "the catalog of the checkpoints in {place} is lost, and no checkpoint is written \
+                 until it is rebuilt: stop the peer, run `quorate checkpoint rebuild-catalog \
                  {directory}`, and start it again"
             )
         }
         Some(VaultError::Unusable(Unusable::Unread { .. })) => format!(
-            "{line}; if that stays so, stop the peer, run `quorate checkpoint rebuild-catalog` \
-             with its data directory, and start it again"
+            "{line}; if the error persists, stop the peer, run `quorate checkpoint \
+             rebuild-catalog` with its data directory, and start it again"
         ),
         // What lists the checkpoints can be stepped over by hand only.
         _ if is_newer(error) && error.is::<VaultError>() => line + OR_AWAY,

@@ -1,35 +1,35 @@
-//! Writing a checkpoint in a task of its own.
+//! Runs each checkpoint write in a task of its own.
 //!
-//! Mostly that is the background's (see `background`). And a panic there costs the checkpoint that
-//! it was about, and not the keeper: a group that waits for one would wait for ever.
+//! A write that is not required runs on the `background` thread. A panic fails only that write. If
+//! it ended the checkpoint task, a group that waits for a checkpoint would wait forever.
 
 use std::sync::{Arc, atomic::AtomicU64};
 
 use quorate_state::limits::CHECKPOINT_RETRY;
 use tokio::time::sleep;
 
-use super::{Counted, Work, free};
+use super::{Counted, Worker, free};
 use crate::driver::checkpoint::background;
 
-impl Work {
-    /// Keeps a state, and lets go of it; tells whether it is kept.
-    pub(super) async fn keep_apart(
+impl Worker {
+    /// Writes a checkpoint and frees the state. Returns true if the checkpoint is durable.
+    pub(super) async fn spawn_write(
         mut self,
         state: Counted,
-        must: bool,
+        required: bool,
         writes: &Arc<AtomicU64>,
     ) -> (Self, bool) {
-        let again = must.then(|| state.clone());
+        let again = required.then(|| state.clone());
         let mut next = Some(state);
         while let Some(state) = next {
             let spare = self.without_vault();
-            let keeping = self.keep_and_free(state, must);
-            let task = match background::handle().filter(|_| !must) {
+            let writing = self.write_and_free(state, required);
+            let task = match background::handle().filter(|_| !required) {
                 Some(background) => {
                     let writes = Arc::clone(writes);
-                    background.spawn(async move { background::with_rests(keeping, &writes).await })
+                    background.spawn(async move { background::throttled(writing, &writes).await })
                 }
-                None => tokio::spawn(keeping),
+                None => tokio::spawn(writing),
             };
             if let Ok(done) = task.await {
                 if let Some(again) = again {
@@ -38,15 +38,15 @@ impl Work {
                 return done;
             }
             self = spare;
-            self.failed("the task that writes them has panicked".to_owned());
-            next = again.clone().filter(|_| !self.era.is_over());
+            self.failed("the task that writes checkpoints panicked".to_owned());
+            next = again.clone().filter(|_| !self.generation.is_cancelled());
             sleep(CHECKPOINT_RETRY).await;
         }
         (self, false)
     }
 
-    async fn keep_and_free(mut self, state: Counted, must: bool) -> (Self, bool) {
-        let kept = self.keep(&state, must).await;
+    async fn write_and_free(mut self, state: Counted, required: bool) -> (Self, bool) {
+        let kept = self.write_with_retries(&state, required).await;
         // The driver must not be the one that frees what only the fork held.
         free(state.fork.tree).await;
         (self, kept)
@@ -58,7 +58,7 @@ impl Work {
             group: self.group,
             directory: self.directory.clone(),
             fingerprint: self.fingerprint.clone(),
-            era: self.era.clone(),
+            generation: self.generation.clone(),
             options: self.options,
             vault: None,
             history: self.history,

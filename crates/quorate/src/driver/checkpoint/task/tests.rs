@@ -1,4 +1,4 @@
-//! What a keeper does with the files, without a driver.
+//! Tests of the checkpoint task on real files, without a driver.
 #![allow(clippy::unwrap_used)] // All of it is tests.
 
 use quorate_core::Term;
@@ -23,7 +23,7 @@ fn state(index: u64, items: u32) -> Counted {
 }
 
 #[tokio::test]
-async fn a_checkpoint_shows_how_far_it_is_and_makes_way_for_one_that_must_be_kept() {
+async fn a_checkpoint_shows_its_progress_and_can_be_cancelled_for_a_required_one() {
     let directory = tempfile::tempdir().unwrap();
     let (told, mut outcomes) = mpsc::channel(4);
     let options = CheckpointOptions {
@@ -32,16 +32,16 @@ async fn a_checkpoint_shows_how_far_it_is_and_makes_way_for_one_that_must_be_kep
         opaque: None,
     };
     let meter = CheckpointMeter::new(&Meters::default(), "test");
-    let group = (GroupId([1; 16]), "test");
+    let group = GroupId([1; 16]);
     let (checkpoint_task, checkpoint_handle) =
-        CheckpointTask::start(directory.path(), group, options, (meter, told));
-    assert!(checkpoint_task.begin(GENESIS, false));
+        CheckpointTask::start(directory.path(), group, "test", options, meter, told);
+    assert!(checkpoint_task.load(GENESIS, false));
     let (_, begun) = outcomes.recv().await.unwrap();
     assert!(matches!(begun, Outcome::Found { state: None, .. }));
     let mut status = checkpoint_handle.shown;
 
     // While others write it rests after every few of its slices.
-    assert!(checkpoint_task.keep(state(10, 200_000), false));
+    assert!(checkpoint_task.write(state(10, 200_000), false));
     let is_halfway = |shown: &Checkpoints| {
         checkpoint_task.note_writes();
         matches!(shown.activity, Activity::InProgress { done, of, .. } if 0 < done && done < of)
@@ -50,8 +50,8 @@ async fn a_checkpoint_shows_how_far_it_is_and_makes_way_for_one_that_must_be_kep
         .await
         .unwrap()
         .unwrap();
-    checkpoint_task.abandon();
-    assert!(checkpoint_task.keep(state(20, 10), true));
+    checkpoint_task.cancel();
+    assert!(checkpoint_task.write(state(20, 10), true));
     for (index, expected) in [(10, false), (20, true)] {
         let (_, written) = timeout(PATIENCE, outcomes.recv()).await.unwrap().unwrap();
         let Outcome::Written { anchor, kept } = written else {

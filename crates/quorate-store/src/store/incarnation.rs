@@ -1,4 +1,4 @@
-//! What the superblock says of lives: the boots of others, and whether this incarnation is over.
+//! Incarnation records in the superblock: other members' boots, and the end of this incarnation.
 
 use quorate_core::{Boot, Member};
 
