@@ -1,22 +1,16 @@
-//! Measures the canonical tree: `cargo run --release -p quorate-state --example tree_figures`.
+//! Measures the Merkle tree with 1,000,000 items of 8-byte keys and 100-byte values. An argument
+//! sets another count.
 //!
-//! Prints figures for 1,000,000 items (another number may be given) of 8-byte keys and 100-byte
-//! values. Times are those that this thread had a processor, where the operating system tells, so
-//! that a busy machine disturbs them less. Memory is what the operating system says, so it includes
-//! what the allocator adds.
+//! Times are the thread's CPU time where the operating system reports it, so that other load
+//! disturbs them less. Memory is RSS, which includes the allocator's overhead.
+//!
+//! `cargo run --release -p quorate-bench-components --example tree_figures`
 
-// A measurement reads the clock and prints: it is no part of the library.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    clippy::print_stdout
-)]
-
-mod common;
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 use std::{hint::black_box, time::Duration};
 
-use common::{Timer, scatter};
+use quorate_bench_components::{Timer, scatter};
 use quorate_state::tree::{Assembly, Builder, DropQueue, Salt, Tree, chunk::Want};
 
 const SALT: Salt = Salt([42; 32]);

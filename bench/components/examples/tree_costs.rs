@@ -1,20 +1,13 @@
-//! Measures what the tree promises: `cargo run --release -p quorate-state --example tree_costs`.
+//! Prints the tables of the book's page on the tree: changes after a snapshot, large values,
+//! adversarial keys and sequences. Times are the thread's CPU time.
 //!
-//! Prints the tables of the book's page on the tree: what changes cost after a snapshot, large
-//! values, keys that were chosen to do harm, and sequences. Times are this thread's own.
+//! `cargo run --release -p quorate-bench-components --example tree_costs`
 
-// A measurement reads the clock and prints: it is no part of the library.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    clippy::print_stdout
-)]
-
-mod common;
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 use std::hint::black_box;
 
-use common::{Timer, scatter};
+use quorate_bench_components::{Timer, scatter};
 use quorate_core::{Cursor, Index, Term};
 use quorate_state::{
     ApplyContext, Sequence, View,

@@ -1,12 +1,17 @@
-//! Measures how fast the simulator is at one load, with all checks on: `speed [SEEDS] [LOAD]`.
+//! Measures the simulator's speed at a fixed load, in CPU time, with all checks on.
 //!
-//! Seeds draw loads from one operation a second to hundreds, so what a batch of them takes says
-//! little about either. Here each of 5 peers' clients has its share of a fixed number of operations
-//! a second for 60 simulated seconds: writes, exchanges, and reads that must be linearizable.
-//! Everything else is as the seeds draw it, once with their faults and once with none. And once
-//! with a third of the writes named: a client repeats those through other peers, so that each of
-//! them is several. What counts is for how long a core worked, whatever else the machine did.
-#![allow(clippy::print_stdout, reason = "an example is for people")]
+//! Seeds draw loads from one to hundreds of operations per second, so the time of a batch says
+//! little about any one load. Here 5 peers share LOAD writes, compare-and-swaps and linearizable
+//! reads per second, for 60 simulated seconds. The seeds run with and without their faults. They
+//! also run with an idempotency key on a third of the writes, which costs more because clients
+//! retry those writes through other peers.
+//!
+//! `cargo run --release -p quorate-bench-components --example sim_speed`
+//!
+//! Arguments: `[SEEDS] [LOAD]`
+
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
+
 use std::time::Duration;
 
 use quorate_sim::{Action, Keep, Operation, Scenario, run_scenario};

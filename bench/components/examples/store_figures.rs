@@ -1,13 +1,8 @@
-//! How fast the store takes appends when its files are in memory.
+//! Measures the append throughput of the log store, with its files in memory.
 //!
-//! `cargo run --release --example store_figures -p quorate-store`
+//! `cargo run --release -p quorate-bench-components --example store_figures`
 
-#![expect(
-    clippy::print_stdout,
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "it measures time and prints it"
-)]
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 use std::time::Instant;
 

@@ -1,9 +1,11 @@
-//! What the measurements of the tree share: keys in no order, and a thread's own time.
+//! Helpers of the component benchmarks in `examples/`: scattered keys and a CPU timer.
+
+#![forbid(unsafe_code)]
 
 use std::time::{Duration, Instant};
 
 /// A fixed permutation of 64 bits: neighbours end up far apart.
-pub(crate) fn scatter(i: u64) -> u64 {
+pub fn scatter(i: u64) -> u64 {
     let mixed = (i ^ (i >> 31)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9)
 }
@@ -11,21 +13,24 @@ pub(crate) fn scatter(i: u64) -> u64 {
 /// Several of the ticks in which the operating system counts processor time.
 const TICKS: Duration = Duration::from_millis(50);
 
-/// Measures the time for which this thread has a processor, or else the time that passes.
-pub(crate) struct Timer {
+/// Measures the thread's CPU time, or wall-clock time where that is unavailable.
+#[derive(Debug)]
+pub struct Timer {
     started: Instant,
     used: Option<Duration>,
 }
 
 impl Timer {
-    pub(crate) fn start() -> Self {
+    /// Starts a measurement on the calling thread.
+    pub fn start() -> Self {
         Self {
             used: used(),
             started: Instant::now(),
         }
     }
 
-    pub(crate) fn elapsed(&self) -> Duration {
+    /// Returns the time since the start. Call it on the thread that started the timer.
+    pub fn elapsed(&self) -> Duration {
         let passed = self.started.elapsed();
         match (used(), self.used) {
             // The system counts in ticks: what is shorter is measured by the clock.

@@ -1,10 +1,14 @@
-//! Runs seeds and prints what became of them: `seeds A B NODES SECONDS [more]`.
-#![allow(clippy::print_stdout, reason = "an example is for people")]
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "it measures how long seeds take, and decides nothing by it"
-)]
+//! Runs the seeds A..B on one thread, and prints each seed's counts and trace hash.
+//!
+//! MODE 1, the default, stops at the first failure, and 0 continues. A larger MODE runs only seed A
+//! and prints that many events of each peer.
+//!
+//! `cargo run --release -p quorate-bench-components --example sim_seeds`
+//!
+//! Arguments: `A B NODES SECONDS [MODE]`
+
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
+
 use std::ops::ControlFlow;
 
 /// A run allocates and frees all the time, in one thread.

@@ -1,10 +1,8 @@
-//! Measures the read-back check against plain encoding, and prints a Markdown table:
-//! `cargo run --release -p quorate-state --features cbor --example value_costs`.
-#![allow(
-    clippy::print_stdout,
-    clippy::disallowed_types,
-    clippy::disallowed_methods
-)] // It measures.
+//! Measures the read-back check against plain encoding, and prints a Markdown table.
+//!
+//! `cargo run --release -p quorate-bench-components --example value_costs`
+
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 use std::{collections::HashMap, hint::black_box, time::Instant};
 

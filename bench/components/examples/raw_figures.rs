@@ -1,8 +1,8 @@
-//! What the transport costs above plain iroh, measured in one run.
+//! Measures the overhead of Quorate's transport over plain iroh, in one run.
 //!
-//! `cargo run --release -p quorate-net --example raw_figures`
+//! `cargo run --release -p quorate-bench-components --example raw_figures`
 
-#![allow(clippy::print_stdout)]
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 use std::{
     sync::{
