@@ -1,11 +1,10 @@
-//! `quorate simulate`: the simulator from the command line.
+//! `quorate simulate`: runs the simulator from the command line.
 //!
-//! Seeds are independent, so they run on two threads; results are put together in the order of the
-//! seeds, so that the hash of a batch is the same however the threads took turns. What is drawn
-//! from a seed and what is read from a file run alike.
+//! Seeds are independent, so they run on two threads. Reports are combined in seed order, so a
+//! batch's trace hash does not depend on thread scheduling.
 
-mod keep;
-mod options;
+mod args;
+mod files;
 mod summary;
 
 use std::{
@@ -27,23 +26,23 @@ use rustix::time::{ClockId, clock_gettime};
 use self::summary::Summary;
 use crate::outcome::Outcome;
 
-pub(crate) use options::SimulateArgs;
+pub(crate) use self::args::SimulateArgs;
 
 /// Threads that run seeds: one for each core of the smallest machine this is made for.
 const THREADS: usize = 2;
 
-/// Failing seeds that are told in full.
-const TOLD: usize = 3;
+/// Failing seeds that get a full report.
+const REPORTED: usize = 3;
 
-/// What the simulator calls it when it mends a peer that the others cannot decide without.
-const SPARED: &str = "liveness: too many to stay broken";
+/// The coverage mark for a permanent fault that was dropped to keep a quorum.
+const TOO_MANY_PERMANENT: &str = "liveness: too many to stay broken";
 
-/// Why the simulator leaves a fault out: what it calls that, and what it means.
+/// The reasons to skip a fault: the end of the coverage mark, and the explanation.
 const LEFT_OUT: [(&str, &str); 4] = [
-    ("not survivable", "the cluster could not have survived them"),
-    ("no disk", "their peers had no disk"),
-    ("nothing runs there", "their peers did not run"),
-    ("nothing to damage", "there was nothing to damage"),
+    ("not survivable", "no quorum would have survived"),
+    ("no disk", "the peer had no disk"),
+    ("nothing runs there", "the peer was not running"),
+    ("nothing to damage", "there was no data to damage"),
 ];
 
 /// What is run.
@@ -64,42 +63,42 @@ pub(crate) fn run(args: &SimulateArgs) -> Outcome {
 
 fn work(args: &SimulateArgs) -> Result<Work, Outcome> {
     if let Some(path) = &args.scenario {
-        let file = keep::read(path).map_err(|error| Outcome::Usage(format!("{error:#}")))?;
+        let file = files::read(path).map_err(|error| Outcome::Usage(format!("{error:#}")))?;
         let replay = format!("quorate simulate --scenario {}", path.display());
         return Ok(Work::One(Box::new(file.scenario), replay));
     }
-    let drawing = args.drawing()?;
-    Ok(Work::Seeds(args.range()?, drawing))
+    let options = args.gen_options()?;
+    Ok(Work::Seeds(args.range()?, options))
 }
 
 fn carry_out(args: &SimulateArgs, work: &Work) -> anyhow::Result<Outcome> {
-    let before = worked();
+    let before = cpu_time();
     let batch = match work {
-        Work::Seeds(seeds, drawing) if args.history.is_none() => run_all(seeds, drawing, args.json),
-        Work::Seeds(seeds, drawing) => {
-            let scenario = Scenario::draw_for(seeds.start, drawing);
+        Work::Seeds(seeds, options) if args.history.is_none() => run_all(seeds, options, args.json),
+        Work::Seeds(seeds, options) => {
+            let scenario = Scenario::draw_for(seeds.start, options);
             run_one(
                 &scenario,
-                drawing.replay(seeds.start),
+                options.replay(seeds.start),
                 args.history.as_deref(),
             )?
         }
         Work::One(scenario, replay) => run_one(scenario, replay.clone(), args.history.as_deref())?,
     };
     if matches!(work, Work::One(..)) {
-        note_what_was_spared(&batch);
+        note_skipped_faults(&batch);
     }
-    let mut summary = Summary::of(&batch, worked().saturating_sub(before));
-    for report in batch.failures.iter().take(TOLD) {
+    let mut summary = Summary::of(&batch, cpu_time().saturating_sub(before));
+    for report in batch.failures.iter().take(REPORTED) {
         crate::output::say(report);
     }
-    if batch.failures.len() > TOLD {
+    if batch.failures.len() > REPORTED {
         crate::output::say(format_args!(
-            "and {} more seeds that failed",
-            batch.failures.len() - TOLD
+            "{} more seeds failed; add --json to list them",
+            batch.failures.len() - REPORTED
         ));
     }
-    // What was found is told whatever becomes of the file.
+    // The summary is printed even if the shrunk scenario cannot be written.
     let shrunk = if args.shrink {
         shrink(args, work, &batch)
     } else {
@@ -117,17 +116,17 @@ fn carry_out(args: &SimulateArgs, work: &Work) -> anyhow::Result<Outcome> {
     })
 }
 
-/// Says what a scenario asks for and its cluster could not have survived.
-fn note_what_was_spared(batch: &Batch) {
-    if batch.marks.contains_key(SPARED) {
+/// Reports the scenario's faults that were not injected.
+fn note_skipped_faults(batch: &Batch) {
+    if batch.marks.contains_key(TOO_MANY_PERMANENT) {
         crate::output::say(
-            "note: not all that \"broken\" names stayed broken: the rest would have had no quorum",
+            "note: some permanent faults were skipped, because they would have left no quorum",
         );
     }
     for (mark, why) in LEFT_OUT {
         if let Some(count) = batch.marks.get(format!("fault left out: {mark}").as_str()) {
             crate::output::say(format_args!(
-                "note: {count} of the faults did not happen: when they were due, {why}"
+                "note: skipped {count} of the faults, because {why}"
             ));
         }
     }
@@ -135,7 +134,7 @@ fn note_what_was_spared(batch: &Batch) {
 
 /// Returns how long this process has kept cores busy; a machine that does other things as well
 /// makes nothing slower by this clock.
-fn worked() -> Duration {
+fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     Duration::try_from(time).unwrap_or_default()
 }
@@ -149,16 +148,15 @@ fn shrink(
     let failed = batch.failures.first();
     let broken = failed.and_then(|report| Some((report, report.violations.first()?)));
     let Some((report, violation)) = broken else {
-        crate::output::say("note: nothing was violated, so there is nothing to shrink");
+        crate::output::say("note: no seed failed, so there is nothing to shrink");
         return Ok(None);
     };
     let scenario = match work {
-        Work::Seeds(_, drawing) => Scenario::draw_for(report.seed, drawing),
+        Work::Seeds(_, options) => Scenario::draw_for(report.seed, options),
         Work::One(scenario, _) => Scenario::clone(scenario),
     };
-    let file = keep::place(report, violation)?;
-    let failure = (report, violation.clone());
-    keep::shrink_and_write(scenario, failure, &file, args.json).map(Some)
+    let file = files::place(report, violation)?;
+    files::shrink_and_write(scenario, report, violation.clone(), &file, args.json).map(Some)
 }
 
 /// Runs one scenario, and writes its history where that is wanted.
@@ -166,10 +164,10 @@ fn run_one(scenario: &Scenario, replay: String, history: Option<&Path>) -> anyho
     let mut report = match history {
         Some(path) => {
             // Before the run, which may take hours.
-            keep::write_history(path, &[])?;
+            files::write_history(path, &[])?;
             let seconds = scenario.safety.as_secs();
             let report = run_scenario(scenario.clone(), seconds, Keep::History);
-            keep::write_history(path, &report.history)?;
+            files::write_history(path, &report.history)?;
             if report.violations.is_empty() {
                 report
             } else {
@@ -184,15 +182,15 @@ fn run_one(scenario: &Scenario, replay: String, history: Option<&Path>) -> anyho
     Ok(batch)
 }
 
-fn run_all(range: &Range<u64>, drawing: &GenOptions, json: bool) -> Batch {
+fn run_all(range: &Range<u64>, options: &GenOptions, json: bool) -> Batch {
     let next = AtomicU64::new(range.start);
     let done = Mutex::new(Done {
         batch: Batch::default(),
         next: range.start,
         waiting: BTreeMap::new(),
-        until_bad: drawing.bug.is_some(),
+        until_bad: options.bug.is_some(),
     });
-    let tell = std::io::stderr().is_terminal() && !json;
+    let show_progress = std::io::stderr().is_terminal() && !json;
     std::thread::scope(|scope| {
         for _ in 0..THREADS {
             scope.spawn(|| {
@@ -201,12 +199,12 @@ fn run_all(range: &Range<u64>, drawing: &GenOptions, json: bool) -> Batch {
                     if seed >= range.end || seed < range.start {
                         return;
                     }
-                    let report = run_drawn(seed, drawing);
+                    let report = run_drawn(seed, options);
                     let mut done = done.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
                     if !done.add(report) {
                         return;
                     }
-                    if tell {
+                    if show_progress {
                         let of = range.end - range.start;
                         crate::output::progress(format_args!("{} of {of} seeds", done.batch.seeds));
                     }
@@ -214,7 +212,7 @@ fn run_all(range: &Range<u64>, drawing: &GenOptions, json: bool) -> Batch {
             });
         }
     });
-    if tell {
+    if show_progress {
         crate::output::say("");
     }
     done.into_inner()

@@ -52,7 +52,7 @@ use self::{
     upgrades::Upgrades,
 };
 use crate::{
-    util::violation::Violation,
+    util::{text::text, violation::Violation},
     workload::{
         machine,
         subject::{NO_PANIC, Tested},
@@ -329,7 +329,11 @@ impl Checkers {
         if life.member != Some(view.me) {
             return Err(Found::new(
                 "one-life",
-                format!("{:?} became {:?}", life.member, view.me),
+                text!(
+                    "the incarnation changed from {} to {} without a restart",
+                    life.member,
+                    view.me
+                ),
             ));
         }
         let (limits, tested) = (self.limits, self.tested.as_ref());
@@ -399,7 +403,7 @@ impl Checkers {
         if living.len() > 1 {
             return Err(Found::new(
                 "one-history",
-                format!("{living:?} live side by side"),
+                text!("several histories are active at once: {}", living),
             ));
         }
         Ok(())
@@ -436,7 +440,7 @@ impl Checkers {
             Ok(()) => messages.iter().try_for_each(judge),
             Err(error) => Err(Found::new(
                 "frames-are-readable",
-                format!("{from:?} sends a frame to {to:?} that is {error}"),
+                text!("{} sends a malformed frame to {}: {error}", from, to),
             )),
         };
         self.messages = messages;

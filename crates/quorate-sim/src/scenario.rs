@@ -4,6 +4,7 @@
 //! changed by hand (fewer peers, one fault less) and is still a scenario.
 //! [`crate::scenario::generate::swarm`] draws them.
 
+mod describe;
 pub(crate) mod extra_groups;
 pub(crate) mod fault;
 pub(crate) mod file;
@@ -47,6 +48,7 @@ pub struct PeerPlan {
     /// When it is started, since the start of the run.
     pub start: Duration,
     /// How it opens the group when it is started for the first time.
+    #[serde(alias = "bootstrap")]
     pub form: Bootstrap,
     /// How it opens the group when it is started again.
     pub again: Bootstrap,
@@ -88,7 +90,7 @@ pub struct Scenario {
     /// The peers, by number.
     pub peers: Vec<PeerPlan>,
     /// Whether peers may found the group that do not see each other.
-    #[serde(default)]
+    #[serde(alias = "split_bootstrap", default)]
     pub apart: bool,
     /// The operational parameters of every peer.
     pub profile: GroupProfile,
@@ -101,10 +103,14 @@ pub struct Scenario {
     /// What the clients do, in order of time.
     pub operations: Vec<Operation>,
     /// Other groups that every peer has.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(alias = "extra_groups", default, skip_serializing_if = "Vec::is_empty")]
     pub beside: Vec<ExtraGroup>,
     /// Who stays broken when a quorum is healed, as far as the others can do without.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        alias = "permanent_faults",
+        default,
+        skip_serializing_if = "Vec::is_empty"
+    )]
     pub broken: Vec<PermanentFault>,
     /// The name of the user's state machine that the peers run; a map, if nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -6,6 +6,7 @@
 //! peer) is written only when a run is told to narrate: text for millions of events would cost more
 //! than the run, and a failing run can simply be run again.
 
+pub(crate) mod describe;
 pub(crate) mod narrate;
 
 use std::fmt::Write as _;

@@ -6,4 +6,5 @@ pub(crate) mod hash;
 pub(crate) mod hex;
 pub(crate) mod panics;
 pub(crate) mod rng;
+pub(crate) mod text;
 pub(crate) mod violation;

@@ -1,15 +1,15 @@
-//! A bank as one writes it at first: look at both accounts, then change both.
+//! A bank with a bug: a transfer reads both accounts, and then writes both.
 
 use quorate_state::{ApplyContext, ItemError, StateMachine, Table, View};
 use serde::{Deserialize, Serialize};
 
-/// How many accounts there are, numbered from 0.
+/// The number of accounts. They are numbered from 0.
 pub(crate) const ACCOUNTS: u64 = 4;
 
-/// What is in an account that nothing was done with.
+/// The initial balance of each account.
 pub(crate) const START: u64 = 100;
 
-/// How much is in each account.
+/// The balance of each account.
 pub(crate) const BALANCES: Table<u64, u64> = Table::new(1);
 
 /// Moves money from one account to another.
@@ -20,10 +20,10 @@ pub(crate) struct Transfer {
     pub(crate) amount: u64,
 }
 
-/// Why nothing was moved.
+/// The reason why a transfer was refused.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Refusal {
-    /// There is only so much in the account.
+    /// The paying account has only this balance.
     Balance(u64),
     /// An account cannot be read or stored.
     Item(ItemError),
@@ -35,17 +35,17 @@ impl From<ItemError> for Refusal {
     }
 }
 
-/// Returns how much is in an account.
+/// Returns the balance of an account.
 pub(crate) fn balance(state: View<'_>, account: u64) -> Result<u64, ItemError> {
     Ok(BALANCES.try_get(state, &account)?.unwrap_or(START))
 }
 
-/// Accounts, between which money is moved but never made.
+/// Accounts whose total must stay constant.
 pub(crate) struct Bank;
 
 impl StateMachine for Bank {
     type Command = Transfer;
-    /// What is left in the account that paid.
+    /// The remaining balance of the paying account.
     type Outcome = Result<u64, Refusal>;
     type Query = u64;
     type Answer = Result<u64, ItemError>;

@@ -1,9 +1,9 @@
-//! Finds what is wrong with a bank, in simulated clusters: `bank`, `bank mended`, `bank numbered`.
+//! Tests a bank in simulated clusters: `bank`, `bank fixed` or `bank numbered`.
 #![forbid(unsafe_code)]
-#![allow(clippy::print_stdout)] // It answers on the terminal.
+#![allow(clippy::print_stdout)] // The program prints its findings.
 
 mod bank;
-mod mended;
+mod fixed;
 mod numbered;
 
 use std::{fmt, fs};
@@ -13,38 +13,38 @@ use quorate_state::{StateMachine, View};
 
 use crate::{
     bank::{ACCOUNTS, Bank, START, Transfer, balance},
-    mended::Mended,
+    fixed::Fixed,
     numbered::Numbered,
 };
 
 fn main() -> anyhow::Result<()> {
     let simulation = match std::env::args().nth(1).as_deref() {
         None => simulation(|| Bank),
-        Some("mended") => simulation(|| Mended),
+        Some("fixed") => simulation(|| Fixed),
         Some("numbered") => simulation(Numbered::default),
-        Some(other) => anyhow::bail!("no bank is called {other}: mended, numbered"),
+        Some(other) => anyhow::bail!("unknown bank '{other}'; use fixed or numbered"),
     };
     let findings = simulation.run(0..10)?;
     println!("{findings}");
     for finding in &findings.found {
         let name = format!("{}.json", finding.violation.invariant);
         fs::write(&name, finding.file.to_json())?;
-        println!("kept as {name}");
+        println!("saved as {name}");
     }
     Ok(())
 }
 
-/// Clusters of five peers whose clients move money, with whatever may go wrong.
+/// Returns a simulation of five peers whose clients transfer money, with all kinds of faults.
 fn simulation<M>(make: fn() -> M) -> Simulation
 where
     M: StateMachine<Command = Transfer>,
     M::Outcome: fmt::Debug,
 {
     let bank = Subject::new(make)
-        .commands(|dice| Transfer {
-            from: dice.below(ACCOUNTS),
-            to: dice.below(ACCOUNTS),
-            amount: dice.between(1, 60),
+        .commands(|rng| Transfer {
+            from: rng.below(ACCOUNTS),
+            to: rng.below(ACCOUNTS),
+            amount: rng.between(1, 60),
         })
         .invariant("money-is-kept", money_is_kept);
     Simulation::of(&bank).peers(5).seconds(30).operations(20)
@@ -57,24 +57,24 @@ fn money_is_kept(state: View<'_>) -> Result<(), String> {
     if sum == wanted {
         return Ok(());
     }
-    Err(format!("there is {sum} in all, not {wanted}"))
+    Err(format!("the total is {sum}, not {wanted}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const KEPT: &str = include_str!("../kept/money-is-kept.json");
+    const SAVED: &str = include_str!("../kept/money-is-kept.json");
 
     #[test]
     fn a_transfer_to_oneself_makes_no_money() {
-        let report = simulation(|| Mended).replay(KEPT).unwrap();
+        let report = simulation(|| Fixed).replay(SAVED).unwrap();
         assert!(report.violations.is_empty(), "{report}");
     }
 
     #[test]
-    fn the_kept_scenario_shows_what_the_first_bank_does_wrong() {
-        let report = simulation(|| Bank).replay(KEPT).unwrap();
+    fn the_saved_scenario_fails_with_the_first_bank() {
+        let report = simulation(|| Bank).replay(SAVED).unwrap();
         assert_eq!(report.violations[0].invariant, "money-is-kept");
     }
 }

@@ -1,4 +1,4 @@
-//! The mended bank with receipts, numbered in the wrong place: in the machine instead of its state.
+//! The fixed bank with a new bug: its receipt counter is outside the replicated state.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,7 +6,7 @@ use quorate_state::{ApplyContext, ItemError, StateMachine, View};
 
 use crate::{
     bank::{Bank, Refusal, Transfer, balance},
-    mended::Mended,
+    fixed::Fixed,
 };
 
 /// A bank that gives out receipts.
@@ -27,7 +27,7 @@ impl StateMachine for Numbered {
     }
 
     fn apply(&self, cx: &mut ApplyContext<'_>, command: Transfer) -> Result<u64, Refusal> {
-        Mended.apply(cx, command)?;
+        Fixed.apply(cx, command)?;
         Ok(self.receipts.fetch_add(1, Ordering::Relaxed))
     }
 

@@ -1,4 +1,4 @@
-//! What `quorate simulate` says at the end.
+//! The summary that `quorate simulate` prints at the end.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,7 +16,7 @@ pub(crate) struct Summary {
     seeds: u64,
     simulated_hours: f64,
     events: u64,
-    /// How many faults there were of each kind.
+    /// Injected faults by stable name. Scripts depend on these keys.
     faults: BTreeMap<&'static str, u64>,
     /// How often each named situation was reached.
     marks: BTreeMap<&'static str, u64>,
@@ -86,16 +86,19 @@ impl Summary {
         let faults: u64 = self.faults.values().sum();
         let rows = [
             ("seeds", self.seeds.to_string()),
-            ("simulated_hours", format!("{:.3}", self.simulated_hours)),
+            ("simulated hours", format!("{:.3}", self.simulated_hours)),
             ("events", self.events.to_string()),
-            ("faults", format!("{faults} of {} kinds", self.faults.len())),
-            ("marks", format!("{} situations reached", self.marks.len())),
+            (
+                "faults",
+                format!("{faults} injected (kinds: {})", self.faults.len()),
+            ),
+            ("coverage marks", format!("{} reached", self.marks.len())),
             ("violations", self.violations.to_string()),
             (
                 "speed",
                 format!("{:.0} simulated seconds per core-second", self.speed),
             ),
-            ("trace_hash", self.trace_hash.clone()),
+            ("trace hash", self.trace_hash.clone()),
         ];
         let rows = rows.map(|(name, value)| vec![name.to_owned(), value]);
         output::print(output::columns(&rows).as_bytes())

@@ -300,12 +300,12 @@ fn a_scenario_that_cannot_be_run_is_refused_with_the_reason() {
     file("misspelled.json", misspelled.to_string());
     refused("misspelled.json", &["faultz"]);
 
-    let mut founders = kept;
-    for peer in founders["scenario"]["peers"].as_array_mut().unwrap() {
+    let mut joiners = kept;
+    for peer in joiners["scenario"]["peers"].as_array_mut().unwrap() {
         peer["form"] = json!("join");
     }
-    file("nobody.json", founders.to_string());
-    refused("nobody.json", &["no quorum can survive", "nobody founds"]);
+    file("nobody.json", joiners.to_string());
+    refused("nobody.json", &["no quorum can survive", "none bootstraps"]);
 }
 
 #[test]
@@ -325,6 +325,46 @@ fn only_the_faults_that_are_named_happen() {
     assert_eq!(kinds("none"), [""; 0]);
     assert_eq!(kinds("partition,crash"), ["crash", "partition"]);
     assert!(kinds("all").len() > 3);
+}
+
+#[test]
+fn a_renamed_fault_has_two_spellings_and_keeps_its_json_key() {
+    let renamed = [
+        ("darkness", "power-loss-all"),
+        ("apart", "link-partition"),
+        ("deaf", "asymmetric-partition"),
+        ("storm", "packet-faults"),
+        ("narrow", "throttle"),
+        ("forgotten", "discovery-loss"),
+        ("late-reports", "delayed-completions"),
+        ("lost-name", "lost-dirent"),
+    ];
+    let run = |names: [&str; 8]| {
+        let size = ["--nodes", "3", "--seeds", "0..8", "--seconds", "10"];
+        simulate(&[&["--faults", &names.join(",")], &size[..]].concat())
+    };
+    let (old, new) = (renamed.map(|it| it.0), renamed.map(|it| it.1));
+    let summary = run(new);
+    assert_eq!(summary["trace_hash"], run(old)["trace_hash"]);
+    let mut keys = summary["faults"].as_object().unwrap().keys();
+    assert!(keys.len() >= 6, "{summary}");
+    assert!(keys.all(|key| old.contains(&key.as_str())), "{summary}");
+
+    let home = tempfile::tempdir().unwrap();
+    refused(home.path(), &["--seed", "1", "--faults", "x"], &new);
+}
+
+#[test]
+fn a_violation_report_has_no_debug_text() {
+    let home = tempfile::tempdir().unwrap();
+    let output = in_directory(home.path(), &["--bug", "figure-eight"]);
+    assert_eq!(output.status.code(), Some(1));
+    let report = String::from_utf8(output.stderr).unwrap();
+    assert!(report.contains("(failed)"), "{report}");
+    assert!(report.is_ascii(), "{report}");
+    for debug in ["{", "Some(", "None", "Id(", "true", "false"] {
+        assert!(!report.contains(debug), "{debug} in {report}");
+    }
 }
 
 #[test]

@@ -70,17 +70,21 @@ pub(crate) fn judge(view: &GroupView<'_>, recovered: usize) -> Result<(), Found>
         ("waiting requests", view.waiting, waiting),
         ("snapshots", snapshots, limits::SNAPSHOTS),
         (
-            "appends on their way to one member",
+            "appends in flight to one member",
             frames,
             limits::INFLIGHT_FRAMES,
         ),
-        ("bytes on their way to one member", flying, window),
+        ("bytes in flight to one member", flying, window),
         ("learners", configuration.learners.len(), limits::LEARNERS),
-        ("voters of a half", half, limits::VOTERS),
+        (
+            "voters in one half of a configuration",
+            half,
+            limits::VOTERS,
+        ),
     ];
     let beyond = all.into_iter().find(|(_, has, limit)| has > limit);
     let (what, has, limit) = beyond.expect("one of them was beyond its limit");
-    let detail = format!("{has} {what}, where {limit} is the limit");
+    let detail = format!("{has} {what}, but the limit is {limit}");
     Err(Found::new("bounded", detail))
 }
 
@@ -93,7 +97,7 @@ pub(crate) fn observe_idle(view: &GroupView<'_>, profile: &GroupProfile) -> Resu
         return Err(Found::new(
             "bounded",
             format!(
-                "{applied} applied entries in an idle log, with a reserve of {}",
+                "{applied} applied entries in an idle log, with a retention limit of {}",
                 profile.reserve_entries
             ),
         ));
@@ -102,13 +106,13 @@ pub(crate) fn observe_idle(view: &GroupView<'_>, profile: &GroupProfile) -> Resu
     if !profile.keep_log && bytes > reserve.saturating_mul(2) + limits::COMMAND as u64 {
         return Err(Found::new(
             "bounded",
-            format!("{bytes} bytes in an idle log, with a reserve of {reserve}"),
+            format!("{bytes} bytes in an idle log, with a retention limit of {reserve}"),
         ));
     }
     if view.waiting > 0 {
         return Err(Found::new(
             "bounded",
-            format!("{} requests still wait", view.waiting),
+            format!("{} requests are still pending", view.waiting),
         ));
     }
     Ok(())

@@ -30,7 +30,11 @@ use super::{
 };
 use crate::{
     scenario::operation::Action,
-    util::{hash::Rolling, violation::Found},
+    util::{
+        hash::Rolling,
+        text::{bytes, text},
+        violation::Found,
+    },
     workload::{
         history::History,
         machine::{self, Answer},
@@ -251,20 +255,20 @@ impl Clients {
         match (&entry.body, named) {
             (Body::Command(command), _) => {
                 let number = self.sender(cursor, command)?;
-                self.take_effect(number, (genesis, cursor), applied);
+                self.take_effect(number, genesis, cursor, applied);
             }
             (Body::Named(command), Some(number)) => {
                 let record = &self.records[number];
                 if !record.is_open() || record.command != hash_of(&command.bytes) {
                     return Err(Found::new(
                         "exactly-once",
-                        format!(
-                            "{cursor:?} takes effect as operation {number}, which is {:?} at {:?}",
-                            record.told, record.committed
+                        text!(
+                            "entry {cursor} takes effect as operation {number}, which has {}",
+                            record.status()
                         ),
                     ));
                 }
-                self.take_effect(number, (genesis, cursor), applied);
+                self.take_effect(number, genesis, cursor, applied);
             }
             _ => {}
         }
@@ -276,18 +280,21 @@ impl Clients {
         let Some(senders) = self.commands.get(&hash_of(command)) else {
             return Err(Found::new(
                 "exactly-once",
-                format!("{cursor:?} is a command that no client sent"),
+                format!("entry {cursor} is a command that no client sent"),
             ));
         };
         let open = senders.iter().find(|one| self.records[**one].is_open());
         open.copied().ok_or_else(|| {
             let told: Vec<_> = senders
                 .iter()
-                .map(|one| (one, self.records[*one].committed, self.records[*one].told))
+                .map(|one| format!("operation {one} has {}", self.records[*one].status()))
                 .collect();
             Found::new(
                 "exactly-once",
-                format!("{cursor:?} is a command that was settled before: {told:?}"),
+                format!(
+                    "entry {cursor} repeats a finished command: {}",
+                    told.join("; ")
+                ),
             )
         })
     }
@@ -296,7 +303,8 @@ impl Clients {
     fn take_effect(
         &mut self,
         number: usize,
-        (genesis, cursor): (GenesisId, Cursor),
+        genesis: GenesisId,
+        cursor: Cursor,
         applied: &Applied,
     ) {
         let record = &self.records[number];
@@ -327,7 +335,8 @@ impl Clients {
 
     /// Gives an operation its place in the log, if an equal command stands there that nobody was
     /// told of.
-    fn claim(&mut self, number: usize, cursor: (GenesisId, Cursor)) {
+    fn claim(&mut self, number: usize, genesis: GenesisId, cursor: Cursor) {
+        let cursor = (genesis, cursor);
         let record = &self.records[number];
         if record.committed == Some(cursor) {
             return;
@@ -369,12 +378,15 @@ impl Clients {
         if !self.outstanding.remove(&number) {
             return Err(Found::new(
                 "answered-once",
-                format!("operation {number} is answered {reply:?}, without having asked"),
+                text!(
+                    "operation {number} is not pending, but gets the reply '{}'",
+                    reply
+                ),
             ));
         }
         let told = match reply {
             Reply::Committed { cursor, outcome } => {
-                self.written(number, (genesis, *cursor), outcome)?
+                self.written(number, genesis, *cursor, outcome)?
             }
             Reply::Fresh { applied } => self.read(number, genesis, *applied, replica)?,
             Reply::Superseded => ClientResult::Superseded,
@@ -403,7 +415,11 @@ impl Clients {
         {
             return Err(Found::new(
                 "exactly-once",
-                format!("operation {number} is answered {reply:?} and committed at {cursor:?}"),
+                text!(
+                    "operation {number} gets the reply '{}', but is committed at {}",
+                    reply,
+                    cursor.1
+                ),
             ));
         }
         if let ClientResult::Written(cursor) | ClientResult::Read(cursor) = told {
@@ -418,13 +434,14 @@ impl Clients {
     pub(crate) fn try_answered(
         &mut self,
         number: usize,
-        (genesis, name): (GenesisId, ClientSequence),
+        genesis: GenesisId,
+        name: ClientSequence,
         peer: usize,
         reply: &Reply,
     ) -> Result<Option<ClientResult>, Found> {
         let told = match reply {
             Reply::Committed { cursor, outcome } => {
-                self.written(number, (genesis, *cursor), outcome)?
+                self.written(number, genesis, *cursor, outcome)?
             }
             Reply::Expired | Reply::Dropped => {
                 self.ledger(genesis).names.refused(name, reply)?;
@@ -436,7 +453,10 @@ impl Clients {
             reply => {
                 return Err(Found::new(
                     "client-table",
-                    format!("operation {number}, which has a name, is answered {reply:?}"),
+                    text!(
+                        "operation {number} has an idempotency key and gets the reply '{}'",
+                        reply
+                    ),
                 ));
             }
         };
@@ -454,7 +474,10 @@ impl Clients {
         match (told, self.records[number].committed) {
             (ClientResult::Refused, Some(cursor)) => Err(Found::new(
                 "exactly-once",
-                format!("operation {number} was refused every time and stands at {cursor:?}"),
+                text!(
+                    "every attempt of operation {number} was refused, but it is committed at {}",
+                    cursor.1
+                ),
             )),
             _ => Ok(()),
         }
@@ -463,20 +486,21 @@ impl Clients {
     fn written(
         &mut self,
         number: usize,
-        (genesis, cursor): (GenesisId, Cursor),
+        genesis: GenesisId,
+        cursor: Cursor,
         outcome: &Bytes,
     ) -> Result<ClientResult, Found> {
         self.tell_outcome(number, genesis, outcome);
         if !self.records[number].named {
-            self.claim(number, (genesis, cursor));
+            self.claim(number, genesis, cursor);
         }
         let record = &self.records[number];
         if record.committed != Some((genesis, cursor)) {
             return Err(Found::new(
                 "acknowledged-write-stands",
-                format!(
-                    "operation {number} is acknowledged at {cursor:?} and committed at {:?}",
-                    record.committed
+                text!(
+                    "operation {number} is acknowledged at {cursor}, but has {}",
+                    record.status()
                 ),
             ));
         }
@@ -484,9 +508,10 @@ impl Clients {
         if cursor.index <= floor {
             return Err(Found::new(
                 "linearizable",
-                format!(
-                    "operation {number} stands at {cursor:?}, before {floor:?}, which somebody \
-                     was told before it began"
+                text!(
+                    "operation {number} is committed at {cursor}, not after {}, which a client \
+                     saw before the operation began",
+                    floor
                 ),
             ));
         }
@@ -496,7 +521,7 @@ impl Clients {
             if said == Some(&hash_of(outcome)) {
                 return Ok(ClientResult::Written(cursor));
             }
-            let detail = format!("operation {number} is told another outcome than the log's");
+            let detail = format!("operation {number} gets an outcome that differs from the log's");
             return Err(Found::new("outcome", detail));
         }
         let answers = ledger.and_then(|ledger| ledger.answers.get(&cursor.index));
@@ -514,7 +539,11 @@ impl Clients {
         if answer != expected {
             return Err(Found::new(
                 "outcome",
-                format!("operation {number} answered {answer:?} instead of {expected:?}"),
+                text!(
+                    "operation {number} returned {} instead of {}",
+                    answer,
+                    expected
+                ),
             ));
         }
         Ok(ClientResult::Written(cursor))
@@ -546,9 +575,10 @@ impl Clients {
         if state.index < wanted || state < applied {
             return Err(Found::new(
                 "linearizable",
-                format!(
-                    "operation {number} reads the state at {state:?} (told {applied:?}), older \
-                     than {wanted:?}"
+                text!(
+                    "operation {number} reads the state at {state}, but must see {} and its reply \
+                     {applied}",
+                    wanted
                 ),
             ));
         }
@@ -559,9 +589,10 @@ impl Clients {
         if self.has_map && found != expected {
             return Err(Found::new(
                 "linearizable",
-                format!(
-                    "operation {number} reads {:?} at {state:?}, the log gives {writer:?}",
-                    found.map(|value| value.len())
+                text!(
+                    "operation {number} reads {} at {state}, but the log gives {}",
+                    found.as_deref().map(bytes),
+                    expected.as_deref().map(bytes)
                 ),
             ));
         }

@@ -13,7 +13,7 @@
 use quorate_core::{Cursor, GroupId, GroupView, Index, Member, Role, Term};
 
 use super::synced::Synced;
-use crate::util::violation::Found;
+use crate::util::{text::text, violation::Found};
 
 /// What one start of a peer had committed when it was last judged.
 #[derive(Debug, Default)]
@@ -55,7 +55,11 @@ impl Copies {
         if before == Some(leads) && term != leads {
             return Err(Found::new(
                 "commits-its-own-term",
-                format!("the leader of {leads:?} moves its commit index to {cursor:?}"),
+                text!(
+                    "the leader of {} advances its commit index to {cursor}, an entry of an \
+                     earlier term",
+                    leads
+                ),
             ));
         }
         let holds = |member: Member| {
@@ -77,8 +81,9 @@ impl Copies {
             .collect();
         Err(Found::new(
             "committed-on-a-quorum",
-            format!(
-                "{cursor:?} is committed by its leader and durable only on {copies:?} of {:?}",
+            text!(
+                "the leader commits {cursor}, which is durable only on {} of {}",
+                copies,
                 view.configuration
             ),
         ))

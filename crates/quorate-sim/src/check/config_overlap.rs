@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::{Configuration, Cursor, Index, Member};
 
-use crate::util::violation::Found;
+use crate::util::{text::text, violation::Found};
 
 /// The changes of one history, in whatever log they stand.
 #[derive(Debug, Default)]
@@ -45,7 +45,13 @@ impl Succession {
             if !overlap(configuration, next) {
                 return Err(Found::new(
                     "changes-overlap",
-                    format!("{next:?} at {at:?} and {configuration:?} at {other:?} both decide"),
+                    text!(
+                        "{} at {} and {} at {} can form disjoint quorums",
+                        next,
+                        at,
+                        configuration,
+                        other
+                    ),
                 ));
             }
         }

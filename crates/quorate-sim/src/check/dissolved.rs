@@ -11,7 +11,7 @@ use quorate_core::{
 };
 
 use super::synced::DurableLog;
-use crate::util::violation::Found;
+use crate::util::{text::text, violation::Found};
 
 /// Judges a history that its committed log has just given up.
 pub(crate) fn judge_end(
@@ -25,7 +25,12 @@ pub(crate) fn judge_end(
     }
     Err(Found::new(
         "dissolves-downwards",
-        format!("{genesis:?} dissolves into {into:?}, which is {fate_there:?}"),
+        text!(
+            "{} dissolves into {}, whose status is {}",
+            genesis,
+            into,
+            fate_there
+        ),
     ))
 }
 
@@ -40,7 +45,12 @@ pub(crate) fn judge_burial(
     }
     Err(Found::new(
         "dissolved-by-its-own-log",
-        format!("a peer buries {genesis:?} for {into:?}; its log says {fate:?}"),
+        text!(
+            "a peer dissolves {} into {}, but its log gives the status {}",
+            genesis,
+            into,
+            fate
+        ),
     ))
 }
 
@@ -56,7 +66,7 @@ pub(crate) fn judge_founding(
     let own = genesis.voters.first() == Some(&me);
     if own && log.is_some_and(|log| !log.tombstones.is_empty()) {
         let id = genesis.id();
-        let detail = format!("{me:?} founds {id:?} and has buried a history");
+        let detail = text!("{} bootstraps {} after it dissolved a history", me, id);
         return Err(Found::new("buried-for-good", detail));
     }
     Ok(())
@@ -79,8 +89,10 @@ pub(crate) fn judge_promise(
     if promises && log.is_some_and(|log| log.tombstones.contains(&address.genesis)) {
         return Err(Found::new(
             "buried-for-good",
-            format!(
-                "{from:?} sends {message:?} in {:?}, which it has buried",
+            text!(
+                "{} sends '{}' in the dissolved {}",
+                from,
+                message,
                 address.genesis
             ),
         ));

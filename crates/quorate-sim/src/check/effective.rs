@@ -7,7 +7,7 @@
 use quorate_core::{Body, Configuration, Cursor, GroupView, Index};
 
 use super::config_overlap::Succession;
-use crate::util::violation::Found;
+use crate::util::{text::text, violation::Found};
 
 /// The configurations in the log of one start of a peer.
 #[derive(Debug, Default)]
@@ -43,9 +43,11 @@ impl Effective {
         }
         Err(Found::new(
             "configuration-is-the-logs-latest",
-            format!(
-                "the log up to {:?} says {expected:?}, the peer goes by {:?}",
-                view.last, view.configuration
+            text!(
+                "the log up to {} gives {}, but the peer uses {}",
+                view.last,
+                expected,
+                view.configuration
             ),
         ))
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::{GroupView, Index, Member, Role, Term};
 
-use crate::util::violation::Found;
+use crate::util::{text::text, violation::Found};
 
 /// Who led each term.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ impl Elections {
         if first != view.me {
             return Err(Found::new(
                 "one-leader-per-term",
-                format!("{:?} leads {term:?}, which {first:?} has led", view.me),
+                text!("{} has two leaders: {} and {}", term, first, view.me),
             ));
         }
         let committed = self.committed.entry(term).or_default();
@@ -56,9 +56,13 @@ impl Elections {
         }
         Err(Found::new(
             "leader-complete",
-            format!(
-                "{leader:?} leads {term:?} with a log up to {last:?}; in {by:?} {committed:?} was \
-                 committed"
+            text!(
+                "{} leads {} with a log up to {}, but {} was committed in {}",
+                leader,
+                term,
+                last,
+                committed,
+                by
             ),
         ))
     }

@@ -64,7 +64,7 @@ impl Clients {
                 Some(Answer::Exchanged(false, _)) => Kind::Fail,
                 _ => Kind::Ok,
             };
-            history.end(self.at, number, (kind, Some(genesis)), None);
+            history.end(self.at, number, kind, Some(genesis), None);
         }
     }
 
@@ -74,7 +74,7 @@ impl Clients {
             && let Action::Read { key, .. } = self.records[number].action
         {
             let found = Value::One(machine::read(replica, &key_of(key)).map(name_of));
-            history.end(self.at, number, (Kind::Ok, Some(genesis)), Some(found));
+            history.end(self.at, number, Kind::Ok, Some(genesis), Some(found));
         }
     }
 
@@ -86,7 +86,7 @@ impl Clients {
             ClientResult::Unknown | ClientResult::Forgotten | ClientResult::Lost => Kind::Info,
         };
         if let Some(history) = &mut self.history {
-            history.end(self.at, number, (kind, None), None);
+            history.end(self.at, number, kind, None, None);
         }
     }
 }

@@ -12,7 +12,7 @@ use quorate_core::{Cursor, Entry, GenesisId, GroupView, Index, Term};
 
 use crate::{
     trace::hash_entry,
-    util::{hash::Rolling, violation::Found},
+    util::{hash::Rolling, text::text, violation::Found},
 };
 
 /// One history's entries, wherever they stand.
@@ -124,8 +124,9 @@ impl Matching {
         if kept < mirror.links.len() && kept_to < mirror.commit {
             return Err(Found::new(
                 "committed-immutable",
-                format!(
-                    "the log was cut back to {kept_to:?}, below its commit index {:?}",
+                text!(
+                    "the log was truncated to {}, but is committed up to {}",
+                    kept_to,
                     mirror.commit
                 ),
             ));
@@ -140,9 +141,10 @@ impl Matching {
             if self.learn(before, index, entry, link) != link {
                 return Err(Found::new(
                     "log-matching",
-                    format!(
-                        "two logs differ at or before {:?}, where both have an entry of {:?}",
-                        index, entry.term
+                    text!(
+                        "two logs differ at or before {}, where both have an entry of {}",
+                        index,
+                        entry.term
                     ),
                 ));
             }
@@ -197,7 +199,7 @@ impl Matching {
                 None => {
                     return Err(Found::new(
                         "log-matching",
-                        format!("the log starts after {base:?}, an entry that nobody had"),
+                        text!("the log starts after {}, an entry that no peer had", base),
                     ));
                 }
             }
@@ -227,7 +229,10 @@ impl Matching {
         {
             return Err(Found::new(
                 "committed-same",
-                format!("another entry is committed elsewhere at or before {known:?}"),
+                text!(
+                    "another peer committed a different entry at or before {}",
+                    known
+                ),
             ));
         }
         while self.committed() < view.commit {
@@ -239,7 +244,10 @@ impl Matching {
             let (Some(entry), Some(link)) = (entry, mirror.link_at(index)) else {
                 return Err(Found::new(
                     "committed-same",
-                    format!("{index:?} is committed here first, and this log does not hold it"),
+                    text!(
+                        "this peer is the first to commit {}, but its log lacks that entry",
+                        index
+                    ),
                 ));
             };
             self.committed.push((entry.term, link));

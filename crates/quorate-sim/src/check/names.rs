@@ -12,7 +12,7 @@ use quorate_core::{Applied, Body, ClientSequence, Cursor, Entry, Index, Recalled
 use quorate_state::ClientLimits;
 
 use super::table::Table;
-use crate::util::violation::Found;
+use crate::util::{text::text, violation::Found};
 
 /// The names in use, and the table that the committed log makes.
 #[derive(Debug)]
@@ -71,7 +71,11 @@ impl Names {
         if expected != *applied {
             return Err(Found::new(
                 "client-table",
-                format!("{cursor:?} came to {applied:?}, the rules give {expected:?}"),
+                text!(
+                    "entry {cursor} gives '{}', but the model gives '{}'",
+                    applied,
+                    expected
+                ),
             ));
         }
         *self.counts.entry(count_of(applied)).or_insert(0) += 1;
@@ -82,7 +86,7 @@ impl Names {
                     Some(operation) => Ok(Some(*operation)),
                     None => Err(Found::new(
                         "exactly-once",
-                        format!("{cursor:?} is {name:?}, a name that no client used"),
+                        text!("entry {cursor} is {}, which no client sent", named.client),
                     )),
                 }
             }
@@ -105,15 +109,15 @@ impl Names {
                 | Reply::Closed => Ok(None),
                 reply => Err(Found::new(
                     "client-table",
-                    format!("a registration is answered {reply:?}"),
+                    text!("a registration gets the reply '{}'", reply),
                 )),
             };
         };
         match self.registered.insert(cursor.index, true) {
             Some(false) => Ok(Some(cursor.index)),
-            before => Err(Found::new(
+            _ => Err(Found::new(
                 "client-table",
-                format!("a client is told of its registration at {cursor:?}, told {before:?}"),
+                format!("the registration at {cursor} is uncommitted or acknowledged twice"),
             )),
         }
     }
@@ -130,7 +134,12 @@ impl Names {
         }
         Err(Found::new(
             "client-table",
-            format!("{name:?} is answered {reply:?}, the rules give {known:?}"),
+            text!(
+                "{} gets the reply '{}', but the model gives '{}'",
+                name,
+                reply,
+                known
+            ),
         ))
     }
 }

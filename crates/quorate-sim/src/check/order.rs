@@ -8,7 +8,10 @@
 
 use quorate_core::{Cursor, GroupView, HardState, Index};
 
-use crate::util::violation::Found;
+use crate::util::{
+    text::{Text, text},
+    violation::Found,
+};
 
 /// What one start of a peer looked like when it was last looked at.
 #[derive(Clone, Hash, Debug, Default)]
@@ -36,7 +39,7 @@ impl Cursors {
                 format!("the {what} went from {before} to {after}"),
             ))
         };
-        let text = |value: &dyn std::fmt::Debug| format!("{value:?}");
+        let text = |value: &dyn Text| value.text();
         if view.ballot.term < self.ballot.term {
             return backwards("term", text(&self.ballot.term), text(&view.ballot.term));
         }
@@ -81,15 +84,16 @@ fn in_order(view: &GroupView<'_>, began: Cursor) -> Result<(), Found> {
     }
     Err(Found::new(
         "cursors-in-order",
-        format!(
-            "base {:?}, applied {:?}, commit {:?}, durable {:?}, last {:?}, {} entries, {:?}",
+        text!(
+            "positions are out of order: base {}, applied {}, commit {}, durable {}, last {}, {} \
+             entries, {}",
             view.base,
             view.applied,
             view.commit,
             view.durable,
             view.last,
             view.entries.len(),
-            view.ballot,
+            view.ballot
         ),
     ))
 }

@@ -10,7 +10,7 @@ use quorate_core::{
 };
 
 use super::synced::DurableLog;
-use crate::util::violation::Found;
+use crate::util::{text::text, violation::Found};
 
 /// Judges one message that `from`, with this durable log of the group, sends to the peer `to`.
 pub(crate) fn judge(
@@ -39,7 +39,13 @@ pub(crate) fn judge(
             if !kept {
                 return Err(Found::new(
                     "promise-after-sync",
-                    format!("{from:?} votes for {to:?} in {term:?} while {ballot:?} is durable"),
+                    text!(
+                        "{} votes for {} in {}, but its durable state is {}",
+                        from,
+                        to,
+                        term,
+                        ballot
+                    ),
                 ));
             }
         }
@@ -48,21 +54,33 @@ pub(crate) fn judge(
             if durable.term < *term {
                 return Err(Found::new(
                     "promise-after-sync",
-                    format!("{from:?} follows {to:?} in {term:?} while {durable:?} is durable"),
+                    text!(
+                        "{} follows {} in {}, but its durable state is {}",
+                        from,
+                        to,
+                        term,
+                        durable
+                    ),
                 ));
             }
             let last = log.map(|log| log.last()).unwrap_or_default();
             if last < *matched {
                 return Err(Found::new(
                     "promise-after-sync",
-                    format!("{from:?} acks {matched:?} to {to:?} while {last:?} is durable"),
+                    text!(
+                        "{} acknowledges {} to {}, but its durable log ends at {}",
+                        from,
+                        matched,
+                        to,
+                        last
+                    ),
                 ));
             }
         }
         Message::Accept(genesis) if log.and_then(|log| log.genesis) != Some(*genesis) => {
             return Err(Found::new(
                 "promise-after-sync",
-                format!("{from:?} accepts {genesis:?}, which is not durable"),
+                text!("{} accepts {} before that is durable", from, genesis),
             ));
         }
         _ => {}

@@ -3,7 +3,10 @@
 use quorate_core::{Cursor, GenesisId, Index};
 
 use super::clients::ClientResult;
-use crate::scenario::operation::Action;
+use crate::{
+    scenario::operation::Action,
+    util::text::{Text, text},
+};
 
 /// One operation of a client.
 #[derive(Clone, Debug)]
@@ -36,5 +39,31 @@ impl Record {
             Some(ClientResult::Superseded | ClientResult::Refused)
         );
         self.committed.is_none() && !refused
+    }
+}
+
+impl Record {
+    /// Describes the operation's result and commit position, for a violation.
+    pub(super) fn status(&self) -> String {
+        let committed = self.committed.map(|(_, cursor)| cursor);
+        text!(
+            "the result '{}' and the commit position {}",
+            self.told,
+            committed
+        )
+    }
+}
+
+impl Text for ClientResult {
+    fn text(&self) -> String {
+        match self {
+            Self::Written(cursor) => format!("written at {cursor}"),
+            Self::Read(cursor) => format!("read at {cursor}"),
+            Self::Superseded => "superseded".to_owned(),
+            Self::Forgotten => "client or outcome expired".to_owned(),
+            Self::Unknown => "outcome unknown".to_owned(),
+            Self::Refused => "refused".to_owned(),
+            Self::Lost => "peer crashed".to_owned(),
+        }
     }
 }

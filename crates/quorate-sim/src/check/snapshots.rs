@@ -11,7 +11,10 @@ use quorate_core::{
     wire::{Control, Message},
 };
 
-use crate::util::violation::Found;
+use crate::util::{
+    text::{list, text},
+    violation::Found,
+};
 
 /// What was said and written of the snapshots of one group.
 #[derive(Debug, Default)]
@@ -62,7 +65,10 @@ impl Snapshots {
         if witnesses.is_some_and(|all| all.len() > 1) || self.lone.contains(&anchor) {
             return Ok(());
         }
-        let detail = format!("the digest at {anchor:?} is confirmed, stated by {witnesses:?}");
+        let detail = text!(
+            "the digest at {anchor} counts as confirmed, but only {} stated it",
+            witnesses.map(list)
+        );
         Err(Found::new("a-digest-has-two-witnesses", detail))
     }
 
@@ -82,7 +88,11 @@ impl Snapshots {
         if waited >= ttl / 2 {
             return Ok(());
         }
-        let detail = format!("a marker of {waited:?} is too old for a snapshot of {ttl:?}");
+        let detail = text!(
+            "a marker is skipped as too old after {}, with a snapshot lifetime of {}",
+            waited,
+            ttl
+        );
         Err(Found::new("markers-are-cut-for", detail))
     }
 }
@@ -99,6 +109,10 @@ pub(super) fn judge_tail(view: &GroupView<'_>, before: Index) -> Result<(), Foun
     let Some(anchor) = anchors.find(|anchor| (before..base).contains(&anchor.index)) else {
         return Ok(());
     };
-    let detail = format!("the log is cut back to {base:?}, past the snapshot at {anchor:?}");
+    let detail = text!(
+        "the log is compacted up to {}, past the live snapshot at {}",
+        base,
+        anchor
+    );
     Err(Found::new("snapshots-keep-their-tail", detail))
 }

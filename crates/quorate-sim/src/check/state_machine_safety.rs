@@ -20,7 +20,11 @@ use quorate_state::{ClientLimits, Replica, tree::Tree};
 
 use crate::{
     trace::hash_applied,
-    util::{hash::Rolling, violation::Found},
+    util::{
+        hash::Rolling,
+        text::{bytes, text},
+        violation::Found,
+    },
     workload::{
         machine,
         subject::{NO_PANIC, Tested},
@@ -122,7 +126,11 @@ impl Fold {
                 ..
             }) if last == cursor => {
                 if fate != self.fate.after(&entry.body) {
-                    let detail = format!("{cursor:?} makes of {:?} {fate:?}", self.fate);
+                    let detail = text!(
+                        "entry {cursor} changes the history's status from {} to {}",
+                        self.fate,
+                        fate
+                    );
                     return Err(Found::new("state-machine", detail));
                 }
                 self.fate = fate;
@@ -132,14 +140,17 @@ impl Fold {
             done => {
                 return Err(Found::new(
                     "state-machine",
-                    format!("the model did not apply {cursor:?}: {done:?}"),
+                    text!("the model did not apply entry {cursor}: {}", done),
                 ));
             }
         };
         let [applied] = applied.as_slice() else {
             return Err(Found::new(
                 "state-machine",
-                format!("the model says {applied:?} for {cursor:?}"),
+                text!(
+                    "the model must give one result for entry {cursor}, but gives {}",
+                    applied
+                ),
             ));
         };
         self.applied = cursor;
@@ -218,8 +229,10 @@ impl Fold {
             }
             Some(expected) => Err(Found::new(
                 "state-is-the-fold-of-the-log",
-                format!(
-                    "{what} at {cursor:?} has the digest {digest:?}, the log gives {expected:?}"
+                text!(
+                    "{what} at {cursor} has the digest {}, but the log gives {}",
+                    digest,
+                    expected
                 ),
             )),
         }
@@ -242,7 +255,10 @@ impl Fold {
         };
         Err(Found::new(
             "state-is-the-fold-of-the-log",
-            format!("the live state at {cursor:?} differs from what the log gives: {difference:?}"),
+            format!(
+                "the state at {cursor} differs from the log's at the key {}",
+                bytes(difference.key)
+            ),
         ))
     }
 
@@ -290,9 +306,11 @@ impl Fold {
                 }
                 Err(Found::new(
                     "state-is-the-fold-of-the-log",
-                    format!(
-                        "the snapshot at {:?} says {:?}, the log {expected:?}",
-                        restored.anchor, restored.configuration
+                    text!(
+                        "the snapshot at {} has {}, but the log gives {}",
+                        restored.anchor,
+                        restored.configuration,
+                        expected
                     ),
                 ))
             }
@@ -324,7 +342,7 @@ impl Fold {
         let Some(expected) = expected else {
             return Err(Found::new(
                 "state-machine",
-                format!("{last:?} is applied and not known to be committed"),
+                format!("entry {last} is applied, but no peer has committed it"),
             ));
         };
         for (offset, (outcome, expected)) in outcomes.iter().zip(expected).enumerate() {
@@ -332,7 +350,10 @@ impl Fold {
                 let index = end - outcomes.len() + offset + 1;
                 return Err(Found::new(
                     "state-machine",
-                    format!("the command at {index} answered {outcome:?}, elsewhere otherwise"),
+                    text!(
+                        "the command at index {index} gives '{}' here, but not in the model",
+                        outcome
+                    ),
                 ));
             }
         }

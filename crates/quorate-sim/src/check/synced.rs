@@ -11,6 +11,8 @@ use quorate_core::{
     RecoveredGroup, Term,
 };
 
+use crate::util::text::{list, text};
+
 /// One group's durable log, folded from operations.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct DurableLog {
@@ -208,7 +210,7 @@ impl Synced {
         let pending = std::mem::take(&mut self.pending);
         for (group, log) in &self.logs {
             let Some(recovered) = found.iter().find(|one| one.group == *group) else {
-                return Err(format!("nothing is left of {group:?}"));
+                return Err(text!("recovery finds nothing of {}", group));
             };
             if damaged {
                 admitted(log, recovered)?;
@@ -237,19 +239,19 @@ impl Synced {
 fn admitted(durable: &DurableLog, recovered: &RecoveredGroup) -> Result<(), String> {
     let found = DurableLog::of(recovered);
     if found.ballot.term < durable.ballot.term {
-        return Err(format!(
-            "{:?} is found, of {:?}",
-            found.ballot, durable.ballot
+        return Err(text!(
+            "recovery finds {}, but {} was durable",
+            found.ballot,
+            durable.ballot
         ));
     }
     let reached = found.floor.unwrap_or_default().max(found.end());
     if found.genesis == durable.genesis && reached < durable.end() {
-        return Err(format!(
-            "damage that nobody admits: the log ended at {:?}, and is found to end at {:?} with \
-             floor {:?}",
+        return Err(text!(
+            "recovery hides a loss: the log ended at {}, and now ends at {} with the vote floor {}",
             durable.end(),
             found.end(),
-            found.floor,
+            found.floor
         ));
     }
     Ok(())
@@ -265,8 +267,8 @@ fn compare(
     let found = DurableLog::of(recovered);
     if !durable.tombstones.is_subset(&found.tombstones) {
         return Err(format!(
-            "of the tombstones {:?} some are gone",
-            durable.tombstones
+            "recovery loses a tombstone of {}",
+            list(&durable.tombstones)
         ));
     }
     // The ballot lies apart from the log: the one may have reached the disk without the other.
@@ -283,7 +285,11 @@ fn compare(
     };
     let raised = ballots.iter().any(|ballot| ballot.term < heard.term) && found.ballot == heard;
     if !raised && !ballots.contains(&found.ballot) {
-        return Err(format!("{:?} is found, of {ballots:?}", found.ballot));
+        return Err(text!(
+            "recovery finds {}, which is none of: {}",
+            found.ballot,
+            list(&ballots)
+        ));
     }
     // Each operation on the log that was under way may have taken effect, wholly or (entries) in
     // part, as long as all before it did.
@@ -306,14 +312,14 @@ fn compare(
             return Ok(());
         }
     }
-    Err(format!(
-        "durable was base {:?} last {:?} genesis {:?}, found is base {:?} last {:?} genesis {:?}",
+    Err(text!(
+        "the durable log was {} to {} in {}, but recovery finds {} to {} in {}",
         durable.base,
         durable.last(),
         durable.genesis,
         found.base,
         found.last(),
-        found.genesis,
+        found.genesis
     ))
 }
 

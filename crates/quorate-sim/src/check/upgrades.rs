@@ -9,7 +9,7 @@ use quorate_core::{Body, Cursor, Entry, Member, StateOp, Versions};
 use quorate_state::Replica;
 
 use super::state_machine_safety::Fold;
-use crate::util::violation::Found;
+use crate::util::{text::text, violation::Found};
 
 /// What the binary of each start of a peer could run.
 #[derive(Debug, Default)]
@@ -43,7 +43,10 @@ impl Upgrades {
             None => Ok(()),
             Some(member) => Err(Found::new(
                 "all-members-run-an-upgrade",
-                format!("{member:?} never could run version {version}, which {cursor:?} begins"),
+                text!(
+                    "entry {cursor} upgrades to version {version}, which {} never supported",
+                    member
+                ),
             )),
         }
     }
@@ -64,7 +67,9 @@ pub(super) fn judge(versions: Versions, replica: &Replica, op: &StateOp) -> Resu
         if entry.body.is_command() && !versions.contains(version) {
             return Err(Found::new(
                 "nobody-runs-what-it-cannot",
-                format!("{versions} applies version {version} at or after {first:?}"),
+                format!(
+                    "a peer that supports {versions} applies version {version} at or after {first}"
+                ),
             ));
         }
     }

@@ -86,7 +86,7 @@ impl Action {
 /// limited: with these limits there is an end of it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Bounds {
-    /// How often each peer is woken at its deadline.
+    /// How often each peer its timer fires.
     pub wakes: [u8; HOSTS],
     /// How often as long as an election timeout passes unseen.
     pub elapses: u8,
@@ -125,6 +125,26 @@ impl fmt::Display for Bounds {
     }
 }
 
+impl fmt::Display for Way {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Control => "control lane",
+            Self::Entries => "entries lane",
+            Self::Bulk => "bulk lane",
+        })
+    }
+}
+
+impl fmt::Display for Queue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Lane { from, to, way } => write!(f, "the {way} from {from} to {to}"),
+            Self::Disk { host, place } => write!(f, "writes to the {place} of {host}"),
+            Self::State { host } => write!(f, "state operations of {host}"),
+        }
+    }
+}
+
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
@@ -134,20 +154,23 @@ impl fmt::Display for Action {
                 way,
                 place,
             } => {
-                write!(f, "{from} -> {to}: {way:?}")?;
+                write!(f, "{from} -> {to}: {way}")?;
                 if place > 0 {
                     write!(f, ", overtaking {place}")?;
                 }
                 Ok(())
             }
-            Self::Finish { host, place } => write!(f, "{host}: the disk finishes ({place:?})"),
-            Self::Work { host } => write!(f, "{host}: the state answers"),
-            Self::Wake { host } => write!(f, "{host}: is woken at its deadline"),
+            Self::Finish { host, place } => {
+                write!(f, "{host}: the disk finishes a write to its {place}")
+            }
+            Self::Work { host } => write!(f, "{host}: a state operation finishes"),
+            Self::Wake { host } => write!(f, "{host}: its timer fires"),
             Self::Elapse => write!(f, "an election timeout passes everywhere"),
             Self::Write { host } => write!(f, "{host}: a client writes"),
             Self::Crash { host, log, ballots } => write!(
                 f,
-                "{host}: crashes; {log} unfinished log writes and {ballots} ballots stay"
+                "{host}: crashes; {log} pending log writes and {ballots} pending hard states \
+                 survive"
             ),
             Self::Wipe { host } => write!(f, "{host}: crashes and loses its disk"),
             Self::Start { host } => write!(f, "{host}: starts"),
@@ -157,10 +180,10 @@ impl fmt::Display for Action {
             }
             Self::Join { pair } => {
                 let (one, other) = PAIRS[usize::from(pair)];
-                write!(f, "{one} -- {other}: a link, and both greet")
+                write!(f, "{one} -- {other}: a link comes up")
             }
-            Self::Hold { queue } => write!(f, "from now on held: {queue:?}"),
-            Self::Release { queue } => write!(f, "no longer held: {queue:?}"),
+            Self::Hold { queue } => write!(f, "delayed from now on: {queue}"),
+            Self::Release { queue } => write!(f, "no longer delayed: {queue}"),
         }
     }
 }

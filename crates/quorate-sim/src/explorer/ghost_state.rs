@@ -34,7 +34,14 @@ use super::{
     host::{Config, Host},
     stable::Stable,
 };
-use crate::{check::synced::DurableLog, util::violation::Found, workload::machine};
+use crate::{
+    check::synced::DurableLog,
+    util::{
+        text::{list, text},
+        violation::Found,
+    },
+    workload::machine,
+};
 
 /// An entry, as far as states are judged by it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -181,7 +188,14 @@ pub(super) struct Models {
 
 impl Models {
     /// Returns the digest of the state after `entry`, which follows `before`.
-    fn apply(&mut self, genesis: GenesisId, before: u128, after: u128, at: (Cursor, &Entry)) {
+    fn apply(
+        &mut self,
+        genesis: GenesisId,
+        before: u128,
+        after: u128,
+        first: Cursor,
+        entry: &Entry,
+    ) {
         if self.states.contains_key(&after) {
             return;
         }
@@ -193,7 +207,7 @@ impl Models {
                 empty
             }
         };
-        let (first, entry) = at;
+
         replica.execute(StateOp::Apply {
             first,
             entries: vec![entry.clone()].into(),
@@ -230,7 +244,7 @@ impl GhostState {
             }
         }
         overlap(&facts.entries)?;
-        self.commit(genesis, (facts, before), all, models)?;
+        self.commit(genesis, facts, before, all, models)?;
         let same = before.genesis == facts.genesis && before.me == facts.me;
         if facts.leads && !(same && facts.commit <= before.commit) {
             self.judge_copies(facts, all)?;
@@ -252,7 +266,7 @@ impl GhostState {
         if first == facts.me {
             return Ok(());
         }
-        let detail = format!("{:?} leads {:?} as {first:?} did", facts.me, facts.term);
+        let detail = text!("{} has two leaders: {} and {}", facts.term, first, facts.me);
         Err(Found::new("one-leader-per-term", detail))
     }
 
@@ -260,7 +274,8 @@ impl GhostState {
     fn commit(
         &mut self,
         genesis: GenesisId,
-        (facts, before): (&Facts, &Facts),
+        facts: &Facts,
+        before: &Facts,
         all: &[&Facts],
         models: &mut Models,
     ) -> Result<(), Found> {
@@ -279,13 +294,17 @@ impl GhostState {
             let index = Index(index);
             let place = usize::try_from(index.0 - 1).unwrap_or(usize::MAX);
             let Some((trace, entry)) = known_at(index) else {
-                let detail = format!("{index:?} is committed and not in the log");
+                let detail = text!("{} is committed, but is not in the log", index);
                 return Err(Found::new("committed-same", detail));
             };
             if let Some(known) = committed.get(place) {
                 if known.trace != trace {
-                    let detail =
-                        format!("{index:?} is committed twice, as {known:?} and {trace:?}");
+                    let detail = text!(
+                        "two different entries are committed at {}, of {} and of {}",
+                        index,
+                        known.trace.term,
+                        trace.term
+                    );
                     return Err(Found::new("committed-same", detail));
                 }
                 continue;
@@ -295,7 +314,7 @@ impl GhostState {
                 .map_or_else(|| Stable::of(&genesis), |last| last.chain);
             let chain = Stable::of(&(before, trace));
             let cursor = Cursor::new(trace.term, index);
-            models.apply(genesis, before, chain, (cursor, entry));
+            models.apply(genesis, before, chain, cursor, entry);
             let last = committed.last();
             let fate = last.map_or(HistoryStatus::Empty, |last| last.fate);
             let configuration = match &entry.body {
@@ -314,10 +333,7 @@ impl GhostState {
         let base = usize::try_from(facts.base.index.0).unwrap_or(usize::MAX);
         let at_base = base.checked_sub(1).map(|place| committed.get(place));
         if at_base.is_some_and(|at| at.is_none_or(|at| at.trace.term != facts.base.term)) {
-            let detail = format!(
-                "a log starts after {:?}, which nobody committed",
-                facts.base
-            );
+            let detail = text!("a log starts after {}, which no peer committed", facts.base);
             return Err(Found::new("committed-same", detail));
         }
         self.judge_end(genesis, fate)
@@ -330,7 +346,10 @@ impl GhostState {
         };
         let cursor = Cursor::new(term, facts.commit);
         if term != facts.term {
-            let detail = format!("the leader of {:?} commits {cursor:?}", facts.term);
+            let detail = text!(
+                "the leader of {} commits {cursor}, an entry of an earlier term",
+                facts.term
+            );
             return Err(Found::new("commits-its-own-term", detail));
         }
         let holds = |member: Member| {
@@ -349,8 +368,8 @@ impl GhostState {
         if facts.configuration.quorum(holds) {
             return Ok(());
         }
-        let detail = format!(
-            "{cursor:?} is committed by its leader without a quorum of {:?}",
+        let detail = text!(
+            "the leader commits {cursor} without a quorum of {}",
             facts.configuration
         );
         Err(Found::new("committed-on-a-quorum", detail))
@@ -363,9 +382,12 @@ impl GhostState {
             let index = Index(place as u64 + 1);
             let has = index <= facts.base.index || facts.at(index) == Some(known.trace);
             if known.seen < facts.term && !has {
-                let detail = format!(
-                    "{:?} leads {:?} without {index:?}, committed in {:?}",
-                    facts.me, facts.term, known.seen
+                let detail = text!(
+                    "{} leads {} without {}, which was committed in {}",
+                    facts.me,
+                    facts.term,
+                    index,
+                    known.seen
                 );
                 return Err(Found::new("leader-completeness", detail));
             }
@@ -392,7 +414,11 @@ impl GhostState {
         if latest == Stable::of(&facts.configuration) {
             return Ok(());
         }
-        let detail = format!("{:?} goes by {:?}", facts.me, facts.configuration);
+        let detail = text!(
+            "{} uses {}, which is not the latest in its log",
+            facts.me,
+            facts.configuration
+        );
         Err(Found::new("configuration-is-the-logs-latest", detail))
     }
 
@@ -410,9 +436,10 @@ impl GhostState {
         if agrees {
             return Ok(());
         }
-        let detail = format!(
-            "the state of {:?} at {:?} is not the fold of the log",
-            facts.me, facts.applied
+        let detail = text!(
+            "the state of {} at {} differs from the log's",
+            facts.me,
+            facts.applied
         );
         Err(Found::new("state-machine", detail))
     }
@@ -424,7 +451,10 @@ impl GhostState {
         if living <= 1 {
             return Ok(());
         }
-        let detail = format!("{:?} live side by side", self.histories.keys());
+        let detail = format!(
+            "several histories are active at once: {}",
+            list(self.histories.keys())
+        );
         Err(Found::new("one-history", detail))
     }
 }
@@ -440,9 +470,11 @@ fn matches(one: &Facts, other: &Facts) -> Result<(), Found> {
         };
         agreed |= left.term == right.term;
         if agreed && left != right {
-            let detail = format!(
-                "the logs of {:?} and {:?} differ at {index:?} and agree after it",
-                one.me, other.me
+            let detail = text!(
+                "the logs of {} and {} differ at {} and agree after it",
+                one.me,
+                other.me,
+                index
             );
             return Err(Found::new("log-matching", detail));
         }
@@ -459,7 +491,7 @@ fn overlap(entries: &[Entry]) -> Result<(), Found> {
         };
         for half in [&next.voters, &next.outgoing] {
             if half.windows(2).any(|pair| pair[0].peer == pair[1].peer) {
-                let detail = format!("two lives of one peer count in {next:?}");
+                let detail = text!("two incarnations of one peer vote in {}", next);
                 return Err(Found::new("changes-overlap", detail));
             }
         }
@@ -468,7 +500,7 @@ fn overlap(entries: &[Entry]) -> Result<(), Found> {
             let enters = !before.is_joint() && next.outgoing == before.voters;
             let leaves = before.is_joint() && !next.is_joint() && before.voters == next.voters;
             if !(same || enters || leaves) {
-                let detail = format!("{before:?} is followed by {next:?}");
+                let detail = text!("{} is followed by {}", before, next);
                 return Err(Found::new("changes-overlap", detail));
             }
         }

@@ -26,7 +26,10 @@ use super::{
 };
 use crate::{
     check::{Cursors, bounds, dissolved, promises, synced::DurableLog},
-    util::violation::Found,
+    util::{
+        text::{Text, text},
+        violation::Found,
+    },
     workload::machine,
     world::MACHINE,
 };
@@ -528,7 +531,7 @@ impl Turn<'_> {
             GroupEvent::Poisoned { .. } => "not-poisoned",
             _ => return,
         };
-        self.note(Err(Found::new(invariant, format!("{event:?}"))));
+        self.note(Err(Found::new(invariant, event.text())));
     }
 
     /// Looks at the peer as the simulator's checkers of one peer do.
@@ -544,10 +547,7 @@ impl Turn<'_> {
         bounds::judge(&view, 0)?;
         let buried = |(one, _): &(GenesisId, GenesisId)| view.genesis == Some(*one);
         if host.model_disk.kept().tombstones.iter().any(buried) {
-            let detail = format!(
-                "{:?} is in {:?}, which it has buried",
-                view.me, view.genesis
-            );
+            let detail = text!("{} is in the dissolved {}", view.me, view.genesis);
             return Err(Found::new("buried-for-good", detail));
         }
         if host.genesis != view.genesis {
@@ -569,7 +569,7 @@ fn judge(from: Member, to: usize, frame: &Bytes, durable: &DurableLog) -> Result
             promises::judge(from, to, message, Some(durable))
         }),
         Err(error) => {
-            let detail = format!("{from:?} sends a frame to {to:?} that is {error}");
+            let detail = text!("{} sends a malformed frame to {}: {error}", from, to);
             Err(Found::new("frames-are-readable", detail))
         }
     }

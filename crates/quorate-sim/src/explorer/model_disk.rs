@@ -5,7 +5,7 @@
 //! takes effect in order, neither waits for the other, and a crash leaves what has finished and any
 //! number of the operations after it, of either.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, fmt};
 
 use quorate_core::{
     Boot, Configuration, Cursor, DiskId, DiskOp, DiskWrite, Entry, GenesisId, GroupId, HardState,
@@ -20,6 +20,15 @@ pub(super) enum Place {
     Log,
     /// The ballot.
     Ballot,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Log => "log",
+            Self::Ballot => "hard state",
+        })
+    }
 }
 
 /// One group's durable log and ballot, and what is on its way there.

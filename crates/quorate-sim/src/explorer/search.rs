@@ -258,7 +258,7 @@ impl fmt::Display for Explored {
         };
         writeln!(
             f,
-            "{}: {} states, {} transitions, {} hosts, depth {}, {end}; came back {}; {}",
+            "{}: {} states, {} transitions, {} hosts, depth {}, {end}; recovered from {}; {}",
             self.name,
             self.states,
             self.transitions,
@@ -267,9 +267,9 @@ impl fmt::Display for Explored {
             self.came_back,
             self.bounds
         )?;
-        if let Some(lapse) = &self.violation {
-            writeln!(f, "{} does not hold: {}", lapse.invariant, lapse.detail)?;
-            for step in &lapse.way {
+        if let Some(found) = &self.violation {
+            writeln!(f, "violation of {}: {}", found.invariant, found.detail)?;
+            for step in &found.way {
                 writeln!(f, "  {step}")?;
             }
         }

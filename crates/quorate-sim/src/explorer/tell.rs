@@ -1,12 +1,11 @@
 //! States and ways in words, for whoever reads of a violation.
 
-use quorate_core::{Lane, wire};
-
 use super::{
     action::{Action, HOSTS},
     cluster::{Cluster, State},
     host::Host,
 };
+use crate::{trace::describe, util::text::text};
 
 impl Cluster {
     /// Describes the hosts of a state, a line each.
@@ -28,11 +27,10 @@ impl Cluster {
 
     fn describe_host(&self, host: &Host) -> String {
         let Some(view) = host.view(&self.config) else {
-            return format!("does not run; last life {:?}", host.member());
+            return text!("is down; last incarnation {}", host.member());
         };
-        format!(
-            "{:?} {:?} {:?}, history {:?}, log {}..{} (durable {}), committed {}, applied {}, \
-             voters {:?} {:?}, learners {:?}, session {:?}",
+        text!(
+            "{} is {}, {}, {}, log {}..{} (durable {}), committed {}, applied {}, {}{}",
             view.me,
             view.role,
             view.ballot,
@@ -42,10 +40,9 @@ impl Cluster {
             view.durable.0,
             view.commit.0,
             view.applied.index.0,
-            view.configuration.voters,
-            view.configuration.outgoing,
-            view.configuration.learners,
-            view.session(),
+            view.configuration,
+            view.session()
+                .map_or(String::new(), |_| ", catching up".to_owned())
         )
     }
 
@@ -54,16 +51,6 @@ impl Cluster {
         let Some((lane, frame)) = self.flight_of(state, action) else {
             return String::new();
         };
-        match lane {
-            Lane::Control => match wire::decode_control(&frame) {
-                Ok(messages) => format!(" {messages:?}"),
-                Err(error) => format!(" {error}"),
-            },
-            Lane::Entries(_) => match wire::decode_replication(frame) {
-                Ok((_, message)) => format!(" {message:?}"),
-                Err(error) => format!(" {error}"),
-            },
-            Lane::Bulk => format!(" a chunk in {} bytes", frame.len()),
-        }
+        format!(": {}", describe::frame(lane, &frame))
     }
 }

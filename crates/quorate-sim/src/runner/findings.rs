@@ -4,11 +4,11 @@ use std::fmt;
 
 use super::run::{Batch, Report};
 use crate::{
-    scenario::{
-        file::ScenarioFile,
-        operation::{Action, Operation},
+    scenario::{file::ScenarioFile, operation::Operation},
+    util::{
+        text::{Text, counted, text},
+        violation::Violation,
     },
-    util::violation::Violation,
 };
 
 /// What became of several seeds of a user's state machine.
@@ -87,36 +87,24 @@ impl fmt::Display for Finding {
             let operations = counted(operations, "operation");
             format!("{peers}, {faults}, {operations}")
         };
-        writeln!(f, "{invariant} does not hold, first in seed {}:", self.seed)?;
+        writeln!(f, "violation of {invariant}, first in seed {}:", self.seed)?;
         writeln!(f, "  {detail}")?;
         let (before, after) = (of(self.before), of(self.after));
         write!(
             f,
-            "cut down in {} runs from {before} to {after}:",
+            "shrunk in {} runs from {before} to {after}:",
             self.trials
         )?;
         let scenario = &self.file.scenario;
         for fault in &scenario.faults {
-            write!(f, "\n  at {:?}: {:?}", fault.at, fault.kind)?;
+            write!(f, "\n  at {}: {}", fault.at.text(), fault.kind)?;
         }
         for operation in &scenario.operations {
-            write!(f, "\n  {}", told(operation))?;
+            let Operation {
+                at, peer, action, ..
+            } = operation;
+            f.write_str(&text!("\n  at {}, through peer {peer}: {}", at, action))?;
         }
         Ok(())
     }
-}
-
-fn told(operation: &Operation) -> String {
-    let Operation {
-        at, peer, action, ..
-    } = operation;
-    match action {
-        Action::Command { text, .. } => format!("at {at:?}, through peer {peer}: {text}"),
-        action => format!("at {at:?}, through peer {peer}: {action:?}"),
-    }
-}
-
-fn counted(count: usize, what: &str) -> String {
-    let ending = if count == 1 { "" } else { "s" };
-    format!("{count} {what}{ending}")
 }

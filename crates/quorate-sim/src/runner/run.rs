@@ -17,7 +17,7 @@ use crate::{
         generate::swarm::{GenOptions, Kinds},
     },
     trace::{Keep, narrate::Narration},
-    util::{hash::Rolling, panics, violation::Violation},
+    util::{hash::Rolling, panics, text::Text, violation::Violation},
     workload::history::Event,
     world::World,
 };
@@ -98,6 +98,12 @@ pub struct Batch {
     /// What the clients were told.
     pub operations: Operations,
 }
+
+/// Explains the notation of the event diagram.
+const LEGEND: &str = concat!(
+    "  <- received, -> sent, 3x repeated, * coverage mark, ---- fault, ~ truncated\n",
+    "  p2 is peer 2, p2.e9c2 one of its incarnations, op7 a request, (3, 12) term 3 and index 12",
+);
 
 /// How many events of each peer a report shows.
 const LAST_EVENTS: usize = 40;
@@ -209,7 +215,7 @@ impl World {
     fn named_violation(&self) -> Option<Violation> {
         let mut violation = self.violation()?.clone();
         for (peer, number) in &self.numbers {
-            let key = format!("{peer:?}");
+            let key = peer.text();
             violation.detail = violation.detail.replace(&key, &format!("p{number}"));
         }
         Some(violation)
@@ -298,24 +304,22 @@ impl fmt::Display for Report {
             };
             writeln!(
                 f,
-                "violation of {} at {:?} (event {}){place}:",
-                violation.invariant, violation.at, violation.event,
+                "violation of {}{place}, after {} (event {}):",
+                violation.invariant,
+                violation.at.text(),
+                violation.event,
             )?;
             writeln!(f, "  {}", violation.detail)?;
         }
         if !self.last_faults.is_empty() {
-            writeln!(f, "faults up to then, the last {}:", self.last_faults.len())?;
+            writeln!(f, "last faults (time in seconds):")?;
             for fault in &self.last_faults {
                 writeln!(f, "  {fault}")?;
             }
         }
         if !self.lanes.is_empty() {
-            writeln!(f, "what each peer did last:")?;
-            writeln!(
-                f,
-                "  (p2> came from peer 2, >p2 goes to it, > is told to it or done, 3x so many in a \
-                 row, * a situation reached, ---- across all: what goes wrong)"
-            )?;
+            writeln!(f, "last events of each peer:")?;
+            writeln!(f, "{LEGEND}")?;
             for line in &self.lanes {
                 writeln!(f, "{line}")?;
             }
@@ -326,7 +330,7 @@ impl fmt::Display for Report {
                 .iter()
                 .map(|(name, count)| format!("{name} ({count})"))
                 .collect();
-            writeln!(f, "situations reached: {}", marks.join(", "))?;
+            writeln!(f, "coverage marks reached: {}", marks.join(", "))?;
         }
         Ok(())
     }

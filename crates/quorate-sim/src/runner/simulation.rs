@@ -41,19 +41,18 @@ const LAST_EVENTS: usize = 10;
 /// How many named clients there are; commands of no other have no name.
 const CLIENTS: u64 = 4;
 
-/// Clusters that run a user's state machine, with faults, from seeds.
+/// Runs your state machine in simulated clusters with faults.
 ///
-/// Each seed is a cluster in which peers crash, disks fail and links break while clients ask for
-/// commands; the state machine is applied by every peer, and by a new instance a second time, and
-/// the invariants of the [`Subject`] are checked after each command. A seed in which one of them,
-/// or one of the simulator's own, does not hold is run again and again with less, until what is
-/// left is what it takes.
+/// In each seed, peers crash, disks fail and links break while clients submit commands. Every peer
+/// applies each command twice, the second time in a new instance, and then checks the invariants of
+/// the [`Subject`]. A seed that violates one of those, or one of the simulator's own, is shrunk to
+/// a small scenario that still does.
 ///
 /// ```
 /// use quorate_sim::{Kinds, Simulation, Subject};
 /// use quorate_state::{ApplyContext, StateMachine, Table, View};
 ///
-/// /// Five jars of ten sweets each; a command moves one from a jar to another.
+/// /// Five jars of ten sweets each. A command moves one sweet between two jars.
 /// struct Jars;
 ///
 /// const SWEETS: Table<u64, u64> = Table::new(1);
@@ -74,7 +73,7 @@ const CLIENTS: u64 = 4;
 ///
 ///     fn apply(&self, cx: &mut ApplyContext<'_>, (from, to): (u64, u64)) -> bool {
 ///         let (one, other) = (sweets(cx.view(), from), sweets(cx.view(), to));
-///         // Wrong where both are one jar: what is taken out is overwritten.
+///         // Bug: if `from == to`, the second insert overwrites the first.
 ///         one > 0
 ///             && SWEETS.try_insert(cx, &from, &(one - 1)).is_ok()
 ///             && SWEETS.try_insert(cx, &to, &(other + 1)).is_ok()
@@ -86,7 +85,7 @@ const CLIENTS: u64 = 4;
 /// }
 ///
 /// let jars = Subject::new(|| Jars)
-///     .commands(|dice| (dice.below(5), dice.below(5)))
+///     .commands(|rng| (rng.below(5), rng.below(5)))
 ///     .invariant("sweets-are-kept", |state| {
 ///         match (0..5).map(|jar| sweets(state, jar)).sum() {
 ///             50 => Ok(()),
@@ -98,11 +97,11 @@ const CLIENTS: u64 = 4;
 /// let findings = simulation.run(0..2)?;
 /// let finding = &findings.found[0];
 /// assert_eq!(finding.violation.invariant, "sweets-are-kept");
-/// // Of all that happened, one command in a cluster without faults is left.
+/// // Shrinking leaves one command and no faults.
 /// assert_eq!(finding.file.scenario.operations.len(), 1);
 /// assert_eq!(finding.file.scenario.faults.len(), 0);
 ///
-/// // Kept as a file, it becomes a test that fails until the machine is mended.
+/// // The saved scenario is a test that fails until the machine is fixed.
 /// let kept = finding.file.to_json();
 /// assert_eq!(simulation.replay(&kept)?.violations[0].invariant, "sweets-are-kept");
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -124,28 +123,31 @@ pub enum SimulationError {
     #[error("{0}")]
     Network(ScenarioError),
     /// There are no peers, or more than a group has voters.
-    #[error("a cluster has from 1 to {most} peers, not {0}", most = limits::PEERS)]
+    #[error("a cluster has 1 to {most} peers, not {0}; change \
+        `Simulation::peers`", most = limits::PEERS)]
     Peers(usize),
     /// Nothing happens in no time, and in very long there is more than fits.
     #[error(
-        "a run lasts at least 1 s, and has at most {} operations",
+        "a run must last 1 s to a year and have at most {} operations; change \
+         `Simulation::seconds` or `Simulation::operations`",
         limits::OPERATIONS
     )]
     Length,
     /// The range of seeds holds none.
-    #[error("the range {0:?} holds no seed")]
+    #[error("the seed range {}..{} is empty; pass a range such as 0..10", .0.start, .0.end)]
     Seeds(Range<u64>),
     /// There is no such kind of fault.
-    #[error("no fault is called '{0}'; there are {all}", all = FaultKind::NAMES.join(", "))]
+    #[error("unknown fault '{0}'; use one of {all}",
+ all = FaultKind::DISPLAY_NAMES.join(", "))]
     Fault(&'static str),
     /// An invariant's name is not one that a file can have, or two are the same.
-    #[error("'{0}' must be a name of its own, of small letters and digits with dashes between")]
+    #[error("the invariant name '{0}' must be unique and kebab-case, such as 'sum-is-constant'")]
     Name(&'static str),
     /// Nobody said how commands are drawn.
-    #[error("say how commands are drawn, with `Subject::commands`, or ask for no operations")]
+    #[error("the subject has no command generator; call `Subject::commands`")]
     NoCommands,
     /// A command was drawn that no client can send.
-    #[error("a command was drawn that cannot be sent: {0}")]
+    #[error("a generated command cannot be sent: {0}")]
     Command(String),
 }
 
@@ -249,7 +251,7 @@ impl Simulation {
             {
                 findings
                     .found
-                    .push(self.cut_down(seed, scenario, violation));
+                    .push(self.shrink_failure(seed, scenario, violation));
             }
         }
         Ok(findings)
@@ -265,7 +267,8 @@ impl Simulation {
             Some(name) if name == self.tested.name() => {}
             Some(other) => return Err(ScenarioError::Subject(other.to_owned())),
             None => {
-                let what = "it names no \"subject\": run it with `quorate simulate --scenario`";
+                let what =
+                    "the scenario names no \"subject\"; run it with `quorate simulate --scenario`";
                 return Err(ScenarioError::Unfit(what.to_owned()));
             }
         }
@@ -290,7 +293,7 @@ impl Simulation {
         })
     }
 
-    fn cut_down(&self, seed: u64, drawn: Scenario, violation: Violation) -> Finding {
+    fn shrink_failure(&self, seed: u64, drawn: Scenario, violation: Violation) -> Finding {
         let size = |scenario: &Scenario| {
             let (faults, operations) = (scenario.faults.len(), scenario.operations.len());
             (scenario.peers.len(), faults, operations)
@@ -311,10 +314,7 @@ impl Simulation {
             }
         }
         let report = self.run_told(&scenario);
-        let story = format!(
-            "violates {}; cut down from seed {seed}",
-            violation.invariant
-        );
+        let story = format!("violates {}; shrunk from seed {seed}", violation.invariant);
         Finding {
             seed,
             violation,
@@ -339,7 +339,9 @@ impl Simulation {
             return Err(SimulationError::Length);
         }
         if let Kinds::Only(names) = &self.drawing.faults {
-            let unknown = names.iter().find(|name| !FaultKind::NAMES.contains(*name));
+            let unknown = names
+                .iter()
+                .find(|name| FaultKind::stable_name(name).is_none());
             if let Some(name) = unknown {
                 return Err(SimulationError::Fault(name));
             }
@@ -388,7 +390,7 @@ impl Simulation {
         let command = self.tested.draw(rng).ok_or(SimulationError::NoCommands)?;
         let command = command.map_err(|error| SimulationError::Command(error.to_string()))?;
         if command.len() > COMMAND {
-            let what = format!("it has {} bytes, of {COMMAND} at most", command.len());
+            let what = format!("it has {} bytes, and the limit is {COMMAND}", command.len());
             return Err(SimulationError::Command(what));
         }
         Ok(Action::Command {

@@ -67,6 +67,7 @@ pub enum FaultKind {
         lasts: Duration,
     },
     /// One side does not hear the other, which hears it.
+    #[serde(alias = "asymmetric-partition")]
     Deaf {
         /// The side that does not hear the rest.
         side: Vec<usize>,
@@ -74,6 +75,7 @@ pub enum FaultKind {
         lasts: Duration,
     },
     /// Two peers do not hear each other, whatever the others do.
+    #[serde(alias = "link-partition")]
     Apart {
         /// One of them.
         one: usize,
@@ -90,13 +92,16 @@ pub enum FaultKind {
         other: usize,
     },
     /// Frames are lost, doubled, reordered and delayed.
+    #[serde(alias = "packet-faults")]
     Storm {
         /// How badly.
+        #[serde(alias = "packet_faults")]
         weather: PacketFaults,
         /// How long.
         lasts: Duration,
     },
     /// The way between two peers carries few bytes.
+    #[serde(alias = "throttle")]
     Narrow {
         /// One of them.
         one: usize,
@@ -127,10 +132,12 @@ pub enum FaultKind {
         lasts: Duration,
     },
     /// The power of all machines fails at once.
+    #[serde(alias = "power-loss-all")]
     Darkness {
         /// How long the first one is away.
         away: Duration,
         /// How much longer each one is away than the one before.
+        #[serde(alias = "stagger")]
         apart: Duration,
     },
     /// A peer's disk is slow.
@@ -159,6 +166,7 @@ pub enum FaultKind {
         by: i64,
     },
     /// The others lose a peer's address, and find it again.
+    #[serde(alias = "discovery-loss")]
     Forgotten {
         /// Which peer.
         peer: usize,
@@ -179,6 +187,7 @@ pub enum FaultKind {
         /// Who is to lead; any voter if nothing.
         to: Option<usize>,
         /// How long the operator waits.
+        #[serde(alias = "timeout")]
         patience: Duration,
     },
     /// An operator has a peer leave; once it has, it is switched off and comes back.
@@ -188,6 +197,7 @@ pub enum FaultKind {
         /// How long it is away.
         away: Duration,
         /// How long the operator waits.
+        #[serde(alias = "timeout")]
         patience: Duration,
     },
     /// A peer stops gracefully, and comes back.
@@ -198,6 +208,7 @@ pub enum FaultKind {
         away: Duration,
     },
     /// A peer hears late, and out of order, that its disk has done what it asked for.
+    #[serde(alias = "delayed-completions")]
     LateReports {
         /// Which peer.
         peer: usize,
@@ -305,6 +316,7 @@ pub enum FaultKind {
     },
     /// A peer dies, and the newest file of its log is gone: its name was not synced, whatever the
     /// disk said.
+    #[serde(alias = "lost-dirent")]
     LostName {
         /// Which peer.
         peer: usize,
@@ -366,7 +378,8 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    /// The name of each kind, in order.
+    /// The stable name of each kind: its key in fault counts and in the scenario files written.
+    // A kind's position seeds its draws, so the order must not change.
     pub const NAMES: [&'static str; 41] = [
         "crash",
         "crash-within",
@@ -411,16 +424,72 @@ impl FaultKind {
         "bad-checkpoint",
     ];
 
-    /// Says for people what goes wrong, by the name that it is chosen by.
-    pub(crate) fn tell(&self) -> String {
-        let fields = format!("{self:?}");
-        let fields = fields.split_once(' ').map_or("", |(_, fields)| fields);
-        format!("{} {fields}", self.name())
+    /// The name of each kind in reports and in the book, in the order of [`Self::NAMES`].
+    ///
+    /// Eight of them differ from the stable name. Wherever a name is read, both are accepted.
+    pub const DISPLAY_NAMES: [&'static str; 41] = [
+        "crash",
+        "crash-within",
+        "pause",
+        "partition",
+        "asymmetric-partition",
+        "link-partition",
+        "reset",
+        "packet-faults",
+        "throttle",
+        "slow-disk",
+        "slow-peer",
+        "wall-jump",
+        "discovery-loss",
+        "no-dials",
+        "transfer",
+        "leave",
+        "stop",
+        "delayed-completions",
+        "read-error",
+        "write-error",
+        "sync-error",
+        "no-space",
+        "kill",
+        "torn-write",
+        "lost-writes",
+        "reordered-writes",
+        "bit-rot",
+        "misdirected-write",
+        "truncated-file",
+        "missing-file",
+        "lost-dirent",
+        "bad-superblock",
+        "bad-superblocks",
+        "wiped-disk",
+        "copied-directory",
+        "restored-directory",
+        "machine-failure",
+        "garbled-frames",
+        "wrong-chunks",
+        "power-loss-all",
+        "bad-checkpoint",
+    ];
+
+    /// Returns the kind's stable name, one of [`Self::NAMES`].
+    pub fn name(&self) -> &'static str {
+        Self::NAMES[self.position()]
     }
 
-    /// Returns the kind's name.
-    pub fn name(&self) -> &'static str {
-        let number = match self {
+    /// Returns the kind's name in reports, one of [`Self::DISPLAY_NAMES`].
+    pub fn display_name(&self) -> &'static str {
+        Self::DISPLAY_NAMES[self.position()]
+    }
+
+    /// Returns the stable name for a stable name or a display name, and `None` for other text.
+    pub(crate) fn stable_name(name: &str) -> Option<&'static str> {
+        let mut pairs = Self::NAMES.into_iter().zip(Self::DISPLAY_NAMES);
+        let (stable, _) = pairs.find(|(stable, shown)| name == *stable || name == *shown)?;
+        Some(stable)
+    }
+
+    fn position(&self) -> usize {
+        match self {
             Self::Crash { .. } => 0,
             Self::CrashWithin { .. } => 1,
             Self::Pause { .. } => 2,
@@ -462,8 +531,7 @@ impl FaultKind {
             Self::WrongChunks { .. } => 38,
             Self::Darkness { .. } => 39,
             Self::BadCheckpoint { .. } => 40,
-        };
-        Self::NAMES[number]
+        }
     }
 }
 

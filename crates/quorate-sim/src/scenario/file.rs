@@ -59,21 +59,21 @@ pub struct ScenarioFile {
 #[non_exhaustive]
 pub enum ScenarioError {
     /// It is larger than any scenario.
-    #[error("the file has more than {} MiB; leave operations out", limits::FILE_BYTES >> 20)]
+    #[error("the file is larger than {} MiB; remove operations", limits::FILE_BYTES >> 20)]
     TooLarge,
     /// It is not what a scenario looks like.
     #[error("{0}; `quorate simulate --bug unnamed-resent --shrink` writes a file to start from")]
     Malformed(String),
     /// It was written by a newer program.
-    #[error("the file has format {0}, and this program reads up to {FORMAT}: use a newer quorate")]
+    #[error("the file has format {0}, but this program reads up to {FORMAT}; use a newer quorate")]
     Newer(u64),
     /// It names something that is not there, or is out of bounds.
     #[error("{0}")]
     Unfit(String),
     /// It is of a state machine that is not at hand.
     #[error(
-        "it is of the state machine \"{0}\", which is not here: replay it with \
-         `Simulation::replay` where that machine is"
+        "the scenario is for the state machine \"{0}\"; run it with `Simulation::replay` in the \
+         program that defines that machine"
     )]
     Subject(String),
     /// No quorum can ever be there, so nothing would be shown.
@@ -111,7 +111,7 @@ impl ScenarioFile {
         if body.story.len() > limits::STORY_BYTES {
             let most = limits::STORY_BYTES;
             return Err(ScenarioError::Unfit(format!(
-                "the story has more than {most} bytes: tell less"
+                "\"story\" is longer than {most} bytes; shorten it"
             )));
         }
         let mut value = body.scenario;
@@ -210,7 +210,7 @@ fn read_scenario(value: Value) -> Result<Scenario, ScenarioError> {
             .and_then(Value::as_array)
             .map_or(0, Vec::len);
         if len > most {
-            let what = format!("{len} {name} are too many: at most {most}");
+            let what = format!("too many {name}: {len}, and the limit is {most}");
             return Err(ScenarioError::Unfit(what));
         }
     }
@@ -239,7 +239,13 @@ where
         .flatten()
     {
         let mut with = value_of(good);
-        with[name] = field.clone();
+        // The valid value has this field under its older name.
+        let key = if name == "packet_faults" {
+            "weather"
+        } else {
+            name
+        };
+        with[key] = field.clone();
         read_at::<T>(&format!("{part}.{name}"), with)?;
     }
     Ok(())
@@ -329,12 +335,12 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
         let machine = scenario.machine(number);
         if machine >= 1_000 || !machines.insert(machine) {
             return unfit(format!(
-                "peers[{number}]: \"machine\" must be one of its own below 1000"
+                "peers[{number}]: \"machine\" must be unique and below 1000"
             ));
         }
     }
     check_profile(scenario)?;
-    check_weather("the network", &scenario.network.weather)?;
+    check_packet_faults("the network", &scenario.network.weather)?;
     viability::check(scenario)?;
     if !scenario.faults.is_sorted_by_key(|fault| fault.at) {
         return unfit("faults must be in order of \"at\"".to_owned());
@@ -342,23 +348,24 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
     if !scenario.operations.is_sorted_by_key(|one| one.at) {
         return unfit("operations must be in order of \"at\"".to_owned());
     }
-    check_beside(scenario)?;
+    check_extra_groups(scenario)?;
     let exists = |peer: usize| (peer < peers).then_some(peer);
-    check_broken(&scenario.broken, &exists)?;
+    check_permanent_faults(&scenario.broken, &exists)?;
     let most = survivable::without(peers, scenario.profile.voters);
     if scenario.broken.len() > most {
         return Err(ScenarioError::NoQuorum(format!(
-            "{} of {peers} peers stay broken; leave some out of \"broken\", for at most {most} may",
+            "{} of {peers} peers have a permanent fault, and the limit is {most}; remove some \
+             from \"permanent_faults\" (\"broken\")",
             scenario.broken.len()
         )));
     }
     let mut losses = Losses::new(most);
     for (number, fault) in scenario.faults.iter().enumerate() {
-        check_losses(scenario, &mut losses, (number, fault))?;
+        check_losses(scenario, &mut losses, number, fault)?;
         if renumber(fault, &exists).as_ref() != Some(fault) {
-            let name = fault.kind.name();
+            let name = fault.kind.display_name();
             return unfit(format!(
-                "faults[{number}], {name}, names a peer that is not there: there are 0 to {}",
+                "faults[{number}], {name}, names a peer that does not exist; the peers are 0 to {}",
                 peers - 1
             ));
         }
@@ -375,18 +382,18 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
 fn check_losses(
     scenario: &Scenario,
     losses: &mut Losses,
-    (number, fault): (usize, &Fault),
+    number: usize,
+    fault: &Fault,
 ) -> Result<(), ScenarioError> {
-    let name = fault.kind.name();
+    let name = fault.kind.display_name();
     let (peers, most) = (scenario.peers.len(), losses.most());
     let problem = match scenario.storage {
         Storage::Disk if !losses.survive(fault) => format!(
-            "is one too many: of {peers} peers, at most {most} may be without what they had synced \
-             at one time"
+            "is one loss too many: at most {most} of {peers} peers may lack synced data at one \
+             time; remove the fault"
         ),
         Storage::Memory if survivable::forgets_all(fault) => {
-            "takes what all peers have, which is in memory; leave it out, or write \"disk\" for \
-             \"storage\""
+            "erases the state of all in-memory peers; remove it, or set \"storage\" to \"disk\""
                 .to_owned()
         }
         _ => return Ok(()),
@@ -397,20 +404,26 @@ fn check_losses(
 }
 
 /// Refuses other groups that could not come back, or with operations that cannot be done.
-fn check_beside(scenario: &Scenario) -> Result<(), ScenarioError> {
-    let unfit = |what: &str| Err(ScenarioError::Unfit(format!("\"beside\": {what}")));
+fn check_extra_groups(scenario: &Scenario) -> Result<(), ScenarioError> {
+    let unfit = |what: &str| {
+        Err(ScenarioError::Unfit(format!(
+            "\"extra_groups\" (\"beside\"): {what}"
+        )))
+    };
     if scenario.beside.is_empty() {
         return Ok(());
     }
     if scenario.beside.len() > limits::BESIDE {
-        return unfit("there are at most 8 groups more");
+        return unfit("the limit is 8 groups");
     }
     if scenario.storage != Storage::Disk || scenario.apart || scenario.subject.is_some() {
-        return unfit("other groups need peers with disks, one history, and no subject");
+        return unfit("extra groups need disk storage, no split bootstrap and no subject");
     }
     if let Some(fault) = scenario.faults.iter().find(|one| takes_synced(&one.kind)) {
-        let name = fault.kind.name();
-        return unfit(&format!("other groups may not survive {name}"));
+        let name = fault.kind.display_name();
+        return unfit(&format!(
+            "extra groups might not survive {name}; remove that fault"
+        ));
     }
     for group in &scenario.beside {
         if !group.operations.is_sorted_by_key(|one| one.at) {
@@ -425,14 +438,14 @@ fn check_beside(scenario: &Scenario) -> Result<(), ScenarioError> {
 }
 
 /// Refuses peers that stay broken and are not there, or are named twice.
-fn check_broken(
+fn check_permanent_faults(
     broken: &[PermanentFault],
     exists: &dyn Fn(usize) -> Option<usize>,
 ) -> Result<(), ScenarioError> {
     let problem = if permanent::renumber(broken, exists).len() < broken.len() {
-        "\"broken\" names a peer that is not there".to_owned()
+        "a permanent fault names a peer that does not exist".to_owned()
     } else if let Some(peer) = permanent::twice(broken) {
-        format!("\"broken\" names peer {peer} twice: it is broken in one way")
+        format!("the permanent faults name peer {peer} twice; keep one entry")
     } else {
         return Ok(());
     };
@@ -442,7 +455,7 @@ fn check_broken(
 fn check_peer(number: usize, plan: &PeerPlan) -> Result<(), ScenarioError> {
     let limit = |what: &str| Err(ScenarioError::Unfit(format!("peers[{number}]: {what}")));
     if plan.drift.unsigned_abs() > limits::DRIFT.unsigned_abs() {
-        return limit("\"drift\" must be within half a million of a million");
+        return limit("\"drift\" must be from -500000 to 500000 parts per million");
     }
     if plan.skew.unsigned_abs() > limits::SKEW.unsigned_abs() {
         return limit("\"skew\" must be within a century");
@@ -465,11 +478,11 @@ fn check_profile(scenario: &Scenario) -> Result<(), ScenarioError> {
     Ok(())
 }
 
-fn check_weather(place: &str, weather: &PacketFaults) -> Result<(), ScenarioError> {
+fn check_packet_faults(place: &str, weather: &PacketFaults) -> Result<(), ScenarioError> {
     let parts = [weather.loss, weather.duplication, weather.reordering];
     if parts.into_iter().any(|part| part > MILLION) {
         return Err(ScenarioError::Unfit(format!(
-            "{place}: chances are parts of a million"
+            "{place}: a probability must be at most 1000000 parts per million"
         )));
     }
     Ok(())
@@ -478,8 +491,10 @@ fn check_weather(place: &str, weather: &PacketFaults) -> Result<(), ScenarioErro
 fn check_fault(number: usize, fault: &Fault, scenario: &Scenario) -> Result<(), ScenarioError> {
     use FaultKind::*;
     let what = match &fault.kind {
-        _ if fault.at > scenario.safety => "it is due when faults have ended; raise \"safety\"",
-        Storm { weather, .. } => return check_weather(&format!("faults[{number}]"), weather),
+        _ if fault.at > scenario.safety => {
+            "it starts after the fault phase has ended; raise \"safety\""
+        }
+        Storm { weather, .. } => return check_packet_faults(&format!("faults[{number}]"), weather),
         WallJump { by, .. } if by.unsigned_abs() > limits::SKEW.unsigned_abs() => {
             "\"by\" must be within a century"
         }
@@ -489,12 +504,12 @@ fn check_fault(number: usize, fault: &Fault, scenario: &Scenario) -> Result<(), 
         Apart { one, other, .. } | Reset { one, other } | Narrow { one, other, .. }
             if one == other && scenario.peers.len() > 1 =>
         {
-            "\"one\" and \"other\" must be two peers"
+            "\"one\" and \"other\" must be two different peers"
         }
         GarbledFrames { chance, .. } | WrongChunks { chance, .. } | NoDials { chance, .. }
             if *chance > MILLION =>
         {
-            "chances are parts of a million"
+            "a probability must be at most 1000000 parts per million"
         }
         BitRot { place, .. }
         | TruncatedFile { place, .. }
@@ -503,11 +518,11 @@ fn check_fault(number: usize, fault: &Fault, scenario: &Scenario) -> Result<(), 
         | MisdirectedWrite { meant: place, .. }
             if *place > MILLION =>
         {
-            "places are parts of a million"
+            "a position must be at most 1000000 parts per million"
         }
         _ => return Ok(()),
     };
-    let name = fault.kind.name();
+    let name = fault.kind.display_name();
     Err(ScenarioError::Unfit(format!(
         "faults[{number}], {name}: {what}"
     )))
@@ -521,7 +536,7 @@ fn check_operation(number: usize, one: &Operation, peers: usize) -> Result<(), S
     if one.peer >= peers {
         let last = peers - 1;
         return unfit(format!(
-            "there is no peer {}: there are 0 to {last}",
+            "there is no peer {}; the peers are 0 to {last}",
             one.peer
         ));
     }
@@ -533,7 +548,7 @@ fn check_operation(number: usize, one: &Operation, peers: usize) -> Result<(), S
             unfit(format!("a value has from 8 to {most} bytes, not {size}"))
         }
         _ if one.client.is_some_and(|client| client >= 1_024) => {
-            unfit("named clients are numbered from 0 to 1023".to_owned())
+            unfit("\"client\" must be from 0 to 1023".to_owned())
         }
         _ => Ok(()),
     }
@@ -546,12 +561,14 @@ fn check_subject(
     subject: Option<&str>,
 ) -> Result<(), ScenarioError> {
     let what = match (&one.action, subject) {
-        (Action::Command { .. }, None) => "a command needs a \"subject\", whose it is".to_owned(),
+        (Action::Command { .. }, None) => {
+            "a command needs a \"subject\" that names its state machine".to_owned()
+        }
         (Action::Command { hex, .. }, Some(_)) if hex.len() > COMMAND => {
             format!("a command has at most {COMMAND} bytes")
         }
         (Action::Insert { .. } | Action::Remove { .. } | Action::Exchange { .. }, Some(name)) => {
-            format!("\"{name}\" is no map; it takes commands")
+            format!("\"{name}\" is not a map and takes only commands")
         }
         _ => return Ok(()),
     };

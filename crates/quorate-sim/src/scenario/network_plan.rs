@@ -19,6 +19,7 @@ pub struct NetworkPlan {
     /// How long until a peer that was started is found by another one.
     pub discovery: DurationRange,
     /// What happens to single frames.
+    #[serde(alias = "packet_faults")]
     pub weather: PacketFaults,
 }
 

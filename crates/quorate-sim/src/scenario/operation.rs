@@ -22,6 +22,7 @@ pub struct Operation {
     /// What.
     pub action: Action,
     /// How long the client waits.
+    #[serde(alias = "timeout")]
     pub patience: Duration,
     /// Which named client does it, if it is a write; else one whose commands have no name.
     pub client: Option<u32>,

@@ -30,10 +30,13 @@ pub enum PermanentFaultKind {
     /// It stands still, as if stopped by a signal.
     Paused,
     /// It hears nobody, and nobody hears it.
+    #[serde(alias = "isolated")]
     Apart,
     /// It hears nobody, and the others hear it.
+    #[serde(alias = "inbound-partition")]
     Deaf,
     /// It hears the others, and nobody hears it.
+    #[serde(alias = "outbound-partition")]
     Mute,
     /// Its disk has no space; down, if it has no disk.
     NoSpace,

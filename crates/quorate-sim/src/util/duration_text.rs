@@ -45,7 +45,7 @@ impl<'de> Deserialize<'de> for DurationRange {
         match ends.map(|(low, high)| (read(low), read(high))) {
             Some((Some(low), Some(high))) if low <= high => Ok(Self { low, high }),
             _ => Err(D::Error::custom(format!(
-                "'{text}' is no range of durations such as \"50us..2ms\""
+                "'{text}' is not a range of durations such as \"50us..2ms\""
             ))),
         }
     }

@@ -144,7 +144,8 @@ impl History {
         &mut self,
         time: u64,
         number: usize,
-        (kind, place): (Kind, Option<GenesisId>),
+        kind: Kind,
+        place: Option<GenesisId>,
         read: Option<Value>,
     ) {
         let Some(begun) = self.open.remove(&number) else {
@@ -170,7 +171,7 @@ impl History {
     pub(crate) fn finish(&mut self, time: u64) {
         let open: Vec<usize> = self.open.keys().copied().collect();
         for number in open {
-            self.end(time, number, (Kind::Info, None), None);
+            self.end(time, number, Kind::Info, None, None);
         }
     }
 }

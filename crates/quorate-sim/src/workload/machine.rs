@@ -15,6 +15,7 @@ use quorate_state::{
 };
 
 use super::subject::Tested;
+use crate::util::text::{Text, bytes, text};
 
 /// The mark of a run in which a machine was made to diverge.
 pub(crate) const DIVERGES: &str = "machine: diverges";
@@ -55,8 +56,8 @@ fn note(cx: &mut ApplyContext<'_>, name: &str, number: u32) {
     Collections.apply(cx, &Command::One(Op::Map { name, op }).encode());
 }
 
-/// What a machine says that fails because a fault has it fail.
-pub(crate) const FAILS: &str = "a fault has it fail";
+/// What a machine says that fails because injected by the fault machine-failure.
+pub(crate) const FAILS: &str = "injected by the fault machine-failure";
 
 /// How often a peer's machine still fails when it is given a command; and, unless it is 0, what it
 /// writes beside the next one.
@@ -88,7 +89,7 @@ impl Failures {
     }
 }
 
-/// The machine of one peer, which fails when a fault has it fail.
+/// The machine of one peer, which fails when injected by the fault machine-failure.
 struct Faulty {
     machine: Arc<dyn Machine>,
     failures: Failures,
@@ -127,7 +128,7 @@ pub(crate) fn replica(tested: Option<&Tested>, limits: ClientLimits, planted: Pl
     of(under_test(tested), limits, planted)
 }
 
-/// Makes a peer's replica, whose machine fails when a fault has it fail.
+/// Makes a peer's replica, whose machine fails when injected by the fault machine-failure.
 pub(crate) fn replica_of_peer(
     tested: Option<&Tested>,
     limits: ClientLimits,
@@ -184,6 +185,17 @@ pub(crate) enum Answer {
     Previous(Option<Bytes>),
     /// Whether the expected value was there, and which is there now.
     Exchanged(bool, Option<Bytes>),
+}
+
+impl Text for Answer {
+    fn text(&self) -> String {
+        let (label, value) = match self {
+            Self::Previous(value) => ("previous value", value),
+            Self::Exchanged(true, value) => ("a swap, with the value", value),
+            Self::Exchanged(false, value) => ("no swap, with the value", value),
+        };
+        text!("{label} {}", value.as_deref().map(bytes))
+    }
 }
 
 /// Decodes what a command answered.

@@ -19,7 +19,8 @@ const COMES_BACK: &str = "state-comes-back";
 /// Nothing is known of bytes that are not canonical but that they can be read.
 pub(crate) fn judge(
     kind: OpaqueKind,
-    (after, again): (&Tree, &Tree),
+    after: &Tree,
+    again: &Tree,
     named: &dyn Fn() -> String,
 ) -> Result<(), Found> {
     let comes_back = || {
@@ -35,7 +36,7 @@ pub(crate) fn judge(
     }
     if written != once_more {
         return Err(told(
-            "the state is written in another way once it was read".to_owned(),
+            "the state serializes differently after a round trip".to_owned(),
         ));
     }
     let again = again
@@ -43,10 +44,7 @@ pub(crate) fn judge(
         .written()
         .map_err(|error| told(error.to_string()))?;
     if written != again.digest() {
-        let detail = format!(
-            "{} leaves another state than from the same one in a new instance",
-            named()
-        );
+        let detail = format!("{} leaves a different state in a new instance", named());
         return Err(Found::new(REPEATABLE, detail));
     }
     Ok(())

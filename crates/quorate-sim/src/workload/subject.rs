@@ -193,7 +193,7 @@ impl fmt::Debug for Tested {
 
 fn describe<C: DeserializeOwned + fmt::Debug>(command: &[u8]) -> String {
     decode_value::<C>(command).map_or_else(
-        |_| format!("no command: {}", hex::write(command)),
+        |_| format!("undecodable command {}", hex::write(command)),
         |command| format!("{command:?}"),
     )
 }
@@ -342,8 +342,9 @@ impl Tested {
         let mut cx = ApplyContext::new(&mut again, cursor, version, None);
         let second = panics::catch(|| (self.apply_anew)(&mut cx, command));
         let named = || format!("{} at {cursor}", self.describe(command));
-        let second =
-            second.map_err(|told| Found::new(NO_PANIC, format!("{}, again: {told}", named())))?;
+        let second = second.map_err(|told| {
+            Found::new(NO_PANIC, format!("{}, in a new instance: {told}", named()))
+        })?;
         judge_rows(cx.undecodable_rows(), &named)?;
         let second = second.map_err(|error| {
             Found::new(
@@ -354,7 +355,7 @@ impl Tested {
         if second != *outcome {
             let say = self.describe_outcome;
             let detail = format!(
-                "{} answers {}, and from the same state in a new instance {}",
+                "{} returns {}, but {} from the same state in a new instance",
                 named(),
                 say(outcome),
                 say(&second)
@@ -362,13 +363,13 @@ impl Tested {
             return Err(Found::new(REPEATABLE, detail));
         }
         if let Some(kind) = self.machine().opaque() {
-            opaque::judge(kind, (after, &again), &named)?;
+            opaque::judge(kind, after, &again, &named)?;
         }
         let (again, after) = (View::new(&again), View::new(after));
         if let Some(difference) = again.differences(after).next() {
             let key = hex::write(difference.key);
             let detail = format!(
-                "{} leaves another item {key} than from the same state in a new instance",
+                "{} changes the item {key} differently in a new instance",
                 named()
             );
             return Err(Found::new(REPEATABLE, detail));

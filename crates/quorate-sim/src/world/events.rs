@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_core::{Event, GroupEvent};
 
 use super::World;
-use crate::workload::machine::DIVERGES;
+use crate::{util::text::text, workload::machine::DIVERGES};
 
 /// An event that a peer told its user.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -109,7 +109,11 @@ impl World {
                 self.checkers.note(self.spot(number), result);
             }
             GroupEvent::InDoubt { .. } if !self.marks.contains_key(DIVERGES) => {
-                self.found_at(number, "no-false-alarm", format!("{event:?}"));
+                self.found_at(
+                    number,
+                    "no-false-alarm",
+                    text!("the peer {}, but no fault changed it", event),
+                );
             }
             _ => {}
         }

@@ -26,7 +26,7 @@ use super::World;
 use crate::{
     check::ClientResult,
     scenario::{PATIENCE, fault::FaultKind, operation::Action, survivable},
-    util::violation::Found,
+    util::{text::text, violation::Found},
 };
 
 /// Election timeouts within which one leader must stand.
@@ -78,7 +78,7 @@ impl World {
         let loads = self.slowest_load() * 3;
         let leader = timeout * LEADER_TIMEOUTS + slowest * 2 + self.backlog() * 2 + loads;
         if !self.run_until(leader, Self::is_led) {
-            return self.missing("one leader", leader);
+            return self.missing("single leader", leader);
         }
         let profile = &self.scenario.profile;
         let waits = profile.replace_after * 2 + profile.request_timeout * 2 + profile.fetch_timeout;
@@ -89,7 +89,7 @@ impl World {
         self.serve(timeout * LEADER_TIMEOUTS + PATIENCE);
         self.serve_clients(timeout * LEADER_TIMEOUTS + PATIENCE * 2);
         if !self.run_until(limit, |world| world.divided().is_none()) {
-            return self.missing("convergence after fresh writes", limit);
+            return self.missing("convergence after new writes", limit);
         }
         self.verify_all();
         let took = Duration::from_nanos(self.at - healed);
@@ -199,12 +199,13 @@ impl World {
             }
             for (peer, told) in refused {
                 let what = if action.is_read() { "read" } else { "write" };
-                let mended = self.mended();
+                let healed = self.healed_scope();
                 self.found(
                     "liveness",
-                    format!(
-                        "a fresh {what} through peer {peer} was answered {told:?} after {mended} \
-                         was mended"
+                    text!(
+                        "a new {what} through peer {peer} has the result '{}' after {healed} \
+                        was healed",
+                        told
                     ),
                 );
             }
@@ -244,28 +245,26 @@ impl World {
             && let Some(peer) = self.healed.iter().find(silent)
         {
             let sides: Vec<_> = sides.keys().collect();
-            return Some(format!(
-                "histories {sides:?}, and peer {peer} has no conflict"
+            return Some(text!(
+                "split brain between {}, but peer {peer} reports no conflict",
+                sides
             ));
         }
         let outstanding = self.outstanding();
         if let Some((number, peer)) = outstanding.first() {
             let others = outstanding.len() - 1;
             return Some(format!(
-                "request {number} of peer {peer} without an answer, and {others} others"
+                "request {number} of peer {peer} and {others} others have no reply"
             ));
         }
         if self.tries() > 0 {
             return Some(format!(
-                "{} questions of named clients without an answer",
+                "{} requests with an idempotency key have no reply",
                 self.tries()
             ));
         }
         if self.admin_ops() > 0 {
-            return Some(format!(
-                "{} wishes of operators without an answer",
-                self.admin_ops()
-            ));
+            return Some(format!("{} admin requests have no reply", self.admin_ops()));
         }
         sides.values().find_map(|side| self.divided_side(side))
     }
@@ -275,23 +274,22 @@ impl World {
         let Some(leader) = self.leader_of(side) else {
             let stands = |peer: &usize| {
                 let view = self.view(*peer)?;
-                Some(format!(
-                    "p{peer} {:?} {:?}, log to {:?}, voters {:?} {:?}",
+                Some(text!(
+                    "p{peer} is {} in {}, last entry {}, {}",
                     view.role,
                     view.ballot.term,
                     view.last,
-                    view.configuration.voters,
-                    view.configuration.outgoing,
+                    view.configuration
                 ))
             };
             let stands: Vec<String> = side.iter().filter_map(stands).collect();
-            return Some(format!("no leader that all follow: {}", stands.join("; ")));
+            return Some(format!("no common leader: {}", stands.join("; ")));
         };
         let first = self.view(leader)?;
         let serves = |peer: &usize| !self.stays_too_old(*peer);
         if !serves(&leader) && side.iter().any(serves) {
             return Some(format!(
-                "peer {leader} leads, and does not run what is in effect"
+                "peer {leader} leads, but cannot run the active version"
             ));
         }
         for peer in side {
@@ -309,7 +307,7 @@ impl World {
             member.is_some_and(|member| first.configuration.is_voter(member))
         };
         if let Some(peer) = readers.iter().find(votes) {
-            return Some(format!("peer {peer} votes, who only wants to read"));
+            return Some(format!("peer {peer} is read-only, but is a voter"));
         }
         self.lacks_voters(&first, side.len(), readers.len())
     }
@@ -363,7 +361,7 @@ impl World {
         let heirs = peers == self.healed.len() || learners.iter().any(wants);
         let dead = voters.iter().find(|voter| !lives(voter));
         if let Some(dead) = dead.filter(|_| heirs) {
-            return Some(format!("{dead:?}, who is gone, still votes"));
+            return Some(text!("{} is gone, but is still a voter", dead));
         }
         if !self.all_are_healed() {
             return None;
@@ -384,9 +382,9 @@ impl World {
     }
 
     /// Says who is healed.
-    fn mended(&self) -> &'static str {
+    fn healed_scope(&self) -> &'static str {
         if self.all_are_healed() {
-            "everything"
+            "the cluster"
         } else {
             "a quorum"
         }
@@ -398,10 +396,10 @@ impl World {
         }
         let why = self.divided().unwrap_or_default();
         let limit = limit.as_millis();
-        let mended = self.mended();
+        let healed = self.healed_scope();
         self.found(
             "liveness",
-            format!("no {what} within {limit} ms after {mended} was mended: {why}"),
+            format!("no {what} within {limit} ms after {healed} was healed: {why}"),
         );
     }
 
@@ -470,37 +468,45 @@ pub(crate) fn differs(
     too_old: bool,
 ) -> Option<String> {
     if view.genesis != leader.genesis {
-        return Some(format!("is in the history {:?}", view.genesis));
+        return Some(text!(
+            "is in another history than the leader: {}",
+            view.genesis
+        ));
     }
     if view.ballot.term != leader.ballot.term {
-        return Some(format!("is in {:?}", view.ballot.term));
+        return Some(text!("is in {}", view.ballot.term));
     }
     if view.role == Role::Leader && view.me != leader.me {
-        return Some("leads too".to_owned());
+        return Some("is a second leader".to_owned());
     }
     if view.leader != Some(leader.me) {
-        return Some(format!("follows {:?}", view.leader));
+        return Some(text!("follows {}", view.leader));
     }
     if view.configuration != leader.configuration || view.configuration.is_joint() {
-        return Some(format!(
-            "has {:?}, the leader {:?}",
-            view.configuration, leader.configuration
+        return Some(text!(
+            "has {}, and the leader has {}",
+            view.configuration,
+            leader.configuration
         ));
     }
     if !view.configuration.contains(view.me) {
         return Some("is not a member".to_owned());
     }
-    if let Some(session) = view.session() {
-        return Some(format!("catches up: {session:?}"));
+    if view.session().is_some() {
+        return Some("is still catching up".to_owned());
     }
     let settled = view.last == leader.last
         && view.commit == view.last.index
         && (view.applied == view.last || too_old)
         && view.durable == view.last.index;
     (!settled).then(|| {
-        format!(
-            "has last {:?} commit {:?} applied {:?} durable {:?}, the leader's last is {:?}",
-            view.last, view.commit, view.applied, view.durable, leader.last
+        text!(
+            "has last {}, commit {}, applied {} and durable {}, and the leader's last entry is {}",
+            view.last,
+            view.commit,
+            view.applied,
+            view.durable,
+            leader.last
         )
     })
 }

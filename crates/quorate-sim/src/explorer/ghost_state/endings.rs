@@ -19,7 +19,8 @@ use quorate_core::{Body, Entry, Genesis, GenesisId, HistoryStatus};
 
 use super::{Facts, GhostState};
 use crate::{
-    check::dissolved, explorer::host::ClientResult, util::violation::Found, workload::machine,
+    check::dissolved, explorer::host::ClientResult, util::text::text, util::violation::Found,
+    workload::machine,
 };
 
 impl GhostState {
@@ -50,7 +51,10 @@ impl GhostState {
         if !stands.is_some_and(|known| {
             known.trace.term == cursor.term && known.writes == Some(told.value)
         }) {
-            let detail = format!("{told:?}, where the committed log has {stands:?}");
+            let detail = text!(
+                "the write of {} is acknowledged at {cursor}, but is not committed there",
+                told.value.to_string()
+            );
             return Err(Found::new("acknowledged-stands", detail));
         }
         self.acknowledged.insert(told.value, (genesis, cursor));
@@ -88,7 +92,7 @@ impl GhostState {
         if let Some(genesis) = was.genesis.filter(|_| left && followed)
             && !is.tombstones.contains(&genesis)
         {
-            let detail = format!("{:?} drops {genesis:?} up to {:?}", facts.me, was.last());
+            let detail = text!("{} drops {} up to {}", facts.me, genesis, was.last());
             return Err(Found::new("followed-stays", detail));
         }
         Ok(())
@@ -101,7 +105,7 @@ impl GhostState {
         if facts.conflicts.iter().all(both) {
             return Ok(());
         }
-        let detail = format!("{:?} says that {genesis:?} is in conflict", facts.me);
+        let detail = text!("{} reports a false conflict for {}", facts.me, genesis);
         Err(Found::new("conflict-is-true", detail))
     }
 
@@ -112,7 +116,10 @@ impl GhostState {
                 .into_iter()
                 .find(|value| self.superseded.contains(value))
             {
-                let detail = format!("{value} is superseded, and written in {genesis:?}");
+                let detail = text!(
+                    "the write of {value} is superseded, but is committed in {}",
+                    genesis
+                );
                 return Err(Found::new("superseded-never-applies", detail));
             }
         }

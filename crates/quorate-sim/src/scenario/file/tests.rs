@@ -45,6 +45,48 @@ fn a_fault_is_written_under_its_name() {
     }
 }
 
+#[test]
+fn a_fault_is_read_under_both_of_its_names() {
+    let mut rng = Rng::new(1, "faults", 0);
+    for (name, shown) in FaultKind::NAMES.into_iter().zip(FaultKind::DISPLAY_NAMES) {
+        let kind = FaultKind::draw(name, 5, &mut rng);
+        for spelling in [name, shown] {
+            let value = serde_json::json!({spelling: value_of(&kind)[name]});
+            assert_eq!(FaultKind::deserialize(value).unwrap(), kind);
+        }
+    }
+}
+
+#[test]
+fn both_spellings_of_a_field_mean_the_same_and_the_released_one_is_written() {
+    let spellings = [
+        ("\"form\":", "\"bootstrap\":"),
+        ("\"apart\": ", "\"split_bootstrap\": "),
+        ("\"beside\":", "\"extra_groups\":"),
+        ("\"broken\":", "\"permanent_faults\":"),
+        ("\"weather\":", "\"packet_faults\":"),
+        ("\"patience\":", "\"timeout\":"),
+        ("\"apart\":\"", "\"stagger\":\""),
+        ("\"how\":\"apart\"", "\"how\":\"isolated\""),
+        ("\"how\":\"deaf\"", "\"how\":\"inbound-partition\""),
+        ("\"how\":\"mute\"", "\"how\":\"outbound-partition\""),
+    ];
+    let mut unseen = spellings.to_vec();
+    for file in (0..300).map(file) {
+        let written = file.to_json();
+        let Some(place) = unseen.iter().position(|(old, _)| written.contains(old)) else {
+            continue;
+        };
+        let (old, new) = unseen.remove(place);
+        assert!(!written.contains(new), "{new} is written");
+        assert_eq!(
+            ScenarioFile::parse(&written.replace(old, new)).unwrap(),
+            file
+        );
+    }
+    assert_eq!(unseen, []);
+}
+
 /// A field whose draws are exactly the numbers of peers holds one: it must be listed, or else
 /// peers out of range are not refused, and shrinking leaves wrong ones behind.
 #[test]
@@ -110,7 +152,7 @@ fn what_is_malformed_is_refused_with_its_place() {
     refused_with("a duration such as \"50ms\"", |file| {
         file["scenario"]["profile"]["heartbeat"] = 50.into();
     });
-    refused_with("no range of durations", |file| {
+    refused_with("not a range of durations", |file| {
         file["scenario"]["network"]["delay"] = "2ms..1ms".into();
     });
 }
@@ -130,11 +172,11 @@ fn a_newer_format_is_refused_as_such() {
 #[test]
 fn what_names_no_peer_or_is_out_of_bounds_is_refused() {
     let crash = serde_json::json!({"crash": {"peer": 4, "away": "1s"}});
-    refused_with("there are 0 to 3", |file| {
+    refused_with("the peers are 0 to 3", |file| {
         file["scenario"]["faults"][0]["kind"] = crash
     });
     let cut = serde_json::json!({"partition": {"side": [1, 9], "lasts": "1s"}});
-    refused_with("there are 0 to 3", |file| {
+    refused_with("the peers are 0 to 3", |file| {
         file["scenario"]["faults"][0]["kind"] = cut
     });
     refused_with("no peer 77", |file| {
@@ -157,7 +199,9 @@ fn what_names_no_peer_or_is_out_of_bounds_is_refused() {
         let peer = file["scenario"]["peers"][0].clone();
         file["scenario"]["peers"] = vec![peer; 16].into();
     });
-    refused_with("tell less", |file| file["story"] = "x".repeat(5_000).into());
+    refused_with("shorten it", |file| {
+        file["story"] = "x".repeat(5_000).into()
+    });
 }
 
 #[test]
@@ -165,14 +209,14 @@ fn who_stays_broken_is_there_and_named_once() {
     let broken = |list: Value| move |value: &mut Value| value["scenario"]["broken"] = list;
     let one = serde_json::json!({"peer": 0, "how": "deaf"});
     let missing = serde_json::json!([{"peer": 90, "how": "down"}]);
-    refused_with("a peer that is not there", broken(missing));
+    refused_with("a peer that does not exist", broken(missing));
     refused_with("peer 0 twice", broken(Value::from(vec![one.clone(), one])));
     let unknown = serde_json::json!([{"peer": 0, "how": "tired"}]);
     refused_with("tired", broken(unknown));
 }
 
 #[test]
-fn a_cluster_that_nobody_founds_has_no_quorum() {
+fn a_cluster_that_nobody_bootstraps_has_no_quorum() {
     let with_form = |form: Value| {
         refused(move |file| {
             for peer in file["scenario"]["peers"].as_array_mut().unwrap() {
@@ -253,7 +297,11 @@ fn what_would_overflow_do_nothing_or_blame_the_protocols_is_refused_by_name() {
             json!({"wall-jump": {"peer": 0, "by": i64::MAX}}),
             "a century",
         ),
-        (kind, json!({"reset": {"one": 1, "other": 1}}), "two peers"),
+        (
+            kind,
+            json!({"reset": {"one": 1, "other": 1}}),
+            "two different peers",
+        ),
         (
             kind,
             json!({"deaf": {"side": [], "lasts": "1s"}}),
@@ -262,7 +310,7 @@ fn what_would_overflow_do_nothing_or_blame_the_protocols_is_refused_by_name() {
         (
             kind,
             json!({"no-dials": {"chance": u32::MAX, "lasts": "1s"}}),
-            "a million",
+            "parts per million",
         ),
     ] {
         refused_with(says, |file| {
@@ -270,7 +318,7 @@ fn what_would_overflow_do_nothing_or_blame_the_protocols_is_refused_by_name() {
         });
     }
     for (field, value, says) in [
-        ("reader", json!(true), "founds votes"),
+        ("reader", json!(true), "never votes"),
         ("form", json!("alone"), "several"),
     ] {
         refused_with(says, |file| {

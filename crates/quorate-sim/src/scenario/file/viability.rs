@@ -10,7 +10,7 @@ use quorate_core::Bootstrap;
 use super::ScenarioError;
 use crate::{
     scenario::{PATIENCE, PeerPlan, Scenario},
-    util::rng::MILLION,
+    util::{rng::MILLION, text::text},
 };
 
 /// Bytes that a way must carry in an election timeout: a greeting, or a vote and a heartbeat.
@@ -18,13 +18,14 @@ const LEAST_BYTES: u128 = 256;
 
 /// Refuses a cluster that can never be one group that answers.
 pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
-    check_founders(&scenario.peers)?;
+    check_bootstrap(&scenario.peers)?;
     let alone = scenario
         .peers
         .iter()
         .filter(|it| it.form == Bootstrap::Alone);
     if alone.count() > 1 && !scenario.apart {
-        let what = "several peers found \"alone\": let all but one \"join\", or set \"apart\"";
+        let what = "several peers bootstrap \"alone\"; let all but one \"join\", or set \
+            \"split_bootstrap\" (\"apart\")";
         return Err(ScenarioError::Unfit(what.to_owned()));
     }
     for (number, plan) in scenario.peers.iter().enumerate() {
@@ -48,7 +49,9 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
 fn check_peer(number: usize, plan: &PeerPlan) -> Result<(), ScenarioError> {
     let unfit = |what: &str| Err(ScenarioError::Unfit(format!("peers[{number}]: {what}")));
     if plan.reader && plan.form != Bootstrap::Join {
-        return unfit("whoever founds votes; a \"reader\" has the form \"join\"");
+        return unfit(
+            "a \"reader\" never votes, so it cannot bootstrap the group; let it \"join\"",
+        );
     }
     for (name, delay) in [
         ("step_delay", plan.step_delay),
@@ -56,8 +59,9 @@ fn check_peer(number: usize, plan: &PeerPlan) -> Result<(), ScenarioError> {
         ("state_delay", plan.state_delay),
     ] {
         if Duration::from_nanos(delay.low) >= PATIENCE {
-            return unfit(&format!(
-                "\"{name}\" must be below the {PATIENCE:?} that clients wait"
+            return unfit(&text!(
+                "\"{name}\" must be below the client timeout of {}",
+                PATIENCE
             ));
         }
     }
@@ -65,7 +69,7 @@ fn check_peer(number: usize, plan: &PeerPlan) -> Result<(), ScenarioError> {
 }
 
 /// Refuses a cluster in which the group can never have a quorum.
-fn check_founders(peers: &[PeerPlan]) -> Result<(), ScenarioError> {
+fn check_bootstrap(peers: &[PeerPlan]) -> Result<(), ScenarioError> {
     let expecting = |plan: &&PeerPlan| matches!(plan.form, Bootstrap::Expect(_));
     let together = peers.iter().filter(expecting).count();
     let founds = peers.iter().any(|plan| match plan.form {
@@ -77,11 +81,11 @@ fn check_founders(peers: &[PeerPlan]) -> Result<(), ScenarioError> {
         return Ok(());
     }
     Err(ScenarioError::NoQuorum(if together == 0 {
-        "every peer waits to join, and nobody founds the group; give one the form \"alone\""
+        "every peer waits to join, and none bootstraps the group; let one bootstrap \"alone\""
             .to_owned()
     } else {
         format!(
-            "{} for more founders than there are; write {{\"expect\": {together}}}",
+            "{} for more initial voters than exist; write {{\"expect\": {together}}}",
             match together {
                 1 => "one peer waits".to_owned(),
                 more => format!("{more} peers wait"),

@@ -68,9 +68,15 @@ impl GenOptions {
 }
 
 impl Kinds {
-    /// Leaves out what the weather does to frames, unless storms are asked for.
-    fn weathered(&self, mut plan: NetworkPlan) -> NetworkPlan {
-        if matches!(self, Self::Only(names) if !names.contains("storm")) {
+    /// Returns true if the kind with this stable name is listed, under either of its names.
+    fn lists(&self, stable: &str) -> bool {
+        let is_it = |name: &&str| FaultKind::stable_name(name) == Some(stable);
+        matches!(self, Self::Only(names) if names.iter().any(is_it))
+    }
+
+    /// Removes the network's background packet faults, unless `packet-faults` may occur.
+    fn restrict_network(&self, mut plan: NetworkPlan) -> NetworkPlan {
+        if *self != Self::Swarm && !self.lists("storm") {
             plan.weather = PacketFaults::FAIR;
         }
         plan
@@ -177,8 +183,8 @@ impl Scenario {
         if let Some(bug) = drawing.bug {
             let size = (drawing.nodes, drawing.seconds);
             let mut scenario = planted(bug, family_of(bug), seed, size);
-            if let Kinds::Only(names) = &drawing.faults {
-                let listed = |fault: &Fault| names.contains(fault.kind.name());
+            if drawing.faults != Kinds::Swarm {
+                let listed = |fault: &Fault| drawing.faults.lists(fault.kind.name());
                 scenario.faults.retain(listed);
             }
             return scenario;
@@ -208,13 +214,13 @@ impl Scenario {
             .into_iter()
             .zip(again)
             .zip(0..)
-            .map(|(forms, number)| {
+            .map(|((form, again), number)| {
                 let mut rng = Rng::new(seed, "peer", number);
                 PeerPlan {
-                    reader: draw_reader(forms, seed, number, &on),
+                    reader: draw_reader(form, again, seed, number, &on),
                     reads: draw_reads(seed, number, &on),
                     load_delay: draw_load_delay(seed, number, &on),
-                    ..draw_peer(forms, safety, &on, &mut rng)
+                    ..draw_peer(form, again, safety, &on, &mut rng)
                 }
             })
             .collect();
@@ -226,7 +232,7 @@ impl Scenario {
             apart: apart.is_some(),
             profile: draw_profile(storage, nodes, &on, seed),
             client_limits: draw_client_limits(&on, &mut Rng::new(seed, "client limits", 0)),
-            network: drawing.faults.weathered(draw_network(&on, seed)),
+            network: drawing.faults.restrict_network(draw_network(&on, seed)),
             faults: draw_faults(drawing, mode, safety, seed),
             operations: OperationPlan::draw(&on, &mut Rng::new(seed, "load", 0))
                 .operations(nodes, safety, seed),
@@ -437,7 +443,8 @@ fn draw_forms(nodes: usize, storage: Storage, rng: &mut Rng) -> (Vec<Bootstrap>,
 }
 
 fn draw_peer(
-    (form, again): (Bootstrap, Bootstrap),
+    form: Bootstrap,
+    again: Bootstrap,
     safety: Duration,
     on: &Features,
     rng: &mut Rng,
@@ -478,8 +485,8 @@ fn draw_peer(
 }
 
 /// Draws whether a peer that joins never wants to vote: one in four of them.
-fn draw_reader(forms: (Bootstrap, Bootstrap), seed: u64, peer: u64, on: &Features) -> bool {
-    let joins = forms == (Bootstrap::Join, Bootstrap::Join);
+fn draw_reader(form: Bootstrap, again: Bootstrap, seed: u64, peer: u64, on: &Features) -> bool {
+    let joins = form == Bootstrap::Join && again == Bootstrap::Join;
     joins && on.has("readers") && Rng::new(seed, "readers", peer).below(4) == 0
 }
 
@@ -539,7 +546,7 @@ fn draw_faults(drawing: &GenOptions, mode: SwarmMode, safety: Duration, seed: u6
         // On average one of a kind in 0.7 to 60 seconds.
         let every = rng.scaled(700, 60_000);
         let on = match &drawing.faults {
-            Kinds::Only(names) => names.contains(name),
+            listed @ Kinds::Only(_) => listed.lists(name),
             Kinds::Swarm => match mode {
                 SwarmMode::Everything => true,
                 SwarmMode::NoFaults => false,

@@ -21,6 +21,7 @@ use crate::{
     scenario::{PATIENCE, Scenario, extra_groups::OPERATIONS, operation::Action},
     util::{
         clock::nanos,
+        text::text,
         violation::{Spot, Violation},
     },
     world::{
@@ -190,14 +191,14 @@ impl World {
         for which in 0..self.beside.len() {
             if !self.run_until(limit, |world| world.divided_beside(which).is_none()) {
                 let why = self.divided_beside(which).unwrap_or_default();
-                return self.missing_beside(which, &why);
+                return self.extra_group_stalled(which, &why);
             }
             for action in fresh() {
                 self.serve_beside(which, &action);
             }
             if !self.run_until(limit, |world| world.divided_beside(which).is_none()) {
                 let why = self.divided_beside(which).unwrap_or_default();
-                return self.missing_beside(which, &why);
+                return self.extra_group_stalled(which, &why);
             }
             self.verify_beside(which);
             self.mark("groups: another one has come back");
@@ -221,8 +222,12 @@ impl World {
         };
         let refused = asked.iter().find(|(_, number)| !done(told(self, *number)));
         if let Some((peer, number)) = refused {
-            let why = format!("{action:?} through peer {peer}: {:?}", told(self, *number));
-            self.missing_beside(which, &why);
+            let why = text!(
+                "{} through peer {peer} has the result '{}'",
+                action,
+                told(self, *number)
+            );
+            self.extra_group_stalled(which, &why);
         }
     }
 
@@ -240,9 +245,9 @@ impl World {
         }
     }
 
-    fn missing_beside(&mut self, which: usize, why: &str) {
+    fn extra_group_stalled(&mut self, which: usize, why: &str) {
         if self.violation().is_none() {
-            let detail = format!("group {} has not come back: {why}", which + 1);
+            let detail = format!("extra group {} has not recovered: {why}", which + 1);
             self.found("liveness", detail);
         }
     }
@@ -255,7 +260,7 @@ impl World {
         }
         let leads = |view: &GroupView<'_>| view.role == Role::Leader;
         let Some(leader) = views().find_map(|(_, view)| view.filter(leads)) else {
-            return Some("nobody leads".to_owned());
+            return Some("there is no leader".to_owned());
         };
         views().find_map(|(peer, view)| {
             let what = differs(&leader, &view?, false)?;

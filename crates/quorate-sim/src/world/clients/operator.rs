@@ -11,7 +11,7 @@ use quorate_core::{ClientOp, CloseCode, Input, Member, Reply, RequestId};
 
 use crate::{
     scenario::Storage,
-    util::clock::nanos,
+    util::{clock::nanos, text::text},
     world::{World, faults::inject::FaultEnd},
 };
 
@@ -169,7 +169,7 @@ impl World {
     /// Takes the answer to a wish.
     pub(crate) fn admin_op_done(&mut self, number: usize, request: u64, reply: Reply) {
         let Some(admin_op) = self.admin_ops.remove(&request) else {
-            let detail = format!("request {request} is answered again: {reply:?}");
+            let detail = text!("request {request} gets a second reply: {}", reply);
             return self.found_at(number, "answered-once", detail);
         };
         let AdminOp {
@@ -240,12 +240,15 @@ impl World {
                 .skip(since)
                 .any(|one| !one.contains(member))
         };
-        let seated = committed.last().is_some_and(|last| {
+        let is_member = committed.last().is_some_and(|last| {
             let matters = here.is_some() && !again && !let_go();
             last.is_voter(member) || (matters && last.contains(member))
         });
-        if seated {
-            let detail = format!("{member:?} was told that it has left, and is a member");
+        if is_member {
+            let detail = text!(
+                "the leave request of {} succeeded, but it is still a member",
+                member
+            );
             self.found_at(peer, "left-by-configuration", detail);
         }
     }

@@ -21,6 +21,7 @@ use crate::{
     util::{
         clock::nanos,
         rng::{DurationRange, Rng},
+        text::text,
         violation::Found,
     },
     world::{SimEvent, World},
@@ -217,7 +218,10 @@ impl World {
         for (peer, number) in &asked {
             let told = self.client_result(*number);
             if !matches!(told, Some(ClientResult::Written(_))) {
-                let detail = format!("a named write first through peer {peer} is told {told:?}");
+                let detail = text!(
+                    "an idempotent write through peer {peer} has the result '{}'",
+                    told
+                );
                 self.found("liveness", detail);
             }
         }
@@ -329,9 +333,9 @@ impl World {
         }
     }
 
-    fn registered(&mut self, client: usize, id: (GenesisId, Index)) {
+    fn registered(&mut self, client: usize, genesis: GenesisId, id: Index) {
         let state = &mut self.named.clients[client];
-        state.id = Some(id);
+        state.id = Some((genesis, id));
         state.registering = false;
         state.next = 0;
         state.open.clear();
@@ -413,7 +417,10 @@ impl World {
     /// Takes the answer to a request of a named client.
     pub(crate) fn try_done(&mut self, peer: usize, request: u64, reply: &Reply) {
         let Some((plan, _)) = self.named.tries.remove(&request) else {
-            let detail = format!("try {request} is answered {reply:?}, without having asked");
+            let detail = text!(
+                "attempt {request} is not pending, but gets the reply '{}'",
+                reply
+            );
             return self.found_at(peer, "answered-once", detail);
         };
         let spot = self.spot(peer);
@@ -422,7 +429,7 @@ impl World {
                 let genesis = self.checkers.genesis(peer).unwrap_or(GenesisId([0; 16]));
                 let ledger = self.checkers.clients.ledger(genesis);
                 match ledger.names.registered(reply) {
-                    Ok(Some(id)) => self.registered(client, (genesis, id)),
+                    Ok(Some(id)) => self.registered(client, genesis, id),
                     Ok(None) => self.not_registered(client),
                     Err(found) => self.checkers.note(spot, Err(found)),
                 }
@@ -448,7 +455,7 @@ impl World {
             open: 0,
         };
         let clients = &mut self.checkers.clients;
-        let told = clients.try_answered(operation, (id.0, name), peer, reply)?;
+        let told = clients.try_answered(operation, id.0, name, peer, reply)?;
         job.refused &= matches!(reply, Reply::Busy | Reply::Unavailable);
         if matches!(reply, Reply::Expired | Reply::Superseded) {
             let client = &mut self.named.clients[job.client];

@@ -253,7 +253,7 @@ impl World {
         log.is_none_or(|log| {
             let voters = log.configuration.all_voters();
             let ends = Some((number, with_log));
-            let brings = |genesis| self.has_source((genesis, &voters), &self.healed, ends);
+            let brings = |genesis| self.has_source(genesis, &voters, &self.healed, ends);
             log.genesis.is_none_or(brings)
         })
     }
@@ -262,7 +262,8 @@ impl World {
     /// them, if one ends, with its log or without.
     pub(crate) fn has_source(
         &self,
-        (genesis, voters): (GenesisId, &[Member]),
+        genesis: GenesisId,
+        voters: &[Member],
         peers: &BTreeSet<usize>,
         ends: Option<(usize, bool)>,
     ) -> bool {

@@ -24,7 +24,7 @@ use quorate_core::{
 use crate::{
     check::bounds,
     env::network::Sent,
-    util::rng::Rng,
+    util::{rng::Rng, text::text},
     world::{World, turn::IDLE_TURNS},
 };
 
@@ -173,7 +173,8 @@ fn flip(bytes: &mut [u8], rng: &mut Rng) {
 /// Returns what harm a frame over a link has done to `after`, which was as `before`.
 fn harm(
     before: &Peer,
-    (link, now): (LinkId, Now),
+    link: LinkId,
+    now: Now,
     mut after: Peer,
     effects: &[Effect],
     is_anothers: impl Fn(LinkId) -> bool,
@@ -181,14 +182,19 @@ fn harm(
     for effect in effects {
         match effect {
             Effect::Close { link: other, code } if is_anothers(*other) && code.blames() => {
-                let detail = format!("for a frame over {link:?} it closes {other:?}: {code:?}");
+                let detail = text!(
+                    "a frame on {} makes the peer close {}: {}",
+                    link,
+                    other,
+                    code
+                );
                 return Some(("blames-the-guilty", detail));
             }
             Effect::Event(Event::Group {
                 event: GroupEvent::Poisoned { .. },
                 ..
             }) => {
-                let detail = format!("a frame over {link:?} has poisoned a group");
+                let detail = text!("a frame on {} poisons a group", link);
                 return Some(("bytes-poison-nothing", detail));
             }
             _ => {}
@@ -211,7 +217,10 @@ fn harm(
             return None;
         }
     }
-    let detail = format!("after a frame over {link:?} it wants to be woken for ever");
+    let detail = text!(
+        "after a frame on {}, the peer's timer fires without end",
+        link
+    );
     Some(("a-wake-is-used", detail))
 }
 
@@ -230,13 +239,13 @@ impl World {
             return Some(Sent { frame, garbled });
         }
         if lane == Lane::Control {
-            self.eavesdrop(over, &frame);
+            self.eavesdrop(over.0, over.1, &frame);
         }
         let node = &mut self.nodes[number];
         let sent = match hostile.alter(lane, frame.clone(), &mut node.rng.hostile) {
             Altered::Goes(sent) => sent,
             Altered::Readable(other) => {
-                self.try_out(over, lane, other);
+                self.try_out(over.0, over.1, lane, other);
                 return None;
             }
         };
@@ -251,7 +260,7 @@ impl World {
     }
 
     /// Has a copy of who is at the other end of a link take a frame.
-    fn try_out(&mut self, (link, side): (u64, usize), lane: Lane, bytes: Bytes) {
+    fn try_out(&mut self, link: u64, side: usize, lane: Lane, bytes: Bytes) {
         let Some(end) = self.network.end(link, 1 - side) else {
             return;
         };
@@ -271,7 +280,7 @@ impl World {
             let end = links.get(&other).copied();
             end.and_then(|(link, side)| network.far_end(link, side)) != from
         };
-        let harm = harm(&living.peer, (link, now), peer, &effects, is_anothers);
+        let harm = harm(&living.peer, link, now, peer, &effects, is_anothers);
         self.mark("hostile: another message is survived");
         if let Some((invariant, detail)) = harm {
             self.found_at(end.node, invariant, detail);
@@ -290,7 +299,7 @@ impl World {
         // Who loses a greeting, or brings it twice, is blamed, too: links of QUIC do neither.
         let weather = code == CloseCode::Misbehaved && self.network.was_foul();
         if !self.nodes[far].hostile.was && !weather {
-            let detail = format!("the link to peer {far}, which was not hostile: {code:?}");
+            let detail = text!("the link to the correct peer {far} is closed: {}", code);
             self.found_at(number, "blames-the-guilty", detail);
         }
     }
@@ -309,7 +318,7 @@ impl World {
         {
             self.mark("hostile: a provider is set aside for it");
             if !self.nodes[far].hostile.was {
-                let detail = format!("provider {far} sent no chunk that was another");
+                let detail = format!("provider {far} is blamed, but sent no wrong chunk");
                 self.found_at(number, "blames-the-guilty", detail);
             }
         }
@@ -400,7 +409,7 @@ mod tests {
             event: GroupEvent::Poisoned { reason: "bytes" },
         });
         let found = |effect| {
-            let harm = harm(&peer, (LinkId(1), now), peer.clone(), &[effect], |link| {
+            let harm = harm(&peer, LinkId(1), now, peer.clone(), &[effect], |link| {
                 link != LinkId(1)
             });
             harm.map(|(invariant, _)| invariant)

@@ -18,7 +18,10 @@ use crate::{
         Storage,
         fault::{Damage, FaultKind},
     },
-    util::clock::nanos,
+    util::{
+        clock::nanos,
+        text::{Text, list},
+    },
     workload::machine::DIVERGES,
     world::{SimEvent, World},
 };
@@ -29,9 +32,9 @@ pub(crate) enum FaultEnd {
     Start(usize),
     Stop(usize, Member, Duration),
     Resume(usize),
-    Mend(Vec<(usize, usize)>),
-    Weather,
-    Widen(usize, usize),
+    Partition(Vec<(usize, usize)>),
+    PacketFaults,
+    Throttle(usize, usize),
     Disk(usize),
     Reports(usize),
     Steps(usize),
@@ -60,9 +63,9 @@ impl FaultEnd {
             | Self::Hostile(peer) => Some(*peer),
             // Whose disk is lost has ended; only that it starts again is left out.
             Self::DiskLost(..) => None,
-            Self::Mend(_)
-            | Self::Weather
-            | Self::Widen(..)
+            Self::Partition(_)
+            | Self::PacketFaults
+            | Self::Throttle(..)
             | Self::Found(_)
             | Self::Dials
             | Self::Copy(_)
@@ -71,28 +74,45 @@ impl FaultEnd {
     }
 }
 
-impl FaultEnd {
-    /// Says for people what is over.
-    fn tell(&self) -> String {
+impl Text for FaultEnd {
+    fn text(&self) -> String {
         match self {
             Self::Start(peer) => format!("peer {peer} starts"),
             Self::Stop(peer, ..) => format!("peer {peer} stops if it has left"),
-            Self::Resume(peer) => format!("peer {peer} goes on"),
-            Self::Mend(ways) => format!("ways are mended {ways:?}"),
-            Self::Weather => "the storm is over".to_owned(),
-            Self::Widen(one, other) => format!("{one} and {other} are at full speed again"),
+            Self::Resume(peer) => format!("peer {peer} resumes"),
+            Self::Partition(ways) => {
+                let paths = ways.iter().map(|(from, to)| format!("p{from} to p{to}"));
+                format!("partition heals: {}", list(paths))
+            }
+            Self::PacketFaults => "packet faults end".to_owned(),
+            Self::Throttle(one, other) => {
+                format!("throttling ends between peers {one} and {other}")
+            }
             Self::Disk(peer) => format!("the disk of peer {peer} is fast again"),
-            Self::Reports(peer) => format!("the disk of peer {peer} reports at once again"),
+            Self::Reports(peer) => {
+                format!("the disk of peer {peer} reports completions promptly again")
+            }
             Self::Steps(peer) => format!("peer {peer} is fast again"),
-            Self::Found(peer) => format!("peer {peer} is found again"),
+            Self::Found(peer) => format!("peer {peer} is discovered again"),
             Self::Dials => "dials succeed again".to_owned(),
             Self::Full(peer) => format!("peer {peer} has space again"),
             Self::Unreadable(peer) => format!("the disk of peer {peer} can be read again"),
-            Self::DiskLost(peer, _) => format!("peer {peer} ends, for its disk has failed"),
+            Self::DiskLost(peer, _) => format!("peer {peer} exits because its disk failed"),
             Self::Copy(_) => "a copied directory is started".to_owned(),
-            Self::Unplug => "the machine with the copy is gone".to_owned(),
-            Self::Hostile(peer) => format!("peer {peer} is hostile no more"),
+            Self::Unplug => "the peer with the copied directory stops".to_owned(),
+            Self::Hostile(peer) => format!("peer {peer} stops corrupting frames"),
         }
+    }
+}
+
+/// Returns the report's line for a fault that was skipped with this coverage mark.
+fn skipped(mark: &'static str) -> &'static str {
+    match mark.strip_prefix("fault left out: ") {
+        Some("not survivable") => "skipped: no quorum would survive it",
+        Some("no disk") => "skipped: the peer has no disk",
+        Some("nothing runs there") => "skipped: the peer is not running",
+        Some("nothing to damage") => "skipped: there is no data to damage",
+        _ => mark,
     }
 }
 
@@ -100,7 +120,7 @@ impl World {
     /// Makes something go wrong now.
     pub fn inject(&mut self, kind: FaultKind) {
         let (name, left_out) = (kind.name(), self.left_out);
-        self.trace.fault(self.at, || kind.tell());
+        self.trace.fault(self.at, || kind.to_string());
         self.carry_out_fault(kind);
         if self.left_out == left_out {
             *self.faults.entry(name).or_insert(0) += 1;
@@ -110,7 +130,7 @@ impl World {
     /// Takes note that a fault is not carried out, and why.
     pub(crate) fn leave_out(&mut self, why: &'static str) {
         self.left_out += 1;
-        self.trace.fault(self.at, || why.replace(": ", ", "));
+        self.trace.fault(self.at, || skipped(why).to_owned());
         self.mark(why);
     }
 
@@ -132,17 +152,17 @@ impl World {
                 let mut ways = self.ways_into(&side);
                 ways.extend(ways.clone().into_iter().map(|(from, to)| (to, from)));
                 self.cut(&ways);
-                self.end_fault_after(lasts, FaultEnd::Mend(ways));
+                self.end_fault_after(lasts, FaultEnd::Partition(ways));
             }
             FaultKind::Deaf { side, lasts } => {
                 let ways = self.ways_into(&side);
                 self.cut(&ways);
-                self.end_fault_after(lasts, FaultEnd::Mend(ways));
+                self.end_fault_after(lasts, FaultEnd::Partition(ways));
             }
             FaultKind::Apart { one, other, lasts } => {
                 let ways = vec![(one, other), (other, one)];
                 self.cut(&ways);
-                self.end_fault_after(lasts, FaultEnd::Mend(ways));
+                self.end_fault_after(lasts, FaultEnd::Partition(ways));
             }
             FaultKind::Reset { one, other } => {
                 self.network.reset(self.at, one, other, &mut self.later);
@@ -150,14 +170,14 @@ impl World {
             }
             FaultKind::Storm { weather, lasts } => {
                 self.network.set_weather(Some(weather));
-                self.end_fault_after(lasts, FaultEnd::Weather);
+                self.end_fault_after(lasts, FaultEnd::PacketFaults);
             }
             FaultKind::Narrow {
                 one,
                 other,
                 rate,
                 lasts,
-            } => self.narrow((one, other), rate, lasts),
+            } => self.throttle(one, other, rate, lasts),
             FaultKind::WallJump { peer, by } => {
                 if let Some(life) = &mut self.nodes[peer].life {
                     life.clock.jump(by);
@@ -353,10 +373,10 @@ impl World {
     }
 
     /// Makes the way between two peers slow, both ways.
-    fn narrow(&mut self, (one, other): (usize, usize), rate: u64, lasts: Duration) {
+    fn throttle(&mut self, one: usize, other: usize, rate: u64, lasts: Duration) {
         self.network.set_rate(self.at, one, other, Some(rate));
         self.network.set_rate(self.at, other, one, Some(rate));
-        self.end_fault_after(lasts, FaultEnd::Widen(one, other));
+        self.end_fault_after(lasts, FaultEnd::Throttle(one, other));
     }
 
     /// Kills a peer, if the cluster survives that, and starts it again after `away`; tells whether
@@ -528,7 +548,7 @@ impl World {
     /// Ends a fault, if it was not ended before.
     pub(crate) fn lift(&mut self, number: u64) {
         if let Some(lift) = self.fault_ends.remove(&number) {
-            self.trace.fault(self.at, || lift.tell());
+            self.trace.fault(self.at, || lift.text());
             self.end_fault(lift);
         }
     }
@@ -546,9 +566,9 @@ impl World {
                 self.mend(&ways);
                 self.resume(peer);
             }
-            FaultEnd::Mend(ways) => self.mend(&ways),
-            FaultEnd::Weather => self.network.set_weather(None),
-            FaultEnd::Widen(one, other) => {
+            FaultEnd::Partition(ways) => self.mend(&ways),
+            FaultEnd::PacketFaults => self.network.set_weather(None),
+            FaultEnd::Throttle(one, other) => {
                 self.network.set_rate(self.at, one, other, None);
                 self.network.set_rate(self.at, other, one, None);
             }

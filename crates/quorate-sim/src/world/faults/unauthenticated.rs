@@ -13,7 +13,10 @@ use quorate_core::{
     wire::{Control, decode_control},
 };
 
-use crate::world::World;
+use crate::{
+    util::text::{bytes, text},
+    world::World,
+};
 
 /// The stranger's link; no peer has had so many.
 const LINK: LinkId = LinkId(u64::MAX);
@@ -23,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(6);
 
 impl World {
     /// Has a stranger repeat a greeting that was sent over a link to who received it.
-    pub(crate) fn eavesdrop(&mut self, (link, side): (u64, usize), frame: &[u8]) {
+    pub(crate) fn eavesdrop(&mut self, link: u64, side: usize, frame: &[u8]) {
         let greets = |message: &Control| matches!(message, Control::Hello(_));
         if !decode_control(frame).is_ok_and(|messages| messages.iter().any(greets)) {
             return;
@@ -76,7 +79,7 @@ fn trust(mut peer: Peer, now: Now, greeting: &[u8]) -> Option<String> {
     for effect in &effects {
         match effect {
             Effect::Authenticated(LINK) => {
-                return Some("a proof that was recorded elsewhere is believed".to_owned());
+                return Some("a replayed key proof is accepted".to_owned());
             }
             Effect::Send {
                 link: LINK,
@@ -84,14 +87,20 @@ fn trust(mut peer: Peer, now: Now, greeting: &[u8]) -> Option<String> {
                 frame,
             } if *lane != Lane::Control || !is_greeting(frame) => {
                 return Some(format!(
-                    "a stranger is sent more than a greeting: {frame:?}"
+                    "an unauthenticated peer is sent more than a hello: {}",
+                    bytes(frame)
                 ));
             }
             Effect::Close { link: LINK, .. } => closed = true,
             _ => {}
         }
     }
-    (!closed).then(|| format!("the link to a stranger stands after {PATIENCE:?}"))
+    (!closed).then(|| {
+        text!(
+            "the link to an unauthenticated peer is still open after {}",
+            PATIENCE
+        )
+    })
 }
 
 fn is_greeting(frame: &[u8]) -> bool {

@@ -24,7 +24,7 @@ use crate::{
         Storage,
         permanent::{PermanentFault, PermanentFaultKind},
     },
-    util::rng::DurationRange,
+    util::{rng::DurationRange, text::text},
     world::{World, faults::inject::FaultEnd, node::Life},
 };
 
@@ -36,9 +36,8 @@ impl World {
     pub fn heal(&mut self) {
         self.healed = (0..self.peers()).collect();
         self.gone.clear();
-        self.trace
-            .fault(self.at, || "everything is mended".to_owned());
-        self.mend_healed();
+        self.trace.fault(self.at, || "all faults end".to_owned());
+        self.repair_healed();
     }
 
     /// Ends the faults of all peers but those that the scenario has stay broken, as far as the
@@ -55,14 +54,9 @@ impl World {
         }
         let stays = |peer: &usize| broken.iter().any(|one| one.peer == *peer);
         self.healed = (0..self.peers()).filter(|peer| !stays(peer)).collect();
-        self.trace.fault(self.at, || {
-            let broken: Vec<String> = broken
-                .iter()
-                .map(|one| format!("peer {} {:?}", one.peer, one.how))
-                .collect();
-            format!("mended, but for {}", broken.join(", "))
-        });
-        self.mend_healed();
+        self.trace
+            .fault(self.at, || text!("all faults end, except that {}", broken));
+        self.repair_healed();
         for one in broken {
             self.break_for_good(one);
         }
@@ -118,7 +112,7 @@ impl World {
             && self.logs_that_count(living).iter().all(decided)
             && self.outlives_growth(committed, &fit, healed)
             && self.outlives_replacement(committed, &fit, healed)
-            && self.has_source((living, &committed.all_voters()), healed, None)
+            && self.has_source(living, &committed.all_voters(), healed, None)
     }
 
     /// Returns the last configuration of each log that has all that is committed: of the others'
@@ -240,7 +234,7 @@ impl World {
     }
 
     /// Ends the faults of those who are healed, and starts whoever of them does not run.
-    fn mend_healed(&mut self) {
+    fn repair_healed(&mut self) {
         self.calm = true;
         for number in self.healed.clone() {
             let node = &mut self.nodes[number];

@@ -101,3 +101,22 @@ fn a_switch_re_rolls_nothing_else() {
     }
     assert_ne!(one, other);
 }
+
+#[test]
+fn both_names_of_a_fault_draw_the_same_scenario() {
+    let pairs = FaultKind::NAMES.into_iter().zip(FaultKind::DISPLAY_NAMES);
+    for (name, shown) in pairs.filter(|(name, shown)| name != shown) {
+        let draw = |name| {
+            let options = GenOptions {
+                faults: Kinds::only([name]),
+                ..GenOptions::new(5, 30)
+            };
+            let draw = |seed| Scenario::draw_for(seed, &options);
+            (0..8).map(draw).collect::<Vec<_>>()
+        };
+        let scenarios = draw(shown);
+        assert!(scenarios == draw(name), "{shown}");
+        let mut faults = scenarios.iter().flat_map(|scenario| &scenario.faults);
+        assert!(faults.any(|fault| fault.kind.name() == name), "{shown}");
+    }
+}

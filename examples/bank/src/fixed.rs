@@ -1,13 +1,13 @@
-//! The bank, mended: it looks at the second account when the first has been changed.
+//! The fixed bank: a transfer reads the second account after it has written the first.
 
 use quorate_state::{ApplyContext, ItemError, StateMachine, View};
 
 use crate::bank::{BALANCES, Bank, Refusal, Transfer, balance};
 
-/// Accounts, between which money is moved but never made.
-pub(crate) struct Mended;
+/// Accounts whose total must stay constant.
+pub(crate) struct Fixed;
 
-impl StateMachine for Mended {
+impl StateMachine for Fixed {
     type Command = Transfer;
     type Outcome = Result<u64, Refusal>;
     type Query = u64;

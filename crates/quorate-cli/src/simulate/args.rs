@@ -1,5 +1,5 @@
-//! The options of `quorate simulate`, read strictly: a misspelled name must not be a fault that
-//! silently never happens.
+//! The arguments of `quorate simulate`. A misspelled name is an error, because it would otherwise
+//! be a fault that silently never happens.
 
 use std::{collections::BTreeSet, ops::Range, path::PathBuf, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{outcome::Outcome, words::parse};
         .args(["seed", "seeds", "scenario", "bug"])
 ))]
 pub(crate) struct SimulateArgs {
-    /// How many peers each cluster has.
+    /// Number of peers in each cluster.
     #[arg(
         long,
         value_name = "N",
@@ -26,7 +26,7 @@ pub(crate) struct SimulateArgs {
         value_parser = nodes
     )]
     pub(crate) nodes: usize,
-    /// The seed to run.
+    /// Run one seed.
     #[arg(
         long,
         value_name = "S",
@@ -34,21 +34,21 @@ pub(crate) struct SimulateArgs {
         conflicts_with_all = ["seeds", "scenario"]
     )]
     pub(crate) seed: Option<u64>,
-    /// The seeds to run, from A to B, B not included.
+    /// Run the seeds from A up to, but not including, B.
     #[arg(long, value_name = "A..B", value_parser = seeds, conflicts_with = "scenario")]
     pub(crate) seeds: Option<Range<u64>>,
-    /// A scenario to run, from a file that --shrink wrote.
+    /// Run a scenario file, such as one that --shrink wrote.
     #[arg(
         long,
         value_name = "FILE",
         conflicts_with_all = ["nodes", "seconds", "hours", "faults", "bug"]
     )]
     pub(crate) scenario: Option<PathBuf>,
-    /// How many simulated seconds of faults each seed has, before everything must heal: 60, or 20
-    /// with --bug alone. A duration such as 5m works too.
+    /// Simulated time with faults per seed, in seconds or as a duration such as 5m. Defaults to 60,
+    /// or to 20 with --bug and no seed.
     #[arg(long, value_name = "T", allow_negative_numbers = true, value_parser = seconds)]
     seconds: Option<Duration>,
-    /// The same in hours.
+    /// Like --seconds, in hours.
     #[arg(
         long,
         value_name = "H",
@@ -57,21 +57,21 @@ pub(crate) struct SimulateArgs {
         value_parser = hours
     )]
     hours: Option<Duration>,
-    /// Which kinds of faults there are: a list with commas, `none`, or `all`, of which each seed
-    /// switches some on.
+    /// Faults to inject: a comma-separated list such as crash,partition, or `none`. With `all`,
+    /// each seed enables a random subset.
     #[arg(long, value_name = "LIST", default_value = "all")]
     pub(crate) faults: String,
-    /// A bug to plant in every peer; ends with the first seed that shows it, of 0..2000 if none are
-    /// named.
+    /// Plant a known bug in every peer, and stop at the first failing seed. Searches 0..2000 unless
+    /// --seed or --seeds is given.
     #[arg(long, value_name = "NAME")]
     pub(crate) bug: Option<String>,
-    /// Cut the first scenario that fails down to what it fails by, and write it to a file.
+    /// Shrink the first failing scenario and save it as seed-S-INVARIANT.json.
     #[arg(long)]
     pub(crate) shrink: bool,
-    /// Write what the clients did and were told, as lines of JSON that checkers of histories read.
+    /// Write the clients' operations and results as JSON lines, for Jepsen-style checkers.
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
     pub(crate) history: Option<PathBuf>,
-    /// Print one JSON object as the last line of stdout.
+    /// Print the summary as one JSON object on the last line of stdout.
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -92,11 +92,11 @@ impl SimulateArgs {
             }
             (Some(seed), None) => Ok(seed..seed + 1),
             (None, None) if self.hunts() && self.history.is_some() => {
-                let text = "a history is of one seed: name --seed S".to_owned();
+                let text = "--history records a single run; add --seed S".to_owned();
                 Err(Outcome::Usage(text))
             }
             (None, None) if self.hunts() => Ok(0..BUDGET),
-            (None, None) => Err(Outcome::Usage("name --seed S or --seeds A..B".to_owned())),
+            (None, None) => Err(Outcome::Usage("pass --seed S or --seeds A..B".to_owned())),
         }
     }
 
@@ -108,7 +108,7 @@ impl SimulateArgs {
     }
 
     /// Returns what seeds are drawn for; an unknown name ends the command.
-    pub(crate) fn drawing(&self) -> Result<GenOptions, Outcome> {
+    pub(crate) fn gen_options(&self) -> Result<GenOptions, Outcome> {
         Ok(GenOptions {
             nodes: self.nodes,
             seconds: self.length(),
@@ -124,7 +124,7 @@ const SECONDS: u64 = 60;
 /// Refuses a name, and says which there are, one alone a line.
 fn unknown(what: &str, name: &str, names: &[&str]) -> Outcome {
     let names = names.join("\n");
-    Outcome::Usage(format!("no {what} is called '{name}'; there are\n{names}"))
+    Outcome::Usage(format!("unknown {what} '{name}'; use one of:\n{names}"))
 }
 
 fn bug(name: &str) -> Result<Canary, Outcome> {
@@ -137,12 +137,12 @@ fn kinds(list: &str) -> Result<Kinds, Outcome> {
         "none" => return Ok(Kinds::Only(BTreeSet::new())),
         _ => {}
     }
+    // The spelling is kept, so that the replay command repeats what the user typed.
     let known = |name: &str| {
-        FaultKind::NAMES
-            .into_iter()
-            .find(|known| *known == name.trim())
+        let mut names = FaultKind::DISPLAY_NAMES.into_iter().chain(FaultKind::NAMES);
+        names.find(|known| *known == name.trim())
     };
-    let kind = |name| known(name).ok_or_else(|| unknown("fault", name, &FaultKind::NAMES));
+    let kind = |name| known(name).ok_or_else(|| unknown("fault", name, &FaultKind::DISPLAY_NAMES));
     Ok(Kinds::Only(
         list.split(',').map(kind).collect::<Result<_, _>>()?,
     ))
@@ -151,8 +151,10 @@ fn kinds(list: &str) -> Result<Kinds, Outcome> {
 fn nodes(text: &str) -> Result<usize, String> {
     let most = quorate_sim::limits::PEERS;
     match text.parse() {
-        Ok(0) => Err("a cluster has at least one peer: use --nodes 1 or more".to_owned()),
-        Ok(n) if n > most => Err(format!("a group has at most {most} voters: use fewer")),
+        Ok(0) => Err("a cluster needs at least one peer; use --nodes 1 or more".to_owned()),
+        Ok(n) if n > most => Err(format!(
+            "a group has at most {most} voters; use --nodes {most} or less"
+        )),
         Ok(n) => Ok(n),
         Err(_) => Err(format!("expected a number of peers from 1 to {most}")),
     }
@@ -169,14 +171,12 @@ fn hours(text: &str) -> Result<Duration, String> {
 /// Parses the length of a run. `unit` is both the flag's name and the unit of a bare number.
 fn length(text: &str, unit: &str, most: u64) -> Result<Duration, String> {
     match parse::duration_in(text, unit) {
-        Ok(Duration::ZERO) => Err(format!(
-            "nothing happens in no time: use --{unit} 1 or more"
+        Ok(Duration::ZERO) => Err(format!("a run cannot be empty; use --{unit} 1 or more")),
+        Ok(length) if length > Duration::from_secs(MOST_SECONDS) => Err(format!(
+            "the limit is {most} {unit}, one day; run more seeds instead"
         )),
-        Ok(length) if length > Duration::from_secs(MOST_SECONDS) => {
-            Err(format!("at most {most}, a day: run more seeds"))
-        }
         Ok(length) if length.subsec_nanos() == 0 => Ok(length),
-        Ok(_) => Err("a run lasts a whole number of seconds: round the value".to_owned()),
+        Ok(_) => Err("a run lasts a whole number of seconds; round the value".to_owned()),
         Err(_) => Err(format!(
             "expected a number of {unit} from 1 to {most}, or a duration such as 90m"
         )),
@@ -188,7 +188,7 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
     let (from, to) = text.split_once("..").ok_or(hint)?;
     match (from.parse(), to.parse()) {
         (Ok(from), Ok(to)) if from < to => Ok(from..to),
-        (Ok(from), Ok(to)) => Err(format!("{from}..{to} holds no seed: {hint}")),
+        (Ok(from), Ok(to)) => Err(format!("{from}..{to} is empty; {hint}")),
         _ => Err(hint.to_owned()),
     }
 }

@@ -1,5 +1,4 @@
-//! Writes what is kept of a run: its history, and the scenario that is left when a failing one is
-//! cut down.
+//! The files of `quorate simulate`: scenarios to run, shrunk scenarios and client histories.
 
 use std::{
     fs,
@@ -19,19 +18,19 @@ use crate::words::encoding::without_bom;
 
 use super::summary::ShrunkDetail;
 
-/// How long shrinking takes at most: what somebody waits for.
-const PATIENCE: Duration = Duration::from_secs(110);
+/// The time limit for shrinking, short enough to wait for at a terminal.
+const SHRINK_TIMEOUT: Duration = Duration::from_secs(110);
 
 /// Reads a scenario.
 pub(crate) fn read(path: &Path) -> anyhow::Result<ScenarioFile> {
     let name = path.display();
-    let hint = || format!("{name} cannot be read; name a file that `--shrink` wrote");
+    let hint = || format!("{name} cannot be read; pass a file that `--shrink` wrote");
     // A pipe or a device tells no size.
     let (mut bytes, most) = (Vec::new(), limits::FILE_BYTES);
     fs::File::open(path)
         .and_then(|file| file.take(most as u64 + 1).read_to_end(&mut bytes))
         .with_context(hint)?;
-    let refused = || format!("{name} is no scenario to run");
+    let refused = || format!("{name} is not a valid scenario");
     if bytes.len() > most {
         return Err(ScenarioError::TooLarge).with_context(refused);
     }
@@ -63,7 +62,7 @@ pub(crate) fn place(report: &Report, violation: &Violation) -> anyhow::Result<Pa
     let file = PathBuf::from(name);
     match file.symlink_metadata() {
         Ok(_) => anyhow::bail!(
-            "{} is there already, and is not overwritten: move it away, or run this in another \
+            "{} already exists and was not overwritten; move it, or run the command in another \
              directory",
             file.display()
         ),
@@ -74,13 +73,14 @@ pub(crate) fn place(report: &Report, violation: &Violation) -> anyhow::Result<Pa
 /// Cuts a failing scenario down, writes what is left beside the caller, and shows it.
 pub(crate) fn shrink_and_write(
     scenario: Scenario,
-    (report, violation): (&Report, Violation),
+    report: &Report,
+    violation: Violation,
     file: &Path,
     json: bool,
 ) -> anyhow::Result<ShrunkDetail> {
     let before = (scenario.faults.len(), scenario.operations.len());
     let began = Instant::now();
-    let tell = std::io::stderr().is_terminal() && !json;
+    let show_progress = std::io::stderr().is_terminal() && !json;
     // Trials that panic are caught and counted; a backtrace for each would bury the result.
     let hook = panic::take_hook();
     panic::set_hook(Box::new(|_| {}));
@@ -89,13 +89,13 @@ pub(crate) fn shrink_and_write(
         report.violations.into_iter().next()
     };
     let shrunk = shrink(scenario, violation, run, |trials| {
-        if tell {
-            crate::output::progress(format_args!("shrinking: {trials} trials"));
+        if show_progress {
+            crate::output::progress(format_args!("shrinking: {trials} runs"));
         }
-        began.elapsed() < PATIENCE
+        began.elapsed() < SHRINK_TIMEOUT
     });
     panic::set_hook(hook);
-    if tell {
+    if show_progress {
         crate::output::say("");
     }
     write(&shrunk, report, file)?;
@@ -106,8 +106,8 @@ pub(crate) fn shrink_and_write(
     let mut smaller = run_told(&shrunk.scenario);
     smaller.replay = format!("quorate simulate --scenario {}", file.display());
     crate::output::say(format_args!(
-        "shrunk in {} trials from {} faults and {} operations to {faults} and {operations}, and \
-         written to {}:",
+        "shrunk in {} runs (faults: {} to {faults}, operations: {} to {operations}) and saved as \
+         {}:",
         shrunk.trials,
         before.0,
         before.1,
@@ -127,7 +127,7 @@ pub(crate) fn shrink_and_write(
 fn write(shrunk: &Shrunk, report: &Report, file: &Path) -> anyhow::Result<()> {
     let invariant = shrunk.violation.invariant;
     let scenario = ScenarioFile {
-        story: format!("violates {invariant}; cut down from `{}`", report.replay),
+        story: format!("violates {invariant}; shrunk from `{}`", report.replay),
         scenario: shrunk.scenario.clone(),
     };
     // Whoever came meanwhile is not overwritten either.
