@@ -24,7 +24,7 @@ fn main() {
     for items in [10_000, 100_000, MILLION] {
         changes(items);
     }
-    heading("Value, KiB | Insert, us | Digest, us | Change beside it, us | KiB");
+    heading("Value, KiB | Insert, us | Digest, us | Neighbour change, us | KiB");
     for kibibytes in [32, 33, 1 << 10, 64 << 10] {
         large(kibibytes);
     }

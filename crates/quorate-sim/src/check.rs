@@ -1,4 +1,4 @@
-//! What must hold, whatever goes wrong: one file per invariant.
+//! The invariant checkers, which run after every step. Each file checks one invariant.
 //!
 //! Checkers look at a peer after each of its steps through its view, at what it sends and writes,
 //! and at what its clients are told. They keep their own books and trust nothing that a peer says
@@ -17,10 +17,9 @@ mod history_recorder;
 mod ledger;
 mod matching;
 mod message_rate;
-mod names;
 mod order;
 pub(crate) mod promises;
-mod record;
+mod sessions;
 mod snapshots;
 mod state_machine_safety;
 pub(crate) mod synced;
@@ -40,14 +39,14 @@ use quorate_state::{ClientLimits, Replica};
 use self::{
     bounds::Bounds,
     change_detector::ChangeDetector,
-    commit_quorum::Copies,
-    config_overlap::Succession,
+    commit_quorum::CommitQuorum,
+    config_overlap::ConfigOverlap,
     effective::Effective,
     election::Elections,
     matching::{Matching, Mirror},
     message_rate::MessageRate,
     snapshots::Snapshots,
-    state_machine_safety::Fold,
+    state_machine_safety::StateModel,
     synced::DurableLog,
     upgrades::Upgrades,
 };
@@ -71,8 +70,8 @@ pub(crate) use synced::Synced;
 struct History {
     matching: Matching,
     elections: Elections,
-    succession: Succession,
-    fold: Fold,
+    config_overlap: ConfigOverlap,
+    fold: StateModel,
 }
 
 /// Everything the checkers know of one start of a peer.
@@ -90,7 +89,7 @@ struct Life {
     base: Index,
     mirror: Mirror,
     cursors: Cursors,
-    copies: Copies,
+    copies: CommitQuorum,
     effective: Effective,
     message_rate: MessageRate,
     /// Whether its disk failed under it.
@@ -341,14 +340,14 @@ impl Checkers {
             // A genesis that was accepted and came to nothing leaves no trace.
             life.mirror = Mirror::default();
             life.cursors = Cursors::default();
-            life.copies = Copies::default();
+            life.copies = CommitQuorum::default();
             life.effective = Effective::default();
             life.genesis = Some(genesis);
             self.histories.entry(genesis).or_insert_with(|| History {
                 matching: Matching::new(genesis),
                 elections: Elections::default(),
-                succession: Succession::default(),
-                fold: Fold::new(genesis, limits, tested),
+                config_overlap: ConfigOverlap::default(),
+                fold: StateModel::new(genesis, limits, tested),
             });
         }
         let history = self.histories.get_mut(&genesis);
@@ -371,7 +370,7 @@ impl Checkers {
         folded?;
         life.cursors.observe(view)?;
         life.effective
-            .observe(view, &mut history.succession, |index| {
+            .observe(view, &mut history.config_overlap, |index| {
                 history.fold.configuration_at(index)
             })?;
         let (synced, twin) = (&self.synced, &self.twin);
@@ -555,7 +554,7 @@ impl Checkers {
     pub(crate) fn configurations(&self) -> Vec<Configuration> {
         let fold = self.living().map(|history| &history.fold);
         fold.into_iter()
-            .flat_map(Fold::configurations)
+            .flat_map(StateModel::configurations)
             .cloned()
             .collect()
     }

@@ -1,4 +1,4 @@
-//! Every way that things can go, within bounds: an explicit-state explorer over the real peer.
+//! The explorer: a bounded explicit-state model checker that steps the real peer.
 //!
 //! The simulator draws runs at random and runs them long. What lies in no paper (how a group forms,
 //! how two of them become one, how a new life of a voter takes its old one's place, what an install
@@ -37,6 +37,7 @@
 mod action;
 mod bugs;
 mod cluster;
+mod describe;
 mod explorations;
 mod fault_free;
 mod ghost_state;
@@ -45,7 +46,6 @@ mod model_disk;
 mod search;
 mod split_bootstrap;
 mod stable;
-mod tell;
 mod visited;
 
 pub use action::Bounds;
@@ -64,15 +64,14 @@ pub fn explorations() -> impl Iterator<Item = &'static str> {
     ALL.iter().map(|exploration| exploration.name)
 }
 
-/// Returns the bounds within which a named start is explored: all of them, and those of a quick
-/// look.
+/// Returns the full bounds and the quick bounds of an exploration, or `None` for an unknown name.
 pub fn bounds(name: &str) -> Option<(Bounds, Bounds)> {
     let exploration = named(name)?;
     Some((exploration.bounds, exploration.small))
 }
 
-/// Returns what else is explored from a named start: nobody dies, but one queue (a lane, a disk, a
-/// state) is held back for any length of time, or one link ends with all that is on it.
+/// Returns the two crash-free bounds of an exploration. In the first, one queue (a lane, a disk or
+/// a state) is delayed arbitrarily. In the second, one link is lost with its frames.
 pub fn other_bounds(name: &str) -> Option<[Bounds; 2]> {
     let bounds = Bounds {
         crashes: 0,
@@ -86,15 +85,15 @@ pub fn other_bounds(name: &str) -> Option<[Bounds; 2]> {
     Some([held, cut])
 }
 
-/// Explores from a named start; nothing if there is none of that name.
+/// Runs an exploration, with `bug` planted in every peer. Returns `None` for an unknown name.
 ///
-/// Within its own bounds it takes up to a minute and two gigabytes; the figures are the same on
-/// every machine. `bug` is planted in every peer, to see it found.
+/// With its full bounds, an exploration takes up to a minute and 2 GB. Its counts are the same on
+/// every machine.
 pub fn explore(name: &str, bounds: Bounds, bug: Option<Canary>) -> Option<Explored> {
     Some(search::explore(named(name)?, bounds, bug.into(), STATES))
 }
 
-/// Returns the planted bugs that are found by exploring, and where.
+/// Returns the planted bugs that the explorer finds, each with its exploration.
 pub fn plantings() -> impl Iterator<Item = Planting> {
     bugs::PLANTINGS.into_iter()
 }

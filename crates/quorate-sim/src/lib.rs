@@ -1,15 +1,23 @@
-//! Whole Quorate clusters in one deterministic thread, with faults, checkers and a seed.
+//! A deterministic simulator for Quorate clusters, with fault injection and invariant checks.
 //!
-//! A distributed system fails in interleavings that no test written by hand comes upon and that no
-//! test on real machines can repeat. Here a cluster of the real core, codec, record format,
-//! recovery and state runs on one queue of events: the network, the disks, the clocks and the
-//! crashes are ours, and one number, the seed, decides them all. Thousands of seeds run where a
-//! real cluster would run once, and a seed that fails fails again.
+//! A cluster of the real core, codec, log format, recovery and state runs on one event queue, in
+//! one thread. The simulator owns the network, the disks and the clocks, and one seed decides what
+//! they do. A run therefore reaches interleavings that a scripted test would miss, and a failing
+//! seed fails the same way every time.
 //!
-//! Read in this order: [`Scenario`] (what will be done, as data), [`FaultKind`] and [`Operation`],
-//! [`World`] (the queue; `turn` drives a peer as the real driver does, `network` and `disk` stand
-//! for the outside), `checkers` (what must hold), `liveness` (what must come back), and
-//! [`run_seed`]. Users test their own machine with a [`Subject`] and a [`Simulation`] of it.
+//! | Task | Start at |
+//! |---|---|
+//! | Test your own state machine | [`Subject`], [`Simulation`] |
+//! | Run generated scenarios against Quorate itself | [`run_seed`], [`run_batch`] |
+//! | Script a run step by step | [`Scenario::calm`], [`World`] |
+//! | See what a run can contain | [`Scenario`], [`FaultKind`], [`Operation`] |
+//! | Shrink, save and replay a failure | [`shrink`], [`ScenarioFile`] |
+//! | Model-check three peers | [`explore`] |
+//!
+//! A run has two phases. The *safety phase* injects faults and checks invariants after every step.
+//! The *liveness phase* ends the faults, and requires the cluster to recover within a bound. A
+//! *coverage mark* counts how often a run reached a named situation, such as a leader that crashes
+//! between an append and its fsync.
 
 #![forbid(unsafe_code)]
 

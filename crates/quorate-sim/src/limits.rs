@@ -1,37 +1,37 @@
-//! Every limit of a scenario that is read from a file, with the reason for its number.
+//! The limits of a scenario, each with the reason for its value.
 
 use std::time::Duration;
 
-/// Bytes of a scenario file: an hour at a hundred operations a second is some 50 MB.
+/// The size of a scenario file. An hour at 100 operations per second takes about 50 MB.
 pub const FILE_BYTES: usize = 64 << 20;
 
-/// Peers of a cluster: all of them may found the group, and a group has no more voters.
+/// Peers in a cluster. All may be initial voters, so this is the limit on voters.
 pub const PEERS: usize = quorate_core::limits::VOTERS;
 
-/// Faults of a scenario: some forty kinds, each of them twice a second, for twenty minutes.
+/// Faults in a scenario: about 40 kinds, each twice per second, for 20 minutes.
 pub const FAULTS: usize = 100_000;
 
-/// Operations of a scenario: a hundred a second for some hours; more do not fit the file.
+/// Operations in a scenario: 100 per second for a few hours. More would not fit in a file.
 pub const OPERATIONS: usize = 1_000_000;
 
-/// Groups of a scenario beside the one that it is about: each costs as much as that one.
+/// Extra groups in a scenario. Each costs as much as the main group.
 pub const BESIDE: usize = 8;
 
-/// Bytes of one value that a client writes: what a command has room for, beside a key.
+/// The size of a value that a client writes: the largest command, less room for a key.
 pub const VALUE_BYTES: u32 = (quorate_core::limits::COMMAND - (4 << 10)) as u32;
 
-/// Anything that lasts: sums of a few such spans must stay far from the end of 64-bit nanoseconds.
+/// Any duration. A sum of a few must stay far below the range of 64-bit nanoseconds.
 pub const LASTS: Duration = Duration::from_secs(366 * 24 * 3_600);
 
-/// How much faster or slower a clock may run, in parts of a million: half.
+/// Clock drift in either direction, in parts per million: 50%.
 pub const DRIFT: i32 = 500_000;
 
-/// How far a wall clock may be off, in milliseconds: a century.
+/// Wall clock error, in milliseconds: a century.
 pub const SKEW: i64 = 100 * 366 * 24 * 3_600 * 1_000;
 
-/// Runs to cut a scenario of a user's machine down, unless it is said otherwise: most need a tenth
-/// of it, and a test that fails should say so within a minute.
+/// The default number of runs for shrinking a failure of your state machine. Most need a tenth of
+/// it, and a failing test should finish within a minute.
 pub const SUBJECT_TRIALS: u64 = 1_000;
 
-/// Bytes of the story that a scenario file tells.
+/// The size of a scenario file's description.
 pub const STORY_BYTES: usize = 4 << 10;

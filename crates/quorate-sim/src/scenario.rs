@@ -1,4 +1,4 @@
-//! A scenario: everything that will be done to a cluster, as plain data drawn before the run.
+//! Scenarios: the complete description of a run, as plain data generated beforehand.
 //!
 //! The run adds nothing of its own but the draws of [`crate::util::rng`], so a scenario can be
 //! changed by hand (fewer peers, one fault less) and is still a scenario.
@@ -27,95 +27,96 @@ use self::{
 };
 use crate::util::rng::DurationRange;
 
-/// What the peers of a cluster keep across a crash.
+/// Where the peers keep their logs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Storage {
-    /// Nothing: a peer that comes back is another life.
+    /// In memory. A peer restarts as a new incarnation, with nothing.
     Memory,
-    /// What was synced; what was not may be there, be torn, or be gone.
+    /// On a disk. Synced writes survive a crash, and others may survive, be torn or be lost.
     Disk,
 }
 
-/// One peer of a scenario.
+/// The configuration of one peer in a scenario.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PeerPlan {
-    /// Which machine it runs on: what its key and its draws come from. Its place in the list if
-    /// nothing; said so that it stays when other peers are left out.
+    /// The number from which the peer's key and random draws derive. Defaults to the peer's
+    /// position. Shrinking sets it, so that removing other peers does not change this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<u64>,
-    /// When it is started, since the start of the run.
+    /// The time of the first start, since the start of the run.
     pub start: Duration,
-    /// How it opens the group when it is started for the first time.
+    /// The bootstrap mode at the first start. A file may call it `bootstrap`.
     #[serde(alias = "bootstrap")]
     pub form: Bootstrap,
-    /// How it opens the group when it is started again.
+    /// The bootstrap mode at each restart.
     pub again: Bootstrap,
-    /// Whether it only wants to follow, and never to vote.
+    /// Whether the peer stays a learner and never votes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reader: bool,
-    /// The versions of the state machine that its binary reads at each start, first and last; at
-    /// later starts the last of these. The first version and no other if there are none.
+    /// The state machine versions that the peer's binary supports, one range per start. Later
+    /// starts use the last range. An empty list means the first version only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reads: Vec<Versions>,
-    /// How much faster its monotonic clock runs, in parts of a million.
+    /// How much faster the monotonic clock runs, in parts per million.
     pub drift: i32,
-    /// How far its wall clock is ahead, in milliseconds.
+    /// How far the wall clock is ahead, in milliseconds.
     pub skew: i64,
-    /// How long a step waits for the processor.
+    /// The scheduling delay before each step.
     pub step_delay: DurationRange,
-    /// How long a disk operation takes.
+    /// The latency of a disk operation.
     pub disk_delay: DurationRange,
-    /// How long an operation on the state takes.
+    /// The latency of an operation on the state.
     pub state_delay: DurationRange,
-    /// How much longer it takes to begin with a state that is there, or to put a restored one in
-    /// its place.
+    /// The extra time to load a stored state or to install a snapshot.
     #[serde(default, skip_serializing_if = "Duration::is_zero")]
     pub load_delay: Duration,
-    /// Bytes of one segment file of its log.
+    /// The size of a log segment, in bytes.
     pub segment_bytes: u64,
 }
 
-/// Everything that will be done to a cluster.
+/// The complete description of a run: peers, network, faults and client operations.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// The seed that it was drawn from, and from which the run draws.
+    /// The seed of all random draws during the run.
     pub seed: u64,
-    /// What peers keep across a crash.
+    /// Where the peers keep their logs.
     pub storage: Storage,
-    /// How long the safety phase lasts.
+    /// The length of the safety phase, in which faults and operations happen.
     pub safety: Duration,
-    /// The peers, by number.
+    /// The peers. A peer's number is its position in this list.
     pub peers: Vec<PeerPlan>,
-    /// Whether peers may found the group that do not see each other.
+    /// Whether partitioned peers may each bootstrap the group, which causes a split brain. A file
+    /// may call it `split_bootstrap`.
     #[serde(alias = "split_bootstrap", default)]
     pub apart: bool,
-    /// The operational parameters of every peer.
+    /// The timeouts and limits of every peer.
     pub profile: GroupProfile,
     /// The limits of the client table, equal at all peers.
     pub client_limits: ClientLimits,
     /// The network.
     pub network: NetworkPlan,
-    /// What goes wrong, in order of time.
+    /// The faults, sorted by time.
     pub faults: Vec<Fault>,
-    /// What the clients do, in order of time.
+    /// The client operations, sorted by time.
     pub operations: Vec<Operation>,
-    /// Other groups that every peer has.
+    /// Extra groups on the same peers. A file may call it `extra_groups`.
     #[serde(alias = "extra_groups", default, skip_serializing_if = "Vec::is_empty")]
     pub beside: Vec<ExtraGroup>,
-    /// Who stays broken when a quorum is healed, as far as the others can do without.
+    /// Faults that persist in the first part of the liveness phase, as long as a quorum remains. A
+    /// file may call it `permanent_faults`.
     #[serde(
         alias = "permanent_faults",
         default,
         skip_serializing_if = "Vec::is_empty"
     )]
     pub broken: Vec<PermanentFault>,
-    /// The name of the user's state machine that the peers run; a map, if nothing.
+    /// The name of the state machine under test, or `None` for the built-in map.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    /// The bug that is planted in every peer, if one is.
+    /// The bug that is planted in every peer, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bug: Option<Canary>,
 }
@@ -165,8 +166,8 @@ impl Scenario {
         })
     }
 
-    /// Makes a scenario without faults and operations, for tests that direct a run themselves:
-    /// peers of `storage` with these forms, all started at once, on a good network.
+    /// Returns a scenario without faults or operations, for tests that script a run. It has one
+    /// peer per bootstrap mode in `forms`, and all peers start at once on a good network.
     pub fn calm(seed: u64, storage: Storage, forms: &[Bootstrap]) -> Self {
         let peers = forms.iter().map(|form| PeerPlan::calm(*form)).collect();
         Self {
@@ -192,7 +193,7 @@ impl Scenario {
 }
 
 impl PeerPlan {
-    /// A peer with good clocks and a fast disk, started at once.
+    /// Returns a peer that starts at once, with exact clocks and a fast disk.
     pub fn calm(form: Bootstrap) -> Self {
         Self {
             machine: None,

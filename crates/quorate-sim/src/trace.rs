@@ -19,19 +19,19 @@ use quorate_core::{
 use self::narrate::Narration;
 use crate::util::hash::Rolling;
 
-/// What a run keeps of its events, besides their hash.
+/// What a run records in addition to its trace hash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Keep {
     /// Nothing.
     #[default]
     Nothing,
-    /// The hash after each event: 8 bytes an event.
+    /// The hash after each event, at 8 bytes per event.
     Hashes,
-    /// The last events of each peer, this many, as text.
+    /// This many last events of each peer, for the event diagram.
     LastEvents(usize),
-    /// What the clients did and were told.
+    /// The clients' operations and results.
     History,
-    /// What happened in the event with this number, as text.
+    /// A full dump of the event with this number, for finding a source of nondeterminism.
     Event(u64),
 }
 
@@ -247,7 +247,7 @@ impl Trace {
     }
 }
 
-/// Returns the first event in which two recorded traces differ.
+/// Returns the number of the first event at which two lists from [`Keep::Hashes`] differ.
 pub fn first_difference(left: &[u64], right: &[u64]) -> Option<usize> {
     let common = left.iter().zip(right).position(|(one, other)| one != other);
     common.or_else(|| (left.len() != right.len()).then(|| left.len().min(right.len())))

@@ -1,4 +1,4 @@
-//! What a peer keeps is bounded.
+//! Checks that a peer's queues and retained log stay within their limits.
 
 use quorate_core::{GroupProfile, GroupView, Role, Term, limits};
 

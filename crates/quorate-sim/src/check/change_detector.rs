@@ -1,4 +1,4 @@
-//! Whether a peer changed in a step, at a glance.
+//! A change detector that lets the checkers skip steps that changed nothing.
 //!
 //! Half of all steps change nothing that a checker looks at: an answer that completes nothing, a
 //! settling with nothing to settle. Comparing a few numbers tells them apart. A log's content

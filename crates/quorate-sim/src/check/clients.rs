@@ -1,4 +1,4 @@
-//! What clients are told, against the committed log: exactly once, never lost, linearizable.
+//! Checks client results against the committed log: exactly-once, durability, linearizability.
 //!
 //! The committed log gives every write a place, so linearizability needs no search. Each write has
 //! a value of its own; a read names the write it saw. An operation notes, when it begins, the
@@ -9,7 +9,8 @@
 //!
 //! Only removals of one key are not told apart by their bytes. Which of several equal commands a
 //! place in the log belongs to is left open until a client is told. A named command belongs to the
-//! operation that has its name; what it comes to is the matter of [`super::names::Names`].
+//! operation that has its name; what it comes to is the matter of
+//! [`super::sessions::SessionChecker`].
 //!
 //! A group may have been founded twice. Each history has a [`Ledger`] of its own; an operation
 //! takes effect in one of them at most, and is judged by that of the peer that answers it.
@@ -25,8 +26,8 @@ use quorate_core::{
 use quorate_state::{ClientLimits, Replica};
 
 use super::{
+    ledger::Record,
     ledger::{Expected, Ledger},
-    record::Record,
 };
 use crate::{
     scenario::operation::Action,
@@ -41,22 +42,22 @@ use crate::{
     },
 };
 
-/// What a client was told, in short.
+/// The result of a client operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClientResult {
-    /// The write stands at this cursor.
+    /// The write was committed at this cursor.
     Written(Cursor),
     /// The read was answered from the state at this cursor.
     Read(Cursor),
     /// The write will never take effect.
     Superseded,
-    /// The client table does not know the client any more, or not what it answered.
+    /// The client table no longer has the client, or no longer has the outcome.
     Forgotten,
-    /// Nothing is known of the operation.
+    /// The operation may or may not have taken effect.
     Unknown,
-    /// The operation was surely not carried out.
+    /// The operation definitely had no effect.
     Refused,
-    /// The peer died first.
+    /// The peer crashed before it replied.
     Lost,
 }
 
@@ -196,7 +197,7 @@ impl Clients {
         }
         self.outstanding.insert(number);
         self.records.push(record);
-        self.tell_begin(number);
+        self.record_begin(number);
         (number, asked)
     }
 
@@ -234,7 +235,7 @@ impl Clients {
         for number in lost {
             self.outstanding.remove(&number);
             self.records[number].told = Some(ClientResult::Lost);
-            self.tell_end(number, ClientResult::Lost);
+            self.record_end(number, ClientResult::Lost);
         }
     }
 
@@ -405,7 +406,7 @@ impl Clients {
             | Reply::Done => ClientResult::Refused,
         };
         self.records[number].told = Some(told);
-        self.tell_end(number, told);
+        self.record_end(number, told);
         if matches!(told, ClientResult::Superseded | ClientResult::Refused) {
             self.release(number);
         }
@@ -470,7 +471,7 @@ impl Clients {
     pub(crate) fn settle(&mut self, number: usize, told: ClientResult) -> Result<(), Found> {
         self.outstanding.remove(&number);
         self.records[number].told = Some(told);
-        self.tell_end(number, told);
+        self.record_end(number, told);
         match (told, self.records[number].committed) {
             (ClientResult::Refused, Some(cursor)) => Err(Found::new(
                 "exactly-once",
@@ -490,7 +491,7 @@ impl Clients {
         cursor: Cursor,
         outcome: &Bytes,
     ) -> Result<ClientResult, Found> {
-        self.tell_outcome(number, genesis, outcome);
+        self.record_outcome(number, genesis, outcome);
         if !self.records[number].named {
             self.claim(number, genesis, cursor);
         }
@@ -556,7 +557,7 @@ impl Clients {
         applied: Cursor,
         replica: &Replica,
     ) -> Result<ClientResult, Found> {
-        self.tell_read(number, genesis, replica);
+        self.record_read(number, genesis, replica);
         let record = &self.records[number];
         let Action::Read { key, linearizable } = record.action else {
             return Err(Found::new(

@@ -1,5 +1,6 @@
-//! What a leader commits: entries of its own term, durable on a quorum of the effective
-//! configuration (Raft, sections 5.3 and 5.4.2, figure 8; joint: section 6).
+//! Checks the commit rule: a leader commits only entries of its own term that are durable on a
+//! quorum of the effective configuration (Raft, sections 5.3 and 5.4.2, figure 8; joint: section
+//! 6).
 //!
 //! Judged when a leader's commit index advances, against what the disks hold for sure: a life that
 //! has died since its ack counts, because it kept its word as long as it could. An entry of an
@@ -17,7 +18,7 @@ use crate::util::{text::text, violation::Found};
 
 /// What one start of a peer had committed when it was last judged.
 #[derive(Debug, Default)]
-pub(crate) struct Copies {
+pub(crate) struct CommitQuorum {
     judged: Index,
     /// The term it led then.
     led: Option<Term>,
@@ -25,7 +26,7 @@ pub(crate) struct Copies {
     began: Cursor,
 }
 
-impl Copies {
+impl CommitQuorum {
     /// Takes note of where the state began.
     pub(crate) fn begins(&mut self, at: Cursor) {
         self.began = at;

@@ -1,4 +1,5 @@
-//! Changes of the configuration overlap (dissertation, section 4.1; Raft, section 6).
+//! Checks that the quorums of successive configurations overlap (dissertation, section 4.1; Raft,
+//! section 6).
 //!
 //! Two leaders may each change one configuration, neither knowing of the other's change. Whichever
 //! way they go, a quorum of the one must have a member in common with every quorum of the other,
@@ -14,7 +15,7 @@ use crate::util::{text::text, violation::Found};
 
 /// The changes of one history, in whatever log they stand.
 #[derive(Debug, Default)]
-pub(crate) struct Succession {
+pub(crate) struct ConfigOverlap {
     seen: BTreeSet<Cursor>,
     /// By where the configuration stands that they change.
     changes: BTreeMap<Index, Vec<Change>>,
@@ -27,7 +28,7 @@ struct Change {
     to: Configuration,
 }
 
-impl Succession {
+impl ConfigOverlap {
     /// Takes a configuration in somebody's log, and the one before it in the same log.
     pub(crate) fn learn(
         &mut self,
@@ -108,11 +109,13 @@ mod tests {
 
     fn learned(changes: &[Configuration]) -> Vec<bool> {
         let start = single(&[1, 2, 3, 4]);
-        let mut succession = Succession::default();
+        let mut succession = ConfigOverlap::default();
         let terms = (2..).map(Term);
         let learn = |(to, term)| {
             let at = Cursor::new(term, Index(7));
-            succession.learn(Some((Index(3), &start)), at, to).is_ok()
+            config_overlap
+                .learn(Some((Index(3), &start)), at, to)
+                .is_ok()
         };
         changes.iter().zip(terms).map(learn).collect()
     }

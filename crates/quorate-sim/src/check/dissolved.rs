@@ -1,4 +1,5 @@
-//! A history is given up by its own log, for one that stays longer, and never comes back.
+//! Checks split-brain resolution: a history is dissolved only by its own log, into one that
+//! outlives it, and never returns.
 //!
 //! A peer buries a history only if the committed log of that history says so, and says for which
 //! other one; that one exists, and is used or has the lower id, so that no two histories ever

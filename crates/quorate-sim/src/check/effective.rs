@@ -1,4 +1,4 @@
-//! Who counts: the latest configuration in a peer's own log, committed or not (dissertation,
+//! Checks that a peer uses the latest configuration in its own log, committed or not (dissertation,
 //! section 4.3).
 //!
 //! The other checkers ask a peer which configuration it goes by; this one reads it from the log
@@ -6,7 +6,7 @@
 
 use quorate_core::{Body, Configuration, Cursor, GroupView, Index};
 
-use super::config_overlap::Succession;
+use super::config_overlap::ConfigOverlap;
 use crate::util::{text::text, violation::Found};
 
 /// The configurations in the log of one start of a peer.
@@ -24,11 +24,11 @@ impl Effective {
     pub(crate) fn observe<'a>(
         &mut self,
         view: &GroupView<'_>,
-        succession: &mut Succession,
+        config_overlap: &mut ConfigOverlap,
         committed: impl Fn(Index) -> Option<(Index, &'a Configuration)>,
     ) -> Result<(), Found> {
         if (view.base, view.last) != (self.base, self.read) {
-            self.follow(view, succession, &committed)?;
+            self.follow(view, config_overlap, &committed)?;
         }
         let known = self.known.last().map(|(_, configuration)| configuration);
         let empty = Configuration::default();
@@ -56,7 +56,7 @@ impl Effective {
     fn follow<'a>(
         &mut self,
         view: &GroupView<'_>,
-        succession: &mut Succession,
+        config_overlap: &mut ConfigOverlap,
         committed: impl Fn(Index) -> Option<(Index, &'a Configuration)>,
     ) -> Result<(), Found> {
         let grown = view.base.index <= self.read.index
@@ -75,7 +75,7 @@ impl Effective {
                 let at = Cursor::new(entry.term, Index(from.0 + offset));
                 let last = self.known.last().map(|(index, last)| (*index, last));
                 let before = last.or_else(|| committed(view.base.index));
-                succession.learn(before, at, configuration)?;
+                config_overlap.learn(before, at, configuration)?;
                 self.known.push((at.index, (**configuration).clone()));
             }
         }

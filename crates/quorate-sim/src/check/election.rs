@@ -1,5 +1,4 @@
-//! At most one leader per term, and every one has what was committed before (Raft, figure 3:
-//! Election Safety, Leader Completeness).
+//! Checks Election Safety and Leader Completeness (Raft, figure 3).
 //!
 //! Which term an entry was committed in is what its leader's commit index says: so each term's
 //! leader is asked how far it has committed, and whoever is first seen to lead a later term must

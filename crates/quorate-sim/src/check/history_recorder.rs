@@ -1,4 +1,4 @@
-//! Writes what clients do and are told into a history, for checkers that know nothing of the log.
+//! Records client operations and results as a history for external linearizability checkers.
 //!
 //! An answer is written down as it came, before it is judged here: so a wrong one is in the history
 //! too, and whoever judges that owes nothing to our books.
@@ -36,7 +36,7 @@ impl Clients {
     }
 
     /// Tells the beginning of an operation.
-    pub(super) fn tell_begin(&mut self, number: usize) {
+    pub(super) fn record_begin(&mut self, number: usize) {
         let text = |writer: usize| Some(writer.to_string());
         let record = &self.records[number];
         let (f, key, value) = match record.action {
@@ -58,7 +58,7 @@ impl Clients {
     }
 
     /// Tells that a write was acknowledged in the history `genesis`.
-    pub(super) fn tell_outcome(&mut self, number: usize, genesis: GenesisId, outcome: &[u8]) {
+    pub(super) fn record_outcome(&mut self, number: usize, genesis: GenesisId, outcome: &[u8]) {
         if let Some(history) = &mut self.history {
             let kind = match machine::answer(outcome) {
                 Some(Answer::Exchanged(false, _)) => Kind::Fail,
@@ -69,7 +69,7 @@ impl Clients {
     }
 
     /// Tells what a read finds in the state that answers it.
-    pub(super) fn tell_read(&mut self, number: usize, genesis: GenesisId, replica: &Replica) {
+    pub(super) fn record_read(&mut self, number: usize, genesis: GenesisId, replica: &Replica) {
         if let Some(history) = &mut self.history
             && let Action::Read { key, .. } = self.records[number].action
         {
@@ -79,7 +79,7 @@ impl Clients {
     }
 
     /// Tells the end of an operation that has got neither.
-    pub(super) fn tell_end(&mut self, number: usize, told: ClientResult) {
+    pub(super) fn record_end(&mut self, number: usize, told: ClientResult) {
         let kind = match told {
             ClientResult::Written(_) | ClientResult::Read(_) => return,
             ClientResult::Superseded | ClientResult::Refused => Kind::Fail,

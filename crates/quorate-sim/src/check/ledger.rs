@@ -1,4 +1,4 @@
-//! What one history has made of the clients' operations.
+//! The client checker's records: one per operation, and one ledger per history of the group.
 //!
 //! A write that is acknowledged stands in one history and must stay there; another history of the
 //! group knows nothing of it. So places in the log, and what somebody was shown of them, are kept
@@ -6,10 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::{Cursor, Index};
+use quorate_core::{Cursor, GenesisId, Index};
 use quorate_state::ClientLimits;
 
-use super::names::Names;
+use super::{clients::ClientResult, sessions::SessionChecker};
+use crate::{
+    scenario::operation::Action,
+    util::text::{Text, text},
+};
 
 /// What a command must have answered; values by the number of the operation that wrote them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,11 +22,11 @@ pub(crate) struct Expected {
     pub(crate) before: Option<usize>,
 }
 
-/// The books of one history.
+/// The committed results of one history.
 #[derive(Debug)]
 pub(crate) struct Ledger {
     /// The names of commands, and what they come to.
-    pub(crate) names: Names,
+    pub(crate) names: SessionChecker,
     /// What each command must have answered.
     pub(crate) answers: BTreeMap<Index, Expected>,
     /// The highest index that any finished operation has shown.
@@ -38,7 +42,7 @@ impl Ledger {
     /// Starts with nothing written, and with an empty client table.
     pub(crate) fn new(limits: ClientLimits) -> Self {
         Self {
-            names: Names::new(limits),
+            names: SessionChecker::new(limits),
             answers: BTreeMap::new(),
             floor: Index(0),
             seen: BTreeMap::new(),
@@ -69,5 +73,63 @@ impl Ledger {
         let versions = self.versions.get(&key)?;
         let after = versions.partition_point(|(at, _)| *at <= index);
         versions[..after].last()?.1
+    }
+}
+
+/// One operation of a client.
+#[derive(Clone, Debug)]
+pub(super) struct Record {
+    pub(super) action: Action,
+    pub(super) peer: usize,
+    /// What had been shown of each history when it began.
+    pub(super) floors: Vec<(GenesisId, Index)>,
+    pub(super) expect: Option<usize>,
+    /// The cursor that a read must not be older than, and of which history.
+    pub(super) at_least: Option<(GenesisId, Cursor)>,
+    pub(super) command: u128,
+    pub(super) committed: Option<(GenesisId, Cursor)>,
+    pub(super) told: Option<ClientResult>,
+    /// Whether a named client sends it, which asks again until it settles it.
+    pub(super) named: bool,
+}
+
+impl Record {
+    /// Returns what had been shown of a history when the operation began.
+    pub(super) fn floor(&self, genesis: GenesisId) -> Index {
+        let floor = self.floors.iter().find(|(one, _)| *one == genesis);
+        floor.map_or(Index(0), |(_, floor)| *floor)
+    }
+
+    /// Tells whether the command may still turn out to be committed.
+    pub(super) fn is_open(&self) -> bool {
+        let refused = matches!(
+            self.told,
+            Some(ClientResult::Superseded | ClientResult::Refused)
+        );
+        self.committed.is_none() && !refused
+    }
+
+    /// Describes the operation's result and commit position, for a violation.
+    pub(super) fn status(&self) -> String {
+        let committed = self.committed.map(|(_, cursor)| cursor);
+        text!(
+            "the result '{}' and the commit position {}",
+            self.told,
+            committed
+        )
+    }
+}
+
+impl Text for ClientResult {
+    fn text(&self) -> String {
+        match self {
+            Self::Written(cursor) => format!("written at {cursor}"),
+            Self::Read(cursor) => format!("read at {cursor}"),
+            Self::Superseded => "superseded".to_owned(),
+            Self::Forgotten => "client or outcome expired".to_owned(),
+            Self::Unknown => "outcome unknown".to_owned(),
+            Self::Refused => "refused".to_owned(),
+            Self::Lost => "peer crashed".to_owned(),
+        }
     }
 }

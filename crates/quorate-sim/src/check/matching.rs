@@ -1,5 +1,5 @@
-//! Log matching and committed entries, by a chain of hashes (Raft, figure 3: Log Matching, Leader
-//! Completeness, and the part of State Machine Safety that is about the log).
+//! Checks Log Matching, Leader Completeness and the log's part of State Machine Safety, with a hash
+//! chain (Raft, figure 3).
 //!
 //! Each entry's link hashes the entry and the link before it, so two logs whose links at one index
 //! are equal are equal up to there, and comparing two logs costs one comparison. The first peer

@@ -1,4 +1,4 @@
-//! Nobody talks without end: what a peer sends in a second is bounded.
+//! Checks that the number of frames that a peer sends per second is bounded.
 //!
 //! Two peers that answer each other's answers, or one that asks again at once, do no harm that any
 //! other checker sees: everything stays correct, and a real network is full.

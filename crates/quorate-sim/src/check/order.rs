@@ -1,4 +1,4 @@
-//! What a peer's cursors never do: run backwards, or overtake each other.
+//! Checks that a peer's term and log positions are monotonic and correctly ordered.
 //!
 //! Within one start of a peer, term, commit index and applied index never go back, and a vote once
 //! given in a term stays; a state that its machine has spoilt begins anew. After a restart the

@@ -1,4 +1,4 @@
-//! A promise leaves a peer only after what it promises is durable.
+//! Checks that a vote or an acknowledgement is sent only after its state is durable.
 //!
 //! Reads what peers send: a granted vote must be the durable ballot, an ack must not exceed the
 //! durable log nor speak of a term that a crash could take back. The checker sits where the frame

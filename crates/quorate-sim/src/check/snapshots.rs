@@ -1,5 +1,5 @@
-//! What a late peer counts on: that markers are cut for, that the log behind a snapshot stays, and
-//! that a digest which it calls confirmed has more than one witness.
+//! Checks snapshots: each marker produces one, the log after it is retained, and a confirmed digest
+//! has more than one witness.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,5 @@
-//! State machine safety: the state at an index is the fold of the log up to it, everywhere.
+//! Checks State Machine Safety: each peer's state at an index equals a model that applied the
+//! committed log up to that index.
 //!
 //! A model replica applies the committed log as it becomes known. Whatever a peer's replica does is
 //! compared with it: the outcome of each command, the digest of each snapshot that is cut for
@@ -43,7 +44,7 @@ const INTERVAL: u64 = 128;
 
 /// The committed log, folded.
 #[derive(Debug)]
-pub(crate) struct Fold {
+pub(crate) struct StateModel {
     model: Replica,
     applied: Cursor,
     fate: HistoryStatus,
@@ -62,7 +63,7 @@ pub(crate) struct Fold {
     missed: u64,
 }
 
-impl Fold {
+impl StateModel {
     /// Starts with the empty state of a history.
     pub(crate) fn new(genesis: GenesisId, limits: ClientLimits, tested: Option<&Tested>) -> Self {
         let mut model = machine::replica(tested, limits, Planted::default());

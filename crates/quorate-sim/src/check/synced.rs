@@ -1,4 +1,4 @@
-//! What each life of a peer has on its disk for sure, kept beside the store.
+//! A model of each incarnation's durable log, against which recovery is checked.
 //!
 //! This is the yardstick of two checkers (copies on a quorum, promises after their sync), so it is
 //! folded from the operations as they were submitted and completed, and owes nothing to what the

@@ -1,4 +1,4 @@
-//! The client table's rules, said a second time: what each entry must come to.
+//! An independent model of the client table, which gives the expected result of each entry.
 //!
 //! Written with lists and searches, from the rules alone, so that a mistake in the table under test
 //! is not made here too. The checker folds the committed log with it and compares, entry by entry.

@@ -1,4 +1,4 @@
-//! Upgrades: only to what every member can run, and nobody runs what it cannot.
+//! Checks upgrades: every member supports a new version, and no peer applies an unsupported one.
 //!
 //! What a member can run is known here from its starts, whatever it has said to whom. A start that
 //! is over counts too: a leader may have heard of it and not yet of its end.
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use quorate_core::{Body, Cursor, Entry, Member, StateOp, Versions};
 use quorate_state::Replica;
 
-use super::state_machine_safety::Fold;
+use super::state_machine_safety::StateModel;
 use crate::util::{text::text, violation::Found};
 
 /// What the binary of each start of a peer could run.
@@ -27,7 +27,12 @@ impl Upgrades {
     }
 
     /// Looks at a committed entry; the fold has taken it in.
-    pub(super) fn commit(&self, cursor: Cursor, entry: &Entry, fold: &Fold) -> Result<(), Found> {
+    pub(super) fn commit(
+        &self,
+        cursor: Cursor,
+        entry: &Entry,
+        fold: &StateModel,
+    ) -> Result<(), Found> {
         let Body::Upgrade { version } = entry.body else {
             return Ok(());
         };

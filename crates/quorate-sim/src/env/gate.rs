@@ -1,4 +1,4 @@
-//! What keeps the lanes of a link shut until the other side has proven itself.
+//! The gate that holds back a link's data lanes until the other side is authenticated.
 //!
 //! Lanes do not wait for each other, so that entries may overtake the greeting they depend on. A
 //! driver reads a link's control lane alone until the core calls the link authenticated, and the

@@ -1,4 +1,4 @@
-//! The network between the simulated peers, as QUIC gives it to them, or worse.
+//! The simulated network: QUIC-like links, with optional faults.
 //!
 //! A link is a pair of endpoints. While it lives, the frames of one lane arrive once and in order;
 //! frames of the bulk lane in any. Each direction has a bandwidth and a send queue. Control frames
@@ -6,7 +6,7 @@
 //! already in the bottleneck's buffer.
 //!
 //! A way that is cut holds what is sent, as retransmission would,
-//! and delivers it if it is mended in time; else both ends notice after the idle timeout, each for
+//! and delivers it if it is healed in time; else both ends notice after the idle timeout, each for
 //! itself. Scenarios may also make the links *misbehave*: in bad [`PacketFaults`] single frames are
 //! lost, doubled, reordered and late on a living link. No QUIC does that, but the protocol above
 //! does not need to rely on it, and a core that survives it survives every driver's mistake too.
@@ -186,7 +186,7 @@ impl Network {
     }
 
     /// Changes what happens to single frames; nothing restores the plan's weather.
-    pub(crate) fn set_weather(&mut self, weather: Option<PacketFaults>) {
+    pub(crate) fn set_packet_faults(&mut self, weather: Option<PacketFaults>) {
         self.weather = weather.unwrap_or(self.plan.weather);
         self.was_foul |= self.weather != PacketFaults::FAIR;
     }

@@ -1,5 +1,5 @@
-//! Damages what a disk holds: only what was synced and sealed, since anything above the seal that
-//! is bad may lawfully pass for a torn tail.
+//! Disk corruption. It hits only synced and sealed data, because recovery may treat damage after
+//! the seal as a torn tail.
 
 use bytes::Bytes;
 use quorate_store::{

@@ -1,4 +1,4 @@
-//! What may happen next in a cluster, and how often.
+//! The explorer's actions and their bounds.
 
 use std::fmt;
 
@@ -80,27 +80,26 @@ impl Action {
     }
 }
 
-/// How often something may happen that nothing before it asked for.
+/// Limits on the spontaneous events of an exploration.
 ///
-/// What follows from it (frames, disk operations, work of the state, restarts, new links) is not
-/// limited: with these limits there is an end of it.
+/// Their consequences, such as frames, disk operations and restarts, are not limited. These bounds
+/// make the state space finite.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Bounds {
-    /// How often each peer its timer fires.
+    /// The number of times that each peer's timer fires.
     pub wakes: [u8; HOSTS],
-    /// How often as long as an election timeout passes unseen.
+    /// The number of times that an election timeout passes without any peer running.
     pub elapses: u8,
-    /// How many writes clients ask for.
+    /// The number of client writes.
     pub writes: u8,
-    /// How many processes die and come back with their disks.
+    /// The number of crashes that keep the disk.
     pub crashes: u8,
-    /// How many processes die and come back without.
+    /// The number of crashes that lose the disk.
     pub wipes: u8,
-    /// How many links are lost with what is on its way.
+    /// The number of links that are lost with their frames in flight.
     pub cuts: u8,
-    /// Nothing: whatever is under way may come in any order. Else a host that comes to run takes
-    /// all that there is for it, hosts run in any order, and that many queues (a lane, a disk) are
-    /// held back, each for any length of time.
+    /// The number of queues that may be delayed arbitrarily. Peers then run in any order, and a
+    /// running peer takes all its other inputs. `None` explores every order of single inputs.
     pub holds: Option<u8>,
 }
 

@@ -1,4 +1,4 @@
-//! Planted bugs of the explored parts, and the exploration that finds each.
+//! The planted bugs that the explorer finds, each with its exploration.
 //!
 //! The explorer is measured as the simulator is: a bug that it does not find says that an invariant
 //! or a bound is missing. Each is planted within bounds in which nothing is found without it.
@@ -14,7 +14,7 @@ use super::{
     explorations::{ORDERLY, one_crash, wakes},
 };
 
-/// A planted bug, and where it is found.
+/// A planted bug, with the exploration that finds it.
 #[derive(Clone, Copy, Debug)]
 pub struct Planting {
     /// The bug.
@@ -23,7 +23,7 @@ pub struct Planting {
     pub exploration: &'static str,
     /// The bounds within which it is found.
     pub bounds: Bounds,
-    /// Which invariant it breaks there first.
+    /// The first invariant that the bug violates there.
     pub invariant: &'static str,
 }
 

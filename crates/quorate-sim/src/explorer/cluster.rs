@@ -1,4 +1,4 @@
-//! The cluster as a whole: its states, what may happen in each, and what it leads to.
+//! The explorer's transition system: cluster states, enabled actions and successors.
 //!
 //! A state is small: it names its hosts, frames and books, which are kept once each. What becomes
 //! of a host is remembered with the host and the happening, because most ways through the cluster

@@ -1,4 +1,4 @@
-//! What is explored: from where, within which bounds, and to where the cluster must come back.
+//! The list of explorations, each with its initial state, its bounds and its recovery condition.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A cluster to which nothing bad happens: for the way to where an exploration starts, and for the
-//! way back from where it ends.
+//! Fault-free runs, which lead to an exploration's initial state and check recovery from its final
+//! states.
 //!
 //! Everything that is under way comes to its end before time passes; then it passes to the next
 //! deadline, for all alike. So there is one way from each state.

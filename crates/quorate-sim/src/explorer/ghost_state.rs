@@ -1,4 +1,4 @@
-//! What must hold in every state of the cluster, and what has to be remembered to tell.
+//! The explorer's invariants, and the ghost state that they need.
 //!
 //! Most is told by the three hosts as they are. The rest is kept in books that belong to the state:
 //! who has led which term, what was committed, what a disk held that was lost. Two ways to one

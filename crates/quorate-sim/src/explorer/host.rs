@@ -1,4 +1,4 @@
-//! One machine of an exploration: a process that may run, its state, its disk, its clock.
+//! One machine of an exploration: its process, state, disk and clock.
 //!
 //! A host is a value. What happens to it gives another one, and the frames that the peer sends: a
 //! function of nothing else, so that it is worked out once however many states of the cluster hold

@@ -1,4 +1,4 @@
-//! What one machine keeps across a crash, by the logical disk operations.
+//! The explorer's disk model, which works on logical disk operations.
 //!
 //! Records, torn writes and recovery are the simulator's business; here an operation on the log
 //! has reached the disk or has not. The log and the ballot lie apart, as they do in the store: each

@@ -1,4 +1,4 @@
-//! Breadth first through everything that may happen, each state once.
+//! The explorer's breadth-first search.
 //!
 //! Breadth first, so that the first way to a violation is a shortest one. A state is dropped once
 //! what follows from it is known; of its way here a parent and an action stay, from which the way
@@ -18,40 +18,39 @@ use super::{
 };
 use crate::util::violation::Found;
 
-/// What became of an exploration.
+/// The result of an exploration.
 #[derive(Clone, Debug)]
 pub struct Explored {
-    /// Its name.
+    /// The name of the exploration.
     pub name: &'static str,
-    /// What was allowed to happen.
+    /// The bounds that were used.
     pub bounds: Bounds,
-    /// How many states were seen.
+    /// The number of distinct cluster states.
     pub states: usize,
-    /// How many ways from one to another, or back to one seen before, were taken.
+    /// The number of transitions, including those to known states.
     pub transitions: u64,
-    /// How many hosts that differ were met in them.
+    /// The number of distinct states of single peers.
     pub hosts: usize,
-    /// How many actions the longest of the shortest ways has.
+    /// The depth of the breadth-first search, in actions.
     pub depth: usize,
-    /// Whether every state within the bounds was seen; else the bound on states came first.
+    /// Whether all states within the bounds were visited before the limit on states was reached.
     pub complete: bool,
-    /// From how many states in which nothing is allowed any more the cluster came back when left
-    /// alone.
+    /// The number of final states from which the cluster recovered in a fault-free run.
     pub came_back: usize,
-    /// Named situations that hosts reached.
+    /// The coverage marks that were reached.
     pub marks: Vec<&'static str>,
-    /// What did not hold, if anything.
+    /// The first violation, if any.
     pub violation: Option<Counterexample>,
 }
 
-/// Something that did not hold, and a shortest way to it.
+/// A violated invariant, with a shortest path to it.
 #[derive(Clone, Debug)]
 pub struct Counterexample {
     /// The invariant's name.
     pub invariant: &'static str,
-    /// What was seen.
+    /// A description of the violation.
     pub detail: String,
-    /// The way there, in words.
+    /// The steps of the path, as text.
     pub way: Vec<String>,
 }
 
@@ -229,7 +228,7 @@ impl Search {
         for action in way {
             told.push(format!(
                 "{action}{}",
-                self.cluster.tell_flight(&state, *action)
+                self.cluster.describe_frame(&state, *action)
             ));
             let Ok(after) = self.cluster.after(&state, *action) else {
                 break;

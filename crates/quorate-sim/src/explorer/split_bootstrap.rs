@@ -1,4 +1,4 @@
-//! Two histories of one group, founded by peers that did not see each other, which meet.
+//! Initial states for split-brain explorations: two separately bootstrapped histories meet.
 //!
 //! Hosts 0 and 1 have founded together and host 2 has alone; then they get links. Which of the two
 //! histories has the lower id is drawn, so the start is the first draw in which it is as wanted.

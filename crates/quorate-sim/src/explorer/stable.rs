@@ -1,4 +1,4 @@
-//! A hash of anything that has one, the same in every run of one build.
+//! A hasher whose values are the same in every run of one build.
 
 use std::hash::{Hash, Hasher};
 

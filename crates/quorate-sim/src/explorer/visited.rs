@@ -1,4 +1,4 @@
-//! The states that were seen, by their hashes.
+//! The set of visited states, stored as hashes.
 //!
 //! Sixteen bytes a state and a quarter more: a tree or a table of the standard library would take
 //! twice that, and the number of states that fit is what an exploration is worth.

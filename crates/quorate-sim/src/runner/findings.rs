@@ -1,4 +1,4 @@
-//! What simulations of a user's state machine found, and how that is told.
+//! The results of simulating a user's state machine, and their text form.
 
 use std::fmt;
 
@@ -11,38 +11,38 @@ use crate::{
     },
 };
 
-/// What became of several seeds of a user's state machine.
+/// The result of [`Simulation::run`](crate::Simulation::run).
 ///
-/// As text, in a few lines for people; with `{:#}`, also each scenario as the file to keep.
+/// `Display` prints a summary. `{:#}` also prints each shrunk scenario file.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
-    /// The runs, added up.
+    /// The totals of all runs.
     pub batch: Batch,
-    /// What did not hold: the first seed of each invariant, cut down.
+    /// One finding per violated invariant, from the first seed that violated it.
     pub found: Vec<Finding>,
 }
 
-/// An invariant that did not hold, and the least that was found to break it.
+/// A violated invariant, with the smallest scenario that was found to violate it.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// The seed in which it was found.
+    /// The first seed that violated the invariant.
     pub seed: u64,
-    /// What does not hold in the scenario that is left.
+    /// The violation in the shrunk scenario.
     pub violation: Violation,
-    /// How many peers, faults and operations the seed had.
+    /// The numbers of peers, faults and operations before shrinking.
     pub before: (usize, usize, usize),
-    /// How many of them are left.
+    /// The same numbers after shrinking.
     pub after: (usize, usize, usize),
-    /// What is left, as a file; [`crate::Simulation::replay`] runs it.
+    /// The shrunk scenario. [`crate::Simulation::replay`] runs its JSON form.
     pub file: ScenarioFile,
-    /// How many runs it took to cut it down.
+    /// The number of runs that shrinking took.
     pub trials: u64,
-    /// The run of what is left, with the last events of each peer.
+    /// The report of the shrunk scenario, with its event diagram.
     pub report: Report,
 }
 
 impl Findings {
-    /// Tells whether everything held.
+    /// Returns true if no seed violated an invariant.
     pub fn is_clean(&self) -> bool {
         self.batch.failures.is_empty()
     }

@@ -1,4 +1,4 @@
-//! Runs of seeds and what they report.
+//! Functions that run seeds and scenarios, and their reports.
 
 use std::{
     collections::BTreeMap,
@@ -22,80 +22,80 @@ use crate::{
     world::World,
 };
 
-/// What became of one seed.
+/// The result of one run. `Display` prints the failure report.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The seed.
     pub seed: u64,
-    /// How many peers there were.
+    /// The number of peers.
     pub nodes: usize,
-    /// How many simulated seconds the safety phase was to last.
+    /// The planned length of the safety phase, in simulated seconds.
     pub seconds: u64,
-    /// The bug that was planted, if one was.
+    /// The planted bug, if any.
     pub bug: Option<Canary>,
-    /// How many inputs and effects there were.
+    /// The number of inputs and effects.
     pub events: u64,
-    /// How much time passed in the simulated world.
+    /// The simulated time that passed.
     pub simulated: Duration,
-    /// What did not hold; a run ends with the first.
+    /// The violated invariants. A run stops at the first.
     pub violations: Vec<Violation>,
     /// The hash of all inputs and effects.
     pub trace_hash: u128,
-    /// The hash after each event, if it was asked for.
+    /// The hash after each event, with [`Keep::Hashes`].
     pub hashes: Vec<u64>,
-    /// How often each named situation was reached.
+    /// The count of each coverage mark.
     pub marks: BTreeMap<&'static str, u64>,
-    /// How many faults of each kind there were.
+    /// The count of injected faults, by [stable name](crate::FaultKind::NAMES).
     pub faults: BTreeMap<&'static str, u64>,
-    /// What the clients were told.
+    /// The counts of client results.
     pub operations: Operations,
-    /// How many states were compared with the fold of the log, and how many could not be.
+    /// The number of states that were compared with the model, and the number that could not be.
     pub compared: (u64, u64),
-    /// The last events of each peer beside each other, if the run was told to keep them.
+    /// The lines of the event diagram, with [`Keep::LastEvents`].
     pub lanes: Vec<String>,
-    /// The last faults and ends of faults, if the run was told to keep events.
+    /// The last starts and ends of faults, with [`Keep::LastEvents`].
     pub last_faults: Vec<String>,
-    /// What happened in the event that the run was told to keep.
+    /// The event that [`Keep::Event`] selected.
     pub wanted: Option<String>,
-    /// What the clients did and were told, if the run was told to keep it.
+    /// The clients' operations and results, with [`Keep::History`].
     pub history: Vec<Event>,
-    /// How the run is repeated.
+    /// The command that repeats the run, or the name of its seed or scenario.
     pub replay: String,
 }
 
-/// What clients were told, counted.
+/// Counts of client operations by result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Operations {
-    /// Operations begun.
+    /// Operations that were started.
     pub begun: u64,
-    /// Writes acknowledged.
+    /// Writes that were acknowledged.
     pub written: u64,
-    /// Reads answered.
+    /// Reads that were answered.
     pub read: u64,
-    /// Operations refused: surely not carried out.
+    /// Operations that definitely had no effect.
     pub refused: u64,
-    /// Operations of which nothing is known.
+    /// Operations with an unknown outcome.
     pub unknown: u64,
 }
 
-/// What became of several seeds.
+/// The combined result of several runs.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
-    /// How many seeds were run.
+    /// The number of runs.
     pub seeds: u64,
-    /// How many inputs and effects there were.
+    /// The number of inputs and effects.
     pub events: u64,
-    /// How much time passed in the simulated worlds.
+    /// The total simulated time.
     pub simulated: Duration,
     /// The hash over the trace hashes of the seeds, in order.
     pub trace_hash: u128,
-    /// How often each named situation was reached.
+    /// The count of each coverage mark.
     pub marks: BTreeMap<&'static str, u64>,
-    /// How many faults of each kind there were.
+    /// The count of injected faults, by [stable name](crate::FaultKind::NAMES).
     pub faults: BTreeMap<&'static str, u64>,
-    /// The reports of the seeds in which something did not hold.
+    /// The reports of the runs that violated an invariant.
     pub failures: Vec<Report>,
-    /// What the clients were told.
+    /// The counts of client results.
     pub operations: Operations,
 }
 
@@ -108,21 +108,21 @@ const LEGEND: &str = concat!(
 /// How many events of each peer a report shows.
 const LAST_EVENTS: usize = 40;
 
-/// Runs one seed: the scenario drawn from it, then the liveness phase.
+/// Generates the scenario of a seed, and runs its safety and liveness phases.
 ///
-/// If something does not hold, the seed is run again with the last events of each peer kept.
+/// A failing seed is run a second time to record the event diagram.
 pub fn run_seed(seed: u64, nodes: usize, seconds: u64) -> Report {
     run_drawn(seed, &GenOptions::new(nodes, seconds))
 }
 
-/// Runs the scenario that a drawing makes of a seed, as [`run_seed`] does.
+/// Like [`run_seed`], with the given generator options.
 pub fn run_drawn(seed: u64, drawing: &GenOptions) -> Report {
     let mut report = run_told(&Scenario::draw_for(seed, drawing));
     report.replay = drawing.replay(seed);
     report
 }
 
-/// Runs a scenario; if something does not hold, again with the last events of each peer kept.
+/// Runs a scenario. A failing scenario is run a second time to record the event diagram.
 pub fn run_told(scenario: &Scenario) -> Report {
     let seconds = scenario.safety.as_secs();
     let report = run_scenario(scenario.clone(), seconds, Keep::Nothing);
@@ -132,19 +132,19 @@ pub fn run_told(scenario: &Scenario) -> Report {
     run_scenario(scenario.clone(), seconds, Keep::LastEvents(LAST_EVENTS))
 }
 
-/// Runs one seed once, keeping what `keep` says.
+/// Runs a seed once, and records what `keep` selects.
 pub fn run_once(seed: u64, nodes: usize, seconds: u64, keep: Keep) -> Report {
     run_scenario(Scenario::draw(seed, nodes, seconds), seconds, keep)
 }
 
-/// Runs a scenario once, which was to last `seconds` if it was drawn, keeping what `keep` says.
+/// Runs a scenario once, and records what `keep` selects. `seconds` is used only in the report.
 pub fn run_scenario(scenario: Scenario, seconds: u64, keep: Keep) -> Report {
     let mut world = World::new(scenario, keep);
     run_world(&mut world);
     world.report(seconds)
 }
 
-/// Runs a world through both of its phases; a panic of anything in it is a violation.
+/// Runs the safety and liveness phases of a world. A panic is caught and reported as a violation.
 pub fn run_world(world: &mut World) {
     let result = catch_unwind(AssertUnwindSafe(|| {
         world.run_for(world.scenario.safety);
@@ -161,10 +161,9 @@ pub fn run_world(world: &mut World) {
     world.checkers.clients.finish_history();
 }
 
-/// Runs the seeds of `range`, the end excluded, and hands each report to `each` as it comes.
+/// Runs the seeds of `range` on the calling thread, and passes each report to `each`.
 ///
-/// Ends early when `each` breaks. Runs on the thread that calls it; whoever wants more calls it for
-/// several ranges.
+/// Stops early when `each` breaks. To use more threads, give each thread its own range.
 pub fn run_batch(
     range: Range<u64>,
     nodes: usize,
@@ -184,7 +183,7 @@ pub fn run_batch(
 }
 
 impl Batch {
-    /// Adds the report of the next seed, in order.
+    /// Adds a report. The trace hash depends on the order of the calls.
     pub fn add(&mut self, report: Report) {
         self.seeds += 1;
         self.events += report.events;
@@ -221,7 +220,7 @@ impl World {
         Some(violation)
     }
 
-    /// Says what became of the run so far.
+    /// Returns the report of the run so far. `seconds` is the planned length of the safety phase.
     pub fn report(&self, seconds: u64) -> Report {
         let clients = &self.checkers.clients;
         let narration = self.trace.narration.as_ref();
@@ -293,7 +292,7 @@ impl GenOptions {
     }
 }
 
-/// Tells what did not hold, how to see it again, and what each peer did last.
+/// Prints the replay command, the violation, the last faults and the event diagram.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.replay)?;

@@ -1,4 +1,4 @@
-//! Cuts a failing scenario down to what it fails by.
+//! The shrinker, which reduces a failing scenario to a small one that still fails.
 //!
 //! A drawn scenario has hundreds of faults and thousands of operations, of which a bug needs a
 //! few. Parts are left out as long as *the same invariant* is violated (delta debugging: Zeller and
@@ -31,27 +31,27 @@ use crate::{
     util::violation::Violation,
 };
 
-/// Trials at most: minutes for short scenarios, and far more than most need.
+/// The limit on runs per shrink. It allows minutes for a short scenario, and most need far fewer.
 pub const TRIALS: u64 = 3_000;
 
 /// Rounds over all parts: what one round leaves out may make another part needless.
 const ROUNDS: usize = 4;
 
-/// A scenario that was cut down.
+/// The result of [`shrink`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Shrunk {
-    /// What is left.
+    /// The smallest failing scenario that was found.
     pub scenario: Scenario,
-    /// What does not hold in it.
+    /// The violation in that scenario.
     pub violation: Violation,
-    /// How many trials it took.
+    /// The number of runs that shrinking took.
     pub trials: u64,
 }
 
-/// Cuts `scenario` down, in which `violation` was found.
+/// Reduces a failing scenario to a smaller one that violates the same invariant.
 ///
-/// `run` runs a scenario and returns what did not hold. `more` is asked before each trial, with the
-/// number of trials so far; shrinking ends when it says no.
+/// `run` runs a candidate and returns its violation. `more` is called before each run with the
+/// number of runs so far, and stops the search by returning false.
 pub fn shrink(
     scenario: Scenario,
     violation: Violation,

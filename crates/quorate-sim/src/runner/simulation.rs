@@ -1,4 +1,4 @@
-//! Simulations of a user's state machine: what is to be run, and the runs.
+//! The runner for a user's state machine.
 //!
 //! The scenarios are those of the simulator's own seeds, with the user's commands in the place of
 //! the writes to a map: the same faults, the same swarm, the same liveness phase. Commands are
@@ -115,11 +115,11 @@ pub struct Simulation {
     trials: u64,
 }
 
-/// Why nothing was run.
+/// The reason why a simulation could not run.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SimulationError {
-    /// No group can work over the network that was set.
+    /// No group could work on the configured network.
     #[error("{0}")]
     Network(ScenarioError),
     /// There are no peers, or more than a group has voters.
@@ -133,26 +133,28 @@ pub enum SimulationError {
         limits::OPERATIONS
     )]
     Length,
-    /// The range of seeds holds none.
+    /// The seed range is empty.
     #[error("the seed range {}..{} is empty; pass a range such as 0..10", .0.start, .0.end)]
     Seeds(Range<u64>),
-    /// There is no such kind of fault.
+    /// No kind of fault has this name.
     #[error("unknown fault '{0}'; use one of {all}",
  all = FaultKind::DISPLAY_NAMES.join(", "))]
     Fault(&'static str),
-    /// An invariant's name is not one that a file can have, or two are the same.
+    /// An invariant's name is a duplicate or is not kebab-case. SessionChecker are used in file
+    /// names.
     #[error("the invariant name '{0}' must be unique and kebab-case, such as 'sum-is-constant'")]
     Name(&'static str),
-    /// Nobody said how commands are drawn.
+    /// [`Subject::commands`] was not called, and the operation rate is not zero.
     #[error("the subject has no command generator; call `Subject::commands`")]
     NoCommands,
-    /// A command was drawn that no client can send.
+    /// A generated command is too large or cannot be encoded.
     #[error("a generated command cannot be sent: {0}")]
     Command(String),
 }
 
 impl Simulation {
-    /// Begins with 5 peers for 60 s, 20 operations a second, and all kinds of faults.
+    /// Returns a simulation of 5 peers for 60 s, with 20 commands per second and all kinds of
+    /// faults.
     pub fn of<M>(subject: &Subject<M>) -> Self {
         Self {
             tested: subject.tested(),
@@ -163,51 +165,50 @@ impl Simulation {
         }
     }
 
-    /// Sets how many peers there are, from 1 to [`limits::PEERS`].
+    /// Sets the number of peers, from 1 to [`limits::PEERS`].
     #[must_use]
     pub fn peers(mut self, peers: usize) -> Self {
         self.drawing.nodes = peers;
         self
     }
 
-    /// Sets for how many simulated seconds there are faults and operations, before everything is
-    /// mended and the cluster must come back.
+    /// Sets the length of the safety phase. Afterwards the faults end, and the cluster must
+    /// recover.
     #[must_use]
     pub fn seconds(mut self, seconds: u64) -> Self {
         self.drawing.seconds = seconds;
         self
     }
 
-    /// Sets which kinds of faults there are.
+    /// Selects the kinds of faults.
     #[must_use]
     pub fn faults(mut self, kinds: Kinds) -> Self {
         self.drawing.faults = kinds;
         self
     }
 
-    /// Sets how many commands clients ask for in a simulated second, on average.
+    /// Sets the average number of commands per simulated second.
     #[must_use]
     pub fn operations(mut self, per_second: u64) -> Self {
         self.per_second = per_second;
         self
     }
 
-    /// Sets the network; without it, each seed draws one.
+    /// Sets the network. By default, each seed draws its own.
     #[must_use]
     pub fn network(mut self, plan: NetworkPlan) -> Self {
         self.network = Some(plan);
         self
     }
 
-    /// Sets how many runs it may take to cut a scenario down; [`limits::SUBJECT_TRIALS`] unless
-    /// set.
+    /// Limits the runs for shrinking one failure. The default is [`limits::SUBJECT_TRIALS`].
     #[must_use]
     pub fn trials(mut self, trials: u64) -> Self {
         self.trials = trials;
         self
     }
 
-    /// Draws the scenario of a seed; to be changed, and run with [`World::of`].
+    /// Generates the scenario of a seed, which you can edit and run with [`World::of`].
     ///
     /// # Errors
     /// See [`SimulationError`].
@@ -226,14 +227,14 @@ impl Simulation {
         Ok(scenario)
     }
 
-    /// Runs the seeds, the end excluded; the first scenario that breaks an invariant is cut down.
+    /// Runs the seeds on the calling thread, and shrinks the first failure of each invariant.
     ///
-    /// Costs about a second of a core for 200 simulated seconds of five peers with 20 commands in
-    /// each, and for each command what the machine costs eleven times, and its invariants five
-    /// times. Runs on the calling thread; ranges of seeds may be run on several.
+    /// One core-second simulates about 200 s of five peers at 20 commands per second. On top of
+    /// that, each command is applied eleven times, and the invariants are checked five times. To
+    /// use more threads, give each thread its own range.
     ///
     /// # Errors
-    /// Then nothing was run; see [`SimulationError`].
+    /// See [`SimulationError`].
     pub fn run(&self, seeds: Range<u64>) -> Result<Findings, SimulationError> {
         self.check()?;
         if seeds.is_empty() {
@@ -257,10 +258,10 @@ impl Simulation {
         Ok(findings)
     }
 
-    /// Runs a scenario that was kept as a file; the report says what did not hold.
+    /// Runs the text of a saved scenario file. The report lists any violation.
     ///
     /// # Errors
-    /// The text is no scenario, or one of another state machine.
+    /// The text is not a valid scenario, or is for another state machine.
     pub fn replay(&self, file: &str) -> Result<Report, ScenarioError> {
         let scenario = ScenarioFile::parse(file)?.scenario;
         match scenario.subject.as_deref() {

@@ -29,13 +29,13 @@ const LOSSES: [&str; 10] = [
     "bad-checkpoint",
 ];
 
-/// A group that every peer has beside the one that the scenario is about.
+/// An additional group on every peer, which shares the links and the log of the main group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExtraGroup {
-    /// How long after its start a peer opens it.
+    /// The delay between a peer's start and its opening of the group.
     pub opened: DurationRange,
-    /// What its clients do, in order of time; none of them has a name.
+    /// The client operations, sorted by time. None has an idempotency key.
     pub operations: Vec<Operation>,
 }
 

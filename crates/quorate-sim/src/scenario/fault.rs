@@ -1,4 +1,4 @@
-//! What can go wrong: plain data, drawn before the run.
+//! The kinds of faults, as plain data.
 
 mod draw;
 
@@ -9,370 +9,370 @@ use serde::{Deserialize, Serialize};
 use super::packet_faults::PacketFaults;
 use crate::util::rng::DurationRange;
 
-/// One thing that goes wrong at a certain time.
+/// A fault and its start time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fault {
-    /// When, since the start of the run.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// What.
+    /// The fault.
     pub kind: FaultKind,
 }
 
-/// A place in what of a log was synced, in parts of a million.
+/// A position in the synced part of a log, in parts per million.
 pub(crate) type Place = u32;
 
-/// What goes wrong, and for how long.
+/// A kind of fault, with its parameters.
+///
+/// Peers are identified by their position in [`Scenario::peers`](crate::Scenario::peers).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum FaultKind {
-    /// A peer dies and comes back; a memory peer comes back as another life.
+    /// The peer crashes and restarts. An in-memory peer restarts as a new incarnation.
     Crash {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer dies after some of the effects of its next step, before the others.
+    /// The peer crashes partway through the effects of its next step.
     CrashWithin {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How many effects it still carries out.
+        /// The number of effects that are still executed.
         effects: u64,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer's machine panics in the middle of its next command; more than once: also while the
-    /// state is made anew, which poisons the group there.
+    /// The peer's state machine panics partway through its next command. A second panic hits while
+    /// the state is rebuilt, which poisons the group at that peer.
     MachineFailure {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How many times.
+        /// The number of panics.
         times: u32,
-        /// How long the peer is away if that is too often for it.
+        /// The downtime, if the group is poisoned.
         away: Duration,
     },
-    /// A peer stands still, as if stopped by a signal.
+    /// The peer's process is suspended, as by `SIGSTOP`.
     Pause {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// Two sides do not hear each other.
+    /// The network splits into two sides.
     Partition {
-        /// One side; the other one is the rest.
+        /// The peers on one side. All other peers are on the other side.
         side: Vec<usize>,
-        /// How long.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// One side does not hear the other, which hears it.
+    /// `asymmetric-partition`: one side can send to the other, but receives nothing from it.
     #[serde(alias = "asymmetric-partition")]
     Deaf {
-        /// The side that does not hear the rest.
+        /// The peers that receive nothing from the rest.
         side: Vec<usize>,
-        /// How long.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// Two peers do not hear each other, whatever the others do.
+    /// `link-partition`: two peers cannot reach each other. Other links are unaffected.
     #[serde(alias = "link-partition")]
     Apart {
-        /// One of them.
+        /// One of the two peers.
         one: usize,
-        /// The other.
+        /// The other peer.
         other: usize,
-        /// How long.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// The link between two peers breaks at once.
+    /// The link between two peers is reset.
     Reset {
-        /// One of them.
+        /// One of the two peers.
         one: usize,
-        /// The other.
+        /// The other peer.
         other: usize,
     },
-    /// Frames are lost, doubled, reordered and delayed.
+    /// `packet-faults`: frames are lost, duplicated, reordered and delayed.
     #[serde(alias = "packet-faults")]
     Storm {
-        /// How badly.
+        /// The probabilities and the delay.
         #[serde(alias = "packet_faults")]
         weather: PacketFaults,
-        /// How long.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// The way between two peers carries few bytes.
+    /// `throttle`: the bandwidth between two peers is capped.
     #[serde(alias = "throttle")]
     Narrow {
-        /// One of them.
+        /// One of the two peers.
         one: usize,
-        /// The other.
+        /// The other peer.
         other: usize,
-        /// How many bytes a second it carries.
+        /// The cap, in bytes per second.
         rate: u64,
-        /// How long.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// A peer sends frames that nobody can read.
+    /// The peer sends corrupt frames.
     GarbledFrames {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How many of a million.
+        /// The probability, in parts per million.
         chance: u32,
-        /// How long.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// A peer serves chunks that are not of the snapshot that was asked for, and replays entries
-    /// that are not the log's.
+    /// The peer serves snapshot chunks and replayed entries with the wrong content.
     WrongChunks {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How many of a million.
+        /// The probability, in parts per million.
         chance: u32,
-        /// How long.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// The power of all machines fails at once.
+    /// `power-loss-all`: all machines lose power at once.
     #[serde(alias = "power-loss-all")]
     Darkness {
-        /// How long the first one is away.
+        /// The downtime of the first machine.
         away: Duration,
-        /// How much longer each one is away than the one before.
+        /// The interval between the restarts.
         #[serde(alias = "stagger")]
         apart: Duration,
     },
-    /// A peer's disk is slow.
+    /// The peer's disk is slow.
     SlowDisk {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long an operation takes.
+        /// The latency of a disk operation.
         delay: DurationRange,
-        /// How long the fault lasts.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// A peer has little processor time.
+    /// The peer is short of CPU time.
     SlowPeer {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long a step waits for the processor.
+        /// The scheduling delay before each step.
         delay: DurationRange,
-        /// How long the fault lasts.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// A peer's wall clock jumps.
+    /// The peer's wall clock jumps.
     WallJump {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// By how much, in milliseconds.
+        /// The size of the jump, in milliseconds.
         by: i64,
     },
-    /// The others lose a peer's address, and find it again.
+    /// `discovery-loss`: the other peers lose the peer's address for a while.
     #[serde(alias = "discovery-loss")]
     Forgotten {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long until it is found again.
+        /// The time until they discover it again.
         lasts: Duration,
     },
-    /// Dials fail.
+    /// Connection attempts fail.
     NoDials {
-        /// How many of a million.
+        /// The probability, in parts per million.
         chance: u32,
-        /// How long.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// An operator wishes that another peer led.
+    /// An operator requests a leadership transfer.
     Transfer {
-        /// Where the operator is.
+        /// The peer that receives the request.
         peer: usize,
-        /// Who is to lead; any voter if nothing.
+        /// The new leader, or `None` for any voter.
         to: Option<usize>,
-        /// How long the operator waits.
+        /// The request's timeout.
         #[serde(alias = "timeout")]
         patience: Duration,
     },
-    /// An operator has a peer leave; once it has, it is switched off and comes back.
+    /// An operator makes the peer leave the group. The peer is then stopped and restarted.
     Leave {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
-        /// How long the operator waits.
+        /// The request's timeout.
         #[serde(alias = "timeout")]
         patience: Duration,
     },
-    /// A peer stops gracefully, and comes back.
+    /// The peer shuts down gracefully and restarts.
     Stop {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer hears late, and out of order, that its disk has done what it asked for.
+    /// `delayed-completions`: disk completions reach the peer late and out of order.
     #[serde(alias = "delayed-completions")]
     LateReports {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How late each report is.
+        /// The delay of each completion.
         delay: DurationRange,
-        /// How long the fault lasts.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// A peer's disk cannot be read when the peer, which dies, is started again.
+    /// The peer crashes, and its disk is unreadable when it restarts.
     ReadError {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// The next write to a peer's disk fails; its process ends, and comes back.
+    /// The peer's next disk write fails. The peer exits and restarts.
     WriteError {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// The next sync of a peer's disk fails; its process ends, and comes back.
+    /// The peer's next fsync fails. The peer exits and restarts.
     SyncError {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// Whether the power fails, too, so that what was not synced may be lost.
+        /// Whether the machine also loses power, so that unsynced writes may be lost.
         power: bool,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer's disk is full.
+    /// The peer's disk is full.
     NoSpace {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long.
+        /// The duration of the fault.
         lasts: Duration,
     },
-    /// A peer's process is killed; what it wrote stays readable, synced or not.
+    /// The peer's process is killed. Its writes survive, synced or not.
     Kill {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer's power fails: of what was not synced, the last write is torn, the others are there.
+    /// The peer loses power. Its last unsynced write is torn, and the others survive.
     TornWrite {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer's power fails: nothing that was not synced is there.
+    /// The peer loses power and all unsynced writes.
     LostWrites {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer's power fails: of what was not synced, the later writes are there without the
-    /// earlier ones.
+    /// The peer loses power. Later unsynced writes survive, and earlier ones do not.
     ReorderedWrites {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer dies, and a synced bit of its log is another one.
+    /// The peer crashes, and one synced bit of its log flips.
     BitRot {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// Where.
+        /// The position in the synced log, in parts per million.
         place: Place,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer dies, and what it had synced for one place of its log is at another one.
+    /// The peer crashes, and a synced write is at the wrong position in its log.
     MisdirectedWrite {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// The place that it was meant for.
+        /// The intended position in the synced log, in parts per million.
         meant: Place,
-        /// Where it is.
+        /// The actual position, in parts per million.
         place: Place,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer dies, and a synced file of its log has lost its end.
+    /// The peer crashes, and a synced log file is truncated.
     TruncatedFile {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// From where on.
+        /// The position of the cut in the synced log, in parts per million.
         place: Place,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer dies, and a synced file of its log is gone.
+    /// The peer crashes, and a synced log file is missing.
     MissingFile {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// Somewhere in the file.
+        /// A position in the synced log that selects the file, in parts per million.
         place: Place,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer dies, and the newest file of its log is gone: its name was not synced, whatever the
-    /// disk said.
+    /// `lost-dirent`: the peer crashes, and its newest log file is missing because the directory
+    /// entry never reached the disk.
     #[serde(alias = "lost-dirent")]
     LostName {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer dies, and one copy of its superblock is bad.
+    /// The peer crashes, and one copy of its superblock is corrupt.
     BadSuperblock {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// Whether it is the second copy.
+        /// Whether the second copy is corrupt, not the first.
         second: bool,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer dies, and both copies of its superblock are bad.
+    /// The peer crashes, and both copies of its superblock are corrupt.
     BadSuperblocks {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer dies, and its latest checkpoint is bad.
+    /// The peer crashes, and its latest checkpoint is corrupt.
     BadCheckpoint {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer dies, and comes back with an empty disk.
+    /// The peer crashes and restarts with an empty disk.
     WipedDisk {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
     },
-    /// A peer's disk is copied while it dies; once it has come back and all have heard of that, the
+    /// The peer crashes and its data directory is copied. Once all peers know of its restart, the
     /// copy is started on another machine.
     CopiedDirectory {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
-        /// After how long the copy is started.
+        /// The delay until the copy is started.
         after: Duration,
-        /// How long the other machine runs.
+        /// How long the copy runs.
         lasts: Duration,
     },
-    /// A peer's disk is copied while it dies; once it has come back and all have heard of that, it
-    /// dies again and is started from the copy.
+    /// The peer crashes and its data directory is copied. Once all peers know of its restart, it
+    /// crashes again and restarts from the old copy.
     RestoredDirectory {
-        /// Which peer.
+        /// The affected peer.
         peer: usize,
-        /// How long it is away.
+        /// The downtime before the restart.
         away: Duration,
-        /// After how long the copy comes back.
+        /// The delay until the copy is restored.
         after: Duration,
     },
 }

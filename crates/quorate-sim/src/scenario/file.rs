@@ -1,4 +1,4 @@
-//! A scenario as a file: what a failing run is kept, sent and repeated as.
+//! The scenario file format, in which a failing run is saved, shared and replayed.
 //!
 //! JSON with a format number, one fault and one operation a line, so that people read it, change
 //! it, and see in a comparison what was changed. What a scenario is made of derives its own form,
@@ -7,9 +7,9 @@
 //!
 //! Reading is strict. A name that is misspelled must not be a fault that silently never happens:
 //! unknown names are refused, and so are peers that do not exist, times out of order, and a cluster
-//! in which nobody can ever found the group, which would pass every check by doing nothing. Each
-//! refusal says where it is and what to do. A file may come from anybody, so it is bounded in every
-//! direction before a world is built of it.
+//! in which nobody can ever bootstrap the group, which would pass every check by doing nothing.
+//! Each refusal says where it is and what to do. A file may come from anybody, so it is bounded in
+//! every direction before a world is built of it.
 
 pub(crate) mod viability;
 
@@ -45,29 +45,29 @@ const PEER_FIELDS: [&str; 8] = [
     "peer", "one", "other", "to", "from", "side", "peers", "spared",
 ];
 
-/// A scenario with its story, as it is kept.
+/// A scenario with a description, as stored in a JSON file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ScenarioFile {
-    /// What it shows, in a line.
+    /// One line that says what the scenario shows.
     pub story: String,
-    /// What will be done.
+    /// The scenario.
     pub scenario: Scenario,
 }
 
-/// Why a file is no scenario that can be run; nothing was run.
+/// The reason why a scenario was refused. Nothing was run.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScenarioError {
-    /// It is larger than any scenario.
+    /// The file is larger than [`limits::FILE_BYTES`].
     #[error("the file is larger than {} MiB; remove operations", limits::FILE_BYTES >> 20)]
     TooLarge,
-    /// It is not what a scenario looks like.
+    /// The file is not JSON, or has a missing, unknown or mistyped field.
     #[error("{0}; `quorate simulate --bug unnamed-resent --shrink` writes a file to start from")]
     Malformed(String),
-    /// It was written by a newer program.
+    /// The file has this newer format version.
     #[error("the file has format {0}, but this program reads up to {FORMAT}; use a newer quorate")]
     Newer(u64),
-    /// It names something that is not there, or is out of bounds.
+    /// A value is out of range, or names a peer that does not exist.
     #[error("{0}")]
     Unfit(String),
     /// It is of a state machine that is not at hand.
@@ -76,15 +76,18 @@ pub enum ScenarioError {
          program that defines that machine"
     )]
     Subject(String),
-    /// No quorum can ever be there, so nothing would be shown.
+    /// The cluster could never have a quorum, so a run would test nothing.
     #[error("no quorum can survive this: {0}")]
     NoQuorum(String),
 }
 
 impl ScenarioFile {
-    /// Reads a file strictly. A byte order mark is ignored.
+    /// Parses and validates a scenario file. A byte order mark is ignored.
     ///
-    /// Costs memory in proportion to the text. Errors say where the file is wrong.
+    /// Memory use is proportional to the text.
+    ///
+    /// # Errors
+    /// A [`ScenarioError`] that says where the file is wrong.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
         if text.len() > limits::FILE_BYTES {
             return Err(ScenarioError::TooLarge);
@@ -125,7 +128,10 @@ impl ScenarioFile {
         })
     }
 
-    /// Writes the file; [`ScenarioFile::parse`] reads the same scenario from it.
+    /// Returns the file's text, which [`ScenarioFile::parse`] reads back unchanged.
+    ///
+    /// A fault or field with two spellings is written in the older one, so that every release can
+    /// read the file.
     pub fn to_json(&self) -> String {
         let mut scenario = value_of(&self.scenario);
         durations_to_text(&mut scenario);

@@ -4,27 +4,27 @@ use super::packet_faults::PacketFaults;
 use crate::util::rng::DurationRange;
 use serde::{Deserialize, Serialize};
 
-/// How the network behaves in a run.
+/// The parameters of the simulated network.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NetworkPlan {
-    /// How long a frame is under way.
+    /// The one-way latency of a frame.
     pub delay: DurationRange,
-    /// How many bytes a second the way between two peers carries.
+    /// The bandwidth between two peers, in bytes per second.
     pub rate: u64,
-    /// How long a link that carries nothing lives.
+    /// The idle timeout of a link.
     pub idle: DurationRange,
-    /// How long a dial takes to fail.
+    /// The time that a failing connection attempt takes.
     pub dial_timeout: DurationRange,
-    /// How long until a peer that was started is found by another one.
+    /// The time until a started peer is discovered by another peer.
     pub discovery: DurationRange,
-    /// What happens to single frames.
+    /// Background packet faults. A file may call it `packet_faults`.
     #[serde(alias = "packet_faults")]
     pub weather: PacketFaults,
 }
 
 impl NetworkPlan {
-    /// A network in which nothing goes wrong.
+    /// Returns a fast network without faults.
     pub fn calm() -> Self {
         Self {
             delay: DurationRange::micros(50, 500),

@@ -1,4 +1,4 @@
-//! What the clients do: plain data, drawn before the run.
+//! Client operations as plain data, and their generator.
 
 use std::time::Duration;
 
@@ -11,32 +11,33 @@ use crate::util::{
     rng::{DurationRange, Rng},
 };
 
-/// One thing that a client does at a certain time at a certain peer.
+/// One client request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Operation {
-    /// When, since the start of the run.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// At which peer.
+    /// The peer that receives the request.
     pub peer: usize,
-    /// What.
+    /// The request.
     pub action: Action,
-    /// How long the client waits.
+    /// The client's timeout. A file may call it `timeout`.
     #[serde(alias = "timeout")]
     pub patience: Duration,
-    /// Which named client does it, if it is a write; else one whose commands have no name.
+    /// The registered client that sends a write with an idempotency key and retries it. With
+    /// `None`, the write is sent once, without a key.
     pub client: Option<u32>,
 }
 
-/// What a client does.
+/// The content of a client request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Action {
-    /// Writes a value that nobody else writes.
+    /// Writes a value that is unique in the run.
     Insert {
         /// The key's number.
         key: u32,
-        /// How many bytes the value has, at least 8.
+        /// The size of the value in bytes, at least 8.
         size: u32,
     },
     /// Removes a key.
@@ -44,30 +45,30 @@ pub enum Action {
         /// The key's number.
         key: u32,
     },
-    /// Writes a value if the present one is as expected.
+    /// Compare-and-swap: writes a value if the current value is the expected one.
     Exchange {
         /// The key's number.
         key: u32,
-        /// How many bytes the value has, at least 8.
+        /// The size of the value in bytes, at least 8.
         size: u32,
-        /// Whether the expected value is the last committed one, which usually succeeds; else it
-        /// is that the key is absent.
+        /// Whether the client expects the last committed value, which usually succeeds. Otherwise
+        /// it expects the key to be absent.
         informed: bool,
     },
     /// Reads a key.
     Read {
         /// The key's number.
         key: u32,
-        /// Whether the read must see every write acknowledged before it began; else it must see
-        /// what the clients of its peer have been told.
+        /// Whether the read must see every write that was acknowledged before it began. Otherwise
+        /// it must see everything that clients of the same peer have seen.
         linearizable: bool,
     },
-    /// Asks a user's own state machine for something.
+    /// Submits a command to the state machine under test.
     Command {
-        /// The command, encoded.
+        /// The encoded command.
         #[serde(with = "hex")]
         hex: Bytes,
-        /// What it says, for people; nothing is made of it.
+        /// A description of the command, for reports only.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         text: String,
     },

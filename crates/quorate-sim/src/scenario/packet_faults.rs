@@ -1,25 +1,25 @@
-//! What a bad network does to single frames.
+//! Packet faults: loss, duplication and reordering of single frames.
 
 use serde::{Deserialize, Serialize};
 
 use crate::util::rng::{DurationRange, Rng};
 
-/// What happens to single frames on living links, in parts of a million.
+/// Faults of single frames on open links. Probabilities are in parts per million.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PacketFaults {
-    /// Frames that never arrive.
+    /// The probability that a frame is lost.
     pub loss: u32,
-    /// Frames that arrive twice.
+    /// The probability that a frame arrives twice.
     pub duplication: u32,
-    /// Frames that do not keep their place.
+    /// The probability that a frame is delayed past later frames.
     pub reordering: u32,
-    /// How late those that do not keep their place, and second copies, may be.
+    /// The delay of reordered frames and of duplicates.
     pub lateness: DurationRange,
 }
 
 impl PacketFaults {
-    /// Every frame arrives once and in order.
+    /// No faults: every frame arrives once and in order.
     pub const FAIR: Self = Self {
         loss: 0,
         duplication: 0,
@@ -27,7 +27,7 @@ impl PacketFaults {
         lateness: DurationRange { low: 0, high: 0 },
     };
 
-    /// Draws bad weather.
+    /// Draws random probabilities.
     pub(crate) fn draw(rng: &mut Rng) -> Self {
         let mut part = |most| {
             if rng.coin() {

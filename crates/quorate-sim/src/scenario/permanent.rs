@@ -1,6 +1,6 @@
-//! What stays broken when a quorum is healed: plain data, drawn before the run.
+//! Permanent faults, which persist while the rest of the cluster must recover.
 //!
-//! A cluster that comes back once everything is mended proves less than it seems: whoever is well
+//! A cluster that comes back once everything is healed proves less than it seems: whoever is well
 //! may be waiting for whoever is not. So the scenario lists peers that stay broken, and how; at the
 //! end of the safety phase each of them does, in this order, if those who are well can decide
 //! without it ([`crate::world::liveness::heal`]).
@@ -11,36 +11,36 @@ use serde::{Deserialize, Serialize};
 
 use crate::util::rng::Rng;
 
-/// A peer that stays broken.
+/// A fault that persists while the rest of the cluster must recover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PermanentFault {
-    /// Which peer.
+    /// The affected peer.
     pub peer: usize,
-    /// In what way, if it runs; one that does not run stays down.
+    /// The fault. A peer that is already down stays down.
     pub how: PermanentFaultKind,
 }
 
-/// In what way a peer stays broken.
+/// The kind of a [`PermanentFault`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PermanentFaultKind {
-    /// It is down.
+    /// The peer is down.
     Down,
-    /// It stands still, as if stopped by a signal.
+    /// The peer is suspended, as by `SIGSTOP`.
     Paused,
-    /// It hears nobody, and nobody hears it.
+    /// `isolated`: the peer can neither send nor receive.
     #[serde(alias = "isolated")]
     Apart,
-    /// It hears nobody, and the others hear it.
+    /// `inbound-partition`: the peer can send, but not receive.
     #[serde(alias = "inbound-partition")]
     Deaf,
-    /// It hears the others, and nobody hears it.
+    /// `outbound-partition`: the peer can receive, but not send.
     #[serde(alias = "outbound-partition")]
     Mute,
-    /// Its disk has no space; down, if it has no disk.
+    /// The peer's disk is full. A peer without a disk is down instead.
     NoSpace,
-    /// Its disk takes about as long as an election timeout, or longer.
+    /// Each disk operation takes about an election timeout, or longer.
     SlowDisk,
 }
 

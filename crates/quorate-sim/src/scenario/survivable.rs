@@ -1,4 +1,5 @@
-//! What no quorum survives, whoever votes: it is refused in a file, and never drawn.
+//! Static limits on faults. A scenario that no quorum could survive is never generated, and is
+//! refused in a file.
 //!
 //! Only what the scenario alone tells is judged here. What hangs on the moment (who votes by now,
 //! and who has what) is weighed while it runs, and a fault left out then: see

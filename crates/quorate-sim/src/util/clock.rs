@@ -1,4 +1,4 @@
-//! A peer's clocks: a monotonic one that drifts, and a wall clock that is wrong.
+//! A peer's simulated clocks: a monotonic clock with drift, and a wall clock with skew.
 
 use quorate_core::{Now, Time, Wall};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Durations as people write them: a whole number and a unit, exact to the nanosecond.
+//! The text form of durations in scenario files: an integer and a unit, exact to the nanosecond.
 
 use std::time::Duration;
 

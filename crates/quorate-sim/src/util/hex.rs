@@ -1,4 +1,4 @@
-//! Bytes in files: two small hexadecimal digits each.
+//! Lowercase hexadecimal encoding of bytes in scenario files.
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serializer, de::Error as _};

@@ -1,4 +1,4 @@
-//! Panics of a user's code, caught and told in a line.
+//! Catches panics in a user's code and turns them into one line of text.
 //!
 //! A panic of a state machine is something that was found, like any other, and shrinking finds it
 //! hundreds of times. The program's panic hook would print each of them with a backtrace and bury

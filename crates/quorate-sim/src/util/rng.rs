@@ -3,7 +3,7 @@
 //! One generator for everything would tie every draw to all draws before it: leave one fault out
 //! of a failing run and the rest of the run becomes another run, which cannot be shrunk. So each
 //! purpose (the delay of frames from one peer to another, the time a disk takes, the order of
-//! events at one instant) has its own dice. The key of a dice comes from the core's [`Random`]; a
+//! events at one instant) has its own RNG. The key of an RNG comes from the core's [`Random`]; a
 //! draw mixes key and counter, because a run draws millions of numbers and a keyed hash for each
 //! would take a third of its time.
 
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_core::{PeerId, Purpose, Random};
 
-/// A source of random numbers for one purpose, which a seed decides.
+/// A deterministic random number generator, derived from the seed and a purpose.
 #[derive(Clone, Debug)]
 pub struct Rng {
     key: u64,
@@ -47,7 +47,7 @@ impl Rng {
         word ^ (word >> 31)
     }
 
-    /// Draws a number in `0..bound`; 0 if the bound is 0.
+    /// Draws a number in `0..bound`. Returns 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         let draw = self.draw();
         ((u128::from(draw) * u128::from(bound)) >> 64) as u64
@@ -63,7 +63,7 @@ impl Rng {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
-    /// Draws a number in `low..=high` on a log scale: each octave is as likely as any other.
+    /// Draws a number in `low..=high` on a log scale, so that each power of two is equally likely.
     pub fn scaled(&mut self, low: u64, high: u64) -> u64 {
         if high <= low {
             return low;
@@ -81,17 +81,17 @@ impl Rng {
         }
     }
 
-    /// Decides with a chance of `parts` in a million.
+    /// Returns true with a probability of `parts` per million.
     pub fn chance(&mut self, parts: u32) -> bool {
         parts > 0 && self.below(u64::from(MILLION)) < u64::from(parts)
     }
 
-    /// Decides with equal chances.
+    /// Returns true or false with equal probability.
     pub fn coin(&mut self) -> bool {
         self.draw() >> 63 == 1
     }
 
-    /// Draws a duration of the span, on a log scale.
+    /// Draws a duration from the range, on a log scale.
     pub fn span(&mut self, span: DurationRange) -> Duration {
         Duration::from_nanos(self.nanos(span))
     }
@@ -125,14 +125,14 @@ impl Rng {
 /// A range of durations, both ends included.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DurationRange {
-    /// The shortest, in nanoseconds.
+    /// The lower bound, in nanoseconds.
     pub low: u64,
-    /// The longest, in nanoseconds.
+    /// The upper bound, in nanoseconds.
     pub high: u64,
 }
 
 impl DurationRange {
-    /// Makes a span between two numbers of microseconds.
+    /// Returns the range between two numbers of microseconds.
     pub const fn micros(low: u64, high: u64) -> Self {
         Self {
             low: low * 1_000,

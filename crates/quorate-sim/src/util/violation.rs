@@ -1,4 +1,4 @@
-//! What did not hold, where and when.
+//! Invariant violations, with their peer and time.
 
 use std::time::Duration;
 
@@ -32,18 +32,18 @@ impl Found {
     }
 }
 
-/// An invariant that did not hold.
+/// A violated invariant.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
     /// The invariant's name.
     pub invariant: &'static str,
-    /// What was seen.
+    /// A description of the violation. Its wording may change between releases.
     pub detail: String,
-    /// At which peer, if at one.
+    /// The peer at which it was detected, if any.
     pub peer: Option<usize>,
-    /// When, since the start of the run.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// After how many events.
+    /// The number of events before it.
     pub event: u64,
 }
 

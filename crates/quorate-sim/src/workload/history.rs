@@ -1,40 +1,37 @@
-//! What clients did and were told, in the shape that Jepsen's checkers read.
+//! Client histories in the format of Jepsen's checkers, one JSON line per event.
 //!
-//! The online oracle (see `checkers::clients`) knows the log and needs no search; a history knows
-//! only what clients saw, so that somebody else's checker can judge it. One line of JSON an event.
-//! `process` is a thread of Jepsen's: it does one thing at a time, and after an `info`, when nobody
-//! knows what became of its operation, it does nothing more, since the operation may still happen
-//! at any later time.
+//! The simulator's own checker knows the log and needs no search. A history holds only what clients
+//! saw, so that an independent checker can verify it. A `process` runs one operation at a time. It
+//! runs nothing after an `info`, because that operation may still take effect at any later time.
 //!
-//! Values are the numbers of the operations that wrote them, each written once; a removal writes
-//! null. An exchange that found something else is a `fail`: it changed nothing. Reads that did not
-//! ask to be linearizable are left out, because they are not.
+//! Each value is the number of the operation that wrote it, so values are unique. A removal writes
+//! null. A compare-and-swap that found another value is a `fail`. Local reads are omitted, because
+//! they are not linearizable.
 //!
-//! A group that was founded twice has two histories until one is given up for the other, or for
-//! good. Each is linearizable by itself, so where clients were answered in several, a key is one of
-//! each: its name says of which. What nobody knows the end of may have happened in any of them, and
-//! is told in all, as is what was refused.
+//! After a split brain, the group has two logs until one is dissolved, or for good. Each is
+//! linearizable on its own, so each key then carries the id of its log. Refused operations and
+//! those with an unknown outcome are listed under every log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::GenesisId;
 use serde::Serialize;
 
-/// What happened in one event of a history.
+/// The type of a history event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     /// The operation began.
     Invoke,
-    /// It was carried out.
+    /// The operation took effect.
     Ok,
-    /// It was surely not carried out, and never will be.
+    /// The operation did not take effect, and never will.
     Fail,
-    /// Nobody knows.
+    /// The outcome is unknown.
     Info,
 }
 
-/// What an operation of a history does.
+/// The function of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Function {
@@ -46,7 +43,7 @@ pub enum Function {
     Cas,
 }
 
-/// What an operation reads or writes; nothing stands for an absent key.
+/// The value that an operation reads or writes. `None` stands for an absent key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Value {
@@ -59,25 +56,25 @@ pub enum Value {
 /// One event of a history.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Event {
-    /// Its place in the history.
+    /// The event's position in the history.
     pub index: u64,
-    /// When, in nanoseconds since the start of the run.
+    /// Nanoseconds since the start of the run.
     pub time: u64,
-    /// Which thread of operations.
+    /// The logical thread that runs the operation.
     pub process: u64,
-    /// What happened.
+    /// The type of the event.
     #[serde(rename = "type")]
     pub kind: Kind,
-    /// What the operation does.
+    /// The function of the operation.
     pub f: Function,
     /// The key.
     pub key: String,
-    /// The value: what a read found, once it did.
+    /// The value. For a completed read, it is the value that was read.
     pub value: Value,
 }
 
 impl Event {
-    /// Writes the event as one line of JSON, without its end.
+    /// Returns the event as one line of JSON, without a newline.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("plain data with string keys has a form in JSON")
     }

@@ -1,5 +1,4 @@
-//! The state under test: a user's machine, or, as the simulated clients use it, one map of the real
-//! collections.
+//! The replica under test: a user's state machine, or by default one map of the real collections.
 
 use std::sync::{
     Arc,

@@ -1,4 +1,4 @@
-//! What must hold of a machine that keeps its state in a structure of its own.
+//! Determinism checks for a state machine with opaque state.
 //!
 //! Such a machine says itself how its state is written and read, and that is where it goes wrong:
 //! a field that is left out, an order that is the memory's. Both show only at the peer that

@@ -1,4 +1,4 @@
-//! A user's own state machine, and what must hold of it.
+//! A user's state machine under test, with its invariants and the determinism check.
 //!
 //! What can go wrong in a machine beside its rules is that it is no function of its state and its
 //! commands: it looks at a clock, iterates over a hash map, or keeps something in `self` that
@@ -41,11 +41,9 @@ const ROWS_DECODE: &str = "rows-are-decodable";
 /// The invariant that a machine breaks with an outcome that its caller could not read back.
 const OUTCOMES_DECODE: &str = "outcomes-are-readable";
 
-/// A state machine to be tested, what is asked of it, and what must hold.
+/// A state machine under test, with its command generator and its invariants.
 ///
-/// `make` makes an instance, equal to all others; it is called for every command that is applied,
-/// so it should be cheap. Commands and outcomes must be [`fmt::Debug`]: what is found
-/// is told by them.
+/// Commands and outcomes must implement [`fmt::Debug`], because reports print them.
 pub struct Subject<M> {
     tested: Tested,
     machine: PhantomData<fn() -> M>,
@@ -70,16 +68,16 @@ type Generate = dyn Fn(&mut Rng) -> Result<Bytes, ValueError> + Send + Sync;
 type StateCheck = dyn Fn(View<'_>) -> Result<(), String> + Send + Sync;
 type TransitionCheck = dyn Fn(&Transition<'_, Bytes, Bytes>) -> Result<(), String> + Send + Sync;
 
-/// One command that was applied: what it said and answered, and the state on both sides of it.
+/// One applied command, with its outcome and the states before and after it.
 #[derive(Clone, Copy, Debug)]
 pub struct Transition<'a, C, O> {
-    /// The machine's items before.
+    /// The state before the command.
     pub before: View<'a>,
-    /// What was asked.
+    /// The command.
     pub command: &'a C,
-    /// What was answered.
+    /// The outcome that the command returned.
     pub outcome: &'a O,
-    /// The machine's items after.
+    /// The state after the command.
     pub after: View<'a>,
 }
 
@@ -89,7 +87,8 @@ where
     M::Command: fmt::Debug,
     M::Outcome: fmt::Debug,
 {
-    /// Names the machine to test.
+    /// Creates a subject. `make` must return an equal instance on every call. It is called for each
+    /// applied command, so it should be cheap.
     pub fn new(make: impl Fn() -> M + Send + Sync + 'static) -> Self {
         let name = make().name().into();
         let typed = Arc::new(move || Typed(Arc::new(make())));
@@ -109,10 +108,10 @@ where
         }
     }
 
-    /// Says how a command is drawn: what a client may ask, likely or not.
+    /// Sets the command generator. Include unlikely commands as well as typical ones.
     ///
-    /// It must use no other chance than the dice. Called for every operation of a scenario, each
-    /// time with dice of its own, before the run.
+    /// `draw` must take all its randomness from the given [`Rng`]. It is called before the run,
+    /// once per operation, each time with an independent generator.
     #[must_use]
     pub fn commands(
         mut self,
@@ -122,10 +121,10 @@ where
         self
     }
 
-    /// Says what must hold of the machine's items at any time; `name` is kebab-case, and the error
-    /// says what was seen. A panic of `check` counts as an error.
+    /// Adds an invariant on the state. `name` must be kebab-case. `check` returns an error that
+    /// describes what it saw, and a panic counts as an error.
     ///
-    /// Called at every peer after every command and after every snapshot that is installed.
+    /// The check runs at every peer, after every command and every snapshot install.
     #[must_use]
     pub fn invariant(
         mut self,
@@ -136,10 +135,10 @@ where
         self
     }
 
-    /// Says what must hold of every command that is applied: of what it answered and changed;
-    /// `name` and the error are as those of [`Subject::invariant`].
+    /// Adds an invariant on each command's outcome and changes. `name` and `check` follow the rules
+    /// of [`Subject::invariant`].
     ///
-    /// Called at every peer after every command.
+    /// The check runs at every peer, after every command.
     #[must_use]
     pub fn transition(
         mut self,
@@ -398,10 +397,10 @@ impl Tested {
 }
 
 impl Action {
-    /// Makes the operation that asks a user's machine for a command.
+    /// Returns the action that submits `command` to the state machine under test.
     ///
     /// # Errors
-    /// The command cannot be encoded: it does not know its length.
+    /// The command cannot be encoded, for example because it has a sequence of unknown length.
     pub fn command(command: &(impl Serialize + fmt::Debug)) -> Result<Self, ValueError> {
         Ok(Self::Command {
             hex: encode_command(command)?,

@@ -1,4 +1,4 @@
-//! What peers tell their users, looked at, counted, and kept for whoever asks.
+//! Checks, counts and records the events that peers report to their application.
 
 use std::time::Duration;
 
@@ -7,24 +7,24 @@ use quorate_core::{Event, GroupEvent};
 use super::World;
 use crate::{util::text::text, workload::machine::DIVERGES};
 
-/// An event that a peer told its user.
+/// An event that a peer reported to its application.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ObservedEvent {
-    /// When, since the start of the run.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// Which peer told it.
+    /// The peer that reported the event.
     pub peer: usize,
-    /// What.
+    /// The event.
     pub event: Event,
 }
 
 impl World {
-    /// Begins to keep every event that a peer tells its user.
+    /// Starts to record the events that peers report.
     pub fn listen(&mut self) {
         self.heard.get_or_insert_default();
     }
 
-    /// Returns the events kept since [`World::listen`], in order.
+    /// Returns the events since [`World::listen`], in order.
     pub fn observed_events(&self) -> &[ObservedEvent] {
         self.heard.as_deref().unwrap_or_default()
     }

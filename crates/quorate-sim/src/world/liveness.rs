@@ -1,11 +1,11 @@
-//! The liveness phase: once everything is mended, the cluster must come back by itself, in time.
+//! The liveness phase: after the faults end, the cluster must recover on its own within a bound.
 //!
 //! A run that only looks for wrong answers is content with a cluster that answers nothing. So after
 //! the safety phase a quorum is healed, and the rest stays broken
 //! ([`crate::world::liveness::heal`]): within a bound those who are well must agree on one leader,
 //! hold the same state, and have no session and no request left; then each must carry out a fresh
 //! write and a linearizable read. After that all are healed, and the same is demanded of all, and
-//! as many voters as the profile wants. A group that was founded twice must have one history again,
+//! as many voters as the profile wants. A group that had a split brain must have one history again,
 //! unless both have user commands: then all that holds for each of the two, and every peer says
 //! that they are in conflict.
 //!
@@ -39,8 +39,8 @@ const CONVERGED_TIMEOUTS: u32 = 60;
 const FRESH_KEY: u32 = 999_999;
 
 impl World {
-    /// Heals the cluster, first a quorum alone and then all, and demands each time that those who
-    /// are healed come back; a failure is a violation.
+    /// Runs the liveness phase: heals a quorum and then all peers. Each time, the healed peers must
+    /// recover within a bound, or a violation is recorded.
     pub fn come_back(&mut self) {
         if self.heal_quorum() {
             self.mark("liveness: a quorum alone");
@@ -51,7 +51,7 @@ impl World {
         }
         self.heal();
         self.settle_down();
-        self.settle_beside();
+        self.settle_extra_group();
         self.judge_amplification();
     }
 
@@ -236,7 +236,7 @@ impl World {
         answers.filter(|(_, told)| !done(told)).collect()
     }
 
-    /// Returns what still keeps the peers from being one settled group.
+    /// Returns the reason why the peers have not converged, or `None` if they have.
     pub fn divided(&self) -> Option<String> {
         let sides = self.sides();
         // Who cannot run what the log holds does not know whether its history is used.
@@ -416,8 +416,7 @@ impl World {
         }
     }
 
-    /// Lets the cluster stand idle until no snapshot lives, and looks at what is kept then, and
-    /// said.
+    /// Idles until all snapshots have expired, then checks the retained log and the message rate.
     pub fn stand_idle(&mut self) {
         let profile = self.scenario.profile.clone();
         self.run_for(profile.snapshot_ttl * 2 + Duration::from_secs(1));

@@ -1,11 +1,10 @@
-//! The lock in the rendezvous directory that picks the founder of a group that nobody was told how
-//! to form.
+//! The simulated rendezvous lock, which picks the peer that bootstraps a group in automatic mode.
 //!
 //! One process at a time holds it, and whoever ends lets go of it. A process that was opened that
 //! way tries for it until it has it; which of several gets it is a matter of chance. The directory
 //! also shows who lives and whether it has a genesis, and holds a reminder of each log on a disk:
-//! the holder is told that it may found only once it knows of all that live, while none of them has
-//! a genesis, and while no other one's log is there.
+//! the holder is told that it may bootstrap only once it knows of all that live, while none of them
+//! has a genesis, and while no other one's log is there.
 
 use quorate_core::{Bootstrap, Input};
 
@@ -60,7 +59,7 @@ impl World {
         self.look_for_lock();
     }
 
-    /// Returns who holds the lock and was told that it may found.
+    /// Returns the peer that holds the bootstrap lock and may bootstrap the group.
     pub fn founder(&self) -> Option<usize> {
         let told = self.lock.told;
         self.lock.holder.map(|(peer, _)| peer).filter(|_| told)

@@ -1,4 +1,4 @@
-//! The queue of what is to happen, by time and, at one instant, by a drawn tie.
+//! The event queue, ordered by time, with ties broken at random.
 //!
 //! What happens lies still in a slab while the heap orders small keys: a heap moves what it holds a
 //! handful of times for each thing that goes through it, and keys are a third of the size. Places

@@ -1,4 +1,4 @@
-//! Links: two hosts get one, lose it, or are kept from having one.
+//! Link actions of the explorer: connecting, disconnecting and partitioning two hosts.
 
 use super::{Cluster, Flight, State};
 use crate::{

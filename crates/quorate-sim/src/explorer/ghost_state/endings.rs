@@ -1,4 +1,4 @@
-//! What must hold where two histories of one group meet.
+//! The explorer's invariants for split-brain resolution.
 //!
 //! | invariant | |
 //! |---|---|

@@ -1,5 +1,5 @@
-//! Draws faults: magnitudes on a log scale, since most bugs hide either in the short disturbance
-//! that nobody notices or in the long one that everybody does.
+//! The fault generator. Magnitudes follow a log scale, because most bugs need either a disturbance
+//! too short to be noticed or one long enough for every peer to notice.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Clusters that cannot serve even without a fault.
+//! Validation that refuses clusters that could not serve even without faults.
 //!
 //! To run one would blame the protocols for what the file asks. Only what is hopeless is refused:
 //! a cluster that is merely slow is run, and may miss the bounds of the liveness phase.

@@ -1,7 +1,7 @@
-//! Groups that are founded apart: by peers that do not see each other, and meet later.
+//! The generator of split-brain scenarios: two partitions each bootstrap the group, and meet later.
 //!
 //! One seed in six draws that, on top of everything else. The peers are in two parts from the
-//! start, each part has somebody who founds, and after a while the parts see each other. What
+//! start, each part has a bootstrapping peer, and after a while the parts see each other. What
 //! clients do by then decides what must become of the two histories, so half of these runs are
 //! quiet until later, and some are quiet in one part only.
 

@@ -1,4 +1,4 @@
-//! Draws scenarios from seeds, in the swarm style.
+//! The main scenario generator, which uses swarm testing.
 //!
 //! Each seed switches about half of the kinds of faults and half of the features off and draws
 //! magnitudes on a log scale: a run with a little of everything reaches less than many runs with a
@@ -7,7 +7,7 @@
 //! stuck by itself shows; one in ten is *lite*: links as QUIC's are, real limits, and a single kind
 //! of fault.
 //!
-//! Every draw has its own dice, by what it is for, and is made whether it is used or not: a switch
+//! Every draw has its own RNG, by what it is for, and is made whether it is used or not: a switch
 //! that goes off does not re-roll anything else.
 
 use std::{collections::BTreeSet, time::Duration};
@@ -32,31 +32,32 @@ use crate::{
     util::rng::{DurationRange, Rng},
 };
 
-/// What seeds are drawn for.
+/// The options of the scenario generator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GenOptions {
-    /// How many peers there are.
+    /// The number of peers.
     pub nodes: usize,
-    /// How many simulated seconds the safety phase lasts.
+    /// The length of the safety phase, in simulated seconds.
     pub seconds: u64,
-    /// Which kinds of faults there are.
+    /// The kinds of faults to inject.
     pub faults: Kinds,
-    /// The bug that is planted; it selects the family of scenarios that leads to it.
+    /// The bug to plant. It also selects the scenario family that exposes the bug.
     pub bug: Option<Canary>,
 }
 
-/// Which kinds of faults a scenario has.
+/// The kinds of faults that a generated scenario may contain.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Kinds {
-    /// Those that the seed switches on, of all.
+    /// A subset of all kinds, chosen by the seed.
     #[default]
     Swarm,
-    /// These, by name, whatever the seed says; they do what they would do among all.
+    /// Exactly these kinds, each named as in [`FaultKind::DISPLAY_NAMES`] or [`FaultKind::NAMES`].
+    /// A kind draws the same faults as it would among all kinds.
     Only(BTreeSet<&'static str>),
 }
 
 impl GenOptions {
-    /// Draws from all kinds of faults.
+    /// Returns options with all kinds of faults and no planted bug.
     pub fn new(nodes: usize, seconds: u64) -> Self {
         Self {
             nodes,
@@ -82,12 +83,12 @@ impl Kinds {
         plan
     }
 
-    /// No kind of fault.
+    /// Selects no faults.
     pub fn none() -> Self {
         Self::Only(BTreeSet::new())
     }
 
-    /// The kinds of these names, of [`FaultKind::NAMES`].
+    /// Selects the kinds with these names. See [`Kinds::Only`].
     pub fn only(names: impl IntoIterator<Item = &'static str>) -> Self {
         Self::Only(names.into_iter().collect())
     }
@@ -173,12 +174,12 @@ impl Features {
 }
 
 impl Scenario {
-    /// Draws the scenario of `seed` for `nodes` peers and `seconds` simulated seconds.
+    /// Generates the scenario of `seed` for `nodes` peers and `seconds` simulated seconds.
     pub fn draw(seed: u64, nodes: usize, seconds: u64) -> Self {
         Self::draw_for(seed, &GenOptions::new(nodes, seconds))
     }
 
-    /// Draws the scenario of `seed` for a drawing.
+    /// Generates the scenario of `seed` with the given options.
     pub fn draw_for(seed: u64, drawing: &GenOptions) -> Self {
         if let Some(bug) = drawing.bug {
             let size = (drawing.nodes, drawing.seconds);

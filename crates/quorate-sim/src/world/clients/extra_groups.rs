@@ -1,9 +1,9 @@
-//! Other groups of the same peers: in the same processes, over the same links, on the same disks.
+//! Extra groups that share the processes, links and disks of the main group.
 //!
 //! What groups share is where one can harm another: a frame with the heartbeats of all, a sync that
 //! all wait for, segments that the last entries of a quiet group keep from being freed, the logs of
 //! groups that are not open. So some runs have one or two groups more. Every checker looks at them
-//! as at the first one, and once all is mended they must have come back, too. Little happens in
+//! as at the first one, and once all is healed they must have come back, too. Little happens in
 //! them, for what is quiet is in the way, and peers open them some time after each start.
 //!
 //! Which losses a cluster survives is judged for the first group only
@@ -123,11 +123,11 @@ impl World {
     /// Schedules the first operation in each of these groups.
     pub(crate) fn schedule_beside(&mut self) {
         for which in 0..self.beside.len() {
-            self.schedule_next_beside(which, 0);
+            self.schedule_next_extra_group(which, 0);
         }
     }
 
-    fn schedule_next_beside(&mut self, which: usize, number: usize) {
+    fn schedule_next_extra_group(&mut self, which: usize, number: usize) {
         if let Some(operation) = self.scenario.beside[which].operations.get(number) {
             let at = nanos(operation.at);
             self.schedule(at, SimEvent::ExtraGroupState { which, number });
@@ -138,14 +138,14 @@ impl World {
     pub(crate) fn operate_beside(&mut self, which: usize, number: usize) {
         if !self.calm {
             let operation = self.scenario.beside[which].operations[number].clone();
-            self.ask_beside(which, operation.peer, operation.action, operation.patience);
-            self.schedule_next_beside(which, number + 1);
+            self.ask_extra_group(which, operation.peer, operation.action, operation.patience);
+            self.schedule_next_extra_group(which, number + 1);
         }
     }
 
     /// Has a client of `peer` do something in one of these groups; returns the operation's number,
     /// or nothing if the peer does not run.
-    fn ask_beside(
+    fn ask_extra_group(
         &mut self,
         which: usize,
         peer: usize,
@@ -185,31 +185,36 @@ impl World {
 
     /// Demands of each of these groups, once everything is mended, what is demanded of the first:
     /// one leader, one state, and fresh writes and reads through every peer.
-    pub(crate) fn settle_beside(&mut self) {
+    pub(crate) fn settle_extra_group(&mut self) {
         let profile = &self.scenario.profile;
         let limit = self.scenario.election_timeout() * 80 + profile.replace_after * 3 + PATIENCE;
         for which in 0..self.beside.len() {
-            if !self.run_until(limit, |world| world.divided_beside(which).is_none()) {
-                let why = self.divided_beside(which).unwrap_or_default();
+            if !self.run_until(limit, |world| world.divided_extra_group(which).is_none()) {
+                let why = self.divided_extra_group(which).unwrap_or_default();
                 return self.extra_group_stalled(which, &why);
             }
             for action in fresh() {
-                self.serve_beside(which, &action);
+                self.serve_extra_group(which, &action);
             }
-            if !self.run_until(limit, |world| world.divided_beside(which).is_none()) {
-                let why = self.divided_beside(which).unwrap_or_default();
+            if !self.run_until(limit, |world| world.divided_extra_group(which).is_none()) {
+                let why = self.divided_extra_group(which).unwrap_or_default();
                 return self.extra_group_stalled(which, &why);
             }
-            self.verify_beside(which);
+            self.verify_extra_group(which);
             self.mark("groups: another one has come back");
         }
     }
 
     /// Demands that one thing is done through every peer.
-    fn serve_beside(&mut self, which: usize, action: &Action) {
+    fn serve_extra_group(&mut self, which: usize, action: &Action) {
         let timeout = self.scenario.client_timeout(PATIENCE);
         let peers = 0..self.peers();
-        let ask = |peer| Some((peer, self.ask_beside(which, peer, action.clone(), timeout)?));
+        let ask = |peer| {
+            Some((
+                peer,
+                self.ask_extra_group(which, peer, action.clone(), timeout)?,
+            ))
+        };
         let asked: Vec<(usize, usize)> = peers.filter_map(ask).collect();
         let told = |world: &Self, number| world.beside[which].checkers.clients.told(number);
         self.run_until(timeout * 2, |world| {
@@ -232,7 +237,7 @@ impl World {
     }
 
     /// Compares the whole log and state of every peer in one of these groups.
-    fn verify_beside(&mut self, which: usize) {
+    fn verify_extra_group(&mut self, which: usize) {
         for peer in 0..self.peers() {
             let spot = self.spot(peer);
             let one = &mut self.beside[which];
@@ -253,8 +258,8 @@ impl World {
     }
 
     /// Returns what keeps the peers from being settled in one of these groups.
-    fn divided_beside(&self, which: usize) -> Option<String> {
-        let views = || (0..self.peers()).map(|peer| (peer, self.view_beside(which, peer)));
+    fn divided_extra_group(&self, which: usize) -> Option<String> {
+        let views = || (0..self.peers()).map(|peer| (peer, self.view_extra_group(which, peer)));
         if let Some((peer, _)) = views().find(|(_, view)| view.is_none()) {
             return Some(format!("peer {peer} has not opened it"));
         }
@@ -268,7 +273,7 @@ impl World {
         })
     }
 
-    fn view_beside(&self, which: usize, peer: usize) -> Option<GroupView<'_>> {
+    fn view_extra_group(&self, which: usize, peer: usize) -> Option<GroupView<'_>> {
         let life = self.nodes[peer].life.as_ref()?;
         life.peer.view(self.beside[which].group)
     }

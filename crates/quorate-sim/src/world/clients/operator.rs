@@ -1,6 +1,6 @@
-//! What operators do to a cluster: hand the lead over, have a peer leave, stop one gracefully.
+//! Simulated operators, who request leadership transfers, leaves and graceful shutdowns.
 //!
-//! They ask through the same door as clients, under numbers of their own, and each of them is
+//! They ask through the same queue as clients, under numbers of their own, and each of them is
 //! answered once, or its peer dies first. Who was told that its peer has left may switch it off
 //! for good, whatever it kept in memory, so that is what happens here: once it is told, no
 //! survivability is asked for, and the cluster must do without it.
@@ -54,19 +54,19 @@ impl AdminOp {
 }
 
 impl World {
-    /// Has an operator at `peer` wish that another voter led; returns the wish's number, or nothing
-    /// if the peer does not run.
+    /// Requests a leadership transfer at `peer`. Returns the request's number, or `None` if the
+    /// peer is down.
     pub fn transfer(&mut self, peer: usize, to: Option<usize>, patience: Duration) -> Option<u64> {
         self.send_admin_op(peer, What::Transfer(to), patience)
     }
 
-    /// Has an operator wish that `peer` left; returns the wish's number, or nothing if the peer
-    /// does not run.
+    /// Requests that `peer` leave the group. Returns the request's number, or `None` if the peer is
+    /// down.
     pub fn leave(&mut self, peer: usize, dissolve: bool, patience: Duration) -> Option<u64> {
         self.send_admin_op(peer, What::Leave { dissolve }, patience)
     }
 
-    /// Returns what became of a wish, once it is known.
+    /// Returns the reply to a transfer or leave request, once there is one.
     pub fn granted(&self, number: u64) -> Option<&Reply> {
         self.granted.get(&number)
     }
@@ -267,7 +267,7 @@ impl World {
         self.end_fault_after(away, FaultEnd::Start(peer));
     }
 
-    /// Stops a peer that was told that it has left; nothing starts it again.
+    /// Stops a peer that has left the group. The peer is not restarted.
     pub fn stop(&mut self, peer: usize) {
         self.end(peer, "stops", Some(CloseCode::Shutdown));
     }

@@ -1,4 +1,4 @@
-//! Clients that give their commands names, and repeat them until they know what became of them.
+//! Simulated clients that use idempotency keys, and retry until they know the outcome.
 //!
 //! Each is registered through some peer, numbers its commands, keeps several under way, and tries
 //! each again through another peer when it hears nothing, or nothing definite. Some ask twice at
@@ -138,8 +138,8 @@ impl NamedClients {
 }
 
 impl World {
-    /// Has a named client write something, first through `peer`; returns the operation's number,
-    /// or nothing if it is no write.
+    /// Starts a write with an idempotency key, whose first attempt goes through `peer`. Returns the
+    /// operation's number, or `None` if the action is not a write.
     pub fn ask_named(
         &mut self,
         peer: usize,

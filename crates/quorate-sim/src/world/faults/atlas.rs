@@ -1,4 +1,4 @@
-//! Which peers may lose what they had synced.
+//! The fault atlas, which decides which peers may lose synced data without costing the quorum.
 //!
 //! A cluster survives the loss of a disk as long as, in every configuration that may decide, a
 //! majority of voters has all it ever acknowledged: it shares a voter with every quorum that
@@ -113,7 +113,7 @@ impl LastLog {
 }
 
 /// Who has what it acknowledged, and who may be let go.
-struct Standing {
+struct VoterHealth {
     /// Each with the history that it takes part in: elsewhere it is of no use, whatever was agreed
     /// before it went there.
     whole: Vec<(Member, Option<GenesisId>)>,
@@ -123,7 +123,7 @@ struct Standing {
     leaving: Vec<Member>,
 }
 
-impl Standing {
+impl VoterHealth {
     /// Tells whether a configuration, of `history` if that is known, can decide, whoever of those
     /// that leave is let go.
     fn survives(&self, configuration: &Configuration, history: Option<GenesisId>) -> bool {
@@ -201,7 +201,7 @@ impl World {
             |peer: usize| leaves == Some(peer) || self.at < self.nodes[peer].leaving_until;
         let member = |peer: usize| self.nodes[peer].kept.member;
         let peers = || 0..self.peers();
-        let standing = Standing {
+        let standing = VoterHealth {
             whole: peers()
                 .filter(|peer| !is_hurt(*peer))
                 .filter_map(|peer| Some((member(peer)?, self.history_of(peer))))

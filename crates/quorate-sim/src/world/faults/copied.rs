@@ -1,4 +1,4 @@
-//! Directories that are copied, or brought back in an older state.
+//! Faults that clone a data directory or restore an old copy of it.
 //!
 //! Which such faults a cluster survives: the copy has forgotten what its original promised since,
 //! so nobody may count what it says. A peer believes it if it has not heard, or has forgotten, of a
@@ -39,8 +39,8 @@ pub(crate) struct LiveClone {
 }
 
 impl World {
-    /// Copies the disk of a peer, has it die and come back, and starts the copy later: on another
-    /// machine for a while, or in the peer's place.
+    /// Copies a peer's data directory, and crashes and restarts the peer. The copy is started
+    /// later, either for a while on another machine or in place of the peer.
     pub fn copy_directory(
         &mut self,
         peer: usize,

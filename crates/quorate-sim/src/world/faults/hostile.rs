@@ -1,4 +1,4 @@
-//! Peers that send what no correct one does.
+//! Faults that make a peer send corrupt frames and wrong chunks.
 //!
 //! Members that vote are trusted with the order of entries: a leader that lies about what is
 //! committed is outside of what any such group survives. But no peer may crash, block or corrupt

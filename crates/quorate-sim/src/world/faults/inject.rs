@@ -1,4 +1,4 @@
-//! Carries faults out, and ends them.
+//! Starts and ends faults.
 //!
 //! A fault that the cluster could not survive is left out and counted: a run in which a majority of
 //! voters has lost its memory proves nothing. Whether it is survivable is judged from outside, by
@@ -117,7 +117,7 @@ fn skipped(mark: &'static str) -> &'static str {
 }
 
 impl World {
-    /// Makes something go wrong now.
+    /// Injects a fault now. The fault is skipped if the cluster could not survive it.
     pub fn inject(&mut self, kind: FaultKind) {
         let (name, left_out) = (kind.name(), self.left_out);
         self.trace.fault(self.at, || kind.to_string());
@@ -169,7 +169,7 @@ impl World {
                 self.schedule_network();
             }
             FaultKind::Storm { weather, lasts } => {
-                self.network.set_weather(Some(weather));
+                self.network.set_packet_faults(Some(weather));
                 self.end_fault_after(lasts, FaultEnd::PacketFaults);
             }
             FaultKind::Narrow {
@@ -379,10 +379,8 @@ impl World {
         self.end_fault_after(lasts, FaultEnd::Throttle(one, other));
     }
 
-    /// Kills a peer, if the cluster survives that, and starts it again after `away`; tells whether
-    /// it did.
-    ///
-    /// Not while another peer is being let go: what remains may not survive both.
+    /// Crashes a peer and restarts it after `away`. Returns false and does nothing if the cluster
+    /// might not survive the crash, as during the removal of another peer.
     pub fn crash(&mut self, number: usize, away: Duration) -> bool {
         self.nodes[number].doomed = None;
         if self.is_shrinking() {
@@ -396,9 +394,8 @@ impl World {
         killed
     }
 
-    /// Kills a peer, if the cluster survives that; tells whether it did.
-    ///
-    /// Nothing starts it again.
+    /// Crashes a peer without a restart. Returns false and does nothing if the cluster might not
+    /// survive the crash.
     pub fn kill(&mut self, number: usize) -> bool {
         if self.nodes[number].life.is_none() {
             self.leave_out("fault left out: nothing runs there");
@@ -503,7 +500,7 @@ impl World {
                 })
     }
 
-    /// Cuts ways between peers; nothing mends them by itself.
+    /// Blocks the traffic of each `(from, to)` pair until [`World::mend`] or [`World::heal`].
     pub fn cut(&mut self, ways: &[(usize, usize)]) {
         let mut later = Later::new();
         for (from, to) in ways {
@@ -513,7 +510,7 @@ impl World {
         self.schedule_network();
     }
 
-    /// Mends ways between peers.
+    /// Unblocks the traffic of each `(from, to)` pair.
     pub fn mend(&mut self, ways: &[(usize, usize)]) {
         let mut later = Later::new();
         for (from, to) in ways {
@@ -523,7 +520,7 @@ impl World {
         self.schedule_network();
     }
 
-    /// Returns all ways that begin or end at a peer.
+    /// Returns all `(from, to)` pairs that include a peer.
     pub fn ways_of(&self, number: usize) -> Vec<(usize, usize)> {
         let mut ways = self.ways_into(&[number]);
         ways.extend(ways.clone().into_iter().map(|(from, to)| (to, from)));
@@ -567,7 +564,7 @@ impl World {
                 self.resume(peer);
             }
             FaultEnd::Partition(ways) => self.mend(&ways),
-            FaultEnd::PacketFaults => self.network.set_weather(None),
+            FaultEnd::PacketFaults => self.network.set_packet_faults(None),
             FaultEnd::Throttle(one, other) => {
                 self.network.set_rate(self.at, one, other, None);
                 self.network.set_rate(self.at, other, one, None);
@@ -601,10 +598,10 @@ impl World {
 }
 
 impl World {
-    /// Has a peer's machine write an item beside its next command that no other machine writes.
+    /// Makes a peer's state diverge: its next command also writes an extra item.
     ///
-    /// Its state is not compared with the log until it has restored another. No seed draws this: a
-    /// group stands still, and rightly so, if no majority of its voters agrees.
+    /// The peer's state is not compared with the log until it has restored a snapshot. No seed
+    /// injects this fault, because a group correctly stalls when no majority of its voters agrees.
     pub fn diverge(&mut self, peer: usize) {
         if let Some(living) = &self.nodes[peer].life {
             let stray = &living.failures.1;

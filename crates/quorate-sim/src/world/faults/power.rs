@@ -1,4 +1,4 @@
-//! The power of all machines fails at once.
+//! The fault `power-loss-all`, in which all machines lose power at once.
 //!
 //! What each of them had synced is there afterwards, and nothing that was acknowledged may rest on
 //! anything else. No memory survives it, so a state that nobody could make again from a log would

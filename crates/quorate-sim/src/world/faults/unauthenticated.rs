@@ -1,10 +1,10 @@
-//! Strangers, who have no group's key and have recorded what others said to prove theirs.
+//! Simulated unauthenticated peers, which lack the group key and replay recorded key proofs.
 //!
-//! Whoever reaches a peer's address can open a link to it, so what a peer does for a stranger must
+//! Whoever reaches a peer's address can open a link to it, so what a peer does for such a peer must
 //! be next to nothing: it greets, waits a moment for a proof, and closes the link. What proves a
 //! key in one session must be worth nothing in another. Each greeting that a hostile peer sends is
 //! therefore also brought, by somebody else and over another link, to a copy of the receiver; the
-//! copy is thrown away, since a stranger that is turned away leaves nothing for a run to show.
+//! copy is thrown away, since a peer that is turned away leaves nothing for a run to show.
 
 use std::time::Duration;
 

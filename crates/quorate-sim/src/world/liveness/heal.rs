@@ -1,4 +1,4 @@
-//! Ends faults: for a quorum alone, while the rest stays broken, and then for all.
+//! Ends the faults, first for a quorum while the permanent faults persist, and then for all peers.
 //!
 //! Who may stay broken is judged as the atlas judges damage: those who are healed must be able to
 //! decide by themselves. So in the last configuration that was committed, and in every one that is
@@ -32,7 +32,7 @@ use crate::{
 const SLOW: DurationRange = DurationRange::micros(200_000, 2_000_000);
 
 impl World {
-    /// Ends every fault for good and starts whoever does not run.
+    /// Ends all faults, and starts every peer that is down.
     pub fn heal(&mut self) {
         self.healed = (0..self.peers()).collect();
         self.gone.clear();

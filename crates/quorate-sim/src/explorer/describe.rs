@@ -1,4 +1,4 @@
-//! States and ways in words, for whoever reads of a violation.
+//! Text descriptions of states and steps, for counterexamples.
 
 use super::{
     action::{Action, HOSTS},
@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     /// Says what an action delivers, if it delivers a frame.
-    pub(super) fn tell_flight(&self, state: &State, action: Action) -> String {
+    pub(super) fn describe_frame(&self, state: &State, action: Action) -> String {
         let Some((lane, frame)) = self.flight_of(state, action) else {
             return String::new();
         };

@@ -1,4 +1,4 @@
-//! Named commands: applied at most once, and everybody is told the same of them.
+//! Checks commands with an idempotency key: each applies at most once, and all replies agree.
 //!
 //! Each committed entry must come to what the rules of the client table say ([`Table`]), whichever
 //! peer applies it. What a client is told must be justified by the committed log: a cursor is that
@@ -16,7 +16,7 @@ use crate::util::{text::text, violation::Found};
 
 /// The names in use, and the table that the committed log makes.
 #[derive(Debug)]
-pub(crate) struct Names {
+pub(crate) struct SessionChecker {
     table: Table,
     /// The operation behind each name.
     owners: BTreeMap<(Index, u64), usize>,
@@ -26,7 +26,7 @@ pub(crate) struct Names {
     counts: BTreeMap<&'static str, u64>,
 }
 
-impl Names {
+impl SessionChecker {
     pub(crate) fn new(limits: ClientLimits) -> Self {
         Self {
             table: Table::new(limits),
