@@ -1,7 +1,8 @@
-//! Explores and prints what was seen: `explore [--small] [NAME...] [wakes=2,1,1] [crashes=1] ...`;
-//! everything without a name, and within three sets of bounds: with a crash, with something held
-//! back, with a link that ends. Bounds that are named replace those of the exploration. `--bugs`
-//! plants each bug that is to be found where it is to be found, and fails if one stays hidden.
+//! Runs the explorer: `explore [--small] [NAME...] [wakes=2,1,1] [crashes=1] ...`.
+//!
+//! Without a name, every exploration runs three times: with a crash, with a delayed queue and with
+//! a lost link. A bound on the command line replaces that of the exploration. `--bugs` plants each
+//! bug that the explorer should find, and fails if one is missed.
 #![allow(clippy::print_stdout, reason = "an example is for people")]
 use std::process::ExitCode;
 

@@ -326,14 +326,8 @@ impl Checkers {
         };
         let life = &mut self.lives[peer];
         if life.member != Some(view.me) {
-            return Err(Found::new(
-                "one-life",
-                text!(
-                    "the incarnation changed from {} to {} without a restart",
-                    life.member,
-                    view.me
-                ),
-            ));
+            let detail = text!("the running peer {} became {}", life.member, view.me);
+            return Err(Found::new("one-life", detail));
         }
         let (limits, tested) = (self.limits, self.tested.as_ref());
         if life.genesis != Some(genesis) {

@@ -12,7 +12,7 @@
 //! operation that has its name; what it comes to is the matter of
 //! [`super::sessions::SessionChecker`].
 //!
-//! A group may have been founded twice. Each history has a [`Ledger`] of its own; an operation
+//! A group may have a split brain. Each history has a [`Ledger`] of its own; an operation
 //! takes effect in one of them at most, and is judged by that of the peer that answers it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,10 +25,7 @@ use quorate_core::{
 
 use quorate_state::{ClientLimits, Replica};
 
-use super::{
-    ledger::Record,
-    ledger::{Expected, Ledger},
-};
+use super::ledger::{Expected, Ledger, Record};
 use crate::{
     scenario::operation::Action,
     util::{
@@ -577,8 +574,8 @@ impl Clients {
             return Err(Found::new(
                 "linearizable",
                 text!(
-                    "operation {number} reads the state at {state}, but must see {} and its reply \
-                     {applied}",
+                    "operation {number} reads a stale state at {state}: it must see {}, and the \
+                     reply reported {applied}",
                     wanted
                 ),
             ));

@@ -109,7 +109,7 @@ mod tests {
 
     fn learned(changes: &[Configuration]) -> Vec<bool> {
         let start = single(&[1, 2, 3, 4]);
-        let mut succession = ConfigOverlap::default();
+        let mut config_overlap = ConfigOverlap::default();
         let terms = (2..).map(Term);
         let learn = |(to, term)| {
             let at = Cursor::new(term, Index(7));

@@ -4,7 +4,7 @@
 //! A peer buries a history only if the committed log of that history says so, and says for which
 //! other one; that one exists, and is used or has the lower id, so that no two histories ever
 //! dissolve into each other. From then on nobody who has buried it promises anything in it, or
-//! founds another one.
+//! bootstraps another one.
 
 use quorate_core::{
     DiskWrite, GenesisId, HistoryStatus, Member,

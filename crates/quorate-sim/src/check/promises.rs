@@ -22,68 +22,38 @@ pub(crate) fn judge(
     let Control::Group(Envelope { address, message }) = message else {
         return Ok(());
     };
-    match message {
+    let durable = log.map(|log| log.ballot).unwrap_or_default();
+    let detail = match message {
         Message::Voted {
             term,
             granted: true,
         } => {
-            let ballot = log.map(|log| log.ballot).unwrap_or_default();
-            // A later ballot keeps the promise of an earlier one.
-            let kept = ballot.term > *term
-                || (ballot.term == *term
-                    && ballot.voted_for
-                        == Some(Member {
-                            peer: to,
-                            incarnation: address.to,
-                        }));
-            if !kept {
-                return Err(Found::new(
-                    "promise-after-sync",
-                    text!(
-                        "{} votes for {} in {}, but its durable state is {}",
-                        from,
-                        to,
-                        term,
-                        ballot
-                    ),
-                ));
+            let candidate = Member {
+                peer: to,
+                incarnation: address.to,
+            };
+            // A later term keeps the promise of an earlier one.
+            let is_vote = durable.term == *term && durable.voted_for == Some(candidate);
+            if is_vote || durable.term > *term {
+                return Ok(());
             }
+            text!("votes for {} in {}, but has {}", to, term, durable)
         }
-        Message::Ack { term, matched, .. } => {
-            let durable = log.map(|log| log.ballot).unwrap_or_default();
-            if durable.term < *term {
-                return Err(Found::new(
-                    "promise-after-sync",
-                    text!(
-                        "{} follows {} in {}, but its durable state is {}",
-                        from,
-                        to,
-                        term,
-                        durable
-                    ),
-                ));
-            }
+        Message::Ack { term, .. } if durable.term < *term => {
+            text!("follows {} in {}, but has {}", to, term, durable)
+        }
+        Message::Ack { matched, .. } => {
             let last = log.map(|log| log.last()).unwrap_or_default();
-            if last < *matched {
-                return Err(Found::new(
-                    "promise-after-sync",
-                    text!(
-                        "{} acknowledges {} to {}, but its durable log ends at {}",
-                        from,
-                        matched,
-                        to,
-                        last
-                    ),
-                ));
+            if last >= *matched {
+                return Ok(());
             }
+            text!("acks {} to {}, but has only {}", matched, to, last)
         }
         Message::Accept(genesis) if log.and_then(|log| log.genesis) != Some(*genesis) => {
-            return Err(Found::new(
-                "promise-after-sync",
-                text!("{} accepts {} before that is durable", from, genesis),
-            ));
+            text!("accepts {}, which is not", genesis)
         }
-        _ => {}
-    }
-    Ok(())
+        _ => return Ok(()),
+    };
+    let detail = text!("{} {detail} on disk", from);
+    Err(Found::new("promise-after-sync", detail))
 }

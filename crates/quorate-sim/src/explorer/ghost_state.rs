@@ -14,7 +14,7 @@
 //! | configuration-is-the-logs-latest | that of the log, or of what its base stands for |
 //! | changes-overlap | voters change by a joint configuration; no half has two lives of a peer |
 //! | state-machine | the state, also an installed one, is the fold of the committed log |
-//! | one-history | at most one history commits more than its genesis, unless founded apart |
+//! | one-history | at most one history commits more than its genesis, except in a split brain |
 //! | what follows from a dissolve and from a conflict | see [`endings`] |
 //!
 //! What one peer can be judged by alone (monotone cursors, promises after their sync, bounds) is

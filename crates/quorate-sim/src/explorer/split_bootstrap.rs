@@ -1,6 +1,6 @@
 //! Initial states for split-brain explorations: two separately bootstrapped histories meet.
 //!
-//! Hosts 0 and 1 have founded together and host 2 has alone; then they get links. Which of the two
+//! Hosts 0 and 1 have bootstrapped together, and host 2 alone. Then they connect. Which of the two
 //! histories has the lower id is drawn, so the start is the first draw in which it is as wanted.
 //! The state is not instant here: between the commit of a dissolve and the burial somebody must be
 //! able to see the log that says so.

@@ -122,11 +122,13 @@ pub enum SimulationError {
     /// No group could work on the configured network.
     #[error("{0}")]
     Network(ScenarioError),
-    /// There are no peers, or more than a group has voters.
-    #[error("a cluster has 1 to {most} peers, not {0}; change \
-        `Simulation::peers`", most = limits::PEERS)]
+    /// The number of peers is zero or above [`limits::PEERS`].
+    #[error(
+        "a cluster has 1 to {most} peers, not {0}; change `Simulation::peers`",
+        most = limits::PEERS
+    )]
     Peers(usize),
-    /// Nothing happens in no time, and in very long there is more than fits.
+    /// The run is empty, is longer than [`limits::LASTS`], or exceeds [`limits::OPERATIONS`].
     #[error(
         "a run must last 1 s to a year and have at most {} operations; change \
          `Simulation::seconds` or `Simulation::operations`",
@@ -140,7 +142,7 @@ pub enum SimulationError {
     #[error("unknown fault '{0}'; use one of {all}",
  all = FaultKind::DISPLAY_NAMES.join(", "))]
     Fault(&'static str),
-    /// An invariant's name is a duplicate or is not kebab-case. SessionChecker are used in file
+    /// An invariant's name is a duplicate or is not kebab-case. Names are used in file
     /// names.
     #[error("the invariant name '{0}' must be unique and kebab-case, such as 'sum-is-constant'")]
     Name(&'static str),

@@ -70,7 +70,7 @@ pub enum ScenarioError {
     /// A value is out of range, or names a peer that does not exist.
     #[error("{0}")]
     Unfit(String),
-    /// It is of a state machine that is not at hand.
+    /// The scenario is for a different state machine, which has this name.
     #[error(
         "the scenario is for the state machine \"{0}\"; run it with `Simulation::replay` in the \
          program that defines that machine"

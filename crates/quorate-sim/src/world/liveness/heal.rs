@@ -12,7 +12,7 @@
 //! not know.
 //!
 //! Peers that are in no history are down when they are broken: cut off together they might found a
-//! second one, as in any partition. Groups that were founded apart are healed as a whole, for what
+//! second one, as in any partition. Groups with a split brain are healed as a whole, for what
 //! must become of them depends on all.
 
 use std::collections::BTreeSet;
