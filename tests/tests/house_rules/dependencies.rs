@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::repository::{LOWER, files, report, root};
 
 /// What each crate depends on within the workspace: all of it, and nothing else.
-const LAYERS: [(&str, &[&str]); 9] = [
+const LAYERS: [(&str, &[&str]); 10] = [
     ("quorate-core", &[]),
     ("quorate-state", &["quorate-core"]),
     ("quorate-store", &["quorate-core"]),
@@ -38,6 +38,17 @@ const LAYERS: [(&str, &[&str]); 9] = [
         &[
             "quorate-core",
             "quorate-net",
+            "quorate-state",
+            "quorate-store",
+        ],
+    ),
+    // Not published either: benchmarks of single components.
+    (
+        "quorate-bench-components",
+        &[
+            "quorate-core",
+            "quorate-net",
+            "quorate-sim",
             "quorate-state",
             "quorate-store",
         ],
