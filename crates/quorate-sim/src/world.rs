@@ -61,7 +61,7 @@ use crate::{
 /// The machine name of the group that simulated peers share.
 pub(crate) const MACHINE: &str = "quorate-simulated";
 
-/// A cluster in one thread.
+/// A simulated cluster: peers, network, disks and checkers on one event queue.
 #[derive(Debug)]
 pub struct World {
     pub(crate) scenario: Scenario,
@@ -178,9 +178,9 @@ fn nodes_of(scenario: &Scenario) -> Vec<Node> {
 }
 
 impl World {
-    /// Builds the world of a scenario; nothing has happened yet.
+    /// Creates the world of a scenario, at time zero.
     ///
-    /// One that names a subject is for [`World::of`]: here that is a violation from the start.
+    /// Use [`World::of`] for a scenario that names a subject. Here such a scenario is a violation.
     pub fn new(scenario: Scenario, keep: Keep) -> Self {
         Self::build(scenario, None, keep)
     }
@@ -264,12 +264,12 @@ impl World {
         self.check_subject();
     }
 
-    /// Returns how much time has passed in the world.
+    /// Returns the simulated time since the start.
     pub fn now(&self) -> Duration {
         Duration::from_nanos(self.at)
     }
 
-    /// Returns how many inputs and effects there were.
+    /// Returns the number of inputs and effects so far.
     pub fn events(&self) -> u64 {
         self.trace.events()
     }
@@ -279,24 +279,24 @@ impl World {
         self.scenario.peers.len()
     }
 
-    /// Returns the first invariant that did not hold.
+    /// Returns the first violation, if any.
     pub fn violation(&self) -> Option<&Violation> {
         let first = self.checkers.violation.as_ref();
         first.or_else(|| self.beside.iter().find_map(ExtraGroupState::violation))
     }
 
-    /// Returns how often each named situation was reached.
+    /// Returns the count of each coverage mark.
     pub fn marks(&self) -> &BTreeMap<&'static str, u64> {
         &self.marks
     }
 
-    /// Looks into a peer, if it runs and has the group open.
+    /// Returns a peer's view of the group, or `None` if it is down or has not opened the group.
     pub fn view(&self, peer: usize) -> Option<GroupView<'_>> {
         let life = self.nodes.get(peer)?.life.as_ref()?;
         life.peer.view(self.group)
     }
 
-    /// Returns the life that a peer is in, if it runs.
+    /// Returns a peer's current incarnation, or `None` if it is down.
     pub fn member(&self, peer: usize) -> Option<Member> {
         self.nodes.get(peer)?.life.as_ref().map(|life| life.member)
     }
@@ -306,7 +306,7 @@ impl World {
         self.checkers.configurations()
     }
 
-    /// Returns the number of the peer that all running peers with a leader agree leads.
+    /// Returns the leader, if all running peers that know a leader agree on it.
     pub fn leader(&self) -> Option<usize> {
         let peers: Vec<usize> = (0..self.peers()).collect();
         self.leader_among(&peers)
@@ -321,14 +321,15 @@ impl World {
         (leads && leaders.all(|leader| leader == first)).then_some(number)
     }
 
-    /// Returns what the client of an operation was told.
+    /// Returns the result of an operation, once it has one.
     pub fn client_result(&self, operation: usize) -> Option<ClientResult> {
         self.checkers.clients.told(operation)
     }
 
-    /// Runs until `wanted` holds or `limit` has passed; tells whether it holds.
+    /// Runs until `wanted` holds, `limit` has passed or a violation occurs. Returns whether
+    /// `wanted` holds.
     ///
-    /// Looks every 10 simulated milliseconds. A violation ends the run too.
+    /// The condition is checked every 10 simulated milliseconds.
     pub fn run_until(&mut self, limit: Duration, mut wanted: impl FnMut(&Self) -> bool) -> bool {
         let end = self.at.saturating_add(nanos(limit));
         loop {
@@ -345,7 +346,7 @@ impl World {
         }
     }
 
-    /// Runs for some time, or until an invariant does not hold.
+    /// Runs for `time`, or until a violation occurs.
     pub fn run_for(&mut self, time: Duration) {
         self.run_to(self.at.saturating_add(nanos(time)));
     }
@@ -366,8 +367,7 @@ impl World {
         }
     }
 
-    /// Has a client of `peer` do something; returns the operation's number, or nothing if the peer
-    /// does not run.
+    /// Submits a client operation at `peer`. Returns its number, or `None` if the peer is down.
     pub fn ask(&mut self, peer: usize, action: Action, patience: Duration) -> Option<usize> {
         self.nodes.get(peer)?.life.as_ref()?;
         Some(self.begin(peer, action, patience))
@@ -593,15 +593,15 @@ impl SimEvent {
 }
 
 impl World {
-    /// Returns a peer's items, if it runs: what its machine has made of the entries applied so far.
+    /// Returns a peer's applied state, or `None` if it is down.
     pub fn items(&self, peer: usize) -> Option<View<'_>> {
         let life = self.nodes.get(peer)?.life.as_ref()?;
         Some(life.replica().view())
     }
 
-    /// Builds the world of a scenario whose peers run a user's machine; nothing has happened yet.
+    /// Creates the world of a scenario whose peers run the subject's state machine, at time zero.
     ///
-    /// A scenario that names another subject is a violation from the start.
+    /// A scenario that names another subject is a violation.
     pub fn of<M>(subject: &Subject<M>, scenario: Scenario, keep: Keep) -> Self {
         Self::of_tested(subject.tested(), scenario, keep)
     }
