@@ -266,8 +266,8 @@ async fn build(
 async fn open(args: &UpArgs, network: &Network, ticket: &Ticket) -> Result<Group, Failure> {
     let key = ticket.group_key(&args.group);
     let mut builder = network.group(key).profile(args.profile.group());
-    if let Some(form) = args.form() {
-        builder = builder.bootstrap(form);
+    if let Some(mode) = args.bootstrap() {
+        builder = builder.bootstrap(mode);
     }
     if let Some(policy) = args.checkpoint {
         builder = builder.checkpoints(policy.0);

@@ -11,7 +11,7 @@ use quorate::{
 
 /// What to do where a group was founded twice, and both were written to.
 pub(crate) const CONFLICT: &str = "take over by hand what is missing in one, stop its peers, move \
-                                   their data away and start them with --form join";
+                                   their data away and start them with --bootstrap join";
 
 /// What to do where peers have different data at one cursor.
 pub(crate) const DIVERGED: &str = "whoever differs from most voters fetches their state by itself, \

@@ -175,7 +175,7 @@ fn the_page_on_http_lists_the_addresses_and_codes_that_there_are() {
 #[test]
 fn the_exchanges_of_the_page_on_http_happen() {
     let home = Home::new();
-    let peer = home.up(&["--form", "alone", "--memory"]);
+    let peer = home.up(&["--bootstrap", "alone", "--memory"]);
     peer.ready();
     let page = page("http.md");
     let exchanges = exchange::of(&page);

@@ -35,7 +35,7 @@ pub(crate) struct UpArgs {
     pub(crate) http: SocketAddr,
     /// A ticket of a peer elsewhere, as its `quorate up` printed it; may be given several times.
     ///
-    /// Without --expect and --form, a peer with a ticket joins and never founds a group.
+    /// Without --expect and --bootstrap, a peer with a ticket joins and never founds a group.
     #[arg(long, value_name = "TICKET", value_parser = ticket)]
     pub(crate) peer: Vec<Ticket>,
     /// The timeouts and transport settings to start with; use the same on every peer of a group.
@@ -83,12 +83,12 @@ pub(crate) struct UpArgs {
         value_name = "N",
         allow_negative_numbers = true,
         value_parser = founders,
-        conflicts_with = "form"
+        conflicts_with = "bootstrap"
     )]
     pub(crate) expect: Option<usize>,
     /// Found the group alone, or only join one.
-    #[arg(long, value_name = "HOW")]
-    pub(crate) form: Option<HowToForm>,
+    #[arg(long, alias = "form", value_name = "MODE")]
+    pub(crate) bootstrap: Option<BootstrapMode>,
     /// The file that holds the token which HTTP clients must show.
     #[arg(long, value_name = "FILE")]
     pub(crate) http_token_file: Option<PathBuf>,
@@ -102,7 +102,7 @@ pub(crate) struct UpArgs {
 
 /// How a group comes to be, other than by itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub(crate) enum HowToForm {
+pub(crate) enum BootstrapMode {
     /// Found it at once; others join.
     Alone,
     /// Never found one: wait for one to join.
@@ -151,11 +151,11 @@ Examples:
 
 impl UpArgs {
     /// Returns how the group is to come to be; nothing if nothing was said.
-    pub(crate) fn form(&self) -> Option<Bootstrap> {
-        match (self.expect, self.form) {
+    pub(crate) fn bootstrap(&self) -> Option<Bootstrap> {
+        match (self.expect, self.bootstrap) {
             (Some(n), _) => Some(Bootstrap::Expect(n)),
-            (None, Some(HowToForm::Alone)) => Some(Bootstrap::Alone),
-            (None, Some(HowToForm::Join)) => Some(Bootstrap::Join),
+            (None, Some(BootstrapMode::Alone)) => Some(Bootstrap::Alone),
+            (None, Some(BootstrapMode::Join)) => Some(Bootstrap::Join),
             (None, None) => None,
         }
     }
@@ -226,7 +226,7 @@ fn founders(text: &str) -> Result<usize, String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
+    use clap::{CommandFactory as _, Parser};
 
     use super::*;
 
@@ -234,6 +234,22 @@ mod tests {
     struct Up {
         #[command(flatten)]
         args: UpArgs,
+    }
+
+    #[test]
+    fn form_is_a_hidden_alias_of_bootstrap() {
+        for flag in ["--bootstrap", "--form"] {
+            for (mode, expected) in [("alone", Bootstrap::Alone), ("join", Bootstrap::Join)] {
+                let args = Up::parse_from(["up", flag, mode]).args;
+                assert_eq!(args.bootstrap(), Some(expected));
+            }
+            assert!(Up::try_parse_from(["up", flag, "join", "--expect", "3"]).is_err());
+        }
+        let help = Up::command().render_long_help().to_string();
+        assert!(
+            help.contains("--bootstrap") && !help.contains("--form"),
+            "{help}"
+        );
     }
 
     #[test]

@@ -30,7 +30,7 @@ impl Ground {
         let keeping = ["--data-dir", &self.data, "--checkpoint", "200"];
         let up = self
             .world
-            .up(&[&["--form", "alone"], &keeping[..]].concat());
+            .up(&[&["--bootstrap", "alone"], &keeping[..]].concat());
         up.wait_ready();
         up
     }
@@ -583,7 +583,7 @@ fn a_requested_compaction_leaves_two_checkpoints_that_share_no_file() {
     let manual = ["--data-dir", &ground.data, "--checkpoint", "manual"];
     let mut up = ground
         .world
-        .up(&[&["--form", "alone"], &manual[..]].concat());
+        .up(&[&["--bootstrap", "alone"], &manual[..]].concat());
     up.wait_ready();
     fill_and_delete(&ground, &up);
     ground.world.run(&["checkpoint", "create"]).code(0);

@@ -241,7 +241,7 @@ fn completions_know_the_commands() {
 fn a_peer_says_who_it_is_and_stops_in_good_order() {
     let world = World::new();
     for signal in ["INT", "TERM"] {
-        let mut up = world.up(&["--form", "alone", "--json"]);
+        let mut up = world.up(&["--bootstrap", "alone", "--json"]);
         let first: serde_json::Value =
             serde_json::from_str(&up.wait_line(|line| line.starts_with('{'))).unwrap();
         up.wait_ready();
@@ -251,7 +251,7 @@ fn a_peer_says_who_it_is_and_stops_in_good_order() {
         assert_eq!(status.code(), Some(0));
         assert!(took.as_secs() < 3, "{took:?}");
     }
-    let up: Up = world.up(&["--form", "alone"]);
+    let up: Up = world.up(&["--bootstrap", "alone"]);
     up.wait_line(|line| line.starts_with("peer  "));
     up.wait_line(|line| line.starts_with("durability  memory"));
     up.wait_line(|line| line.contains("ready: this peer leads"));

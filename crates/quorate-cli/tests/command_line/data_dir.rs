@@ -15,7 +15,7 @@ use crate::common::{Request, Up, World, eventually};
 
 /// Starts a peer that is a group of its own, with its log in `directory`.
 fn alone(world: &World, directory: &str) -> Up {
-    let up = world.up(&["--form", "alone", "--data-dir", directory]);
+    let up = world.up(&["--bootstrap", "alone", "--data-dir", directory]);
     up.wait_ready();
     up
 }
@@ -174,7 +174,7 @@ fn damage_is_named_and_the_exit_code_says_so() {
     let mut bytes = fs::read(&segment).unwrap();
     bytes[end / 2] ^= 4;
     fs::write(&segment, &bytes).unwrap();
-    let up = world.up(&["--form", "alone", "--data-dir", &data]);
+    let up = world.up(&["--bootstrap", "alone", "--data-dir", &data]);
     let told = up.wait_line(|line| line.contains("was damaged, segment 1 at byte "));
     assert!(told.contains("from index"), "{told}");
 }
@@ -243,7 +243,7 @@ fn a_log_that_was_emptied_begins_no_new_group() {
         assert!(told, "{}", ran.out);
     }
     // Not even if it is told to be a group of its own.
-    let mut up = world.up(&["--form", "alone", "--data-dir", &data]);
+    let mut up = world.up(&["--bootstrap", "alone", "--data-dir", &data]);
     up.wait_line(|line| line.contains("this peer joins as a new member"));
     up.wait_line(|line| line.contains("is over, and nobody to join is in sight"));
     up.stop("TERM");
@@ -291,7 +291,7 @@ fn a_log_of_a_newer_version_is_refused_and_left_as_it_is() {
 #[test]
 fn a_damaged_secret_is_made_good_and_costs_no_peer_its_directory() {
     let world = World::new();
-    let up = Up::start(world.command(&["up", "--form", "alone"]));
+    let up = Up::start(world.command(&["up", "--bootstrap", "alone"]));
     up.wait_ready();
     let peer = up.status()["peer"].clone();
     let field = |name: &str| {
@@ -355,7 +355,7 @@ fn without_a_flag_each_peer_takes_a_free_directory_and_comes_back_to_it() {
     drop(held);
     // What was used with one's own secret is nothing for a ticket's network of the same name.
     let elsewhere = World::new();
-    let other = elsewhere.up(&["--form", "alone", "--json"]);
+    let other = elsewhere.up(&["--bootstrap", "alone", "--json"]);
     let head = other.wait_line(|line| line.starts_with('{'));
     let head: serde_json::Value = serde_json::from_str(&head).unwrap();
     let guest = start(&["--peer", head["ticket"].as_str().unwrap()]);
@@ -372,7 +372,7 @@ fn a_new_peer_names_the_directory_that_has_the_group_and_waits_for_its_peer() {
     founder.stop("INT");
 
     let joiner = world.up(&["--data-dir", &second]);
-    let names = |line: &str| line.contains(&first) && line.contains("--form alone");
+    let names = |line: &str| line.contains(&first) && line.contains("--bootstrap alone");
     joiner.wait_line(names);
     let status = joiner.status();
     assert!(names(status["standstill"].as_str().unwrap()), "{status:#}");
@@ -470,7 +470,7 @@ fn a_peer_writes_checkpoints_where_hard_links_fail() {
     let key = world.secret("key", &"7".repeat(64));
     let arguments = [
         "up",
-        "--form",
+        "--bootstrap",
         "alone",
         "--key-file",
         &key,

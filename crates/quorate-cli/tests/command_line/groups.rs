@@ -120,7 +120,14 @@ fn the_lead_is_handed_over_from_any_peer_to_any_voter() {
 #[test]
 fn a_ticket_lets_a_peer_of_another_machine_in() {
     let (here, there) = (World::new(), World::new());
-    let first = here.up(&["--network", "shop", "--group", "stock", "--form", "alone"]);
+    let first = here.up(&[
+        "--network",
+        "shop",
+        "--group",
+        "stock",
+        "--bootstrap",
+        "alone",
+    ]);
     first.wait_ready();
     let ticket = first.wait_line(|line| line.starts_with("ticket"));
     let ticket = ticket.split_whitespace().nth(1).unwrap().to_owned();
@@ -152,7 +159,7 @@ fn a_ticket_lets_a_peer_of_another_machine_in() {
 #[test]
 fn whoever_finds_no_group_says_what_it_waits_for() {
     let world = World::new();
-    let join = world.up(&["--form", "join"]);
+    let join = world.up(&["--bootstrap", "join"]);
     let says = "waiting for a group to join: start one with `quorate up`,";
     join.wait_line(|line| line.contains(says));
     let early = Request::get("/v1/kv/k").send(join.http).unwrap();
@@ -178,7 +185,7 @@ fn whoever_finds_no_group_says_what_it_waits_for() {
         "in network none",
         "`quorate up --network none`",
     );
-    let late = world.up(&["--form", "alone"]);
+    let late = world.up(&["--bootstrap", "alone"]);
     late.wait_ready();
     join.wait_line(|line| line.contains("ready: "));
 }

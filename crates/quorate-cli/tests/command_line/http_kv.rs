@@ -281,7 +281,7 @@ fn pages_of_foreign_sites_are_kept_out() {
 fn beyond_the_machine_a_token_is_needed() {
     let world = World::new();
     let token = world.secret("token", "s3cret\n");
-    let up = world.up(&["--form", "alone", "--http-token-file", &token]);
+    let up = world.up(&["--bootstrap", "alone", "--http-token-file", &token]);
     let ask = |shown: Option<&str>| {
         let request = Request::put("/v1/kv/k", "x");
         let request = match shown {
@@ -314,7 +314,7 @@ fn beyond_the_machine_a_token_is_needed() {
 fn a_peer_with_a_token_accepts_any_host() {
     let world = World::new();
     let token = world.secret("token", "s3cret\n");
-    let up = world.up(&["--form", "alone", "--http-token-file", &token]);
+    let up = world.up(&["--bootstrap", "alone", "--http-token-file", &token]);
     let named = Request::put("/v1/kv/k", "x").header("Host", "store-1:8080");
     assert_eq!(named.send(up.http).unwrap().error(401), "unauthorized");
     let named = named.header("Authorization", "Bearer s3cret");

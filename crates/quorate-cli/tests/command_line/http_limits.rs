@@ -8,7 +8,7 @@ use crate::common::{Request, Stream, Up, World, eventually};
 fn connections_over_the_limit_are_refused_at_once() {
     let world = World::new();
     // With 256 open files a peer serves 64 connections, so this test needs few files itself.
-    let up = world.command(&["up", "--memory", "--form", "alone"]);
+    let up = world.command(&["up", "--memory", "--bootstrap", "alone"]);
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -n 256 && exec \"$@\"", "sh"]);
     limited.arg(up.get_program()).args(up.get_args());

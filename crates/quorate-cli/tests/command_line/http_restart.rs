@@ -10,7 +10,7 @@ fn start(world: &World, number: usize, flags: &[&str]) -> Up {
 #[test]
 fn a_watch_resumes_from_before_the_checkpoint_after_a_restart() {
     let world = World::new();
-    let mut up = start(&world, 0, &["--form", "alone"]);
+    let mut up = start(&world, 0, &["--bootstrap", "alone"]);
     up.wait_ready();
     let seen = world.run(&["put", "seen", "1", "--json"]).code(0).json();
     world.run(&["put", "missed", "2"]).code(0);

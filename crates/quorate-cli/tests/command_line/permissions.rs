@@ -101,7 +101,14 @@ fn a_secret_that_may_not_be_read_is_not_taken_for_none() {
     let data = world.path("data");
     let name = data.to_str().unwrap();
     let secret = world.secret("secret", &"7".repeat(64));
-    let mut up = world.up(&["--form", "alone", "--key-file", &secret, "--data-dir", name]);
+    let mut up = world.up(&[
+        "--bootstrap",
+        "alone",
+        "--key-file",
+        &secret,
+        "--data-dir",
+        name,
+    ]);
     up.wait_ready();
     up.stop("TERM");
     let Some(user) = Bound::new(&world) else {
@@ -119,7 +126,7 @@ fn checkpoints_that_may_not_be_read_are_neither_lost_nor_damaged() {
     let world = World::new();
     let data = world.path("data");
     let name = data.to_str().unwrap();
-    let mut up = world.up(&["--form", "alone", "--data-dir", name]);
+    let mut up = world.up(&["--bootstrap", "alone", "--data-dir", name]);
     up.wait_ready();
     let put = Request::put("/v1/kv/k", "v").send(up.http).unwrap();
     assert_eq!(put.status, 200);

@@ -15,7 +15,7 @@ const LOOKS: [&[&str]; 2] = [&["log", "verify"], &["checkpoint", "verify", "--de
 /// Returns a data directory with a log and two checkpoints, of which one shares parts with another.
 fn left_behind(world: &World) -> String {
     let data = world.path("data").to_str().unwrap().to_owned();
-    let mut up = world.up(&["--form", "alone", "--data-dir", &data]);
+    let mut up = world.up(&["--bootstrap", "alone", "--data-dir", &data]);
     up.wait_ready();
     for round in 0..2 {
         for key in 0..20 {
@@ -96,7 +96,7 @@ fn whoever_looks_into_a_directory_writes_nothing() {
 /// Writes 60 items with checkpoints after the 20th and the 40th, then flips a bit of one item.
 fn with_a_damaged_entry(world: &World, item: u32) -> String {
     let data = world.path("data").to_str().unwrap().to_owned();
-    let mut up = world.up(&["--form", "alone", "--data-dir", &data]);
+    let mut up = world.up(&["--bootstrap", "alone", "--data-dir", &data]);
     up.wait_ready();
     for n in 0..60 {
         let put = Request::put(format!("/v1/kv/{n}"), format!("content-{n:03}"));

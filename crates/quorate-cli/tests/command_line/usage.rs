@@ -17,10 +17,13 @@ fn wrong_arguments_are_usage_errors_with_a_hint() {
         (&["up", "--expect", "-1"], "expected a number of peers"),
         (&["up", "--expect", "99"], "the rest join"),
         (
-            &["up", "--expect", "3", "--form", "join"],
+            &["up", "--expect", "3", "--bootstrap", "join"],
             "cannot be used with",
         ),
-        (&["up", "--form", "maybe"], "possible values: alone, join"),
+        (
+            &["up", "--bootstrap", "maybe"],
+            "possible values: alone, join",
+        ),
         (&["up", "--network", "../x"], "no dot in front"),
         (&["up", "--group", ""], "expected 1 to 64"),
         (&["up", "--listen", "localhost"], "such as 127.0.0.1:0"),

@@ -135,7 +135,7 @@ impl World {
 
     /// Starts a peer that is a group of its own, and waits until it serves.
     pub(crate) fn alone(&self) -> Up {
-        let up = self.up(&["--form", "alone"]);
+        let up = self.up(&["--bootstrap", "alone"]);
         up.wait_ready();
         up
     }

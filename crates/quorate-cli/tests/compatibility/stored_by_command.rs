@@ -35,8 +35,8 @@ fn data_written_by_released_commands_opens_and_takes_writes() {
 fn data_written_by_this_command_opens_and_takes_writes() {
     let world = World::new();
     // The first peer bootstraps alone, so that the log has membership changes.
-    let mut peers = vec![start(&world, &["--form", "alone"])];
-    peers.extend((1..PEERS).map(|_| start(&world, &["--form", "join"])));
+    let mut peers = vec![start(&world, &["--bootstrap", "alone"])];
+    peers.extend((1..PEERS).map(|_| start(&world, &["--bootstrap", "join"])));
     eventually("all peers vote", || {
         let voters = |peer: &Up| peer.status()["voters"].as_array().map(Vec::len);
         let all_vote = peers.iter().all(|peer| voters(peer) == Some(PEERS));
@@ -95,7 +95,7 @@ fn read_back_and_write(world: &World) {
     }
 
     // A new peer of the same user gets in with the key file, and another user's with the ticket.
-    let with_key_file = start(world, &["--form", "join"]);
+    let with_key_file = start(world, &["--bootstrap", "join"]);
     assert_holds(&with_key_file, &contents);
     let ticket = redirect(expected["ticket"].as_str().unwrap(), &peers);
     let elsewhere = World::new();

@@ -124,6 +124,7 @@ fn make_leader(peer: &Up) {
 
 /// Has a fourth peer restore a snapshot from the mixed group, and leave again.
 fn join_and_leave(world: &World, program: &Path) {
+    // The release has no `--bootstrap`, so both programs get the old spelling.
     let join = ["up", "--memory", "--form", "join"];
     let mut late = Up::start(command(world, program, &join));
     late.wait_ready();

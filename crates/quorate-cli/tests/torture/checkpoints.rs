@@ -33,7 +33,7 @@ fn kill_over_and_over(dice: &mut Dice) {
     let data = world.path("data").to_str().unwrap().to_owned();
     let start = || {
         let keeping = ["--data-dir", &data, "--checkpoint", "20"];
-        world.up(&[&["--form", "alone"], &keeping[..]].concat())
+        world.up(&[&["--bootstrap", "alone"], &keeping[..]].concat())
     };
     let mut up = start();
     let load = Load::start(WRITERS, &[up.http], dice);

@@ -11,7 +11,7 @@ use crate::{
 const VALUE: usize = 256 << 10;
 
 fn start(world: &World, data: &str, more: &[&str]) -> Up {
-    let up = world.up(&[&["--form", "alone", "--data-dir", data], more].concat());
+    let up = world.up(&[&["--bootstrap", "alone", "--data-dir", data], more].concat());
     up.wait_ready();
     up
 }

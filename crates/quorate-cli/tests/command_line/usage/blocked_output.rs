@@ -46,7 +46,7 @@ fn full_stream() -> (UnixStream, Stdio) {
 
 /// Starts a peer and waits until it has committed a write.
 fn serving_peer(world: &World, stdout: Stdio, stderr: Stdio) -> Process {
-    let mut command = world.command(&["up", "--memory", "--form", "alone"]);
+    let mut command = world.command(&["up", "--memory", "--bootstrap", "alone"]);
     let peer = Process(command.stdout(stdout).stderr(stderr).spawn().unwrap());
     settles("the peer serves", || world.run(&["put", "k", "v"]).well());
     peer

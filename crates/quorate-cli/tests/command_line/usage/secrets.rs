@@ -82,7 +82,7 @@ fn only_the_peer_that_creates_a_key_file_warns() {
     let world = World::new();
     let path = world.path("tpyo/kye").display().to_string();
     for creates in [true, false] {
-        let peer = world.up(&["--form", "alone", "--key-file", &path]);
+        let peer = world.up(&["--bootstrap", "alone", "--key-file", &path]);
         peer.wait_line(|line| line.contains("ready: "));
         let warning = format!("warning: {path} did not exist, and now holds a new secret");
         let lines = peer.lines();
@@ -106,7 +106,7 @@ fn a_peer_without_a_home_keeps_its_secret_in_its_data_directory() {
         let world = World::new();
         let data = world.path("data").display().to_string();
         let up = |arguments: &[&str]| {
-            let mut command = world.command(&[&["up", "--form", "alone"], arguments].concat());
+            let mut command = world.command(&[&["up", "--bootstrap", "alone"], arguments].concat());
             command.env_remove("HOME").envs(home.map(|it| ("HOME", it)));
             command
         };
@@ -159,7 +159,7 @@ fn no_error_repeats_a_secret_that_is_in_the_wrong_place() {
             &["up"],
             &["up", "--listen"],
             &["up", "--checkpoint"],
-            &["up", "--form"],
+            &["up", "--bootstrap"],
             &["up", "--key-file"],
             &["up", "--http-token-file"],
             &["status", "--http"],
