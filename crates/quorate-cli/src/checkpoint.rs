@@ -1,12 +1,11 @@
-//! `quorate checkpoint`: what peers keep of their states, and what people may do to that.
+//! `quorate checkpoint`: creates, inspects and manages checkpoints.
 //!
-//! `create` asks a running peer; `list` and `verify` read a data directory, whoever uses it. The
-//! others change what is on the list, so they hold the directory: no peer may run in it meanwhile,
-//! or start.
+//! `create` asks a running peer. `list` and `verify` read a data directory, even while a peer uses
+//! it. The other commands change the catalog, so they lock the directory against peers.
 
 mod change;
 mod failure;
-mod look;
+mod inspect;
 
 use std::path::{Path, PathBuf};
 
@@ -33,27 +32,27 @@ pub(crate) struct CheckpointArgs {
 
 #[derive(Debug, Subcommand)]
 enum CheckpointCommand {
-    /// Have a running peer keep its state now, and wait until it has.
+    /// Write a checkpoint on a running peer, and wait until it is durable.
     Create(CreateCheckpointArgs),
     /// List the checkpoints in a data directory.
     List(ListArgs),
-    /// Check the checkpoints in a data directory, and say only what is wrong.
+    /// Check the checkpoints in a data directory for damage.
     Verify(VerifyArgs),
-    /// Remove the checkpoints that are not needed.
+    /// Remove old checkpoints.
     Gc(GcArgs),
-    /// Have a checkpoint stay, whatever is newer.
+    /// Protect a checkpoint from removal.
     Pin(PinArgs),
-    /// Let a checkpoint that was pinned go when it is not needed.
-    Unpin(PickArgs),
-    /// Have the next start go on from an older checkpoint, and the log after it.
+    /// Allow a pinned checkpoint to be removed.
+    Unpin(UnpinArgs),
+    /// Make the next start use an older checkpoint and replay the log after it.
     Rollback(RollbackArgs),
-    /// Restore the list of the checkpoints, if it is lost or damaged.
+    /// Rebuild a lost or damaged checkpoint catalog.
     RebuildCatalog(RebuildArgs),
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-It writes nothing, and may be used while a peer runs in the directory.
+This command is read-only, and safe while a peer is running.
 
 Examples:
   quorate checkpoint list DIR
@@ -69,19 +68,19 @@ struct ListArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-It writes nothing, and may be used while a peer runs in the directory. The exit code is 6 if
-something is damaged or gone. A peer steps over a damaged checkpoint when it starts: the one before
-it, and the log, make the same state.
+This command is read-only, and safe while a peer is running. The exit code is 6 if data is damaged
+or missing. At startup, a peer skips a damaged checkpoint and rebuilds the same state from the
+previous checkpoint and the log.
 
 Examples:
   quorate checkpoint verify DIR
-  quorate checkpoint verify DIR --deep && echo whole
+  quorate checkpoint verify DIR --deep && echo intact
 ")]
 struct VerifyArgs {
     /// The data directory.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Read every byte, instead of only looking whether all parts are there.
+    /// Verify every byte. By default, only check that all parts exist.
     #[arg(long)]
     deep: bool,
     #[command(flatten)]
@@ -90,7 +89,8 @@ struct VerifyArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The two latest checkpoints always stay, and so do pinned ones. A running peer does this by itself.
+The two newest checkpoints and all pinned checkpoints are kept. A running peer removes old
+checkpoints automatically.
 
 Examples:
   quorate checkpoint gc DIR
@@ -98,8 +98,8 @@ Examples:
 ")]
 struct GcArgs {
     #[command(flatten)]
-    place: Place,
-    /// A checkpoint that is to stay this time; may be given several times.
+    place: HistoryArgs,
+    /// Also keep this checkpoint in this run. May be repeated.
     #[arg(long, value_name = "ID", value_parser = id)]
     keep: Vec<CheckpointId>,
     #[command(flatten)]
@@ -114,8 +114,8 @@ Examples:
 ")]
 struct PinArgs {
     #[command(flatten)]
-    pick: Pick,
-    /// Why it is to stay: people see it on the list.
+    pick: CheckpointRef,
+    /// A note that `quorate checkpoint list` shows.
     #[arg(long, value_name = "TEXT", default_value = "by hand")]
     reason: String,
     #[command(flatten)]
@@ -123,69 +123,69 @@ struct PinArgs {
 }
 
 #[derive(Debug, Args)]
-struct PickArgs {
+struct UnpinArgs {
     #[command(flatten)]
-    pick: Pick,
+    pick: CheckpointRef,
     #[command(flatten)]
     output: OutputArgs,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-This brings no older data back: the peer applies the log after that checkpoint again, and comes to
-what it had. It helps where a newer checkpoint is suspected to be wrong. Newer ones leave the list.
-It is refused if the log does not go back that far.
+A rollback does not undo writes: the peer replays the log after the checkpoint and reaches its
+current state again. Use it when you suspect that a newer checkpoint is wrong. Newer checkpoints are
+removed from the catalog. The command fails if the log no longer reaches back to the checkpoint.
 
 Examples:
   quorate checkpoint rollback DIR 3
 ")]
 struct RollbackArgs {
     #[command(flatten)]
-    pick: Pick,
+    pick: CheckpointRef,
     #[command(flatten)]
     output: OutputArgs,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-It removes no checkpoint. A list that is whole stays as it is; an older one that is damaged goes.
-All checkpoints on a restored list are pinned, since the old one may have had pins: unpin those that
-may go.
+No checkpoint is removed. An intact catalog is left unchanged, and damaged older catalogs are
+deleted. A rebuilt catalog pins every checkpoint, because the original pins are unknown. Unpin the
+checkpoints that you do not need.
 
 Examples:
   quorate checkpoint rebuild-catalog DIR
 ")]
 struct RebuildArgs {
     #[command(flatten)]
-    place: Place,
+    place: HistoryArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
 
 /// The checkpoints of one history.
 #[derive(Debug, Args)]
-struct Place {
-    /// The data directory; no peer may run in it.
+struct HistoryArgs {
+    /// The data directory. Its peer must be stopped.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// The history that is meant, or the beginning of its id; needed only where there are several.
+    /// The history's genesis id, or a prefix of it. Needed only if the directory has several.
     #[arg(long, value_name = "GENESIS")]
     history: Option<String>,
 }
 
 /// One of them.
 #[derive(Debug, Args)]
-struct Pick {
+struct CheckpointRef {
     #[command(flatten)]
-    place: Place,
-    /// The checkpoint, as `quorate checkpoint list` shows it.
+    place: HistoryArgs,
+    /// The checkpoint's id, as shown by `quorate checkpoint list`.
     #[arg(value_name = "ID", value_parser = id)]
     id: CheckpointId,
 }
 
 fn id(text: &str) -> Result<CheckpointId, String> {
     let id = text.parse();
-    id.map_err(|_| "expected a number, as `quorate checkpoint list` shows it".to_owned())
+    id.map_err(|_| "expected a number, as shown by `quorate checkpoint list`".to_owned())
 }
 
 /// Does what is asked of checkpoints.
@@ -193,8 +193,8 @@ pub(crate) fn run(args: CheckpointArgs) -> Outcome {
     use CheckpointCommand as Command;
     match args.command {
         Command::Create(args) => client::create_checkpoint(args),
-        Command::List(args) => client::run(look::list(args)),
-        Command::Verify(args) => client::run(look::verify(args)),
+        Command::List(args) => client::run(inspect::list(args)),
+        Command::Verify(args) => client::run(inspect::verify(args)),
         Command::Gc(args) => client::run(change::gc(args)),
         Command::Pin(args) => client::run(change::pin(args.pick, Some(args.reason), args.output)),
         Command::Unpin(args) => client::run(change::pin(args.pick, None, args.output)),
@@ -208,7 +208,7 @@ fn vaults(directory: &Path) -> Result<Vec<(GenesisId, PathBuf)>, Failure> {
     data_dir::vaults(directory).map_err(|error| failure::of_directory(&error))
 }
 
-impl Place {
+impl HistoryArgs {
     /// Keeps peers away from the directory.
     fn hold(&self) -> Result<Held, Failure> {
         data_dir::hold(&self.directory).map_err(|error| failure::of_directory(&error))
@@ -228,17 +228,17 @@ impl Place {
             (Some(one), None) => Ok(one),
             (Some(_), Some(_)) => Err(Failure::usage(
                 format!("{directory} has checkpoints of several histories: {ids}"),
-                "say which one is meant: --history GENESIS",
+                "select one with --history GENESIS",
             )),
             (None, _) if ids.is_empty() => Err(Failure::new(
                 Code::NotFound,
                 format!("there are no checkpoints in {directory}"),
-                "have its peer keep one: `quorate checkpoint create`",
+                "start the peer and run `quorate checkpoint create`",
             )),
             (None, _) => Err(Failure::new(
                 Code::NotFound,
-                format!("{directory} has no checkpoints of a history {beginning}"),
-                format!("there are those of {ids}"),
+                format!("{directory} has no checkpoints of history {beginning}"),
+                format!("pass one of these to --history: {ids}"),
             )),
         }
     }

@@ -49,9 +49,9 @@ pub(crate) use watch::{WatchArgs, watch};
 /// Which peer to ask, and for how long.
 #[derive(Debug, Args)]
 pub(crate) struct Target {
-    /// The peer's HTTP address, as `quorate up` prints it.
+    /// The peer's HTTP address, as printed by `quorate up`.
     ///
-    /// [default: a live peer of the network on this machine]
+    /// [default: a running peer on this machine]
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -59,17 +59,17 @@ pub(crate) struct Target {
         hide_env_values = true
     )]
     http: Option<String>,
-    /// The network of the peer, where no address is given.
+    /// The network in which to look for a local peer. Ignored with --http.
     #[arg(long, value_name = "NAME", default_value = NETWORK, value_parser = name)]
     network: String,
-    /// The group of the peer, where no address is given.
+    /// The group in which to look for a local peer. Ignored with --http.
     #[arg(long, value_name = "NAME", default_value = GROUP, value_parser = name)]
     group: String,
-    /// The file that holds the token which the peer wants.
+    /// A file that contains the peer's bearer token.
     #[arg(long, value_name = "FILE")]
     http_token_file: Option<PathBuf>,
-    /// How long the operation may take, in milliseconds or with a unit (30s); a peer that does not
-    /// answer at all is waited for 3 s longer.
+    /// The timeout, in milliseconds or with a unit (30s). The command waits 3 s longer for a peer
+    /// that does not respond at all.
     #[arg(long, value_name = "MS", default_value = "5000", value_parser = milliseconds)]
     timeout_ms: Duration,
 }
@@ -89,8 +89,8 @@ impl Target {
 /// How fresh a read must be.
 #[derive(Debug, Args)]
 pub(crate) struct Consistency {
-    /// How fresh the data must be: linearizable, local, or `at_least:CURSOR`.
-    #[arg(long, value_name = "HOW", default_value = "linearizable")]
+    /// The read consistency: linearizable, local or `at_least:CURSOR`.
+    #[arg(long, value_name = "LEVEL", default_value = "linearizable")]
     consistency: String,
 }
 
@@ -154,7 +154,7 @@ fn milliseconds(text: &str) -> Result<Duration, String> {
 pub(crate) fn unprinted(error: &std::io::Error) -> Failure {
     Failure::new(
         Code::Failed,
-        format!("the result cannot be written: {error}"),
-        "write it somewhere else",
+        format!("cannot write to stdout: {error}"),
+        "redirect the output to a writable file or pipe",
     )
 }

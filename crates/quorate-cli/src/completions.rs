@@ -1,4 +1,4 @@
-//! `quorate completions`: the script that makes a shell complete this command's words.
+//! `quorate completions`: prints a shell completion script.
 
 use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;

@@ -1,4 +1,4 @@
-//! What `quorate` says of data directories that cannot be used.
+//! Error messages for data directories that cannot be used.
 
 use std::{io::ErrorKind, path::Path};
 
@@ -12,19 +12,20 @@ pub(crate) fn failure(error: &DataDirError) -> Failure {
     let (code, hint) = match error {
         DataDirError::Locked { .. } => (
             Code::Locked,
-            "stop that process, or name another directory: --data-dir DIR",
+            "stop that process, or choose another directory with --data-dir DIR",
         ),
         DataDirError::OtherNetwork { .. } => (
             Code::Damaged,
-            "name the directory's network with --network, or another directory with --data-dir",
+            "pass the directory's network with --network, or choose another directory with \
+             --data-dir",
         ),
         DataDirError::OtherPeer { .. } => (
             Code::Damaged,
-            "leave the key out: the directory has its peer's own",
+            "omit the peer key: the directory contains its own",
         ),
         DataDirError::Foreign { .. } => (
             Code::Damaged,
-            "name the directory that an earlier --data-dir made, or one that is empty or not there",
+            "pass an existing data directory, an empty directory or a new path to --data-dir",
         ),
         DataDirError::Format { .. } => (
             Code::Damaged,
@@ -32,9 +33,9 @@ pub(crate) fn failure(error: &DataDirError) -> Failure {
         ),
         DataDirError::Damaged { .. } => (
             Code::Damaged,
-            "move the directory away and start with another one: the peer joins as a new one and \
-             gets the group's state from the others; if there are none, keep what you moved, for \
-             nobody else has it",
+            "move the directory away and restart: the peer joins as a new member and fetches the \
+             state from the others. Keep the old directory: without other members, it is the only \
+             copy of the data",
         ),
         DataDirError::Log { source, .. } => of_log(source),
         DataDirError::Io { source, .. } => (Code::Failed, of_io(source.kind())),
@@ -49,15 +50,14 @@ pub(crate) fn failure_of_named(error: &DataDirError) -> Failure {
     let (code, hint) = match error {
         DataDirError::Foreign { .. } => (
             Code::NotFound,
-            "name the directory of a peer, as `quorate up` prints it behind `data`",
+            "pass a peer's data directory, which `quorate up` prints as `data`",
         ),
         DataDirError::Io { source, .. } => match source.kind() {
-            ErrorKind::NotFound => (Code::NotFound, "name a directory that is there"),
-            ErrorKind::NotADirectory => (Code::NotFound, "that is a file: name a directory"),
-            ErrorKind::PermissionDenied => (
-                Code::Failed,
-                "give this user the right to read and write it",
-            ),
+            ErrorKind::NotFound => (Code::NotFound, "check the path of the directory"),
+            ErrorKind::NotADirectory => (Code::NotFound, "the path is a file: pass a directory"),
+            ErrorKind::PermissionDenied => {
+                (Code::Failed, "give this user read and write access to it")
+            }
             kind => (Code::Failed, of_io(kind)),
         },
         _ => return failure(error),
@@ -70,22 +70,21 @@ pub(crate) fn other_group(path: &Path, group: &str) -> Failure {
     Failure::new(
         Code::Damaged,
         format!(
-            "{} holds the log of another group than {group:?}, or of one of a network of the same \
-             name with another secret",
+            "{} does not belong to group {group:?}: its log is from another group, or from a \
+             network with the same name and a different secret",
             path.display()
         ),
-        "name its group with --group and its network's secret with --key-file, or another \
-         directory with --data-dir",
+        "pass the matching --group and --key-file, or choose another directory with --data-dir",
     )
 }
 
 /// Says that a peer was refused as a copy and has stopped.
-pub(crate) fn disowned() -> Failure {
+pub(crate) fn stale() -> Failure {
     Failure::new(
         Code::Damaged,
-        "the other peers know a later start of this data directory: it was copied, or brought back \
-         from an older day, so what it promised since is not in it; its life is over",
-        "start it again: it joins as a new member and gets the state from the others",
+        "this data directory is stale: the other peers have seen a later start of it, so it was \
+         copied or restored from a backup and may lack votes and writes that it acknowledged",
+        "restart the peer: it joins as a new member and fetches the state from the others",
     )
 }
 
@@ -97,25 +96,25 @@ fn of_log(error: &quorate::data_dir::RecoveryError) -> (Code, &'static str) {
         ),
         _ => (
             Code::Failed,
-            "nothing was changed: see to the disk, then start again",
+            "nothing was changed; check the disk, then restart the peer",
         ),
     }
 }
 
 fn of_io(kind: ErrorKind) -> &'static str {
     match kind {
-        ErrorKind::NotFound => "name a directory that is there",
+        ErrorKind::NotFound => "check the path of the directory",
         ErrorKind::PermissionDenied => {
-            "give this user the right to read and write it, or name another directory: --data-dir \
-             DIR"
+            "give this user read and write access, or choose another directory with --data-dir DIR"
         }
         ErrorKind::NotADirectory | ErrorKind::AlreadyExists => {
-            "that is a file: name a directory, with --data-dir DIR"
+            "the path is a file: pass a directory to --data-dir"
         }
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "make room on the disk",
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free some disk space",
         _ => {
-            "nothing was changed: see to the disk, then start again; if only that file stays so, \
-             move it away: the peer gets what was in it from the others, if there are any"
+            "nothing was changed; check the disk, then restart the peer. If only this file keeps \
+             failing, move it away: the peer fetches its contents from the other members, and \
+             loses them if there are none"
         }
     }
 }

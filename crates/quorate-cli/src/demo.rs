@@ -1,20 +1,20 @@
-//! `quorate demo`: the main job, end to end, on one machine.
+//! `quorate demo`: replication and catch-up, end to end, on one machine.
 //!
-//! Peers form a group over real QUIC and load entries; then one more peer joins with an empty
-//! state while writes go on, restores a snapshot from all of the others at once, and follows the
-//! live log. In the end every living peer must hold the same, and every write that was ever
-//! acknowledged, byte for byte: digests alone would agree on a common loss.
+//! Peers bootstrap a group over real QUIC and load entries. One more peer then joins with an empty
+//! state while writes continue, restores a snapshot from all the others at once, and follows the
+//! live log. At the end, every running peer must have the same digest and every acknowledged write,
+//! byte for byte. Digests alone would not reveal a loss that all peers share.
 //!
-//! The log's reserve is small here, and the late peer comes only when the log's beginning is gone,
-//! so that there is never a way around the restore, whatever the size of the input.
+//! Log retention is small, and the late peer starts only after compaction, so it needs a snapshot
+//! whatever the size of the input.
 
 mod catch_up;
 mod check;
+mod console;
 mod entries;
 mod load;
 mod options;
 mod report;
-mod story;
 mod writers;
 
 use std::{
@@ -29,10 +29,10 @@ use quorate::{
 };
 
 use crate::{outcome::Outcome, words};
+use console::{Console, count, rate, span};
 use entries::{Entries, Line};
 pub(crate) use options::DemoArgs;
 use report::Report;
-use story::{Story, count, rate, span};
 
 /// The map that the entries are loaded into.
 const ENTRIES: &str = "entries";
@@ -40,11 +40,11 @@ const ENTRIES: &str = "entries";
 /// The map that is written to meanwhile.
 const LIVE: &str = "live";
 
-/// Entries that the log keeps behind what is applied: enough for founders that are a little late.
-const RESERVE: u64 = 64;
+/// Applied entries that the log retains: enough for an initial peer that lags a little.
+const LOG_RETENTION: u64 = 64;
 
 /// How long the peers have to find each other and elect a leader.
-const FORMING: Duration = Duration::from_secs(30);
+const BOOTSTRAP_TIME: Duration = Duration::from_secs(30);
 
 /// How long the peers have to come to one cursor once nothing is written any more.
 const SETTLING: Duration = Duration::from_secs(60);
@@ -61,12 +61,12 @@ pub(crate) fn run(args: DemoArgs, started: Instant) -> Outcome {
         .event_interval(7)
         .enable_all()
         .build();
-    let runtime = match runtime.context("the runtime cannot be started") {
+    let runtime = match runtime.context("cannot start the async runtime") {
         Ok(runtime) => runtime,
         Err(error) => return Outcome::Failed(error),
     };
     let mut demo = Demo {
-        story: Story::new(started, args.json),
+        console: Console::new(started, args.json),
         report: Report {
             peers: args.peers,
             ..Report::default()
@@ -76,7 +76,7 @@ pub(crate) fn run(args: DemoArgs, started: Instant) -> Outcome {
         args,
     };
     let played = runtime.block_on(demo.play());
-    demo.story.end_progress();
+    demo.console.end_progress();
     demo.report.ok = played.is_ok();
     if demo.args.json
         && let Err(error) = crate::output::print(crate::output::line(&demo.report).as_bytes())
@@ -95,47 +95,48 @@ struct Demo {
     args: DemoArgs,
     entries: Arc<Entries>,
     started: Instant,
-    story: Story,
+    console: Console,
     report: Report,
 }
 
 impl Demo {
     async fn play(&mut self) -> anyhow::Result<()> {
-        let mut cluster = self.form().await?;
+        let mut cluster = self.bootstrap().await?;
         self.load(&cluster).await?;
         let writers = writers::start(&cluster, self.args.seed);
-        self.outgrow(&cluster).await?;
+        self.await_compaction(&cluster).await?;
         let late = self.catch_up(&mut cluster, &writers).await?;
         let written = writers.stop().await?;
-        self.story.tell(format!(
-            "the writers stop: {} live writes acknowledged, {} of unknown outcome",
+        self.console.step(format!(
+            "stopped the writers: {} live writes acknowledged, {} with unknown outcome",
             count(written.acknowledged()),
             count(written.unknown)
         ));
         self.compare(&cluster).await?;
         check::contents(&cluster, &self.entries, &written, self.args.seed).await?;
-        self.story.tell(format!(
-            "every living peer holds all {} loaded entries and all {} acknowledged live writes",
+        self.console.step(format!(
+            "verified: every running peer has all {} loaded entries and all {} acknowledged live \
+             writes",
             count(self.entries.count()),
             count(written.acknowledged())
         ));
-        self.story.tell(format!(
-            "done: peer {} came late and holds what the others hold",
+        self.console.step(format!(
+            "done: peer {} joined late and has the same state as the others",
             name(cluster.peer(late))
         ));
         cluster.close().await;
         Ok(())
     }
 
-    /// Starts the founders; they find each other, found the group and elect a leader.
-    async fn form(&mut self) -> anyhow::Result<Cluster> {
+    /// Starts the initial peers, which bootstrap the group and elect a leader.
+    async fn bootstrap(&mut self) -> anyhow::Result<Cluster> {
         let n = self.args.peers;
-        self.story.tell(format!(
-            "{n} peers start on 127.0.0.1, each with its own key and QUIC endpoint; no relay, no \
-             server"
+        self.console.step(format!(
+            "starting {n} peers on 127.0.0.1, each with its own key and QUIC endpoint; no relay, \
+             no server"
         ));
         let profile = GroupProfile {
-            reserve_entries: RESERVE,
+            reserve_entries: LOG_RETENTION,
             ..GroupProfile::lan()
         };
         let cluster = Cluster::builder(n)
@@ -143,24 +144,24 @@ impl Demo {
             .seed(self.args.seed)
             .profile(profile)
             .start();
-        let cluster = tokio::time::timeout(FORMING, cluster)
+        let cluster = tokio::time::timeout(BOOTSTRAP_TIME, cluster)
             .await
-            .with_context(|| format!("no leader was elected within {}", span(FORMING)))??;
+            .with_context(|| format!("no leader was elected within {}", span(BOOTSTRAP_TIME)))??;
         let (leader, term) = cluster.leader().await?;
         let status = cluster.peer(leader).group.status();
-        self.story.tell(format!(
-            "they found each other and formed a group of {} voters; peer {} leads in term {}",
+        self.console.step(format!(
+            "bootstrapped a group of {} voters; peer {} is the leader in term {}",
             status.configuration.voters.len(),
             name(cluster.peer(leader)),
             term.0
         ));
         for i in cluster.living() {
-            let role = if i == leader { "leads" } else { "follows" };
+            let role = if i == leader { "leader" } else { "follower" };
             let peer = cluster.peer(i);
             let at = peer.net.addresses();
             let at = at.first().map(ToString::to_string).unwrap_or_default();
-            self.story
-                .detail(format!("peer {} at {at} {role}", name(peer)));
+            self.console
+                .detail(format!("peer {} at {at}, {role}", name(peer)));
         }
         let first = cluster.peer(0).group.map::<u64, Line>(ENTRIES);
         let cursor = load::write(&first, &self.entries, 1, self.entries.entry(1)).await?;
@@ -168,25 +169,27 @@ impl Demo {
         tokio::time::timeout(SETTLING, cluster.applied(cursor))
             .await
             .with_context(|| {
-                format!("the first write is not everywhere after {}", span(SETTLING))
+                format!(
+                    "not all peers applied the first write within {}",
+                    span(SETTLING)
+                )
             })??;
-        self.story.tell(format!(
-            "the first write is committed at cursor {cursor}, {} ms after the process started",
+        self.console.step(format!(
+            "committed the first write at cursor {cursor}, {} ms after the process started",
             self.report.formation_ms
         ));
         Ok(cluster)
     }
 
-    /// Loads the entries through all founders at once.
+    /// Loads the entries through all initial peers at once.
     async fn load(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
         let began = Instant::now();
         let through = cluster.living().len();
         let last = load::load(cluster, &self.entries).await?;
         let took = began.elapsed();
         self.report.entries = self.entries.count();
-        self.story.tell(format!(
-            "{} entries ({}) are committed up to cursor {last}, written through {through} peers \
-             in {} ({})",
+        self.console.step(format!(
+            "committed {} entries ({}) up to cursor {last}, through {through} peers in {} ({})",
             count(self.entries.count()),
             words::size(self.entries.bytes()),
             span(took),
@@ -196,13 +199,15 @@ impl Demo {
     }
 
     /// Waits until no peer's log begins at the beginning any more, whatever the size of the input.
-    async fn outgrow(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
+    async fn await_compaction(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
         for i in cluster.living() {
             let when = cluster.peer(i).group.when();
             let pruned = when.holds(|status| status.base.index.0 > 0);
             tokio::time::timeout(SETTLING, pruned)
                 .await
-                .with_context(|| format!("the logs were not pruned within {}", span(SETTLING)))??;
+                .with_context(|| {
+                    format!("the logs were not compacted within {}", span(SETTLING))
+                })??;
         }
         Ok(())
     }
@@ -211,20 +216,25 @@ impl Demo {
     async fn compare(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
         let (leader, term) = tokio::time::timeout(SETTLING, cluster.leader())
             .await
-            .with_context(|| format!("no leader was agreed on within {}", span(SETTLING)))??;
+            .with_context(|| {
+                format!(
+                    "the peers did not agree on a leader within {}",
+                    span(SETTLING)
+                )
+            })??;
         self.report.leader = cluster.peer(leader).net.peer().to_string();
         self.report.term = term.0;
         let digests = tokio::time::timeout(SETTLING, cluster.digests())
             .await
             .with_context(|| {
                 format!(
-                    "the peers did not come to one cursor within {}",
+                    "the peers did not reach the same cursor within {}",
                     span(SETTLING)
                 )
             })??;
         let first = digests[0].1;
-        self.story.tell(format!(
-            "{} living peers stand at cursor {}; peer {} leads in term {}",
+        self.console.step(format!(
+            "{} running peers are at cursor {}; peer {} is the leader in term {}",
             digests.len(),
             first.cursor,
             name(cluster.peer(leader)),
@@ -232,7 +242,7 @@ impl Demo {
         ));
         for (i, digest) in &digests {
             let peer = cluster.peer(*i);
-            self.story
+            self.console
                 .detail(format!("peer {} digest {}", name(peer), digest.digest));
             self.report
                 .digests
@@ -243,7 +253,7 @@ impl Demo {
             .all(|(_, digest)| digest.digest == first.digest);
         if !self.report.digests_equal {
             bail!(
-                "the digests at cursor {} differ: peers hold different states",
+                "the digests at cursor {} differ: the peers have diverged",
                 first.cursor
             );
         }
@@ -251,7 +261,7 @@ impl Demo {
     }
 }
 
-/// What the story calls a peer.
+/// What the console calls a peer.
 fn name(peer: &ClusterPeer) -> String {
     peer.net.peer().short()
 }

@@ -8,13 +8,13 @@
 //! POST           /v1/import          writes a batch of such lines
 //! POST           /v1/clients         registers a client, whose requests are applied once
 //! GET            /v1/watch           changes as they are applied, as server-sent events
-//! GET            /v1/status          how the group stands on this peer
+//! GET            /v1/status          this peer's status
 //! GET            /v1/digest          the digest of what this peer holds
-//! POST           /v1/leave           gives up this peer's seat, and stops it
-//! POST           /v1/transfer-leader  has another voter lead
-//! POST           /v1/checkpoint      has this peer keep its state now
-//! GET            /v1/checkpoints     the states that it has kept
-//! GET            /v1/checkpoint_status  how the keeping goes
+//! POST           /v1/leave           removes this peer from the group, and stops it
+//! POST           /v1/transfer-leader  transfers leadership
+//! POST           /v1/checkpoint      writes a checkpoint
+//! GET            /v1/checkpoints     this peer's checkpoints
+//! GET            /v1/checkpoint_status  progress and failures of checkpointing
 //! GET            /healthz            whether a linearizable read can be served
 //! GET            /metrics            what the peer counts, in the OpenMetrics text format
 //! ```
@@ -59,7 +59,7 @@ use axum::{
 };
 
 pub(crate) use app::App;
-pub(crate) use checkpoint::{CheckpointBody, KeptBody};
+pub(crate) use checkpoint::{CheckpointBody, CreatedBody};
 pub(crate) use guard::Guard;
 pub(crate) use server::serve;
 pub(crate) use status::{PeerBody, SessionBody, StatusBody};
@@ -137,7 +137,7 @@ async fn place(State(app): State<Arc<App>>, request: Request, next: Next) -> Res
 async fn no_key() -> ApiError {
     ApiError::malformed(
         "the key is empty",
-        "a key has one byte at least; in an address it stands behind /v1/kv/, percent-encoded",
+        "put a percent-encoded key of at least one byte after /v1/kv/",
     )
 }
 
@@ -145,7 +145,7 @@ async fn no_route() -> ApiError {
     ApiError::new(
         StatusCode::NOT_FOUND,
         "no_such_address",
-        "there is nothing at this address",
+        "there is no such route",
         "try /v1/status, or /v1/kv to list the keys",
     )
 }

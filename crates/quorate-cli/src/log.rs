@@ -1,4 +1,4 @@
-//! `quorate log`: looks into a data directory, and changes nothing in it.
+//! `quorate log`: read-only inspection of a data directory's write-ahead log.
 
 mod report;
 
@@ -13,7 +13,7 @@ use crate::{
     output::{self, Format, OutputArgs},
 };
 use report::Report;
-pub(crate) use report::told;
+pub(crate) use report::describe;
 
 /// Options of `quorate log`.
 #[derive(Debug, Args)]
@@ -25,22 +25,22 @@ pub(crate) struct LogArgs {
 
 #[derive(Debug, Subcommand)]
 enum LogCommand {
-    /// Say what a data directory holds: whose it is, segments, groups, and what is wrong.
-    Inspect(LookArgs),
-    /// Check every byte of the log in a data directory, and say only what is wrong.
-    Verify(LookArgs),
+    /// Show a data directory's peer, log segments, groups and any damage.
+    Inspect(InspectArgs),
+    /// Check every byte of the log in a data directory, and report damage.
+    Verify(InspectArgs),
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Both read the whole log, write nothing, and may be used while a peer runs in the directory. The
-exit code is 6 if something that was promised is damaged or gone.
+This command reads the whole log. It is read-only, and safe while a peer is running. The exit code
+is 6 if data that had been fsynced is damaged or missing.
 
 Examples:
   quorate log inspect DIR
-  quorate log verify DIR && echo whole
+  quorate log verify DIR && echo intact
 ")]
-struct LookArgs {
+struct InspectArgs {
     /// The data directory.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
@@ -57,7 +57,7 @@ pub(crate) fn run(args: &LogArgs) -> Outcome {
     looked.into()
 }
 
-fn print(look: &LookArgs, text: fn(&Report, bool) -> String) -> Result<(), Failure> {
+fn print(look: &InspectArgs, text: fn(&Report, bool) -> String) -> Result<(), Failure> {
     let inspection =
         data_dir::inspect(&look.directory).map_err(|error| failure_of_named(&error))?;
     let report = Report::of(&look.directory, &inspection);
@@ -67,12 +67,13 @@ fn print(look: &LookArgs, text: fn(&Report, bool) -> String) -> Result<(), Failu
     };
     output::print(text.as_bytes())
         .map_err(|error| Failure::new(Code::Failed, error.to_string(), "try again"))?;
-    if report.is_whole() {
+    if report.is_intact() {
         return Ok(());
     }
     Err(Failure::new(
         Code::Damaged,
         format!("{} is damaged", look.directory.display()),
-        "start its peer while a majority of its group runs: it gets what is missing from them",
+        "start the peer while a majority of its group is running: it fetches the missing data \
+         from them",
     ))
 }

@@ -36,7 +36,7 @@ use clap::{Parser, Subcommand};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Groups of peers that organize themselves and never lose an acknowledged write.
+/// Run and use a replicated key-value store: Raft groups of peers, connected over QUIC.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, arg_required_else_help = true, after_help = EXAMPLES)]
 struct Cli {
@@ -45,9 +45,9 @@ struct Cli {
 }
 
 const EXAMPLES: &str = "\
-Three terminals make a group:
-  quorate up                    in each of them
-Then, in a fourth:
+Start a group of three by running this in three terminals:
+  quorate up
+Then, in a fourth terminal:
   quorate put hello world
   quorate get hello
   quorate status
@@ -55,41 +55,41 @@ Then, in a fourth:
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a peer of a group of keys and values.
+    /// Run a peer of a key-value group.
     Up(up::UpArgs),
     /// Write a value.
     Put(client::PutArgs),
-    /// Read a value: its bytes, as they are.
+    /// Read a value.
     Get(client::GetArgs),
-    /// Remove a value.
+    /// Delete a key.
     Delete(client::DeleteArgs),
-    /// Replace a value only if it is the expected one.
+    /// Compare and swap: write a value only if the key has the expected value.
     Cas(client::CasArgs),
     /// List keys in order.
     List(client::ListArgs),
     /// Print keys and values as JSON lines, all from one cursor.
     Export(client::ExportArgs),
-    /// Write the keys and values of an export.
+    /// Import keys and values from JSON lines.
     Import(client::ImportArgs),
-    /// Print changes as they come.
+    /// Stream changes as they are applied.
     Watch(client::WatchArgs),
-    /// Say how the group stands, and why it cannot decide if it cannot.
+    /// Show a peer's status and, if its group is unavailable, the cause.
     Status(client::StatusArgs),
-    /// List who belongs to the group.
+    /// List the group's voters and learners.
     Members(client::MembersArgs),
-    /// Change who does what in the group.
+    /// Manage the group's members.
     Member(client::MemberArgs),
-    /// Have a peer give up its seat and stop.
+    /// Remove a peer from its group and stop the peer.
     Leave(client::LeaveArgs),
-    /// Look into a data directory, and change nothing in it.
+    /// Inspect or verify the write-ahead log in a data directory.
     Log(log::LogArgs),
-    /// See to the checkpoints of a peer's state, or have it keep one now.
+    /// Create, list, verify and manage checkpoints.
     Checkpoint(checkpoint::CheckpointArgs),
-    /// Run the main job on this machine: five peers, and a sixth that catches up from all of them.
+    /// Run a local demo: five peers replicate, and a sixth catches up from all of them.
     Demo(demo::DemoArgs),
-    /// Run clusters in a deterministic simulator, with faults, and check them after every step.
+    /// Run clusters in a deterministic simulator that injects faults and checks invariants.
     Simulate(simulate::SimulateArgs),
-    /// Print what makes a shell complete this command's words.
+    /// Print a shell completion script.
     Completions(completions::CompletionsArgs),
 }
 

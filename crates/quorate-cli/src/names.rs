@@ -25,7 +25,7 @@ pub(crate) fn name(text: &str) -> Result<String, String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if text.is_empty() || text.len() > NAME || text.starts_with('.') || !text.chars().all(plain) {
         return Err(format!(
-            "expected 1 to {NAME} of the characters a-z A-Z 0-9 - _ . and no dot in front"
+            "expected 1 to {NAME} of the characters a-z A-Z 0-9 - _ . and no leading dot"
         ));
     }
     Ok(text.to_owned())

@@ -10,24 +10,24 @@ use serde::Serialize;
 /// The form of a command's result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum Format {
-    /// Lines for people.
+    /// Human-readable text.
     Table,
     /// One JSON object, on one line.
     Json,
-    /// One JSON object per line and item.
+    /// One JSON object per item, each on its own line.
     Jsonl,
 }
 
 /// Options of commands that print a result.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct OutputArgs {
-    /// How to print the result.
+    /// The output format.
     #[arg(short, long, value_name = "FORMAT", default_value = "table")]
     output: Format,
     /// The same as --output json.
     #[arg(long, conflicts_with = "output")]
     json: bool,
-    /// Print whole ids instead of their first ten digits.
+    /// Print full ids instead of their first ten digits.
     #[arg(long)]
     pub(crate) full_ids: bool,
 }

@@ -4,7 +4,7 @@
 //! quotes around the digits and a byte order mark are ignored. The first peer that needs the file
 //! creates it.
 //!
-//! A secret that others can read is none: such a file is refused, with the command that mends it.
+//! A secret that others can read is none: such a file is refused, with the command that fixes it.
 
 mod create;
 
@@ -133,8 +133,8 @@ pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
     written.map_err(|error| {
         Failure::new(
             Code::Failed,
-            format!("a secret cannot be kept in {}: {error}", path.display()),
-            "make its directory writable, or make room on its disk",
+            format!("cannot store the secret in {}: {error}", path.display()),
+            "make its directory writable, or free some disk space",
         )
     })
 }
@@ -155,7 +155,7 @@ pub(crate) fn token(path: &Path) -> Result<String, Failure> {
             };
             return Err(Failure::new(
                 Code::Failed,
-                format!("the token file {file} cannot be read: {error}"),
+                format!("cannot read the token file {file}: {error}"),
                 "give the path of a file, not the token; to create one, run `openssl rand -hex 32 \
                  > FILE; chmod 600 FILE`",
             ));
@@ -166,7 +166,7 @@ pub(crate) fn token(path: &Path) -> Result<String, Failure> {
         return Err(Failure::new(
             Code::Damaged,
             format!("the token file {} holds no token", path.display()),
-            "its first line must be letters, digits and signs without blanks",
+            "put the token on the first line: printable ASCII without spaces",
         ));
     }
     Ok(token.to_owned())
@@ -231,7 +231,7 @@ fn parse_key(path: &Path, text: &str) -> Result<[u8; 32], Failure> {
     let key = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
     key.and_then(|key| key.try_into().ok()).ok_or_else(|| {
         let mut hint =
-            "copy it again from another peer, or remove it to start a network of its own";
+            "copy it again from another peer; deleting the file starts a new, separate network";
         let count = digits.len();
         let problem = if text.parse::<Ticket>().is_ok() {
             hint = "pass the ticket with --peer \"$(cat FILE)\" instead";
@@ -239,11 +239,11 @@ fn parse_key(path: &Path, text: &str) -> Result<[u8; 32], Failure> {
         } else if is_twice {
             "holds two lines that differ".to_owned()
         } else if !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            format!("is no key: a key is {DIGITS} hexadecimal digits")
+            format!("is not a key: a key is {DIGITS} hexadecimal digits")
         } else if count < DIGITS {
-            format!("is cut short: {count} of {DIGITS} hexadecimal digits")
+            format!("is truncated: {count} of {DIGITS} hexadecimal digits")
         } else {
-            format!("is no key: it has {count} hexadecimal digits, and a key has {DIGITS}")
+            format!("is not a key: it has {count} hexadecimal digits, and a key has {DIGITS}")
         };
         let message = format!("the key file {} {problem}", path.display());
         Failure::new(Code::Damaged, message, hint)
@@ -273,17 +273,17 @@ fn unreadable(path: &Path, error: &io::Error) -> Failure {
     let hint = if error.kind() == ErrorKind::IsADirectory {
         "name a file; the secret of a data directory is in --key-file DIR/key"
     } else {
-        "make it readable for this user alone, or name another: --key-file FILE"
+        "make it readable by this user only, or choose another file with --key-file FILE"
     };
-    let message = format!("the key file {} cannot be read: {error}", path.display());
+    let message = format!("cannot read the key file {}: {error}", path.display());
     Failure::new(Code::Failed, message, hint)
 }
 
 fn not_created(path: &Path, error: &io::Error) -> Failure {
     Failure::new(
         Code::Failed,
-        format!("the key file {} cannot be made: {error}", path.display()),
-        "make its directory writable, or name another file: --key-file FILE",
+        format!("cannot create the key file {}: {error}", path.display()),
+        "make its directory writable, or choose another file with --key-file FILE",
     )
 }
 
@@ -348,9 +348,9 @@ mod tests {
         key(&path).unwrap();
         let whole = fs::read_to_string(&path).unwrap();
         for (text, says) in [
-            (&whole[..40], "cut short"),
-            ("zz", "no key"),
-            ("", "cut short"),
+            (&whole[..40], "truncated"),
+            ("zz", "not a key"),
+            ("", "truncated"),
         ] {
             fs::write(&path, text).unwrap();
             let failure = key(&path).unwrap_err();

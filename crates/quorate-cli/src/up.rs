@@ -8,14 +8,14 @@
 //! Ctrl-C and SIGTERM stop it in good order within two seconds; a second Ctrl-C stops it at once. A
 //! blocked stdout or stderr stops neither the peer nor its shutdown: see [`output::background`].
 
-mod found;
-mod head;
-pub(crate) mod kept_secret;
+mod banner;
+mod default_dir;
+mod event_log;
 mod options;
-mod place;
 mod policy;
+mod recovery;
 mod stop;
-mod story;
+pub(crate) mod stored_secret;
 
 use std::{
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -34,9 +34,9 @@ use crate::{
     output, secret_file,
 };
 
+use event_log::EventLog;
 pub(crate) use options::UpArgs;
 use stop::Signals;
-use story::Story;
 
 /// What a peer's card says of where it serves HTTP, and of its group.
 pub(crate) const HTTP_NOTE: &str = "http";
@@ -74,27 +74,27 @@ async fn up(args: UpArgs) -> Result<(), Failure> {
     let network = build(&args, &name, http, given.as_ref()).await?;
     let secret = match given {
         Some(secret) => secret,
-        None => kept_secret::find(&network, &args.group)?,
+        None => stored_secret::find(&network, &args.group)?,
     };
     let ticket = network.ticket(secret);
     let group = open(&args, &network, &ticket).await?;
-    kept_secret::keep(&network, &secret)?;
+    stored_secret::keep(&network, &secret)?;
 
     let (stop, stopping) = watch::channel(false);
     let app = App::new(network.clone(), group.clone(), stopping.clone());
     let app = Arc::new(app);
     let router = http::router(Arc::clone(&app), Arc::new(Guard { token }));
     let server = tokio::spawn(http::serve(listener, router, stopping, STOP_TIME / 2));
-    head::print(&args, &network, &ticket, http)?;
+    banner::print(&args, &network, &ticket, http)?;
 
-    let mut story = Story::new(group, &args);
+    let mut log = EventLog::new(group, &args);
     if let Some(found) = network.recovery() {
-        found::tell(found, &story);
+        recovery::report(found, &log);
     }
     tokio::select! {
-        () = signals.asked() => story.tell("stopping; Ctrl-C again stops at once"),
-        () = app.left.notified() => story.tell("this peer has given up its seat; stopping"),
-        () = story.run() => story.tell("the peer has stopped"),
+        () = signals.asked() => log.line("stopping; press Ctrl-C again to stop immediately"),
+        () = app.left.notified() => log.line("this peer left the group; stopping"),
+        () = log.run() => log.line("the peer has stopped"),
     }
     let stopped = timeout(STOP_TIME, async {
         // Nobody listens any more if the server has ended by itself.
@@ -105,17 +105,18 @@ async fn up(args: UpArgs) -> Result<(), Failure> {
         network.close().await;
     });
     tokio::select! {
-        _ = stopped => story.tell("stopped"),
-        () = signals.asked() => story.tell("stopped at once"),
+        _ = stopped => log.line("stopped"),
+        () = signals.asked() => log.line("stopped immediately"),
     }
     if network.has_ended() {
-        return Err(data_dir::disowned());
+        return Err(data_dir::stale());
     }
     network.endpoint_failure().map_or(Ok(()), |why| {
         Err(Failure::new(
             Code::Failed,
-            format!("other peers and this one cannot reach each other any more: {why}"),
-            "start it again when the address is back, or with --listen and another one",
+            format!("this peer lost its network endpoint: {why}"),
+            "restart the peer when its address is available again, or with another --listen \
+             address",
         ))
     })
 }
@@ -145,8 +146,8 @@ fn given_secret(args: &UpArgs) -> Result<Option<[u8; 32]>, Failure> {
     {
         return Err(Failure::new(
             Code::Damaged,
-            "the tickets are of different networks of one name",
-            "use tickets of one network only",
+            "the tickets belong to networks with the same name but different secrets",
+            "use tickets from one network only",
         ));
     }
     let Some(path) = &args.key_file else {
@@ -167,7 +168,7 @@ fn given_secret(args: &UpArgs) -> Result<Option<[u8; 32]>, Failure> {
         return Err(Failure::new(
             Code::Damaged,
             "the key file does not hold the secret of the ticket's network",
-            "leave --key-file out: the ticket carries the secret",
+            "omit --key-file: the ticket contains the secret",
         ));
     }
     Ok(Some(key.secret))
@@ -180,14 +181,14 @@ async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
 
 fn no_address(address: SocketAddr, error: &std::io::Error) -> Failure {
     let (code, hint) = if error.kind() == std::io::ErrorKind::AddrInUse {
-        let hint = "another process has the port: choose another, or any free one with --http \
-                    127.0.0.1:0";
+        let hint = "another process is using the port: choose another, or any free port with \
+            --http 127.0.0.1:0";
         (Code::Locked, hint)
     } else {
         let hint = "use an address of this machine, such as --http 127.0.0.1:0";
         (Code::Failed, hint)
     };
-    let message = format!("HTTP cannot be served on {address}: {error}");
+    let message = format!("cannot serve HTTP on {address}: {error}");
     Failure::new(code, message, hint)
 }
 
@@ -227,8 +228,8 @@ async fn build(
         Some(directory) => builder().data_dir(directory).build().await,
         None if args.memory => builder().build().await,
         None => {
-            let place = place::of_group(name, &args.group)?;
-            place::build(&place, secret, builder).await
+            let place = default_dir::of_group(name, &args.group)?;
+            default_dir::build(&place, secret, builder).await
         }
     };
     built.map_err(|error| match error {
@@ -239,7 +240,7 @@ async fn build(
                 Code::Failed
             },
             format!(
-                "peers cannot be listened for on {}: {}",
+                "cannot listen for peers on {}: {}",
                 args.listen,
                 with_causes(&error)
             ),
@@ -247,11 +248,8 @@ async fn build(
         ),
         BuildError::Rendezvous(error) => Failure::new(
             Code::Failed,
-            format!(
-                "peers of this machine cannot be found: {}",
-                with_causes(&error)
-            ),
-            "mend the directory, or set XDG_RUNTIME_DIR to one that is yours alone",
+            format!("cannot discover local peers: {}", with_causes(&error)),
+            "fix the directory, or set XDG_RUNTIME_DIR to a private directory",
         ),
         BuildError::DataDir(error) => data_dir::failure(&error),
         in_use @ BuildError::IdentityInUse { .. } => Failure::new(

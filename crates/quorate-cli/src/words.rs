@@ -1,4 +1,4 @@
-//! How things are called when people read them.
+//! Text for users: ids, sizes, counts and descriptions of a peer's status.
 
 pub(crate) mod encoding;
 pub(crate) mod parse;
@@ -9,14 +9,18 @@ use quorate::{
     StallReason, checkpoints::Activity,
 };
 
-/// What to do where a group was founded twice, and both were written to.
-pub(crate) const CONFLICT: &str = "take over by hand what is missing in one, stop its peers, move \
-                                   their data away and start them with --bootstrap join";
+/// The next step after a split brain in which both histories have writes.
+pub(crate) const CONFLICT: &str = "choose the history to keep and copy any missing data into it; \
+    then stop the other history's peers, move their data directories away and start them with \
+    --bootstrap join. Writes that you did not copy are lost";
 
 /// What to do where peers have different data at one cursor.
-pub(crate) const DIVERGED: &str = "whoever differs from most voters fetches their state by itself, \
-                                   and without such a majority all wait; look for the cause: \
-                                   another program, or bad memory";
+pub(crate) const DIVERGED: &str = "a peer that differs from a majority of voters fetches their \
+    state automatically, and without such a majority all peers wait; check for a mismatched \
+    program or faulty memory";
+
+/// The JSON value of a link to a peer that discovery does not report. Programs compare it.
+pub(crate) const UNDISCOVERED: &str = "out of sight";
 
 /// Says what an acknowledged write survives.
 pub(crate) fn durability(network: &Network) -> &'static str {
@@ -44,9 +48,9 @@ pub(crate) fn checkpoint(checkpoints: &Checkpoints, status: &GroupStatus) -> Opt
         _ if latest.is_none() => failure.map(|failure| format!("failed: {}", failure.text)),
         _ => None,
     };
-    let latest = latest.map(|latest| format!("kept up to cursor {}", latest.about.cursor));
+    let latest = latest.map(|latest| format!("at cursor {}", latest.about.cursor));
     match (latest, trouble) {
-        (Some(latest), Some(trouble)) => Some(format!("{latest}; the next one is {trouble}")),
+        (Some(latest), Some(trouble)) => Some(format!("{latest}; next checkpoint {trouble}")),
         (latest, trouble) => latest.or(trouble),
     }
 }
@@ -75,17 +79,17 @@ pub(crate) fn role(status: &GroupStatus) -> &'static str {
     }
 }
 
-/// Says why a group cannot decide, if it cannot: who is missing, since when, and what would help.
-pub(crate) fn standstill(status: &GroupStatus) -> Option<String> {
-    let standstill = status.stall()?;
+/// Says why a group is stalled, if it is: the missing peers, the duration and the next step.
+pub(crate) fn stall(status: &GroupStatus) -> Option<String> {
+    let stall = status.stall()?;
     // The group decides; only this peer is behind.
-    let elsewhere = matches!(standstill.cause, StallReason::CatchingUp { .. });
-    (!elsewhere).then(|| standstill.to_string())
+    let elsewhere = matches!(stall.cause, StallReason::CatchingUp { .. });
+    (!elsewhere).then(|| stall.to_string())
 }
 
 /// Says what is wrong with the disk of a peer's log, if anything is.
 pub(crate) fn disk(status: &GroupStatus) -> Option<&'static str> {
-    let text = "no space is left: this peer does not lead and takes no entries until there is some";
+    let text = "no space is left: this peer cannot lead or accept entries until space is freed";
     status.lacks_space.then_some(text)
 }
 
@@ -95,7 +99,7 @@ pub(crate) fn link(peer: &PeerStatus) -> String {
         LinkState::Up => "up",
         LinkState::Down => "down",
         _ if peer.said_goodbye() => return "stopped".to_owned(),
-        _ => "out of sight",
+        _ => UNDISCOVERED,
     };
     match peer.ended {
         Some(code) if peer.link != LinkState::Up => format!("{state}: {}", code.reason()),
@@ -104,21 +108,19 @@ pub(crate) fn link(peer: &PeerStatus) -> String {
 }
 
 /// Says why a learner does not vote.
-pub(crate) fn why_learner(why: LearnerReason) -> &'static str {
+pub(crate) fn learner_reason(why: LearnerReason) -> &'static str {
     match why {
-        LearnerReason::NotCaughtUp => "it has not caught up",
-        LearnerReason::NotSteady => "it was silent not long ago",
-        LearnerReason::Enough => "there are enough voters",
-        LearnerReason::Odd => "one more voter would make their number even: it waits for another",
-        LearnerReason::Leaving => "it is leaving",
-        LearnerReason::Reader => "it only reads",
+        LearnerReason::NotCaughtUp => "still catching up",
+        LearnerReason::NotSteady => "recently unresponsive",
+        LearnerReason::Enough => "the group has enough voters",
+        LearnerReason::Odd => "waiting for a second learner, to keep the number of voters odd",
+        LearnerReason::Leaving => "leaving the group",
+        LearnerReason::Reader => "configured as read-only",
         LearnerReason::Stranger => {
-            "it came from another machine with nothing but the group's name: a ticket lets it vote"
+            "joined from another machine with only the group's name, and needs a ticket to vote"
         }
-        LearnerReason::OtherVersion => {
-            "its program cannot run the version of the state machine in effect"
-        }
-        LearnerReason::Next => "it becomes a voter next",
+        LearnerReason::OtherVersion => "does not support the active state machine version",
+        LearnerReason::Next => "next to be promoted",
     }
 }
 

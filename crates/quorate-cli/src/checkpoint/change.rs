@@ -1,4 +1,4 @@
-//! `checkpoint gc`, `pin`, `unpin`, `rollback` and `rebuild-catalog`: what changes the list.
+//! `checkpoint gc`, `pin`, `unpin`, `rollback` and `rebuild-catalog`: changes to the catalog.
 //!
 //! All of them hold the data directory first, so that no peer starts meanwhile and finds its
 //! checkpoints in use.
@@ -23,9 +23,9 @@ use crate::{
 };
 
 use super::{
-    GcArgs, Pick, RebuildArgs, RollbackArgs,
+    CheckpointRef, GcArgs, RebuildArgs, RollbackArgs,
     failure::{of_change, of_directory, of_vault},
-    look::table,
+    inspect::table,
 };
 
 /// Removes what is not needed.
@@ -41,8 +41,8 @@ pub(super) async fn gc(args: GcArgs) -> Result<(), Failure> {
     let collected = collected.map_err(|error| of_change(&error, directory))?;
     let removed = &collected.removed;
     let text = format!(
-        "{}; {} bytes are free again, {} are in use\n",
-        sentence(removed, "removed", "nothing was to be removed"),
+        "{}; {} bytes freed, {} bytes in use\n",
+        describe_removed(removed, "no checkpoint removed"),
         collected.bytes_freed,
         collected.bytes_in_use
     );
@@ -57,7 +57,7 @@ pub(super) async fn gc(args: GcArgs) -> Result<(), Failure> {
 
 /// Pins a checkpoint, or unpins it if there is no reason.
 pub(super) async fn pin(
-    pick: Pick,
+    pick: CheckpointRef,
     reason: Option<String>,
     output: OutputArgs,
 ) -> Result<(), Failure> {
@@ -68,18 +68,15 @@ pub(super) async fn pin(
     let done = vault.pin(pick.id, reason.clone()).await;
     done.map_err(|error| of_change(&error, directory))?;
     let text = match &reason {
-        Some(reason) => format!(
-            "checkpoint {} stays until it is unpinned: {reason}\n",
-            pick.id
-        ),
-        None => format!("checkpoint {} goes when it is not needed\n", pick.id),
+        Some(reason) => format!("pinned checkpoint {}: {reason}\n", pick.id),
+        None => format!("unpinned checkpoint {}\n", pick.id),
     };
     print(output, &text, &json!({"id": pick.id.0, "pinned": reason}))
 }
 
 /// Takes newer checkpoints off the list.
 pub(super) async fn roll_back(args: RollbackArgs) -> Result<(), Failure> {
-    let Pick { place, id } = &args.pick;
+    let CheckpointRef { place, id } = &args.pick;
     let directory = &place.directory;
     let _held = place.hold()?;
     let (history, path) = place.vault()?;
@@ -96,14 +93,14 @@ pub(super) async fn roll_back(args: RollbackArgs) -> Result<(), Failure> {
                 "{chosen} cannot be used: {}; nothing was changed",
                 with_causes(&problem.why)
             ),
-            "choose another one",
+            "choose another checkpoint from `quorate checkpoint list`",
         ));
     }
     let removed = vault.roll_back(*id).await;
     let removed = removed.map_err(|error| of_change(&error, directory))?;
     let text = format!(
-        "the next start goes on from {chosen}, and the log after it; {}\n",
-        sentence(&removed, "off the list", "it is the latest one")
+        "the next start will use {chosen} and replay the log after it; {}\n",
+        describe_removed(&removed, "it is already the newest")
     );
     let object = json!({"id": id.0, "removed": numbers(&removed)});
     print(args.output, &text, &object)
@@ -122,12 +119,12 @@ fn check_log(
         Err(Failure::new(
             Code::Damaged,
             format!("{why}; nothing was changed"),
-            "choose a newer one: `quorate checkpoint list` shows them, and `quorate log inspect` \
-             where the log begins and ends",
+            "choose a newer checkpoint from `quorate checkpoint list`; `quorate log inspect` \
+             shows the log's range",
         ))
     };
     let Some(group) = groups.find(|group| group.genesis == Some(history)) else {
-        return refused(format!("the log is not of the history {history} any more"));
+        return refused(format!("the log no longer belongs to history {history}"));
     };
     let index = |cursor: Cursor| cursor.index.0;
     let (base, last) = (index(group.base), index(group.last));
@@ -141,8 +138,8 @@ fn check_log(
     let newest = newest.map_or(0, |newest| index(newest.about.cursor));
     if last < newest {
         return refused(format!(
-            "the log ends at index {last}, and a newer checkpoint goes up to {newest}: what is \
-             between them would be lost here"
+            "the log ends at index {last}, but a newer checkpoint reaches index {newest}: this \
+             peer would lose the entries in between"
         ));
     }
     Ok(())
@@ -160,13 +157,13 @@ pub(super) async fn rebuild(args: RebuildArgs) -> Result<(), Failure> {
     let left_out: Vec<String> = rebuilt.left_out.iter().map(with_causes).collect();
     let replaced: Vec<String> = rebuilt.replaced.iter().map(with_causes).collect();
     let mut text = match rebuilt.was_good {
-        true if rebuilt.replaced.is_empty() => "the list is whole: nothing was done\n",
-        true => "the list is whole\n",
-        false => "the list is restored; unpin the checkpoints that may go\n",
+        true if rebuilt.replaced.is_empty() => "the catalog is intact; nothing was changed\n",
+        true => "the catalog is intact\n",
+        false => "rebuilt the catalog and pinned all checkpoints; unpin those you do not need\n",
     }
     .to_owned();
     text.extend(replaced.iter().map(|why| format!("replaced: {why}\n")));
-    text.extend(left_out.iter().map(|why| format!("left out: {why}\n")));
+    text.extend(left_out.iter().map(|why| format!("skipped: {why}\n")));
     text.push_str(&table(&listed, args.output));
     let object = json!({
         "was_good": rebuilt.was_good,
@@ -177,13 +174,13 @@ pub(super) async fn rebuild(args: RebuildArgs) -> Result<(), Failure> {
     print(args.output, &text, &object)
 }
 
-/// Opens the checkpoints in `path` for changes; says what had to be mended for that.
+/// Opens the checkpoints in `path` for changes, and reports any repair of the catalog.
 async fn open(path: &Path, directory: &Path) -> Result<Checkpointer, Failure> {
     let opened: Result<_, VaultError> = Checkpointer::open_local(path).await;
     let (vault, opened) = opened.map_err(|error| of_vault(&error, directory))?;
     for damaged in opened.damaged_catalogs {
         output::say(format_args!(
-            "note: {damaged}; the list was restored, and all checkpoints on it are pinned"
+            "note: {damaged}; rebuilt the catalog and pinned all checkpoints"
         ));
     }
     Ok(vault)
@@ -203,13 +200,13 @@ fn numbers(ids: &[CheckpointId]) -> Vec<u64> {
     ids.iter().map(|id| id.0).collect()
 }
 
-/// Says what became of some checkpoints.
-fn sentence(ids: &[CheckpointId], became: &str, nothing: &str) -> String {
+/// Names the removed checkpoints, or returns `nothing` if there are none.
+fn describe_removed(ids: &[CheckpointId], nothing: &str) -> String {
     let names: Vec<String> = ids.iter().map(CheckpointId::to_string).collect();
     match names.len() {
         0 => nothing.to_owned(),
-        1 => format!("checkpoint {} is {became}", names[0]),
-        _ => format!("checkpoints {} are {became}", names.join(", ")),
+        1 => format!("removed checkpoint {}", names[0]),
+        _ => format!("removed checkpoints {}", names.join(", ")),
     }
 }
 

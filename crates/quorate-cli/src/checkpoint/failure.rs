@@ -14,12 +14,11 @@ use crate::{
 };
 
 /// The way out where a peer uses what is to be changed.
-const IN_USE: &str =
-    "stop the peer that runs there first: as long as it does, it alone changes its checkpoints";
+const IN_USE: &str = "stop the peer first: checkpoints cannot be changed while it is running";
 
 /// The way out where this user may not do what was asked for.
-const GIVE_RIGHT: &str = "give this user the right to read and write it, and all that is in it, \
-                          or be the user that its peer runs as";
+const GIVE_RIGHT: &str = "give this user read and write access to the directory and its contents, \
+    or run the command as the peer's user";
 
 /// Says why a data directory cannot be used.
 pub(super) fn of_directory(error: &DataDirError) -> Failure {
@@ -31,7 +30,7 @@ pub(super) fn of_directory(error: &DataDirError) -> Failure {
 
 /// Says why the checkpoints in `directory` cannot be read or changed.
 pub(super) fn of_vault(error: &VaultError, directory: &Path) -> Failure {
-    let disk = "see to the disk, then try again";
+    let disk = "check the disk, then try again";
     let (code, hint) = match error {
         _ if is_denied(error) => (Code::Failed, GIVE_RIGHT.to_owned()),
         VaultError::Locked { .. } => (Code::Locked, IN_USE.to_owned()),
@@ -41,7 +40,7 @@ pub(super) fn of_vault(error: &VaultError, directory: &Path) -> Failure {
             (Code::Damaged, hint.to_owned())
         }
         VaultError::Unusable(Unusable::Unread { .. }) => {
-            let hint = format!("{disk}; if it stays so, {}", rebuild(directory));
+            let hint = format!("{disk}; if the error persists, {}", rebuild(directory));
             (Code::Failed, hint)
         }
         VaultError::Io { .. } => (Code::Failed, disk.to_owned()),
@@ -59,13 +58,13 @@ pub(super) fn of_change(error: &ChangeError, directory: &Path) -> Failure {
         _ if is_denied(error) => (Code::Failed, GIVE_RIGHT.to_owned()),
         ChangeError::Unknown { .. } => (
             Code::NotFound,
-            format!("see which there are: `quorate checkpoint list {place}`"),
+            format!("list the checkpoints with `quorate checkpoint list {place}`"),
         ),
         ChangeError::Pinned { id, .. } => (
             Code::Failed,
             format!("run `quorate checkpoint unpin {place} {id}`"),
         ),
-        ChangeError::TooLong => (Code::Usage, "say it shorter".to_owned()),
+        ChangeError::TooLong => (Code::Usage, "use a shorter text".to_owned()),
         ChangeError::Unreadable { .. } => (Code::Damaged, verify(directory)),
         _ => (Code::Failed, "try again".to_owned()),
     };
@@ -82,5 +81,5 @@ pub(super) fn rebuild(directory: &Path) -> String {
 
 fn verify(directory: &Path) -> String {
     let directory = directory.display();
-    format!("see what is wrong: `quorate checkpoint verify {directory} --deep`")
+    format!("run `quorate checkpoint verify {directory} --deep` for details")
 }

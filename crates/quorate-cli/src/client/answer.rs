@@ -43,7 +43,7 @@ pub(super) async fn take(response: Response<Incoming>, most: usize) -> Result<An
     let (head, mut body) = response.into_parts();
     let mut gathered = BytesMut::new();
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| foreign(&format!("it broke off: {error}")))?;
+        let frame = frame.map_err(|error| foreign(&format!("it was cut off: {error}")))?;
         if let Some(data) = frame.data_ref() {
             if gathered.len() + data.len() > most {
                 return Err(foreign(&format!("it is longer than {most} bytes")));
@@ -70,7 +70,7 @@ impl Answer {
         if body.error == "no_such_address" {
             return Err(Failure::new(
                 Code::Failed,
-                "the peer does not know this command: it runs an older release",
+                "the peer does not support this command: it runs an older release",
                 "upgrade the peer, or ask another one with --http ADDRESS",
             ));
         }
@@ -102,7 +102,10 @@ impl Answer {
 pub(super) fn foreign(why: &str) -> Failure {
     Failure::new(
         Code::Failed,
-        format!("the answer is not that of a peer: {}", escape::inert(why)),
+        format!(
+            "the response is not from a quorate peer: {}",
+            escape::inert(why)
+        ),
         "check the address, and that the peer runs the same release",
     )
 }

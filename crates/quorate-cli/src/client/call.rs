@@ -35,7 +35,7 @@ pub(super) struct Peer {
 
 /// What to ask it.
 #[derive(Clone, Debug)]
-pub(super) struct Question {
+pub(super) struct ApiRequest {
     pub(super) method: Method,
     /// The path and the parameters, encoded.
     pub(super) path: String,
@@ -45,7 +45,7 @@ pub(super) struct Question {
     pub(super) timeout: Duration,
 }
 
-impl Question {
+impl ApiRequest {
     /// Asks for what is at `path`.
     pub(super) fn get(path: impl Into<String>, timeout: Duration) -> Self {
         Self {
@@ -71,7 +71,7 @@ impl Peer {
         let lower = address.trim().to_ascii_lowercase();
         if lower.starts_with("https://") {
             return Err(Failure::usage(
-                format!("{address:?} needs TLS, which this command does not speak"),
+                format!("{address:?} needs TLS, which this command does not support"),
                 "use the peer's own address, or a tunnel to it, such as --http 127.0.0.1:8080",
             ));
         }
@@ -85,7 +85,7 @@ impl Peer {
         };
         if host.is_empty() || host.contains('/') || !matches!(port.parse::<u16>(), Ok(1..)) {
             return Err(Failure::usage(
-                format!("{address:?} is no HTTP address of a peer"),
+                format!("{address:?} is not a valid HTTP address"),
                 "use the address that `quorate up` printed, such as --http 127.0.0.1:8080",
             ));
         }
@@ -96,21 +96,21 @@ impl Peer {
     }
 
     /// Asks, and takes the whole answer; gives the peer a little longer than it has been given.
-    pub(super) async fn ask(&self, question: Question) -> Result<Answer, Failure> {
-        self.ask_unjudged(question).await?.judged()
+    pub(super) async fn ask(&self, call: ApiRequest) -> Result<Answer, Failure> {
+        self.ask_unjudged(call).await?.judged()
     }
 
     /// As [`Self::ask`], but an error status is an answer too.
-    pub(super) async fn ask_unjudged(&self, mut question: Question) -> Result<Answer, Failure> {
-        question.timeout = question.timeout.saturating_add(ANSWER_TIME);
-        self.exchange(question).await
+    pub(super) async fn ask_unjudged(&self, mut call: ApiRequest) -> Result<Answer, Failure> {
+        call.timeout = call.timeout.saturating_add(ANSWER_TIME);
+        self.exchange(call).await
     }
 
     /// Asks for a stream, and returns the head of a successful answer.
-    pub(super) async fn open(&self, question: Question) -> Result<Response<Incoming>, Failure> {
-        let patience = question.timeout;
-        let opened = timeout(patience, async {
-            let response = self.send(question).await?;
+    pub(super) async fn open(&self, call: ApiRequest) -> Result<Response<Incoming>, Failure> {
+        let time_limit = call.timeout;
+        let opened = timeout(time_limit, async {
+            let response = self.send(call).await?;
             if response.status().is_success() {
                 return Ok(response);
             }
@@ -118,32 +118,35 @@ impl Peer {
             refused.map(|_| unreachable!("an answer of success was taken above"))
         });
         let opened = opened.await;
-        opened.unwrap_or_else(|_| Err(self.silent(patience, false)))
+        opened.unwrap_or_else(|_| Err(self.silent(time_limit, false)))
     }
 
     /// Asks, and takes the whole answer in time.
-    pub(super) async fn ask_once(&self, question: Question) -> Result<Answer, Failure> {
-        self.exchange(question).await?.judged()
+    pub(super) async fn ask_once(&self, call: ApiRequest) -> Result<Answer, Failure> {
+        self.exchange(call).await?.judged()
     }
 
-    async fn exchange(&self, question: Question) -> Result<Answer, Failure> {
-        let patience = question.timeout;
-        let changes = question.method != Method::GET;
-        let asked = timeout(patience, async {
-            let response = self.send(question).await?;
+    async fn exchange(&self, call: ApiRequest) -> Result<Answer, Failure> {
+        let time_limit = call.timeout;
+        let changes = call.method != Method::GET;
+        let asked = timeout(time_limit, async {
+            let response = self.send(call).await?;
             answer::take(response, ANSWER).await
         });
         let asked = asked.await;
-        asked.unwrap_or_else(|_| Err(self.silent(patience, changes)))
+        asked.unwrap_or_else(|_| Err(self.silent(time_limit, changes)))
     }
 
-    fn silent(&self, patience: Duration, changes: bool) -> Failure {
+    fn silent(&self, time_limit: Duration, changes: bool) -> Failure {
         Failure::new(
             Code::Timeout,
-            format!("{self} has not answered for {} ms", patience.as_millis()),
+            format!(
+                "{self} did not respond within {} ms",
+                time_limit.as_millis()
+            ),
             if changes {
-                "what was asked for may still come about: read before writing again, from another \
-                 peer with --http"
+                "the request may still take effect: before retrying, check the result on another \
+                 peer with --http ADDRESS"
             } else {
                 "run `quorate status`, or ask another peer with --http"
             },
@@ -154,22 +157,20 @@ impl Peer {
     ///
     /// A proxy may route by the name in `Host`, but only a peer with a token accepts a name, and
     /// peers of release 0.1 never do. A 403 changes nothing, so the address is tried next.
-    async fn send(&self, question: Question) -> Result<Response<Incoming>, Failure> {
+    async fn send(&self, call: ApiRequest) -> Result<Response<Incoming>, Failure> {
         if self.token.is_some() && self.authority.parse::<SocketAddr>().is_err() {
-            let response = self
-                .send_to(question.clone(), Some(&self.authority))
-                .await?;
+            let response = self.send_to(call.clone(), Some(&self.authority)).await?;
             if response.status() != StatusCode::FORBIDDEN {
                 return Ok(response);
             }
         }
-        self.send_to(question, None).await
+        self.send_to(call, None).await
     }
 
     /// Sends one request. `Host` is `name`, or else the address that was connected to.
     async fn send_to(
         &self,
-        question: Question,
+        call: ApiRequest,
         name: Option<&str>,
     ) -> Result<Response<Incoming>, Failure> {
         let stream = self.connect().await?;
@@ -182,15 +183,15 @@ impl Peer {
             .map_err(|error| self.broken(&error))?;
         // Ends with the connection; what is wrong with it shows in the answer.
         tokio::spawn(async move { connection.await.unwrap_or_default() });
-        let mut request = Request::new(Full::new(question.body));
-        *request.method_mut() = question.method;
-        *request.uri_mut() = question.path.parse().map_err(|_| {
+        let mut request = Request::new(Full::new(call.body));
+        *request.method_mut() = call.method;
+        *request.uri_mut() = call.path.parse().map_err(|_| {
             Failure::usage(
-                format!("the key is longer than an address may be; the limit is {KEY} bytes"),
+                format!("the key is too long: the limit is {KEY} bytes"),
                 "use a shorter key",
             )
         })?;
-        *request.headers_mut() = question.headers;
+        *request.headers_mut() = call.headers;
         let mut header = |name: HeaderName, value: &str| {
             // The value may be the token, so the error does not repeat it.
             let value = value.parse().map_err(|_| {
@@ -219,26 +220,26 @@ impl Peer {
             match timeout(CONNECT_TIME, TcpStream::connect(address)).await {
                 Ok(Ok(stream)) => return Ok(stream),
                 Ok(Err(error)) => last = Some(error.to_string()),
-                Err(_) => last = Some("no answer".to_owned()),
+                Err(_) => last = Some("timed out".to_owned()),
             }
         }
-        Err(self.unreachable(&last.unwrap_or_else(|| "it has no address".to_owned())))
+        Err(self.unreachable(&last.unwrap_or_else(|| "the host name has no address".to_owned())))
     }
 
     fn unreachable(&self, why: &str) -> Failure {
         Failure::new(
             Code::Failed,
-            format!("no peer answers at {self}: {why}"),
-            "start one with `quorate up`, or name another with --http ADDRESS",
+            format!("cannot connect to {self}: {why}"),
+            "start a peer with `quorate up`, or choose another with --http ADDRESS",
         )
     }
 
     fn broken(&self, error: &hyper::Error) -> Failure {
         Failure::new(
             Code::Failed,
-            format!("{self} broke the connection off: {error}"),
-            "it may have stopped: run the command again, or ask another peer with --http ADDRESS; \
-             a write may or may not have been applied",
+            format!("the connection to {self} was lost: {error}"),
+            "retry, or choose another peer with --http ADDRESS; a write may or may not have been \
+             applied",
         )
     }
 }

@@ -22,7 +22,7 @@ use crate::{
 use super::{
     Target,
     answer::foreign,
-    call::{Question, segment},
+    call::{ApiRequest, segment},
     kv::{from_file, limited, short},
     print, run, screen,
 };
@@ -30,33 +30,33 @@ use super::{
 /// Options of `quorate cas`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-If the key has another value than expected, nothing changes and the exit code is 6.
+If the key does not have the expected value, nothing changes and the exit code is 6.
 
 Examples:
   quorate cas counter 41 42
-  quorate cas lock --absent ada          only if there is no key lock
+  quorate cas lock --absent ada          only if the key does not exist
   quorate cas lock ada --delete          only if ada still holds it
   quorate cas config --expect-file old.json --file new.json
 ")]
 pub(crate) struct CasArgs {
     /// The key.
     key: String,
-    /// The expected value, unless an option gives it; - takes it from stdin.
+    /// The expected value, or - for stdin. Omit it with --absent or --expect-file.
     #[arg(allow_hyphen_values = true)]
     expected: Option<String>,
-    /// The new value, unless an option gives it; - takes it from stdin.
+    /// The new value, or - for stdin. Omit it with --delete or --file.
     #[arg(allow_hyphen_values = true)]
     value: Option<String>,
     /// Expect that the key does not exist.
     #[arg(long, conflicts_with = "expect_file")]
     absent: bool,
-    /// Take the expected value from a file.
+    /// Read the expected value from a file.
     #[arg(long, value_name = "FILE")]
     expect_file: Option<PathBuf>,
-    /// Remove the key instead of writing a value.
+    /// Delete the key instead of writing a value.
     #[arg(long, conflicts_with = "file")]
     delete: bool,
-    /// Take the new value from a file.
+    /// Read the new value from a file.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -80,11 +80,11 @@ pub(crate) fn cas(args: CasArgs) -> Outcome {
         let [expect, value] = args.values()?.map(|it| it.map(|it| BASE64.encode(&it)));
         let (key, timeout) = (&args.key, args.target.timeout_ms);
         let (ms, kind) = (timeout.as_millis(), "application/json");
-        let question = Question {
+        let question = ApiRequest {
             method: Method::POST,
             headers: HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(kind))]),
             body: json!({"expect": expect, "value": value}).to_string().into(),
-            ..Question::get(
+            ..ApiRequest::get(
                 format!("/v1/kv/{}/cas?timeout_ms={ms}", segment(key)),
                 timeout,
             )
@@ -121,7 +121,8 @@ impl CasArgs {
         let wanted = open.count();
         if words.len() != wanted {
             let given = words.len();
-            let message = format!("values after the key: {given} given, {wanted} needed");
+            let message =
+                format!("wrong number of values after the key: {given} given, {wanted} needed");
             return Err(Failure::usage(message, FORMS));
         }
         if words.iter().filter(|word| **word == "-").count() > 1 {

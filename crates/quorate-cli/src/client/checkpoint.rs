@@ -1,4 +1,4 @@
-//! `checkpoint create`: having a running peer keep its state.
+//! `checkpoint create`: asks a running peer to write a checkpoint.
 
 use clap::Args;
 use hyper::Method;
@@ -6,21 +6,22 @@ use percent_encoding::utf8_percent_encode;
 use quorate::checkpoints::{IdentifierError, check_identifier};
 
 use crate::{
-    http::KeptBody,
+    http::CreatedBody,
     outcome::Outcome,
     output::{self, Format, OutputArgs},
 };
 
 use super::{
     Target,
-    call::{PLAIN, Question},
+    call::{ApiRequest, PLAIN},
     print, run,
 };
 
 /// Options of `quorate checkpoint create`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The peer goes on meanwhile. It keeps its state by itself, too: see `quorate up --checkpoint`.
+The peer keeps serving requests meanwhile. It also writes checkpoints automatically: see
+--checkpoint in `quorate up --help`.
 
 Examples:
   quorate checkpoint create
@@ -28,7 +29,7 @@ Examples:
   quorate checkpoint create --http 127.0.0.1:8080 --timeout-ms 60000
 ")]
 pub(crate) struct CreateCheckpointArgs {
-    /// A name under which to find it on the list, of one line.
+    /// A one-line name, shown by `quorate checkpoint list`.
     #[arg(long, value_name = "NAME", value_parser = identifier)]
     identifier: Option<String>,
     #[command(flatten)]
@@ -41,7 +42,7 @@ fn identifier(text: &str) -> Result<String, IdentifierError> {
     check_identifier(text).map(|()| text.to_owned())
 }
 
-/// Has a peer keep its state, and waits until it has.
+/// Asks a peer for a checkpoint, and waits until it is durable.
 pub(crate) fn create_checkpoint(args: CreateCheckpointArgs) -> Outcome {
     run(async {
         let peer = args.target.peer().await?;
@@ -51,27 +52,27 @@ pub(crate) fn create_checkpoint(args: CreateCheckpointArgs) -> Outcome {
             path += &format!("&identifier={}", utf8_percent_encode(identifier, PLAIN));
         }
         let answer = peer
-            .ask(Question {
+            .ask(ApiRequest {
                 method: Method::POST,
-                ..Question::get(path, args.target.timeout_ms)
+                ..ApiRequest::get(path, args.target.timeout_ms)
             })
             .await?;
-        let kept: KeptBody = answer.json()?;
-        let place = match &kept.directory {
+        let created: CreatedBody = answer.json()?;
+        let place = match &created.directory {
             Some(directory) => format!("in {directory}"),
             None => format!("of {peer}"),
         };
-        let name = kept.identifier.as_ref();
+        let name = created.identifier.as_ref();
         let name = name.map_or_else(String::new, |name| format!(" ({name})"));
         let text = match args.output.format() {
-            Format::Table => match kept.id {
+            Format::Table => match created.id {
                 Some(id) => format!(
-                    "checkpoint {id}{name} {place} has the state up to cursor {}\n",
-                    kept.cursor
+                    "checkpoint {id}{name} {place} covers the log up to cursor {}\n",
+                    created.cursor
                 ),
-                None => format!("{peer} has kept the state up to cursor {}\n", kept.cursor),
+                None => format!("{peer} wrote a checkpoint at cursor {}\n", created.cursor),
             },
-            Format::Json | Format::Jsonl => output::line(&kept),
+            Format::Json | Format::Jsonl => output::line(&created),
         };
         print(&text).map(drop)
     })

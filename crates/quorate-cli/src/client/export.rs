@@ -14,7 +14,7 @@ use crate::{
 
 use super::{
     Consistency, Target,
-    call::{Question, parameter},
+    call::{ApiRequest, parameter},
     print, run, screen,
 };
 
@@ -29,7 +29,7 @@ Examples:
   quorate export users/ | gzip > users.jsonl.gz
 ")]
 pub(crate) struct ExportArgs {
-    /// Only keys that begin with this.
+    /// Export only keys with this prefix.
     prefix: Option<String>,
     #[command(flatten)]
     consistency: Consistency,
@@ -47,8 +47,8 @@ pub(crate) fn export(args: ExportArgs) -> Outcome {
             args.consistency.parameter(),
             parameter("prefix", args.prefix.as_deref().unwrap_or_default()),
         );
-        let patience = args.target.timeout_ms + EXPORT_SILENCE;
-        let response = peer.open(Question::get(path, patience)).await?;
+        let time_limit = args.target.timeout_ms + EXPORT_SILENCE;
+        let response = peer.open(ApiRequest::get(path, time_limit)).await?;
         let cursor = response.headers().get("quorate-cursor");
         let cursor = cursor.and_then(|cursor| cursor.to_str().ok());
         let cursor = cursor.unwrap_or("unknown").to_owned();

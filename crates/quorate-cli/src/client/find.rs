@@ -1,5 +1,5 @@
-//! Finding a live peer of this machine to ask: its card in the directory of this machine's peers
-//! says which group it serves and where.
+//! Finds a running peer on this machine. Each peer's record in the rendezvous directory names its
+//! group and its HTTP address.
 
 use std::time::Duration;
 
@@ -12,70 +12,72 @@ use crate::{
     up::{GROUP_NOTE, HTTP_NOTE},
 };
 
-use super::call::{Peer, Question};
+use super::call::{ApiRequest, Peer};
 
 /// How long a peer may take to say how it stands.
-const LOOK: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns a live peer of the group: the first that knows a leader, else the first that answers.
 ///
 /// Costs a question for each that is asked in vain: one that hangs, or has not joined yet. If
-/// no peer answers quickly, one of them gets `patience`, because it may only be busy.
+/// no peer answers quickly, one of them gets `time_limit`, because it may only be busy.
 pub(super) async fn live(
     network: &str,
     group: &str,
     token: Option<String>,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<Peer, Failure> {
     let found = rendezvous::live(network, None).map_err(|error| {
         Failure::new(
             Code::Failed,
-            format!("the peers of this machine cannot be looked for: {error}"),
-            "mend the directory, set XDG_RUNTIME_DIR to one that is yours alone, or name a peer \
-             with --http ADDRESS",
+            format!("cannot discover local peers: {error}"),
+            "fix the directory, set XDG_RUNTIME_DIR to a private directory, or use --http ADDRESS",
         )
     })?;
-    let (mut lost, mut deaf) = (None, None);
-    for (_, card) in found {
-        let serves = card
+    let (mut leaderless, mut failed) = (None, None);
+    for (_, record) in found {
+        let serves = record
             .notes
             .get(GROUP_NOTE)
             .is_some_and(|label| label == group);
-        let Some(http) = card.notes.get(HTTP_NOTE).filter(|_| serves) else {
+        let Some(http) = record.notes.get(HTTP_NOTE).filter(|_| serves) else {
             continue;
         };
         let Ok(peer) = Peer::named(http, token.clone()) else {
             continue;
         };
-        match peer.ask_once(Question::get("/v1/status", LOOK)).await {
+        match peer
+            .ask_once(ApiRequest::get("/v1/status", PROBE_TIMEOUT))
+            .await
+        {
             Ok(answer) => match answer.json::<StatusBody>() {
                 Ok(status) if status.leader.is_some() => return Ok(peer),
-                _ => lost = lost.or(Some(peer)),
+                _ => leaderless = leaderless.or(Some(peer)),
             },
-            Err(failure) => deaf = Some((peer, failure)),
+            Err(failure) => failed = Some((peer, failure)),
         }
     }
-    if let Some(peer) = lost {
+    if let Some(peer) = leaderless {
         return Ok(peer);
     }
-    let deaf = match deaf {
+    let failed = match failed {
         // It answers, but with a refusal, which the command's own question will show.
         Some((peer, failure)) if failure.code != Code::Timeout && peer.connect().await.is_ok() => {
             return Ok(peer);
         }
         Some((peer, failure)) if failure.code == Code::Timeout => {
-            let answer = peer.ask_unjudged(Question::get("/v1/status", patience));
+            let answer = peer.ask_unjudged(ApiRequest::get("/v1/status", time_limit));
             return answer.await.map(|_| peer.clone());
         }
-        deaf => deaf.map(|(_, failure)| failure),
+        failed => failed.map(|(_, failure)| failure),
     };
-    Err(deaf.unwrap_or_else(|| {
+    Err(failed.unwrap_or_else(|| {
         Failure::new(
             Code::Failed,
-            format!("no peer of group {group} in network {network} runs on this machine"),
+            format!("no peer of group {group} in network {network} is running on this machine"),
             format!(
-                "start one with `{}`, or name one with --http ADDRESS; peers are seen by those of \
-                 their user who have the same XDG_RUNTIME_DIR",
+                "start one with `{}`, or use --http ADDRESS; discovery finds only peers with the \
+                 same user and XDG_RUNTIME_DIR",
                 names::up(network, group)
             ),
         )

@@ -31,7 +31,7 @@ use crate::{
 
 use super::{
     Target,
-    call::{Peer, Question},
+    call::{ApiRequest, Peer},
     lines::Lines,
     print, run, screen,
 };
@@ -48,7 +48,7 @@ Examples:
   quorate export --group old | quorate import - --group new
 ")]
 pub(crate) struct ImportArgs {
-    /// The file to read; - reads stdin.
+    /// The file to read, or - for stdin.
     file: PathBuf,
     #[command(flatten)]
     target: Target,
@@ -149,7 +149,7 @@ impl Input {
 fn unreadable(name: &str, error: &io::Error) -> Failure {
     Failure::new(
         Code::Failed,
-        format!("{name} cannot be read: {error}"),
+        format!("cannot read {name}: {error}"),
         "name a text file of JSON lines, or use - to read them from stdin",
     )
 }
@@ -222,11 +222,11 @@ impl Importer {
     async fn send(&mut self, body: Bytes) -> Result<(), Failure> {
         let path = format!("/v1/import?timeout_ms={}", self.timeout.as_millis());
         let kind = HeaderValue::from_static("application/x-ndjson");
-        let question = Question {
+        let question = ApiRequest {
             method: Method::POST,
             headers: HeaderMap::from_iter([(CONTENT_TYPE, kind)]),
             body,
-            ..Question::get(path, self.timeout)
+            ..ApiRequest::get(path, self.timeout)
         };
         let began = Instant::now();
         loop {

@@ -22,7 +22,7 @@ use crate::{
 
 use super::{
     Consistency, Target,
-    call::{Question, segment},
+    call::{ApiRequest, segment},
     print, run, screen, unprinted,
 };
 
@@ -37,10 +37,10 @@ Examples:
 pub(crate) struct PutArgs {
     /// The key.
     key: String,
-    /// The value; - takes it from stdin.
+    /// The value, or - for stdin.
     #[arg(conflicts_with = "file", allow_hyphen_values = true)]
     value: Option<String>,
-    /// Take the value from a file.
+    /// Read the value from a file.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -102,9 +102,8 @@ pub(crate) fn put(args: PutArgs) -> Outcome {
             (None, Some(value)) => value.to_owned().into(),
             (None, None) => {
                 return Err(Failure::usage(
-                    "there is no value",
-                    "write it behind the key, or - to take it from stdin, or name a file with \
-                     --file FILE",
+                    "the value is missing",
+                    "put the value after the key, use - for stdin, or use --file FILE",
                 ));
             }
         };
@@ -144,10 +143,10 @@ async fn write(
         "removed"
     };
     let peer = target.peer().await?;
-    let question = Question {
+    let question = ApiRequest {
         method,
         body,
-        ..Question::get(path, target.timeout_ms)
+        ..ApiRequest::get(path, target.timeout_ms)
     };
     let answer = peer.ask(question).await?;
     let Written { existed } = answer.json()?;
@@ -155,7 +154,7 @@ async fn write(
     let text = match output.format() {
         Format::Table => {
             let what = if done == "removed" && !existed {
-                "was not there"
+                "did not exist"
             } else {
                 done
             };
@@ -178,7 +177,7 @@ pub(crate) fn get(args: GetArgs) -> Outcome {
         let path = at(&args.key, &args.target, &args.consistency.parameter());
         let peer = args.target.peer().await?;
         let answer = peer
-            .ask(Question::get(path, args.target.timeout_ms))
+            .ask(ApiRequest::get(path, args.target.timeout_ms))
             .await?;
         let printed = match args.output.format() {
             Format::Table if output::is_terminal() => {
@@ -221,8 +220,8 @@ pub(super) fn from_file(path: &Path, most: usize) -> Result<Bytes, Failure> {
     let file = File::open(path).map_err(|error| {
         Failure::new(
             Code::Failed,
-            format!("{name} cannot be read: {error}"),
-            "name a file that exists and that you may read",
+            format!("cannot read {name}: {error}"),
+            "check the file's path and permissions",
         )
     })?;
     limited(file, &name, most)
@@ -239,14 +238,14 @@ pub(super) fn limited(
     source.read_to_end(&mut value).map_err(|error| {
         Failure::new(
             Code::Failed,
-            format!("{name} cannot be read: {error}"),
-            "check it and try again",
+            format!("cannot read {name}: {error}"),
+            "check the input and try again",
         )
     })?;
     if value.len() > most {
         return Err(Failure::new(
             Code::Failed,
-            format!("{name} is larger than {most} bytes, the largest value under this key"),
+            format!("{name} is larger than {most} bytes, the limit for a value with this key"),
             "split it over several keys",
         ));
     }

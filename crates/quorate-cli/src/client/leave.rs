@@ -1,4 +1,4 @@
-//! `leave`: having a peer give up its seat and stop.
+//! `leave`: removes a peer from its group and stops it.
 
 use clap::Args;
 use hyper::{
@@ -12,14 +12,14 @@ use crate::{
     output::{self, Format, OutputArgs},
 };
 
-use super::{Target, call::Question, print, run};
+use super::{Target, call::ApiRequest, print, run};
 
 /// Options of `quorate leave`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   quorate leave --http 127.0.0.1:8080
-  quorate leave --dissolve               ends the group, if this is its last voter
+  quorate leave --dissolve               end the group if this is its last voter
 ")]
 pub(crate) struct LeaveArgs {
     /// End the group if the peer is its last voter.
@@ -38,15 +38,15 @@ pub(crate) fn leave(args: LeaveArgs) -> Outcome {
         let ms = args.target.timeout_ms.as_millis();
         let path = format!("/v1/leave?timeout_ms={ms}");
         let kind = HeaderValue::from_static("application/json");
-        peer.ask(Question {
+        peer.ask(ApiRequest {
             method: Method::POST,
             headers: HeaderMap::from_iter([(CONTENT_TYPE, kind)]),
             body: json!({"dissolve": args.dissolve}).to_string().into(),
-            ..Question::get(path, args.target.timeout_ms)
+            ..ApiRequest::get(path, args.target.timeout_ms)
         })
         .await?;
         let text = match args.output.format() {
-            Format::Table => format!("the peer at {peer} has given up its seat and stops\n"),
+            Format::Table => format!("the peer at {peer} left the group and is stopping\n"),
             Format::Json | Format::Jsonl => {
                 output::line(&json!({"left": true, "http": peer.to_string()}))
             }

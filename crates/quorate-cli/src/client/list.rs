@@ -13,7 +13,7 @@ use crate::{
 use super::{
     Consistency, Target,
     answer::foreign,
-    call::{Question, parameter},
+    call::{ApiRequest, parameter},
     print, run, screen, unprinted,
 };
 
@@ -29,12 +29,12 @@ Examples:
   quorate list events/ --reverse --limit 10 -o jsonl
 ")]
 pub(crate) struct ListArgs {
-    /// Only keys that begin with this.
+    /// List only keys with this prefix.
     prefix: Option<String>,
     /// Print each key's value too. JSON output always has the values.
     #[arg(long)]
     values: bool,
-    /// Begin at this key.
+    /// Start at this key.
     #[arg(long, value_name = "KEY")]
     start: Option<String>,
     /// Stop before this key.
@@ -76,7 +76,9 @@ pub(crate) fn list(args: ListArgs) -> Outcome {
         let (limit, mut listed) = (args.limit.unwrap_or(u64::MAX), 0);
         loop {
             let path = args.path(&start, (limit - listed).min(PAGE_ITEMS_DEFAULT as u64));
-            let answer = peer.ask(Question::get(path, args.target.timeout_ms)).await;
+            let answer = peer
+                .ask(ApiRequest::get(path, args.target.timeout_ms))
+                .await;
             let page: Page = answer?.json()?;
             let mut text = Vec::new();
             for item in page.items {

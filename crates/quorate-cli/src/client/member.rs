@@ -13,7 +13,7 @@ use crate::{
     words,
 };
 
-use super::{Target, call::Question, print, run};
+use super::{Target, call::ApiRequest, print, run};
 
 /// Options of `quorate member`.
 #[derive(Debug, Args)]
@@ -24,7 +24,7 @@ pub(crate) struct MemberArgs {
 
 #[derive(Debug, Subcommand)]
 enum MemberCommand {
-    /// Have another voter lead.
+    /// Transfer leadership to another voter.
     TransferLeader(TransferLeaderArgs),
 }
 
@@ -32,13 +32,13 @@ enum MemberCommand {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  quorate member transfer-leader               to the voter that is best caught up
-  quorate member transfer-leader 7f9c24e8b1    to the voter whose id begins like this
+  quorate member transfer-leader               to the most up-to-date voter
+  quorate member transfer-leader 7f9c24e8b1    to the voter with this id prefix
 ")]
 struct TransferLeaderArgs {
-    /// The voter that is to lead: its id, or as much of its beginning as no other voter shares.
+    /// The new leader: a voter's id, or a unique prefix of it.
     ///
-    /// [default: the voter that is best caught up]
+    /// [default: the most up-to-date voter]
     #[arg(value_name = "PEER")]
     to: Option<String>,
     #[command(flatten)]
@@ -61,18 +61,21 @@ fn transfer_leader(args: TransferLeaderArgs) -> Outcome {
         let path = format!("/v1/transfer-leader?timeout_ms={ms}");
         let kind = HeaderValue::from_static("application/json");
         let answer = peer
-            .ask(Question {
+            .ask(ApiRequest {
                 method: Method::POST,
                 headers: HeaderMap::from_iter([(CONTENT_TYPE, kind)]),
                 body: json!({"to": args.to}).to_string().into(),
-                ..Question::get(path, args.target.timeout_ms)
+                ..ApiRequest::get(path, args.target.timeout_ms)
             })
             .await?;
         let answer: Value = answer.json()?;
         let text = match args.output.format() {
             Format::Table => match answer["leader"].as_str() {
-                Some(leader) => format!("{} leads\n", words::id(leader, args.output.full_ids)),
-                None => "the lead was handed over\n".to_owned(),
+                Some(leader) => format!(
+                    "{} is now the leader\n",
+                    words::id(leader, args.output.full_ids)
+                ),
+                None => "leadership was transferred\n".to_owned(),
             },
             Format::Json | Format::Jsonl => output::line(&answer),
         };

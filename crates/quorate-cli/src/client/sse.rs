@@ -75,8 +75,8 @@ impl Events {
         if self.bytes.len() - self.taken + self.event.data.len() > EVENT {
             return Err(Failure::new(
                 Code::Failed,
-                format!("an event of the watch is larger than {EVENT} bytes"),
-                "check that the address is that of a peer",
+                format!("a watch event exceeds the limit of {EVENT} bytes"),
+                "check that the address belongs to a quorate peer",
             ));
         }
         Ok(None)

@@ -16,7 +16,7 @@ use crate::{
 
 use super::{
     Target,
-    call::{Peer, Question},
+    call::{ApiRequest, Peer},
     print, run, unprinted,
 };
 
@@ -29,7 +29,7 @@ Examples:
   quorate status -o json
 ")]
 pub(crate) struct StatusArgs {
-    /// Go on: print it again whenever it changes, until Ctrl-C.
+    /// Print the status again whenever it changes, until Ctrl-C.
     #[arg(long)]
     watch: bool,
     #[command(flatten)]
@@ -68,7 +68,7 @@ struct MemberLine<'a> {
 }
 
 /// Between two looks of `status --watch`.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Prints how the group stands.
 pub(crate) fn status(args: StatusArgs) -> Outcome {
@@ -99,7 +99,7 @@ pub(crate) fn members(args: MembersArgs) -> Outcome {
 
 async fn ask(peer: &Peer, target: &Target) -> Result<StatusBody, Failure> {
     let answer = peer
-        .ask(Question::get("/v1/status", target.timeout_ms))
+        .ask(ApiRequest::get("/v1/status", target.timeout_ms))
         .await?;
     answer.json()
 }
@@ -114,7 +114,9 @@ async fn watch(mut peer: Peer, args: &StatusArgs) -> Result<(), Failure> {
         let status = match ask(&peer, &args.target).await {
             Ok(status) => status,
             Err(_) => {
-                output::say(format_args!("{peer} is gone; looking for another peer"));
+                output::say(format_args!(
+                    "{peer} is unreachable; looking for another peer"
+                ));
                 peer = args.target.peer().await?;
                 ask(&peer, &args.target).await?
             }
@@ -132,7 +134,7 @@ async fn watch(mut peer: Peer, args: &StatusArgs) -> Result<(), Failure> {
             }
         }
         last = text;
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -149,18 +151,18 @@ fn table(status: &StatusBody, full: bool) -> String {
     let genesis = status.genesis.as_deref().map(id);
     let group = match genesis {
         Some(genesis) => format!(
-            "{} of network {}, genesis {genesis}",
+            "{} in network {}, genesis {genesis}",
             status.group, status.network
         ),
         None => format!(
-            "{} of network {}, not joined yet",
+            "{} in network {}, not joined yet",
             status.group, status.network
         ),
     };
     let mut rows = vec![
         ("peer", format!("{}, {}", id(&status.peer), status.role)),
         ("group", group),
-        ("deciding", deciding(status, full)),
+        ("available", availability(status, full)),
         ("voters", ids(&status.voters)),
     ];
     if !status.learners.is_empty() {
@@ -169,14 +171,14 @@ fn table(status: &StatusBody, full: bool) -> String {
     rows.push((
         "log",
         format!(
-            "committed up to {}, applied up to {}, begins after {}",
+            "commit index {}, applied index {}, compacted up to {}",
             status.commit, status.applied, status.base
         ),
     ));
     rows.push((
         "state",
         format!(
-            "{} with the group's own, {} bytes",
+            "{} (including internal ones), {} bytes",
             words::count(status.items, "item"),
             status.bytes
         ),
@@ -191,7 +193,7 @@ fn table(status: &StatusBody, full: bool) -> String {
     if let Some(session) = &status.session {
         rows.push(("catch-up", catch_up(session)));
     }
-    rows.extend(troubles(status, full));
+    rows.extend(alarms(status, full));
     let rows: Vec<_> = rows
         .into_iter()
         .map(|(name, text)| vec![name.to_owned(), text])
@@ -230,7 +232,7 @@ fn catch_up(session: &SessionBody) -> String {
 
 /// Shows what each provider has brought of the whole.
 fn lanes(session: &SessionBody, full: bool) -> String {
-    let head = ["PROVIDER", "OF THE WHOLE", "ITEMS", "BYTES", "A SECOND"];
+    let head = ["PROVIDER", "SHARE", "ITEMS", "BYTES", "BYTES/S"];
     let rows = session.sources.iter().map(|source| {
         vec![
             words::id(&source.peer, full).to_owned(),
@@ -253,11 +255,11 @@ fn lane(part: u64, whole: u64) -> String {
 }
 
 /// Returns what somebody should see to.
-fn troubles(status: &StatusBody, full: bool) -> Vec<(&'static str, String)> {
+fn alarms(status: &StatusBody, full: bool) -> Vec<(&'static str, String)> {
     let mut rows = Vec::new();
     if let Some(other) = &status.conflict {
         let text = format!(
-            "the history {} is in use too; {}",
+            "split brain: history {} also has writes; {}",
             words::id(other, full),
             words::CONFLICT
         );
@@ -270,27 +272,32 @@ fn troubles(status: &StatusBody, full: bool) -> Vec<(&'static str, String)> {
         rows.push(("DISK", what.clone()));
     }
     if let Some(reason) = &status.poisoned {
-        rows.push(("ALARM", format!("takes no part any more: {reason}")));
+        rows.push(("ALARM", format!("this peer has halted: {reason}")));
     }
     rows
 }
 
-/// Says whether the group can decide, and why not.
-fn deciding(status: &StatusBody, full: bool) -> String {
+/// Says whether the group can commit, and if not, why.
+fn availability(status: &StatusBody, full: bool) -> String {
     match (&status.standstill, &status.leader) {
         (Some(why), _) => format!("no: {why}"),
         (None, Some(leader)) if *leader == status.peer => {
-            format!("yes: this peer leads in term {}", status.term)
+            format!("yes: this peer is the leader in term {}", status.term)
         }
         (None, Some(leader)) => {
             format!(
-                "yes: {} leads in term {}",
+                "yes: {} is the leader in term {}",
                 words::id(leader, full),
                 status.term
             )
         }
-        (None, None) => "not now: no leader is known".to_owned(),
+        (None, None) => "no: no leader is known".to_owned(),
     }
+}
+
+/// Translates a link state for display. The JSON value is fixed, because programs compare it.
+fn link_text(link: &str) -> String {
+    link.replacen(words::UNDISCOVERED, "not discovered", 1)
 }
 
 fn peer_table(peers: &[PeerBody], full: bool) -> String {
@@ -298,7 +305,7 @@ fn peer_table(peers: &[PeerBody], full: bool) -> String {
     let rows = peers.iter().map(|peer| {
         vec![
             words::id(&peer.peer, full).to_owned(),
-            peer.link.clone(),
+            link_text(&peer.link),
             words::time(&peer.since),
         ]
     });
@@ -330,14 +337,14 @@ fn member_lines(status: &StatusBody) -> Vec<MemberLine<'_>> {
 }
 
 fn member_table(lines: &[MemberLine<'_>], full: bool) -> String {
-    let head = ["PEER", "COUNTS AS", "LEADS", "LINK", "SINCE"]
+    let head = ["PEER", "ROLE", "LEADER", "LINK", "SINCE"]
         .map(str::to_owned)
         .to_vec();
     let rows = lines.iter().map(|line| {
         let link = match (line.asked, line.link) {
-            (true, _) => "the peer that was asked",
-            (false, Some(link)) => link,
-            (false, None) => "-",
+            (true, _) => "(this peer)".to_owned(),
+            (false, Some(link)) => link_text(link),
+            (false, None) => "-".to_owned(),
         };
         vec![
             words::id(line.peer, full).to_owned(),
@@ -345,8 +352,8 @@ fn member_table(lines: &[MemberLine<'_>], full: bool) -> String {
                 Some(why) => format!("{}: {why}", line.counts),
                 None => line.counts.to_owned(),
             },
-            if line.leads { "leads" } else { "-" }.to_owned(),
-            link.to_owned(),
+            if line.leads { "yes" } else { "-" }.to_owned(),
+            link,
             line.since.map_or_else(|| "-".to_owned(), words::time),
         ]
     });
@@ -372,11 +379,11 @@ mod tests {
             },
         });
         let status: StatusBody = serde_json::from_value(status).expect("a status");
-        let [(name, text)] = &troubles(&status, false)[..] else {
+        let [(name, text)] = &alarms(&status, false)[..] else {
             panic!("one trouble");
         };
         assert_eq!(*name, "ALARM");
-        assert!(text.starts_with("peer cc has other data at cursor (2, 9): whoever differs"));
+        assert!(text.starts_with("peer cc has other data at cursor (2, 9): a peer that"));
         let session = status.session.expect("a catch-up");
         let lanes = lanes(&session, false);
         let row = lanes.lines().nth(1).expect("one provider");

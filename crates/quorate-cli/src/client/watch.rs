@@ -26,7 +26,7 @@ use crate::{
 use super::{
     Target,
     answer::{ErrorBody, foreign},
-    call::{Peer, Question, parameter},
+    call::{ApiRequest, Peer, parameter},
     cursor, print, run, screen,
     sse::{Event, Events},
 };
@@ -43,15 +43,15 @@ Examples:
   quorate watch --from '(2, 17)'     the changes after a cursor that `quorate put` printed
 ")]
 pub(crate) struct WatchArgs {
-    /// Only keys that begin with this.
+    /// Watch only keys with this prefix.
     prefix: Option<String>,
-    /// Begin after this cursor instead of with what happens from now on.
+    /// Start after this cursor. By default, only new changes are shown.
     ///
     /// The form (TERM, INDEX) refers to the group's current history. The form GENESIS/TERM/INDEX,
     /// which --full-ids and JSON output print, is refused if the history has changed.
     #[arg(long, value_name = "CURSOR")]
     from: Option<String>,
-    /// Stop after so many changes.
+    /// Exit after this many changes.
     #[arg(long, value_name = "N")]
     count: Option<u64>,
     #[command(flatten)]
@@ -119,11 +119,11 @@ impl Watcher {
                     output::say(format_args!("the connection to {peer} was lost; resuming"));
                 }
                 Ended::Lost => output::say(format_args!(
-                    "{peer} is gone; looking for another peer to go on with"
+                    "{peer} is unreachable; looking for another peer"
                 )),
             }
             (peer, body) = self.again(needs_quorum).await?;
-            output::say(format_args!("going on with {peer}"));
+            output::say(format_args!("resumed on {peer}"));
         }
     }
 
@@ -159,15 +159,15 @@ impl Watcher {
     }
 
     async fn ask(&self, peer: &Peer) -> Result<Incoming, Failure> {
-        let patience = self.args.target.timeout_ms;
-        let mut path = format!("/v1/watch?timeout_ms={}", patience.as_millis());
+        let time_limit = self.args.target.timeout_ms;
+        let mut path = format!("/v1/watch?timeout_ms={}", time_limit.as_millis());
         if let Some(prefix) = &self.args.prefix {
             path += &parameter("prefix", prefix);
         }
         if let Some(from) = &self.from {
             path += &parameter("from", from);
         }
-        let question = Question::get(path, patience.saturating_add(ANSWER_TIME));
+        let question = ApiRequest::get(path, time_limit.saturating_add(ANSWER_TIME));
         Ok(peer.open(question).await?.into_body())
     }
 
@@ -206,7 +206,7 @@ impl Watcher {
                 Ok(())
             }
             "reset" => {
-                output::say("the peer was handed a snapshot: the difference follows");
+                output::say("the peer installed a snapshot; the resulting changes follow");
                 Ok(())
             }
             // A position, whose id is all that matters, or an event of a newer release.
@@ -251,7 +251,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const SILENCE: Duration = WATCH_ALIVE.saturating_mul(3);
 
 async fn status(peer: &Peer) -> Result<StatusBody, Failure> {
-    let answer = peer.ask_once(Question::get("/v1/status", ANSWER_TIME));
+    let answer = peer.ask_once(ApiRequest::get("/v1/status", ANSWER_TIME));
     answer.await?.json()
 }
 
@@ -271,7 +271,10 @@ fn readable(base64: &str) -> String {
     match std::str::from_utf8(&bytes) {
         Ok(text) if !text.contains(|c: char| c.is_control()) => text.to_owned(),
         Ok(text) => format!("{text:?}"),
-        Err(_) => format!("({} bytes, no text; -o jsonl prints them)", bytes.len()),
+        Err(_) => format!(
+            "({} bytes of binary data; use -o jsonl to print them)",
+            bytes.len()
+        ),
     }
 }
 
@@ -279,7 +282,7 @@ fn parse<T: serde::de::DeserializeOwned>(data: &str) -> Result<T, Failure> {
     serde_json::from_str(data).map_err(|error| {
         Failure::new(
             Code::Failed,
-            format!("an event of the watch cannot be read: {error}"),
+            format!("cannot parse a watch event: {error}"),
             "check that the peer runs the same release",
         )
     })
@@ -295,7 +298,7 @@ mod tests {
         assert_eq!(shown(b"two words"), "two words");
         assert_eq!(shown(b"two\nlines"), "\"two\\nlines\"");
         assert_eq!(shown(b""), "");
-        assert!(shown(&[0xff; 9]).starts_with("(9 bytes, no text"));
+        assert!(shown(&[0xff; 9]).starts_with("(9 bytes of binary data"));
         let long = "x".repeat(1_000);
         assert_eq!(shown(long.as_bytes()), long);
     }

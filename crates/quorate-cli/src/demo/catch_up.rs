@@ -1,4 +1,4 @@
-//! The late peer: watching it restore from all the others while writes go on.
+//! The demo's catch-up: a late peer restores from all the others while writes continue.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,14 +7,17 @@ use std::{
 
 use anyhow::{Context, bail};
 use futures::{Stream, StreamExt, stream};
-use quorate::{Cursor, Event, EventsClosed, EventsLagged, GroupEvent, PeerId, testing::Cluster};
+use quorate::{
+    Cursor, Event, EventsClosed, EventsLagged, GroupEvent, PeerId, Refusal, testing::Cluster,
+};
 
 use crate::words;
 
 use super::{
-    Demo, millis, name,
+    Demo,
+    console::{count, rate, span},
+    millis, name,
     report::{Anchor, Provider},
-    story::{count, rate, span},
     writers::Writers,
 };
 
@@ -22,7 +25,7 @@ use super::{
 const STALL: Duration = Duration::from_secs(60);
 
 /// An event with the number of the peer it happened on.
-type Told = (usize, Result<Event, EventsLagged>);
+type PeerEvent = (usize, Result<Event, EventsLagged>);
 
 /// What is known of the catch-up so far.
 #[derive(Debug)]
@@ -36,12 +39,12 @@ struct Watch {
     /// Items of the snapshot.
     total: u64,
     /// Items and bytes by provider.
-    brought: BTreeMap<PeerId, (u64, u64)>,
+    received: BTreeMap<PeerId, (u64, u64)>,
     /// Who cut a snapshot, by anchor.
     cut: BTreeMap<Cursor, BTreeSet<usize>>,
     restored: Option<Cursor>,
-    /// Whether the leader was killed, and another provider.
-    killed: (bool, bool),
+    leader_killed: bool,
+    provider_killed: bool,
 }
 
 impl Demo {
@@ -52,60 +55,62 @@ impl Demo {
         cluster: &mut Cluster,
         writers: &Writers,
     ) -> anyhow::Result<usize> {
-        let founders = watch_founders(cluster).await?;
+        let others = watch_initial_peers(cluster).await?;
         let began = Instant::now();
         let before = writers.acknowledged();
         let late = cluster.add().await?;
         let own = cluster.events(late).map(move |event| (late, event));
-        let mut told = stream::select(own, founders);
-        self.story.tell(format!(
-            "peer {} joins with an empty state, while writes go on through {} peers",
+        let mut told = stream::select(own, others);
+        self.console.step(format!(
+            "peer {} joins with an empty state, while writes continue through {} peers",
             name(cluster.peer(late)),
             self.args.peers
         ));
         let mut watch = Watch::new(late, began, before);
         loop {
             let next = tokio::time::timeout(STALL, told.next()).await;
-            let next = next.with_context(|| {
-                format!(
-                    "nothing happened for {}: the catch-up stands still",
-                    span(STALL)
-                )
-            })?;
+            let next =
+                next.with_context(|| format!("the catch-up made no progress for {}", span(STALL)))?;
             let (peer, event) = next.context("the late peer stopped")?;
-            // A watcher that lags has lost details of the story, nothing else.
+            // A watcher that lags has lost details of the console, nothing else.
             let Ok(Event::Group { event, .. }) = event else {
                 continue;
             };
             if peer != late {
-                self.founder_tells(cluster, &mut watch, peer, &event);
-            } else if self.late_tells(cluster, &mut watch, event)? {
+                self.on_initial_peer_event(cluster, &mut watch, peer, &event);
+            } else if self.on_late_peer_event(cluster, &mut watch, event)? {
                 break;
             }
         }
-        self.story.end_progress();
+        self.console.end_progress();
         self.conclude(cluster, &watch, writers)?;
         Ok(late)
     }
 
-    /// Takes one event of a founder.
-    fn founder_tells(&self, cluster: &Cluster, watch: &mut Watch, peer: usize, event: &GroupEvent) {
+    /// Takes one event of an initial peer.
+    fn on_initial_peer_event(
+        &self,
+        cluster: &Cluster,
+        watch: &mut Watch,
+        peer: usize,
+        event: &GroupEvent,
+    ) {
         match event {
             GroupEvent::SnapshotCut { anchor, items } => {
                 let cut = watch.cut.entry(*anchor).or_default();
                 cut.insert(peer);
                 if cut.len() == cluster.living().len() - 1 {
-                    self.story.tell(format!(
-                        "all {} peers have cut the snapshot at cursor {anchor}, the place of the \
-                         request in the log: {} items",
+                    self.console.step(format!(
+                        "all {} peers took a snapshot at cursor {anchor}, the request's position \
+                         in the log: {} items",
                         cut.len(),
                         count(*items)
                     ));
                 }
             }
             GroupEvent::RoleChanged { term, role } if *role == quorate::Role::Leader => {
-                self.story.tell(format!(
-                    "peer {} leads in term {}",
+                self.console.step(format!(
+                    "peer {} is the leader in term {}",
                     self.name_of(cluster, peer),
                     term.0
                 ));
@@ -115,7 +120,7 @@ impl Demo {
     }
 
     /// Takes one event of the late peer; true once it follows the live log.
-    fn late_tells(
+    fn on_late_peer_event(
         &mut self,
         cluster: &mut Cluster,
         watch: &mut Watch,
@@ -123,13 +128,13 @@ impl Demo {
     ) -> anyhow::Result<bool> {
         match event {
             GroupEvent::SessionStarted { .. } => {
-                self.story.tell(format!(
-                    "it is behind what the log still has and asks for a snapshot ({} after it \
-                     started)",
+                self.console.step(format!(
+                    "the log is already compacted, so the new peer requests a snapshot ({} after \
+                     it started)",
                     span(watch.began.elapsed())
                 ));
             }
-            GroupEvent::RestoreStarted { .. } => self.tell_restore(watch, &event),
+            GroupEvent::RestoreStarted { .. } => self.report_restore(watch, &event),
             GroupEvent::RestoreProgress {
                 from,
                 items,
@@ -138,27 +143,28 @@ impl Demo {
                 total,
                 ..
             } => {
-                let brought = watch.brought.entry(from).or_default();
-                brought.0 += items;
-                brought.1 += bytes;
-                self.story.progress(verified, total);
-                self.story.lanes(&watch.brought);
-                self.kill(cluster, watch, from, (verified, total));
+                let received = watch.received.entry(from).or_default();
+                received.0 += items;
+                received.1 += bytes;
+                self.console.progress(verified, total);
+                self.console.lanes(&watch.received);
+                self.kill(cluster, watch, from, verified, total);
             }
             GroupEvent::ProviderSetAside { peer, reason } => {
-                self.story.tell(format!(
-                    "peer {} is set aside for a while as a provider: {reason:?}",
-                    peer.short()
+                self.console.step(format!(
+                    "backing off from provider {}: {}",
+                    peer.short(),
+                    refusal_text(reason)
                 ));
             }
             GroupEvent::Restored { anchor, .. } => {
                 watch.restored = Some(anchor);
-                self.tell_providers(watch, anchor);
+                self.report_providers(watch, anchor);
             }
             GroupEvent::CaughtUp { applied, .. } => {
-                self.story.tell(format!(
-                    "it has applied everything up to cursor {applied} and follows the live log, \
-                     {} after it started",
+                self.console.step(format!(
+                    "the new peer has applied up to cursor {applied} and follows the live log, {} \
+                     after it started",
                     span(watch.began.elapsed())
                 ));
                 return Ok(true);
@@ -168,7 +174,7 @@ impl Demo {
         Ok(false)
     }
 
-    fn tell_restore(&mut self, watch: &mut Watch, event: &GroupEvent) {
+    fn report_restore(&mut self, watch: &mut Watch, event: &GroupEvent) {
         let GroupEvent::RestoreStarted {
             anchor,
             items,
@@ -186,29 +192,29 @@ impl Demo {
             true => "confirmed by a majority",
             false => "stated by the leader",
         };
-        self.story.tell(format!(
-            "it restores the snapshot at cursor {anchor}: {} items, {}; {providers} peers \
-             offer it so far, the digest is {sure}",
+        self.console.step(format!(
+            "restoring the snapshot at cursor {anchor}: {} items, {}; {providers} peers offer it \
+             so far, and its digest is {sure}",
             count(*items),
             words::size(*bytes)
         ));
-        self.story.progress(0, *items);
+        self.console.progress(0, *items);
     }
 
-    fn tell_providers(&mut self, watch: &Watch, anchor: Cursor) {
-        self.story.end_progress();
+    fn report_providers(&mut self, watch: &Watch, anchor: Cursor) {
+        self.console.end_progress();
         let took = watch.restoring.map(|at| at.elapsed()).unwrap_or_default();
-        self.story.tell(format!(
-            "every part is verified and installed at cursor {anchor}: {} items from {} peers in \
-             {} ({})",
+        self.console.step(format!(
+            "verified and installed the snapshot at cursor {anchor}: {} items from {} peers in {} \
+             ({})",
             count(watch.total),
-            watch.brought.len(),
+            watch.received.len(),
             span(took),
             rate(watch.total, took)
         ));
-        for (peer, (items, bytes)) in &watch.brought {
-            self.story.detail(format!(
-                "peer {} gave {} items, {}",
+        for (peer, (items, bytes)) in &watch.received {
+            self.console.detail(format!(
+                "peer {} sent {} items, {}",
                 peer.short(),
                 count(*items),
                 words::size(*bytes)
@@ -217,18 +223,19 @@ impl Demo {
     }
 
     /// Kills whom the user wants to be killed: the leader, if there is one at this moment, and
-    /// another peer that has just brought something.
+    /// another peer that has just received something.
     fn kill(
         &self,
         cluster: &mut Cluster,
         watch: &mut Watch,
         from: PeerId,
-        (verified, total): (u64, u64),
+        verified: u64,
+        total: u64,
     ) {
         let leads = |i: &usize| cluster.peer(*i).group.status().is_leader();
         let leader = cluster.living().into_iter().find(leads);
         let provider = cluster.number_of(from).filter(|from| Some(*from) != leader);
-        let (leader_dead, provider_dead) = &mut watch.killed;
+        let (leader_dead, provider_dead) = (&mut watch.leader_killed, &mut watch.provider_killed);
         let wanted = [
             (self.args.kill_leader, leader_dead, leader, "the leader"),
             (
@@ -245,8 +252,8 @@ impl Demo {
             let who = name(cluster.peer(peer));
             cluster.kill(peer);
             *done = true;
-            self.story.tell(format!(
-                "{role}, peer {who}, is killed at {} of {} items",
+            self.console.step(format!(
+                "killed {role}, peer {who}, at {} of {} items",
                 count(verified),
                 count(total)
             ));
@@ -263,7 +270,7 @@ impl Demo {
         report.catch_up_ms = millis(watch.began.elapsed());
         report.writes_during_catch_up = writers.acknowledged() - watch.before;
         report.providers = watch
-            .brought
+            .received
             .iter()
             .map(|(peer, (items, bytes))| Provider {
                 peer: peer.to_string(),
@@ -271,13 +278,13 @@ impl Demo {
                 bytes: *bytes,
             })
             .collect();
-        self.story.detail(format!(
+        self.console.detail(format!(
             "{} writes were acknowledged meanwhile",
             count(self.report.writes_during_catch_up)
         ));
         let Some(anchor) = watch.restored else {
             bail!(
-                "peer {} caught up without restoring a snapshot: the demonstration is about that",
+                "peer {} caught up without a snapshot, so the demo did not test a restore",
                 name(cluster.peer(watch.late))
             );
         };
@@ -285,9 +292,11 @@ impl Demo {
             term: anchor.term.0,
             index: anchor.index.0,
         };
-        let (leader, provider) = watch.killed;
+        let (leader, provider) = (watch.leader_killed, watch.provider_killed);
         if (self.args.kill_leader && !leader) || (self.args.kill_provider && !provider) {
-            bail!("the catch-up was over before all were killed: use more --entries");
+            bail!(
+                "the catch-up finished before the requested peers were killed: use more --entries"
+            );
         }
         Ok(())
     }
@@ -308,22 +317,35 @@ impl Watch {
             before,
             restoring: None,
             total: 0,
-            brought: BTreeMap::new(),
+            received: BTreeMap::new(),
             cut: BTreeMap::new(),
             restored: None,
-            killed: (false, false),
+            leader_killed: false,
+            provider_killed: false,
         }
     }
 }
 
-/// What happens on the founders from now on; goes on without those that are killed.
-async fn watch_founders(
+/// Merges the events of the initial peers. The stream continues when a peer is killed.
+async fn watch_initial_peers(
     cluster: &Cluster,
-) -> Result<impl Stream<Item = Told> + Unpin + use<>, EventsClosed> {
+) -> Result<impl Stream<Item = PeerEvent> + Unpin + use<>, EventsClosed> {
     let mut all = stream::SelectAll::new();
     for i in cluster.living() {
         let events = cluster.peer(i).group.events().await?;
         all.push(events.map(move |event| (i, event)));
     }
     Ok(all)
+}
+
+/// Says why the late peer stopped using a provider.
+fn refusal_text(refusal: Refusal) -> &'static str {
+    match refusal {
+        Refusal::UnknownAnchor => "it does not have the snapshot",
+        Refusal::EmptyRange | Refusal::OutOfRange => "it rejected the requested range",
+        Refusal::Busy => "it is busy",
+        Refusal::NotLeader => "it is not the leader",
+        Refusal::TimedOut => "it did not respond in time",
+        Refusal::WrongChunk => "its data failed verification",
+    }
 }

@@ -1,13 +1,13 @@
-//! The last word: what every peer holds, item by item.
+//! The demo's final check: compares every peer's items with the acknowledged writes.
 
 use anyhow::bail;
 use quorate::{Read, testing::Cluster};
 
 use super::{
     ENTRIES, LIVE,
+    console::count,
     entries::{Entries, Line},
     name,
-    story::count,
     writers::{self, Written},
 };
 
@@ -29,7 +29,7 @@ pub(super) async fn contents(
         for item in loaded.iter(Read::Local).await? {
             let (key, line) = item?;
             if !entries.is(key, &line) {
-                bail!("peer {who} has another value for entry {key} than was written");
+                bail!("peer {who} has a wrong value for entry {key}");
             }
             found += 1;
         }
@@ -51,7 +51,7 @@ pub(super) async fn contents(
         let there = live.len(LIVE);
         if there > most {
             bail!(
-                "peer {who} has {} live writes where at most {} were made",
+                "peer {who} has {} live writes, but at most {} were made",
                 count(there),
                 count(most)
             );
@@ -113,10 +113,10 @@ mod tests {
         assert!(lost.contains("2 of 3 entries"), "{lost}");
         let changed = all().map(|(i, line)| (i, if i == 2 { writers::value(1, 1) } else { line }));
         let changed = verdict(changed, live(5..6)).await.unwrap_err();
-        assert!(changed.contains("another value for entry 2"), "{changed}");
+        assert!(changed.contains("wrong value for entry 2"), "{changed}");
         let gone = verdict(all(), live(6..7)).await.unwrap_err();
         assert!(gone.contains("lacks live write 0x5"), "{gone}");
         let extra = verdict(all(), live(5..9)).await.unwrap_err();
-        assert!(extra.contains("4 live writes where at most 2"), "{extra}");
+        assert!(extra.contains("4 live writes, but at most 2"), "{extra}");
     }
 }

@@ -45,14 +45,14 @@ impl Entries {
     pub(crate) fn lines_of(path: &Path) -> Result<Self, String> {
         let name = path.display();
         let text = std::fs::read(path).map_err(|error| {
-            format!("--input {name} cannot be read ({error}): name a file that can")
+            format!("cannot read --input {name} ({error}): check the path and permissions")
         })?;
         Self::lines(without_bom(text)).map_err(|problem| format!("--input {name} {problem}"))
     }
 
     fn lines(text: Vec<u8>) -> Result<Self, String> {
         if text.is_empty() {
-            return Err("is empty: name a file with at least one line".to_owned());
+            return Err("is empty: use a file with at least one line".to_owned());
         }
         let feeds = text.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
         let mut ends: Vec<usize> = feeds.map(|(at, _)| at).collect();
@@ -63,7 +63,7 @@ impl Entries {
         let long = (1..=lines.count()).find(|i| lines.line_len(*i) > LINE);
         match long {
             Some(i) => Err(format!(
-                "has {} bytes in line {i}: a line may have at most {LINE}, split it",
+                "has {} bytes in line {i}, and the limit is {LINE}: split the line",
                 lines.line_len(i)
             )),
             None => Ok(lines),

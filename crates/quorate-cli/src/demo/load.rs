@@ -20,7 +20,7 @@ const WINDOW: usize = 2_048;
 const WINDOW_BYTES: u32 = 4 << 20;
 
 /// How long one write may take: the machine is busy, and nobody waits for a single one.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a loader waits when the group has too much under way.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -86,7 +86,7 @@ pub(super) async fn write(
     mut line: Line,
 ) -> anyhow::Result<Cursor> {
     loop {
-        line = match map.insert(i, line).timeout(PATIENCE).await {
+        line = match map.insert(i, line).timeout(WRITE_TIMEOUT).await {
             Ok(done) => return Ok(done.cursor),
             Err(WriteError::Busy { value }) => {
                 tokio::time::sleep(PAUSE).await;

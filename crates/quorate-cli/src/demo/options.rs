@@ -1,4 +1,4 @@
-//! What the user wants the demonstration to do, checked.
+//! The options of `quorate demo`.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use super::entries::Entries;
 /// Options of `quorate demo`.
 #[derive(Debug, Args)]
 pub(crate) struct DemoArgs {
-    /// How many peers found the group.
+    /// The number of peers that bootstrap the group.
     #[arg(
         long,
         value_name = "N",
@@ -18,7 +18,7 @@ pub(crate) struct DemoArgs {
         value_parser = peers
     )]
     pub(crate) peers: usize,
-    /// How many entries of 100 bytes to generate.
+    /// The number of 100-byte entries to generate.
     #[arg(
         long,
         value_name = "N",
@@ -27,10 +27,10 @@ pub(crate) struct DemoArgs {
         value_parser = entries
     )]
     pub(crate) entries: u64,
-    /// Take the lines of this file as entries instead: line number -> line.
+    /// Load the lines of this file instead, keyed by line number.
     #[arg(long, value_name = "FILE", conflicts_with = "entries")]
     pub(crate) input: Option<PathBuf>,
-    /// Where the peers' keys and the generated entries follow from.
+    /// The seed for the peers' keys and the generated entries.
     #[arg(
         long,
         value_name = "N",
@@ -41,10 +41,10 @@ pub(crate) struct DemoArgs {
     /// Kill the leader while the late peer catches up.
     #[arg(long)]
     pub(crate) kill_leader: bool,
-    /// Kill another peer that the late one fetches from
+    /// Kill a follower while it sends the snapshot to the late peer.
     #[arg(long)]
     pub(crate) kill_provider: bool,
-    /// Print one JSON object as the last line of stdout; the story goes to stderr.
+    /// Print the result as one JSON object on stdout, and the steps on stderr.
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -73,8 +73,10 @@ impl DemoArgs {
 fn peers(text: &str) -> Result<usize, String> {
     let most = quorate::limits::FOUNDERS;
     match text.parse() {
-        Ok(0) => Err("somebody has to hold the entries: use --peers 1 or more".to_owned()),
-        Ok(n) if n > most => Err(format!("at most {most} peers found a group: use fewer")),
+        Ok(0) => Err("the demo needs a peer: use --peers 1 or more".to_owned()),
+        Ok(n) if n > most => Err(format!(
+            "at most {most} peers can bootstrap a group: use fewer"
+        )),
         Ok(n) => Ok(n),
         Err(_) => Err(format!("expected a number of peers from 1 to {most}")),
     }
@@ -82,9 +84,9 @@ fn peers(text: &str) -> Result<usize, String> {
 
 fn entries(text: &str) -> Result<u64, String> {
     match text.parse() {
-        Ok(0) => Err("there must be something to catch up on: use --entries 1 or more".to_owned()),
+        Ok(0) => Err("the demo needs an entry: use --entries 1 or more".to_owned()),
         Ok(n) if n > MOST_ENTRIES => Err(format!(
-            "{MOST_ENTRIES} entries at most: six copies of them are kept in memory"
+            "the limit is {MOST_ENTRIES} entries, because every peer keeps a copy in memory"
         )),
         Ok(n) => Ok(n),
         Err(_) => Err("expected a number of entries, such as 100000".to_owned()),

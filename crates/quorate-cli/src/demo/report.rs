@@ -9,7 +9,7 @@ use serde::Serialize;
 pub(crate) struct Report {
     /// Whether everything that was promised was kept.
     pub(crate) ok: bool,
-    /// How many peers founded the group.
+    /// How many peers bootstrapped the group.
     pub(crate) peers: usize,
     /// How many entries were loaded before the late peer came.
     pub(crate) entries: u64,
@@ -19,7 +19,7 @@ pub(crate) struct Report {
     pub(crate) term: u64,
     /// Where the snapshot was cut that the late peer restored.
     pub(crate) anchor: Anchor,
-    /// Who brought how much of it.
+    /// Who received how much of it.
     pub(crate) providers: Vec<Provider>,
     /// From the late peer's start until it followed the live log.
     pub(crate) catch_up_ms: u64,
@@ -40,7 +40,7 @@ pub(crate) struct Anchor {
     pub(crate) index: u64,
 }
 
-/// What one provider brought.
+/// What one provider received.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct Provider {
     pub(crate) peer: String,

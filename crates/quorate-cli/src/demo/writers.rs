@@ -19,12 +19,12 @@ use super::{
 
 /// How long a writer waits for one write: what a leader that is killed had under way stays unknown,
 /// and the writers are to go on.
-const PATIENCE: Duration = Duration::from_secs(1);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a writer waits when the group has too much under way.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// One writer per founder, each writing one entry after the other.
+/// One writer per initial peer, each writing one entry after the other.
 #[derive(Debug)]
 pub(super) struct Writers {
     tasks: Vec<JoinHandle<anyhow::Result<Written>>>,
@@ -113,7 +113,7 @@ async fn write(
     let mut key = writer << 40;
     let mut line = value(seed, key);
     while !shared.stop.load(Ordering::Relaxed) {
-        line = match map.insert(key, line).timeout(PATIENCE).await {
+        line = match map.insert(key, line).timeout(WRITE_TIMEOUT).await {
             Ok(_) => {
                 written.keys.push(key);
                 shared.acknowledged.fetch_add(1, Ordering::Relaxed);

@@ -40,7 +40,7 @@ pub(crate) struct App {
     pub(super) exports: Arc<Semaphore>,
     /// Says that the peer stops: answers without an end must end.
     pub(crate) stopping: watch::Receiver<bool>,
-    /// Told once the peer has given up its seat.
+    /// Told once the peer has left the group.
     pub(crate) left: Notify,
 }
 
@@ -89,16 +89,16 @@ impl App {
     }
 
     /// Refuses where this peer takes no part in its group any more.
-    pub(crate) fn takes_part(&self) -> Result<(), ApiError> {
+    pub(crate) fn check_not_halted(&self) -> Result<(), ApiError> {
         match self.group.status().poisoned {
             Some(reason) => Err(ApiError::poisoned(reason)),
             None => Ok(()),
         }
     }
 
-    /// Says why the group cannot decide, if it cannot.
+    /// Says why the group is stalled, if it is.
     pub(crate) fn why(&self) -> Option<String> {
-        crate::words::standstill(&self.group.status())
+        crate::words::stall(&self.group.status())
     }
 
     /// Takes a snapshot that is as fresh as `read` asks for.

@@ -28,9 +28,8 @@ pub(crate) async fn json<T: DeserializeOwned>(
 ) -> Result<T, ApiError> {
     check_type(request.headers(), "application/json")?;
     let body = take(request.into_body(), most).await?;
-    serde_json::from_slice(&body).map_err(|error| {
-        ApiError::malformed(format!("the body is not what it should be: {error}"), shape)
-    })
+    serde_json::from_slice(&body)
+        .map_err(|error| ApiError::malformed(format!("invalid request body: {error}"), shape))
 }
 
 /// Takes a whole body of at most `most` bytes.
@@ -49,13 +48,13 @@ pub(crate) async fn take(mut body: Body, most: usize) -> Result<Bytes, ApiError>
         }
         Ok(Err(_)) => Err(ApiError::malformed(
             "the body ended early",
-            "send as many bytes as Content-Length says",
+            "send the number of bytes given in Content-Length",
         )),
         Err(_) => Err(ApiError::new(
             StatusCode::REQUEST_TIMEOUT,
             "slow_body",
-            format!("the body took longer than {} s", BODY_TIME.as_secs()),
-            "send it faster",
+            format!("the body did not arrive within {} s", BODY_TIME.as_secs()),
+            "retry over a faster connection, or send a smaller body",
         )),
     }
 }
@@ -69,7 +68,7 @@ pub(super) fn check_type(headers: &HeaderMap, wanted: &str) -> Result<(), ApiErr
         return Ok(());
     }
     Err(ApiError::malformed(
-        format!("the body is said to be {kind:?}, not {wanted}"),
+        format!("the Content-Type is {kind:?}, not {wanted}"),
         format!("send the header `Content-Type: {wanted}`"),
     ))
 }

@@ -30,7 +30,7 @@ use super::{
 /// What is to be compared and set. Both must be there: a `value` forgotten is not a removal.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct AdminRequest {
+struct CasBody {
     #[serde(deserialize_with = "present")]
     expect: Option<String>,
     #[serde(deserialize_with = "present")]
@@ -56,10 +56,10 @@ pub(crate) async fn cas(
     precondition::refuse_any(request.headers())?;
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let timeout = params.timeout()?;
-    let name = clients::name(request.headers())?;
-    let wish: AdminRequest = body::json(request, CAS_BODY, SHAPE).await?;
-    let expect = value("expect", wish.expect)?;
-    let value = value("value", wish.value)?;
+    let name = clients::idempotency_key(request.headers())?;
+    let input: CasBody = body::json(request, CAS_BODY, SHAPE).await?;
+    let expect = value("expect", input.expect)?;
+    let value = value("value", input.value)?;
     let write = app.kv.compare_exchange(key, expect, value);
     let done = app.write(write, name, timeout).await?;
     let current = done.outcome.current;

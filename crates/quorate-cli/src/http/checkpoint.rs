@@ -1,5 +1,5 @@
-//! `POST /v1/checkpoint`: keeping this peer's state now; `GET /v1/checkpoints` and
-//! `GET /v1/checkpoint_status`: what is kept, and how that goes.
+//! The checkpoint routes: `POST /v1/checkpoint` writes one, `GET /v1/checkpoints` lists them, and
+//! `GET /v1/checkpoint_status` reports progress and failures.
 //!
 //! ```text
 //! POST /v1/checkpoint?identifier=before+the+update
@@ -39,9 +39,9 @@ use super::{
     status::CursorBody,
 };
 
-/// The answer to who wanted the state to be kept.
+/// The response to `POST /v1/checkpoint`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct KeptBody {
+pub(crate) struct CreatedBody {
     /// The checkpoint's number, unless it is gone again already.
     pub(crate) id: Option<u64>,
     /// What it is called, if it has a name.
@@ -180,7 +180,7 @@ impl From<&CheckpointFailure> for FailureBody {
     }
 }
 
-/// Keeps the state, and says up to where it is kept.
+/// Writes a checkpoint, and responds with its cursor.
 pub(crate) async fn create(
     State(app): State<Arc<App>>,
     request: Request,
@@ -193,8 +193,8 @@ pub(crate) async fn create(
         ApiError::new(
             StatusCode::CONFLICT,
             "no_checkpoints",
-            "this peer keeps no checkpoints: it has all in memory, or was told to keep none",
-            "ask a peer that was started without --memory and without --checkpoint never",
+            "checkpoints are disabled on this peer",
+            "use a peer that runs without --memory and without --checkpoint never",
         )
     })?;
     app.joined()?;
@@ -203,7 +203,7 @@ pub(crate) async fn create(
     let cursor = kept.map_err(|error| match error {
         CheckpointError::Busy => ApiError::busy(&error),
         CheckpointError::Closed => ApiError::stopping(),
-        _ => not_kept(&before, app.group.checkpoints()),
+        _ => not_written(&before, app.group.checkpoints()),
     })?;
     let kept = app.group.checkpoints().unwrap_or_default().kept;
     let this = kept.iter().rev().find(|one| one.about.cursor == cursor);
@@ -219,7 +219,7 @@ pub(crate) async fn create(
         )
         .await?;
     }
-    let answer = KeptBody {
+    let answer = CreatedBody {
         id: id.map(|id| id.0),
         identifier: identifier.or(before.flatten()),
         cursor: cursor.into(),
@@ -241,12 +241,12 @@ fn identifier(params: &Params) -> Result<Option<String>, ApiError> {
         ApiError::malformed(why, hint)
     };
     let text = String::from_utf8(bytes.to_vec());
-    let text = text.map_err(|_| refused("the identifier is no UTF-8".to_owned()))?;
+    let text = text.map_err(|_| refused("the identifier is not UTF-8".to_owned()))?;
     check_identifier(&text).map_err(|error| refused(error.to_string()))?;
     Ok(Some(text))
 }
 
-/// Gives the state that was just kept a name.
+/// Names the checkpoint that was just written.
 async fn name(
     app: &App,
     id: Option<CheckpointId>,
@@ -254,19 +254,20 @@ async fn name(
     within: Duration,
 ) -> Result<(), ApiError> {
     let not_named = |status, error, why: String, hint| {
-        let message = format!("the state is kept, and its checkpoint not called that: {why}");
+        let message = format!("the checkpoint was written, but not named: {why}");
         ApiError::new(status, error, message, hint)
     };
-    let again = "see which there are with GET /v1/checkpoints, and ask again";
+    let again = "list the checkpoints with GET /v1/checkpoints, then retry";
     let Some(id) = id else {
-        let why = "newer ones have taken its place".to_owned();
+        let why = "newer checkpoints have replaced it".to_owned();
         return Err(not_named(StatusCode::CONFLICT, "not_named", why, again));
     };
     match timeout(within, app.group.name_checkpoint(id, identifier)).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(NamingError::Closed)) => Err(ApiError::stopping()),
         Ok(Err(error @ NamingError::Refused(ChangeError::Named { .. }))) => {
-            let hint = "nothing was written since: use that name, or ask again after a write";
+            let hint =
+                "nothing was written since that checkpoint: use its name, or retry after a write";
             let why = error.to_string();
             Err(not_named(StatusCode::CONFLICT, "not_named", why, hint))
         }
@@ -275,7 +276,9 @@ async fn name(
             Err(not_named(status, "not_named", with_causes(&error), again))
         }
         Err(_) => {
-            let why = "another one was written until the deadline; it may still be".to_owned();
+            let why =
+                "timed out while another checkpoint was being written; the name may still be set"
+                    .to_owned();
             Err(not_named(
                 StatusCode::GATEWAY_TIMEOUT,
                 "not_named_yet",
@@ -287,20 +290,20 @@ async fn name(
 }
 
 /// Says why no checkpoint came about: it failed meanwhile, or there was not enough time.
-fn not_kept(before: &Checkpoints, now: Option<Checkpoints>) -> ApiError {
+fn not_written(before: &Checkpoints, now: Option<Checkpoints>) -> ApiError {
     let failure = now.and_then(|now| now.failure);
     match failure.filter(|failure| before.failure.as_ref() != Some(failure)) {
         Some(failure) => ApiError::new(
             StatusCode::INTERNAL_SERVER_ERROR,
             "checkpoint_failed",
-            format!("the state could not be kept: {}", failure.text),
-            "see to that, then ask again: the log, and what was kept before, are as they were",
+            format!("the checkpoint failed: {}", failure.text),
+            "fix the cause and retry; the log and earlier checkpoints are unchanged",
         ),
         None => ApiError::new(
             StatusCode::GATEWAY_TIMEOUT,
             "not_kept_yet",
-            "the state was not kept until the deadline; it may still be",
-            "see how far it is with GET /v1/checkpoint_status, or give it more time (timeout_ms)",
+            "timed out waiting for the checkpoint; it may still complete",
+            "check GET /v1/checkpoint_status, or raise timeout_ms",
         ),
     }
 }

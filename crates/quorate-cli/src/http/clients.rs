@@ -46,7 +46,7 @@ pub(crate) async fn clients(
                 StatusCode::GATEWAY_TIMEOUT,
                 "unknown",
                 error.to_string(),
-                "try again: a client that is never used does no harm",
+                "retry: an unused client id is harmless",
             ));
         }
     };
@@ -54,8 +54,8 @@ pub(crate) async fn clients(
     Ok(error::json(StatusCode::OK, &json!({"client": client})))
 }
 
-/// Returns the name of a request, if it has one.
-pub(crate) fn name(headers: &HeaderMap) -> Result<Option<IdempotencyKey>, ApiError> {
+/// Returns the request's idempotency key, if it has one.
+pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<IdempotencyKey>, ApiError> {
     let mut names = headers.get_all("quorate-request").iter();
     let Some(text) = names.next() else {
         return Ok(None);
@@ -65,13 +65,13 @@ pub(crate) fn name(headers: &HeaderMap) -> Result<Option<IdempotencyKey>, ApiErr
     match (name, names.next()) {
         (Ok(name), None) => Ok(Some(name)),
         (Ok(_), Some(_)) => Err(ApiError::malformed(
-            "the request has two names",
-            "send the header Quorate-Request once",
+            "the request has more than one Quorate-Request header",
+            "send only one",
         )),
         (Err(error), _) => Err(ApiError::malformed(
-            format!("{text:?} is no name of a request: {error}"),
-            "POST /v1/clients gives GENESIS/INDEX; put your own number behind it, from 1 on: \
-             GENESIS/INDEX/SEQ, and /OPEN if lower ones may be sent again",
+            format!("{text:?} is not a valid idempotency key: {error}"),
+            "send CLIENT/SEQ or CLIENT/SEQ/OPEN, where CLIENT comes from POST /v1/clients, SEQ \
+             counts from 1, and OPEN is the lowest SEQ that you may still retry",
         )),
     }
 }

@@ -89,7 +89,7 @@ impl ApiError {
         Self::new(
             StatusCode::METHOD_NOT_ALLOWED,
             "method",
-            format!("this address takes {methods}"),
+            format!("this route accepts only {methods}"),
             "use one of these methods",
         )
     }
@@ -101,12 +101,12 @@ impl ApiError {
 
     /// There is no leader or no quorum, as far as this peer can see; `why` says more, if known.
     pub(crate) fn no_quorum(why: Option<String>) -> Self {
-        let message = "no leader or no quorum until the deadline: nothing was changed";
+        let message = "timed out without a leader or a quorum: nothing was changed";
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "no_quorum",
             why.map_or_else(|| message.to_owned(), |why| format!("{message}; {why}")),
-            "run `quorate status` to see who is missing, then try again",
+            "run `quorate status` to see which peers are missing, then retry",
         )
     }
 
@@ -122,8 +122,8 @@ impl ApiError {
         Self::new(
             StatusCode::GATEWAY_TIMEOUT,
             "not_here_yet",
-            format!("this peer has applied up to cursor {applied}, not {asked}, at the deadline"),
-            "check the cursor, give it more time (timeout_ms), or ask another peer",
+            format!("timed out waiting for cursor {asked}: this peer has applied up to {applied}"),
+            "check the cursor, raise timeout_ms, or ask another peer",
         )
     }
 
@@ -137,8 +137,8 @@ impl ApiError {
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "poisoned",
-            format!("this peer takes no part any more: {reason}; nothing was changed"),
-            "ask another peer, see to what is wrong, and start this one again",
+            format!("this peer has halted: {reason}; nothing was changed"),
+            "use another peer; fix the cause, then restart this one",
         )
     }
 
@@ -147,8 +147,8 @@ impl ApiError {
         Self::new(
             StatusCode::CONFLICT,
             "name_in_use",
-            format!("another write had the name {name}: this request applied nothing"),
-            "give each write a number of its own",
+            format!("the idempotency key {name} belongs to a different write: nothing was changed"),
+            "use a new sequence number for each write",
         )
     }
 
@@ -167,7 +167,7 @@ impl ApiError {
         Self::new(
             StatusCode::INTERNAL_SERVER_ERROR,
             "foreign_data",
-            format!("what is stored is not plain bytes: {reason}"),
+            format!("the stored value is not plain bytes: {reason}"),
             "another application uses the map \"kv\" of this group with other types: use another \
              group, or read it with that application",
         )
@@ -184,7 +184,7 @@ impl ApiError {
                 StatusCode::SERVICE_UNAVAILABLE,
                 "not_caught_up",
                 why.map_or_else(|| error.to_string(), |why| format!("{error}; {why}")),
-                "run `quorate status` to see who is missing, then try again",
+                "run `quorate status` to see which peers are missing, then retry",
             ),
             ReadError::Closed => Self::stopping(),
             ReadError::Decoding { reason } => Self::foreign(reason),
@@ -205,26 +205,26 @@ impl ApiError {
                 StatusCode::CONFLICT,
                 "superseded",
                 error.to_string(),
-                "send it again if it is still wanted",
+                "the write was not applied, so it is safe to retry",
             ),
             WriteError::Expired { .. } => Self::new(
                 StatusCode::GONE,
                 "client_expired",
                 error.to_string(),
-                "register a client anew with POST /v1/clients, and read before writing again",
+                "register a new client with POST /v1/clients, and read the key before you retry",
             ),
             WriteError::Dropped { .. } => Self::new(
                 StatusCode::GONE,
                 "answer_dropped",
                 error.to_string(),
-                "read what is there; a later request needs a higher number",
+                "read the key to see the result; use a higher sequence number for the next write",
             ),
             WriteError::Unknown => Self::new(
                 StatusCode::GATEWAY_TIMEOUT,
                 "unknown",
                 error.to_string(),
-                "read before writing again, or name requests with Quorate-Request so that they \
-                 can be sent twice",
+                "read the key before you retry, or send writes with an idempotency key \
+                 (Quorate-Request) to make retries safe",
             ),
             WriteError::TooLarge => Self::new(
                 StatusCode::PAYLOAD_TOO_LARGE,
@@ -250,7 +250,7 @@ impl ApiError {
             StatusCode::INTERNAL_SERVER_ERROR,
             "unexpected",
             error.to_string(),
-            "read before writing again, and run `quorate status`",
+            "read the key before you retry, and run `quorate status`",
         )
     }
 }

@@ -54,8 +54,8 @@ impl Guard {
     fn admit(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
         if headers.contains_key(header::ORIGIN) {
             return Err(forbidden(
-                "requests of web pages are refused",
-                "send the request from a program: without the header Origin",
+                "requests from web pages are refused",
+                "send the request without an Origin header",
             ));
         }
         let check_host = |host: &str| match self.token {
@@ -71,8 +71,8 @@ impl Guard {
             (None, _) if uri.authority().is_some() => {}
             _ => {
                 return Err(ApiError::malformed(
-                    "there must be one Host header",
-                    "send HTTP/1.1 with the address that was connected to as Host",
+                    "the request must have exactly one Host header",
+                    "set Host to the address that you connected to",
                 ));
             }
         }
@@ -95,8 +95,8 @@ impl Guard {
             Err(ApiError::new(
                 StatusCode::UNAUTHORIZED,
                 "unauthorized",
-                "this peer wants a token",
-                "send `Authorization: Bearer TOKEN`, or give the command --http-token-file FILE",
+                "the bearer token is missing or wrong",
+                "send `Authorization: Bearer TOKEN`, or pass --http-token-file FILE",
             ))
         }
     }
@@ -114,7 +114,7 @@ fn local(host: &str) -> Result<(), ApiError> {
         return Ok(());
     }
     Err(forbidden(
-        format!("the Host {host:?} is not a name of this machine"),
+        format!("the Host {host:?} is neither localhost nor an IP address"),
         "use the address that `quorate up` printed; a peer that is started with \
          --http-token-file accepts any name",
     ))

@@ -73,7 +73,7 @@ pub(crate) async fn put(
     let key = params::key(request.uri(), "")?;
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let timeout = params.timeout()?;
-    let name = clients::name(request.headers())?;
+    let name = clients::idempotency_key(request.headers())?;
     let condition = Precondition::of_write(request.headers());
     // The body is read first, so that a client that is still sending receives the refusal.
     let value = Blob(body::take(request.into_body(), largest(&key)).await?);
@@ -92,7 +92,7 @@ pub(crate) async fn put(
         }
         Precondition::Present if name.is_some() => Err(ApiError::malformed(
             "a PUT with If-Match may take several writes, so it cannot have a Quorate-Request",
-            "use POST /v1/kv/{key}/cas, which can",
+            "use POST /v1/kv/{key}/cas, which accepts the header",
         )),
         Precondition::Present => replace(&app, key, value, timeout).await,
     }
@@ -136,7 +136,7 @@ pub(crate) async fn delete(
     let key = params::key(request.uri(), "")?;
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let timeout = params.timeout()?;
-    let name = clients::name(request.headers())?;
+    let name = clients::idempotency_key(request.headers())?;
     let condition = Precondition::of_write(request.headers())?;
     if condition == Precondition::Absent {
         let write = app.kv.compare_exchange(key.clone(), None, None);
@@ -171,7 +171,7 @@ fn not_found(key: &[u8]) -> Response {
         StatusCode::NOT_FOUND,
         "not_found",
         format!("there is no key {}", escape::quoted(key)),
-        "write it first: `quorate put KEY VALUE`",
+        "create it with `quorate put KEY VALUE`",
     )
     .into_response()
 }

@@ -1,4 +1,4 @@
-//! `POST /v1/leave`: giving up this peer's seat. Once that is done, the peer stops.
+//! `POST /v1/leave`: removes this peer from the group, and then stops it.
 //!
 //! ```text
 //! {"dissolve":false}  ->  {"left":true}
@@ -28,12 +28,12 @@ use super::{
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct AdminRequest {
+struct LeaveBody {
     #[serde(default)]
     dissolve: bool,
 }
 
-/// Gives up the seat, and has the peer stop.
+/// Handles `POST /v1/leave`.
 pub(crate) async fn leave(
     State(app): State<Arc<App>>,
     request: Request,
@@ -41,16 +41,16 @@ pub(crate) async fn leave(
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let timeout = params.timeout()?;
     let shape = "send {\"dissolve\":false}";
-    let wish: AdminRequest = body::json(request, SMALL_BODY, shape).await?;
+    let input: LeaveBody = body::json(request, SMALL_BODY, shape).await?;
     app.joined()?;
-    // Goes on if its caller hangs up: a peer without a seat has to stop.
-    let leaving = tokio::spawn(async move { give_up_seat(&app, wish.dissolve, timeout).await });
+    // Goes on if its caller hangs up: a removed peer has to stop.
+    let leaving = tokio::spawn(async move { leave_and_stop(&app, input.dissolve, timeout).await });
     leaving.await.map_err(|_| ApiError::stopping())??;
     Ok(error::json(StatusCode::OK, &json!({"left": true})))
 }
 
-/// Gives up the seat; once that is done, the peer stops.
-async fn give_up_seat(app: &App, dissolve: bool, timeout: Duration) -> Result<(), ApiError> {
+/// Leaves the group, and then tells the peer to stop.
+async fn leave_and_stop(app: &App, dissolve: bool, timeout: Duration) -> Result<(), ApiError> {
     let left = app.group.leave(dissolve).timeout(timeout).await;
     left.map_err(|error| match error {
         LeaveError::LastVoter => ApiError::new(
@@ -64,9 +64,8 @@ async fn give_up_seat(app: &App, dissolve: bool, timeout: Duration) -> Result<()
         LeaveError::Closed => ApiError::stopping(),
         _ => ApiError::not_done(
             app.why(),
-            "the voters that would remain did not decide it until the deadline; it may still come \
-             about",
-            "start another peer first; `quorate members` says which voters have a link",
+            "timed out before the remaining voters committed the removal; it may still complete",
+            "start another peer first; `quorate members` shows which voters are connected",
         ),
     })?;
     app.left.notify_one();

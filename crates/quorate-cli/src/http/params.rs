@@ -1,4 +1,4 @@
-//! What stands in a request's address: the key in the path, and the parameters behind the `?`.
+//! What stands in a request's address: the key in the path, and the parameters after the `?`.
 //!
 //! Unknown parameters are refused: `?consistancy=local` must not silently mean something else.
 
@@ -32,7 +32,7 @@ impl Params {
             if !known.contains(&name.as_str()) {
                 return Err(ApiError::malformed(
                     format!("unknown parameter {name:?}"),
-                    format!("this address takes: {}", known.join(", ")),
+                    format!("this route accepts: {}", known.join(", ")),
                 ));
             }
             if pairs.iter().any(|(seen, _)| *seen == name) {
@@ -84,7 +84,7 @@ impl Params {
         match parse::duration_in(&text, "ms") {
             Ok(time) if (1..=most).contains(&time.as_millis()) => Ok(time),
             _ => Err(ApiError::malformed(
-                format!("timeout_ms={text:?} is no number of milliseconds"),
+                format!("timeout_ms={text:?} is not a valid timeout"),
                 format!("use a number from 1 to {most}, such as timeout_ms=5000"),
             )),
         }
@@ -100,8 +100,8 @@ impl Params {
                 Some(cursor) => Ok(Read::AtLeast(of_this_history(app, cursor)?.cursor)),
                 None => Err(ApiError::malformed(
                     format!("unknown consistency {text:?}"),
-                    "it is linearizable, local, or at_least:GENESIS/TERM/INDEX with the \
-                     Quorate-Cursor of an answer",
+                    "use linearizable, local, or at_least:CURSOR with the Quorate-Cursor of a \
+                     response",
                 )),
             },
         }
@@ -123,9 +123,8 @@ pub(crate) fn of_this_history(app: &App, text: &str) -> Result<Position, ApiErro
     let parsed = parsed.filter(|(genesis, _)| genesis.is_some() || text.contains(','));
     let (genesis, cursor) = parsed.ok_or_else(|| {
         ApiError::malformed(
-            format!("{text:?} is no cursor"),
-            "a cursor is GENESIS/TERM/INDEX, as in the header Quorate-Cursor of an answer, or \
-             (TERM, INDEX)",
+            format!("{text:?} is not a cursor"),
+            "use GENESIS/TERM/INDEX, as in the Quorate-Cursor header, or (TERM, INDEX)",
         )
     })?;
     let here = app.joined()?;
@@ -133,10 +132,10 @@ pub(crate) fn of_this_history(app: &App, text: &str) -> Result<Position, ApiErro
     if position.genesis != here.genesis {
         return Err(gone(
             format!(
-                "the cursor is of another history: this group's is {}",
+                "the cursor belongs to another history: this group's genesis is {}",
                 here.genesis
             ),
-            "start over from the Quorate-Cursor of this answer",
+            "start again from the Quorate-Cursor of this response",
         ));
     }
     Ok(position)
@@ -158,9 +157,9 @@ pub(crate) fn key(uri: &Uri, tail: &str) -> Result<Vec<u8>, ApiError> {
     if path.is_empty() || bad_escape {
         return Err(ApiError::malformed(
             if path.is_empty() {
-                "the key in the address is empty"
+                "the key in the path is empty"
             } else {
-                "the key in the address is not percent-encoded as it should be"
+                "the key in the path has an invalid percent-encoding"
             },
             "write %25 for %, %3F for ? and %20 for a space",
         ));

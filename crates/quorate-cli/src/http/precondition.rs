@@ -51,7 +51,7 @@ pub(super) fn refuse_any(headers: &HeaderMap) -> Result<(), ApiError> {
     match Precondition::of_write(headers)? {
         Precondition::None => Ok(()),
         _ => Err(failed(
-            "this address takes no If-Match or If-None-Match".to_owned(),
+            "this route does not accept If-Match or If-None-Match".to_owned(),
             "leave the header out",
         )),
     }

@@ -36,12 +36,12 @@ use crate::{
 
 use super::{add_common_headers, body, error::ApiError, socket::Socket};
 
-/// Serves `router` until `stopping` says so; then ends what is under way, within `patience`.
+/// Serves `router` until `stopping` says so; then ends what is under way, within `grace`.
 pub(crate) async fn serve(
     listener: TcpListener,
     router: Router,
     mut stopping: watch::Receiver<bool>,
-    patience: Duration,
+    grace: Duration,
 ) {
     let graceful = GracefulShutdown::new();
     let limit = connection_limit(getrlimit(Resource::Nofile).current);
@@ -81,7 +81,7 @@ pub(crate) async fn serve(
         });
     }
     drop(listener);
-    timeout(patience, graceful.shutdown())
+    timeout(grace, graceful.shutdown())
         .await
         .unwrap_or_default();
 }

@@ -88,9 +88,9 @@ pub(crate) struct StatusBody {
     pub(crate) waiting: Vec<WaitingBody>,
     /// The other peers that this one knows of.
     pub(crate) peers: Vec<PeerBody>,
-    /// Why the group cannot decide, if it cannot.
+    /// Why the group is stalled, if it is.
     pub(crate) standstill: Option<String>,
-    /// Another history of the group that is in sight, if both have user commands.
+    /// Another history of the group that is reachable, if both have user commands.
     #[serde(default)]
     pub(crate) conflict: Option<String>,
     /// Another peer that has other data, and at which cursor.
@@ -227,15 +227,15 @@ impl StatusBody {
                 .iter()
                 .map(|(peer, why)| WaitingBody {
                     peer: peer.to_string(),
-                    why: words::why_learner(*why).to_owned(),
+                    why: words::learner_reason(*why).to_owned(),
                 })
                 .collect(),
             peers: status.peers.iter().map(PeerBody::from).collect(),
-            standstill: words::standstill(&status),
+            standstill: words::stall(&status),
             conflict: status.conflict.map(|genesis| genesis.to_string()),
             diverged: status
                 .diverged
-                .map(|(peer, at)| format!("peer {peer} has other data at cursor {at}")),
+                .map(|(peer, at)| format!("peer {peer} has a different state at cursor {at}")),
             session: status.progress.as_ref().map(SessionBody::from),
             disk: words::disk(&status).map(str::to_owned),
             poisoned: status.poisoned.map(str::to_owned),

@@ -1,4 +1,4 @@
-//! `POST /v1/transfer-leader`: handing the lead over, from any peer.
+//! `POST /v1/transfer-leader`: leadership transfer, requested at any peer.
 //!
 //! ```text
 //! {"to":"7f9c24e8..."}  ->  {"leader":"7f9c24e8b1..."}
@@ -32,12 +32,12 @@ use super::{
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct AdminRequest {
+struct TransferBody {
     #[serde(default)]
     to: Option<String>,
 }
 
-/// Hands the lead over, and says who leads then.
+/// Transfers leadership, and responds with the new leader.
 pub(crate) async fn transfer_leader(
     State(app): State<Arc<App>>,
     request: Request,
@@ -45,9 +45,9 @@ pub(crate) async fn transfer_leader(
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let timeout = params.timeout()?;
     let shape = "send {\"to\":null}, or the id of a voter instead of null";
-    let wish: AdminRequest = body::json(request, SMALL_BODY, shape).await?;
+    let input: TransferBody = body::json(request, SMALL_BODY, shape).await?;
     app.joined()?;
-    let to = wish.to.map(|id| voter(&app, &id)).transpose()?;
+    let to = input.to.map(|id| voter(&app, &id)).transpose()?;
     let before = app.group.status().leader.map(|leader| leader.peer);
     let began = Instant::now();
     let done = app.group.transfer_leader(to).timeout(timeout).await;
@@ -63,8 +63,8 @@ pub(crate) async fn transfer_leader(
         TransferError::Closed => ApiError::stopping(),
         _ => ApiError::not_done(
             app.why(),
-            "no other voter took the lead until the deadline; one may yet",
-            "`quorate members` says which voters have a link",
+            "timed out before another voter became leader; the transfer may still complete",
+            "run `quorate members` to see which voters are connected",
         ),
     })?;
     // The peer that was asked may hear of the new leader a moment later.
@@ -88,7 +88,7 @@ fn voter(app: &App, id: &str) -> Result<PeerId, ApiError> {
     if id.is_empty() {
         return Err(ApiError::malformed(
             "the voter's id is empty",
-            "write its beginning, or none for the voter that is best caught up",
+            "give a prefix of the id, or omit it to choose the most up-to-date voter",
         ));
     }
     let status = app.group.status();
@@ -101,7 +101,7 @@ fn voter(app: &App, id: &str) -> Result<PeerId, ApiError> {
         (Some(peer), None) => Ok(peer),
         (Some(_), Some(_)) => Err(ApiError::malformed(
             format!("more than one voter's id begins with {id:?}"),
-            "write more of it",
+            "use a longer prefix",
         )),
         (None, _) => Err(not_voter(format!("no voter's id begins with {id:?}"))),
     }
@@ -112,6 +112,6 @@ fn not_voter(message: String) -> ApiError {
         StatusCode::CONFLICT,
         "not_voter",
         message,
-        "name one of the group's voters: `quorate members` lists them",
+        "choose a voter from `quorate members`",
     )
 }

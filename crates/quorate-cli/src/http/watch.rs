@@ -73,7 +73,7 @@ pub(crate) async fn watch(
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["prefix", "from", "timeout_ms"])?;
     let here = app.joined()?;
-    app.takes_part()?;
+    app.check_not_halted()?;
     let from = match last_event_id(request.headers()) {
         Some(id) => Some(params::of_this_history(&app, id)?),
         None => params.from(&app)?,
@@ -272,7 +272,7 @@ impl Watcher {
 
     /// Ends the watch if the peer no longer follows the group, and keeps it alive otherwise.
     fn idle(&mut self) {
-        if let Err(poisoned) = self.app.takes_part() {
+        if let Err(poisoned) = self.app.check_not_halted() {
             return self.end(&poisoned);
         }
         match self.app.why() {
@@ -334,7 +334,7 @@ fn stalled(why: &str) -> ApiError {
         StatusCode::SERVICE_UNAVAILABLE,
         "no_quorum",
         format!("this peer is not receiving changes: {why}"),
-        "watch another peer from the last id; `quorate status` shows who is missing",
+        "watch another peer from the last id; `quorate status` shows which peers are missing",
     )
 }
 
@@ -355,7 +355,7 @@ fn interrupted(error: &ChangesError) -> ApiError {
         ChangesError::Decoding { reason, .. } => ApiError::foreign(reason),
         other => params::gone(
             other.to_string(),
-            "read the state again, then watch from the Quorate-Cursor of that answer",
+            "read the state again, then watch from the Quorate-Cursor of that response",
         ),
     }
 }

@@ -1,13 +1,13 @@
-//! Writes that have no name of their own: the peer gives them one.
+//! Idempotency keys for writes that arrive without one.
 //!
-//! A write without a name that is on its way to a leader just as that dies is lost or is not, and
-//! nobody knows: its caller would wait until the deadline to be told no more than that. So the peer
-//! registers a client of its own when the first such write comes, and sends them all as this
-//! client's: what is lost with a leader is sent again to the next, and applied once.
+//! If the leader fails while a write without a key is in flight, the outcome is unknown, and the
+//! caller would wait until its deadline to learn only that. The peer therefore registers as a
+//! client at the first such write and sends all of them with its own keys. A lost write is then
+//! retried at the next leader and applied once.
 //!
-//! The client is replaced long before the group forgets it for not being used, and whenever the
-//! peer has come into another history. Where the group has no room for one more client, writes go
-//! without a name, as before. Whoever names requests is not concerned: the name is kept.
+//! The client is replaced long before the group expires it for being idle, and whenever the peer
+//! joins another history. If the group's client table is full, writes go without a key. A request
+//! that brings its own key keeps it.
 
 use std::time::{Duration, Instant};
 

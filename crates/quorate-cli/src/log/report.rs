@@ -5,7 +5,7 @@ use std::path::Path;
 use quorate::data_dir::{Damage, GroupFound, Inspection};
 use serde::Serialize;
 
-use crate::{output::columns, up::kept_secret, words};
+use crate::{output::columns, up::stored_secret, words};
 
 /// What a data directory holds, as it is printed.
 #[derive(Debug, Serialize)]
@@ -13,7 +13,7 @@ pub(super) struct Report {
     directory: String,
     network: String,
     peer: String,
-    /// Which life of the directory it is, in hexadecimal.
+    /// The directory's incarnation, in hexadecimal.
     incarnation: Option<String>,
     /// Its latest start, counting those that a member has talked to.
     boot: u64,
@@ -22,7 +22,7 @@ pub(super) struct Report {
     groups: Vec<GroupReport>,
     /// What was promised and is damaged or gone.
     damage: Vec<String>,
-    /// What costs nothing: the next start mends it.
+    /// What costs nothing: the next start repairs it.
     notes: Vec<String>,
 }
 
@@ -61,7 +61,9 @@ impl Report {
             directory: directory.display().to_string(),
             network: inspection.network.clone(),
             peer: inspection.peer.to_string(),
-            incarnation: log.incarnation.map(|life| format!("{:016x}", life.0)),
+            incarnation: log
+                .incarnation
+                .map(|incarnation| format!("{:016x}", incarnation.0)),
             boot: log.boot,
             in_use: inspection.in_use,
             segments: segments.collect(),
@@ -72,15 +74,15 @@ impl Report {
     }
 
     /// Tells whether nothing that was promised is damaged or gone.
-    pub(super) fn is_whole(&self) -> bool {
+    pub(super) fn is_intact(&self) -> bool {
         self.damage.is_empty()
     }
 
     /// Returns all of it, for people.
     pub(super) fn table(&self, full: bool) -> String {
         let id = |id: &str| words::id(id, full).to_owned();
-        let life = match &self.incarnation {
-            Some(life) => format!("{}, boot {}", id(life), self.boot),
+        let incarnation = match &self.incarnation {
+            Some(incarnation) => format!("{}, boot {}", id(incarnation), self.boot),
             None => "none yet".to_owned(),
         };
         let bytes: u64 = self.segments.iter().map(|segment| segment.bytes).sum();
@@ -93,13 +95,13 @@ impl Report {
             ("directory", self.directory.clone()),
             ("network", self.network.clone()),
             ("peer", id(&self.peer)),
-            ("life", life),
+            ("incarnation", incarnation),
             ("in use", if self.in_use { "yes" } else { "no" }.to_owned()),
             ("log", format!("{segments}{range}, {bytes} bytes")),
         ];
         let mut text = columns(&rows.map(|(name, text)| vec![name.to_owned(), text]));
         if !self.groups.is_empty() {
-            let head = ["GROUP", "HISTORY", "TERM", "AFTER", "UP TO"];
+            let head = ["GROUP", "HISTORY", "TERM", "COMPACTED TO", "LAST INDEX"];
             let mut rows = vec![head.map(str::to_owned).to_vec()];
             rows.extend(self.groups.iter().map(|group| {
                 vec![
@@ -126,10 +128,10 @@ impl Report {
         for note in &self.notes {
             text.push_str(&format!("note     {note}\n"));
         }
-        if self.is_whole() {
+        if self.is_intact() {
             let entries = self.groups.iter().map(|group| group.last - group.base);
             text.push_str(&format!(
-                "whole    {}, {}, {}\n",
+                "ok       {}, {}, {}\n",
                 words::count(self.segments.len() as u64, "segment"),
                 words::count(self.groups.len() as u64, "group"),
                 words::count(entries.sum(), "entry"),
@@ -142,8 +144,8 @@ impl Report {
 fn damage(inspection: &Inspection) -> Vec<String> {
     let log = &inspection.log;
     if log.is_forgotten() {
-        let text = "both copies of the superblock: the ballot is forgotten, so this life is over, \
-                    and the next start joins as a new member";
+        let text = "both copies of the superblock: the term and vote are lost, so the next start \
+            joins as a new member";
         return vec![text.to_owned()];
     }
     let named = |group: &GroupFound| log.damage.iter().any(|bad| bad.group == Some(group.group));
@@ -154,28 +156,28 @@ fn damage(inspection: &Inspection) -> Vec<String> {
     let lacking = lack.map(|group| {
         let (group, last) = (group.group, group.last.index.0);
         format!(
-            "group {group}: damage found at an earlier start may have taken what its log had \
-             behind index {last}; it comes again from the other voters, if there are any"
+            "group {group}: damage found at an earlier start may have destroyed entries after \
+             index {last}; the peer fetches them from the other voters, if there are any"
         )
     });
-    log.damage.iter().map(told).chain(lacking).collect()
+    log.damage.iter().map(describe).chain(lacking).collect()
 }
 
 /// Says what was damaged, and whose it was.
-pub(crate) fn told(damage: &Damage) -> String {
+pub(crate) fn describe(damage: &Damage) -> String {
     let place = damage.at.map(|at| {
         let (segment, offset) = (at.segment, at.offset);
         format!("segment {segment} at byte {offset}")
     });
     let whose = match (damage.group, damage.index) {
-        (Some(group), Some(index)) => Some(format!("group {group} from index {} on", index.0)),
+        (Some(group), Some(index)) => Some(format!("group {group} from index {}", index.0)),
         (Some(group), None) => Some(format!("group {group}")),
         _ => None,
     };
     match (place, whose) {
         (Some(place), Some(whose)) => format!("{place}: {whose}"),
         (Some(one), None) | (None, Some(one)) => one,
-        (None, None) => "a part of the log that cannot be named".to_owned(),
+        (None, None) => "an unidentified part of the log".to_owned(),
     }
 }
 
@@ -185,24 +187,24 @@ fn notes(directory: &Path, inspection: &Inspection) -> Vec<String> {
     if let Some(torn) = log.torn {
         let (segment, offset) = (torn.at.segment, torn.at.offset);
         notes.push(format!(
-            "segment {segment} at byte {offset}: a torn tail of {}, which was being written; the \
-             next start cuts it",
+            "segment {segment} at byte {offset}: a torn tail of {} from an interrupted write; the \
+             next start truncates it",
             words::count(torn.bytes, "byte"),
         ));
     }
     if log.bad_copies == 1 && log.incarnation.is_some() {
-        notes.push("one copy of the superblock is bad; the other one has it all".to_owned());
+        notes.push("one copy of the superblock is damaged; the other is intact".to_owned());
     }
     if inspection.bad_identity {
-        notes.push("one copy of the identity is bad; the other one has it all".to_owned());
+        notes.push("one copy of the identity is damaged; the other is intact".to_owned());
     }
-    if kept_secret::is_damaged(directory) {
-        let text = "the network's secret is damaged: the next start takes this user's own, or asks \
-                    for it";
+    if stored_secret::is_damaged(directory) {
+        let text = "the stored network secret is damaged: the next start uses this user's default \
+            key, or asks for the secret";
         notes.push(text.to_owned());
     }
     if log.ended {
-        notes.push("this life is over: the next start joins as a new member".to_owned());
+        notes.push("this incarnation has ended: the next start joins as a new member".to_owned());
     }
     let left_over = log.segments.iter().filter(|segment| segment.left_over);
     let left_over = left_over.count() as u64;
@@ -217,8 +219,8 @@ fn notes(directory: &Path, inspection: &Inspection) -> Vec<String> {
     if !numbers.is_empty() {
         let what = words::count(numbers.len() as u64, "file");
         notes.push(format!(
-            "{what} with the name of a segment and no log in it, which the next start sets aside: \
-             segment {}",
+            "{what} named like a segment but without log data, which the next start renames to \
+             lost-*: segment {}",
             numbers.join(", ")
         ));
     }

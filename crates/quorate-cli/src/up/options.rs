@@ -1,4 +1,4 @@
-//! What the user wants a peer to be, checked.
+//! The options of `quorate up`.
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -17,25 +17,26 @@ use super::policy::{Policy, policy};
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct UpArgs {
-    /// The network to be a peer of.
+    /// The network to join.
     ///
-    /// [default: that of the ticket, else default]
+    /// [default: the ticket's network, or else default]
     #[arg(long, value_name = "NAME", value_parser = name)]
     pub(crate) network: Option<String>,
-    /// The group to take part in.
+    /// The group to join.
     #[arg(long, value_name = "NAME", default_value = GROUP, value_parser = name)]
     pub(crate) group: String,
-    /// Where to listen for other peers; port 0 is any free one.
+    /// The UDP address on which to listen for other peers. Port 0 picks a free port.
     ///
     /// An address is IP:PORT, HOST:PORT, PORT for 127.0.0.1, or :PORT for every IPv4 interface.
     #[arg(long, value_name = "ADDRESS", default_value = ANY_PORT, value_parser = listen_address)]
     pub(crate) listen: SocketAddr,
-    /// Where to serve HTTP, in the same forms as --listen; port 0 is any free one.
+    /// The address of the HTTP API, in the same forms as --listen.
     #[arg(long, value_name = "ADDRESS", default_value = ANY_PORT, value_parser = listen_address)]
     pub(crate) http: SocketAddr,
-    /// A ticket of a peer elsewhere, as its `quorate up` printed it; may be given several times.
+    /// The ticket that another peer's `quorate up` printed. May be repeated.
     ///
-    /// Without --expect and --bootstrap, a peer with a ticket joins and never founds a group.
+    /// Without --expect or --bootstrap, a peer with a ticket only joins and never bootstraps a
+    /// group.
     #[arg(long, value_name = "TICKET", value_parser = ticket)]
     pub(crate) peer: Vec<Ticket>,
     /// The timeouts and transport settings to start with; use the same on every peer of a group.
@@ -48,64 +49,68 @@ pub(crate) struct UpArgs {
     pub(crate) profile: Profile,
     /// The file that holds the network's secret, such as DIR/key of another peer's data directory.
     ///
-    /// A missing file is created, with the secret of the ticket or else with a new secret.
+    /// A missing file is created, with the ticket's secret or else with a new secret.
     ///
-    /// [default: key in the user's data directory, under quorate/NETWORK]
+    /// [default: quorate/NETWORK/key in the user's data directory]
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
-    /// Where to keep the peer's log, its state and its key, so that it survives its process and
-    /// comes back as itself; made where there is none.
+    /// The directory for the peer's log, checkpoints and identity. It is created if missing.
     ///
-    /// [default: the first of quorate/NETWORK/GROUP/1, 2, ... in the user's data directory that no
-    /// peer uses]
+    /// [default: the first unused one of quorate/NETWORK/GROUP/1, 2, ... in the user's data
+    /// directory]
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Keep all of that in memory only: once the process ends, the peer is forgotten.
+    /// Keep everything in memory. The peer's data and identity are lost when the process exits.
     #[arg(long, conflicts_with_all = ["data_dir", "checkpoint"])]
     pub(crate) memory: bool,
-    /// When to keep the state, so that the log before it can go: each time that so much was written
-    /// (32MiB), so many entries (100000) or after so long (60s), several of these separated by
-    /// commas; `manual` for only when asked, `never` for the whole log to stay.
+    /// When to write a checkpoint, which allows the log before it to be compacted.
     ///
-    /// Sizes may be written as 32MB, 32M or 1.5GiB, and durations as 5m, 1.5h or 1d. A lower-case m
-    /// means minutes.
+    /// Give a size written (32MiB), a number of entries (100000) or a duration (60s), or several
+    /// separated by commas: the first one reached triggers a checkpoint. `manual` writes
+    /// checkpoints only on request. `never` keeps the whole log.
+    ///
+    /// K, M and G are powers of 1000, and KiB, MiB and GiB are powers of 1024. 5m is five minutes,
+    /// 5M is five million bytes, and 5 is five entries. Fractions work too: 1.5GiB, 1.5h.
     ///
     /// [default: 32MiB]
     #[arg(long, value_name = "POLICY", value_parser = policy)]
     pub(crate) checkpoint: Option<Policy>,
-    /// Start although the latest checkpoint holds a state of another kind, as another release wrote
-    /// it: from an older one of the right kind, else from the log or the other peers.
+    /// Start even if the newest checkpoint has an incompatible state format, as from another
+    /// release. The peer uses an older compatible checkpoint, or else the log or the other peers.
     #[arg(long, conflicts_with = "memory")]
     pub(crate) accept_older: bool,
-    /// Found the group with so many peers: waits until they have found each other.
+    /// Bootstrap the group once N peers, including this one, are connected.
     #[arg(
         long,
         value_name = "N",
         allow_negative_numbers = true,
-        value_parser = founders,
+        value_parser = expected_peers,
         conflicts_with = "bootstrap"
     )]
     pub(crate) expect: Option<usize>,
-    /// Found the group alone, or only join one.
+    /// How to bootstrap the group.
+    ///
+    /// [default: join a discovered group, or bootstrap one if there is none]
     #[arg(long, alias = "form", value_name = "MODE")]
     pub(crate) bootstrap: Option<BootstrapMode>,
-    /// The file that holds the token which HTTP clients must show.
+    /// A file that contains the bearer token that HTTP clients must send. Required unless --http is
+    /// a loopback address.
     #[arg(long, value_name = "FILE")]
     pub(crate) http_token_file: Option<PathBuf>,
-    /// Print whole ids instead of their first ten digits.
+    /// Print full ids instead of their first ten digits.
     #[arg(long)]
     pub(crate) full_ids: bool,
-    /// Print where the peer is as one JSON object on one line, the only one on stdout.
+    /// Print the peer's id, addresses and ticket as one line of JSON, the only output on stdout.
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// How a group comes to be, other than by itself.
+/// The values of `--bootstrap`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum BootstrapMode {
-    /// Found it at once; others join.
+    /// Bootstrap a new group immediately, with this peer as its only voter.
     Alone,
-    /// Never found one: wait for one to join.
+    /// Never bootstrap: wait for an existing group and join it.
     Join,
 }
 
@@ -139,18 +144,21 @@ impl Profile {
 const ANY_PORT: &str = "127.0.0.1:0";
 
 const EXAMPLES: &str = "\
+The peer logs to stderr. While stderr is blocked, the peer keeps running, buffers the newest 256 KiB
+of its log, and later reports how many lines it dropped. At exit it waits at most 1 s for stderr.
+
 Examples:
-  quorate up                     one peer; run it in three terminals for a group of three
-  quorate up --expect 3          found the group only once three peers have found each other
-  quorate up --http 127.0.0.1:8080
-  quorate up --memory            keep nothing on the disk
-  quorate up --data-dir ~/shop-1              another directory for each peer
-  quorate up --listen 0.0.0.0:7000            let peers of other machines in ...
-  quorate up --listen 0.0.0.0:0 --peer TICKET ... which join with the ticket it printed
+  quorate up                                   run this in three terminals for a group of three
+  quorate up --expect 3                        bootstrap the group once 3 peers are connected
+  quorate up --http 127.0.0.1:8080             serve HTTP on a fixed port
+  quorate up --memory                          store no data on disk
+  quorate up --data-dir ~/shop-1               each peer needs its own directory
+  quorate up --listen 0.0.0.0:7000             accept peers from other machines
+  quorate up --listen 0.0.0.0:0 --peer TICKET  join a peer on another machine
 ";
 
 impl UpArgs {
-    /// Returns how the group is to come to be; nothing if nothing was said.
+    /// Returns the bootstrap mode, if the user chose one.
     pub(crate) fn bootstrap(&self) -> Option<Bootstrap> {
         match (self.expect, self.bootstrap) {
             (Some(n), _) => Some(Bootstrap::Expect(n)),
@@ -172,10 +180,10 @@ impl UpArgs {
         match self.peer.iter().find(|ticket| ticket.network != *first) {
             Some(other) => Err(Failure::usage(
                 format!(
-                    "the ticket is of network {:?}, not {first:?}",
+                    "the ticket is for network {:?}, not {first:?}",
                     other.network
                 ),
-                "leave --network out, or get a ticket of that network",
+                "omit --network, or use a ticket for that network",
             )),
             None => Ok(name(first).unwrap_or_else(|_| first.clone())),
         }
@@ -202,8 +210,7 @@ impl UpArgs {
         if !self.http.ip().is_loopback() && self.http_token_file.is_none() {
             return Err(Failure::usage(
                 format!("--http {} can be reached from other machines", self.http),
-                "add --http-token-file FILE with a secret that clients must show, or listen on \
-                 127.0.0.1",
+                "add --http-token-file FILE to require a bearer token, or listen on 127.0.0.1",
             ));
         }
         Ok(())
@@ -214,11 +221,13 @@ fn ticket(text: &str) -> Result<Ticket, String> {
     text.parse().map_err(|error: TicketError| error.to_string())
 }
 
-fn founders(text: &str) -> Result<usize, String> {
+fn expected_peers(text: &str) -> Result<usize, String> {
     let most = quorate::limits::FOUNDERS;
     match text.parse() {
-        Ok(0) => Err("a group is founded by at least one peer: use --expect 1 or more".to_owned()),
-        Ok(n) if n > most => Err(format!("at most {most} peers found a group: the rest join")),
+        Ok(0) => Err("a group needs at least one peer: use --expect 1 or more".to_owned()),
+        Ok(n) if n > most => Err(format!(
+            "at most {most} peers can bootstrap a group: more can join later"
+        )),
         Ok(n) => Ok(n),
         Err(_) => Err(format!("expected a number of peers from 1 to {most}")),
     }

@@ -1,4 +1,4 @@
-//! When a peer keeps its state, as people say it.
+//! The parser for `--checkpoint`, which says when a peer writes a checkpoint.
 //!
 //! ```text
 //! 32MiB           so many bytes of entries were applied        also 32MB, 32M, 1.5GiB
@@ -13,12 +13,12 @@ use quorate::CheckpointPolicy;
 
 use crate::words::parse;
 
-/// When a peer keeps its state; never if nothing.
+/// When a peer writes checkpoints. `None` disables them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Policy(pub(super) Option<CheckpointPolicy>);
 
-const EXPECTED: &str = "expected 32MiB, 100000 (entries) or 60s, several of these separated by \
-                        commas, or manual, or never";
+const EXPECTED: &str = "expected a size (32MiB), an entry count (100000), a duration (60s), \
+    several of these separated by commas, manual or never";
 
 /// Reads a policy.
 pub(super) fn policy(text: &str) -> Result<Policy, String> {
@@ -46,7 +46,7 @@ pub(super) fn policy(text: &str) -> Result<Policy, String> {
             return Err(format!("{part:?} is zero: {EXPECTED}"));
         }
         if known {
-            return Err(format!("{part:?} is the second of its kind: {EXPECTED}"));
+            return Err(format!("{part:?} repeats a kind of threshold: {EXPECTED}"));
         }
     }
     Ok(Policy(Some(policy)))

@@ -25,8 +25,8 @@ impl Signals {
         installed.map_err(|error| {
             Failure::new(
                 Code::Failed,
-                format!("the system does not let this process handle signals: {error}"),
-                "run it where signals can be handled",
+                format!("cannot install signal handlers: {error}"),
+                "check this process's limits on threads and open files: `ulimit -a`",
             )
         })
     }

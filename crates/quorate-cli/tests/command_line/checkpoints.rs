@@ -104,7 +104,7 @@ fn a_running_peer_keeps_its_state_when_asked_and_says_so() {
     let shown = ground.world.run(&["checkpoint", "create"]).code(0).out;
     let place = format!("cursor ({}, {})", cursor["term"], cursor["index"]);
     let kept = format!("checkpoint 1 in {}", ground.data);
-    assert_eq!(shown, format!("{kept} has the state up to {place}\n"));
+    assert_eq!(shown, format!("{kept} covers the log up to {place}\n"));
 
     let listed = ground.checkpoint(&["list", "--json"]).code(0).json();
     assert_eq!(listed["checkpoints"][0]["cursor"], cursor);
@@ -118,12 +118,12 @@ fn a_running_peer_keeps_its_state_when_asked_and_says_so() {
     );
     let status = ground.world.run(&["status"]).code(0).out;
     assert!(
-        status.contains(&format!("checkpoint  kept up to {place}")),
+        status.contains(&format!("checkpoint  at {place}")),
         "{status}"
     );
     assert_eq!(
         ground.checkpoint(&["verify"]).code(0).out,
-        "whole    1 checkpoint\n"
+        "ok       1 checkpoint\n"
     );
 
     let in_use = format!("by process {}", up.pid());
@@ -206,12 +206,16 @@ fn a_damaged_list_is_whole_again_after_a_start() {
     let newest = catalogs.map(|entry| entry.unwrap().path()).max().unwrap();
     fs::write(&newest, "nonsense").unwrap();
     let found = ground.checkpoint(&["verify"]).code(6);
-    assert!(found.err.contains("hint: start its peer"), "{}", found.err);
+    assert!(
+        found.err.contains("hint: start or restart the peer"),
+        "{}",
+        found.err
+    );
     let mut up = ground.start();
     up.wait_line(|line| line.contains("the list is restored, and all on it are pinned"));
     up.stop("TERM");
     let whole = ground.checkpoint(&["verify", "--deep"]).code(0);
-    assert_eq!(whole.out, "whole    1 checkpoint\n");
+    assert_eq!(whole.out, "ok       1 checkpoint\n");
 }
 
 #[test]
@@ -314,13 +318,17 @@ fn what_is_damaged_is_named_and_the_peer_starts_from_the_one_before() {
     ground.checkpoint(&["verify"]).code(0);
     let found = ground.checkpoint(&["verify", "--deep"]).code(6);
     let name = damaged.file_name().unwrap().to_str().unwrap();
-    let hurts = format!("it hurts checkpoint {}\n", ids[1]);
+    let hurts = format!("affects checkpoint {}\n", ids[1]);
     assert!(
         found.out.contains(name) && found.out.ends_with(&hurts),
         "{}",
         found.out
     );
-    assert!(found.err.contains("hint: start its peer"), "{}", found.err);
+    assert!(
+        found.err.contains("hint: start or restart the peer"),
+        "{}",
+        found.err
+    );
     let found = ground
         .checkpoint(&["verify", "--deep", "--json"])
         .code(6)
@@ -329,15 +337,12 @@ fn what_is_damaged_is_named_and_the_peer_starts_from_the_one_before() {
     ground.checkpoint(&["rollback", &ids[1].to_string()]).fails(
         6,
         "cannot be used",
-        "choose another one",
+        "choose another checkpoint",
     );
 
     let up = ground.start();
-    up.wait_line(|line| line.contains("ALARM: a checkpoint is bad and was stepped over"));
-    up.wait_line(|line| {
-        line.contains("the state goes on from the checkpoint at cursor")
-            && line.contains(" read in ")
-    });
+    up.wait_line(|line| line.contains("ALARM: skipped a damaged checkpoint"));
+    up.wait_line(|line| line.contains("loaded the checkpoint at cursor") && line.contains("B in "));
     holds(&up, 2);
     let from = &ask(&up, "/v1/checkpoint_status")["started_from"];
     assert!(from["cursor"]["index"].as_u64().unwrap() >= base, "{from}");
@@ -369,10 +374,7 @@ fn an_older_checkpoint_and_the_log_make_the_same_state() {
     let pinned = ground
         .checkpoint(&["pin", "1", "--reason", "audit"])
         .code(0);
-    assert_eq!(
-        pinned.out,
-        "checkpoint 1 stays until it is unpinned: audit\n"
-    );
+    assert_eq!(pinned.out, "pinned checkpoint 1: audit\n");
 
     let mut up = ground.start();
     let from = &ask(&up, "/v1/checkpoint_status")["started_from"];
@@ -392,7 +394,7 @@ fn an_older_checkpoint_and_the_log_make_the_same_state() {
     ground.checkpoint(&["rollback", "1"]).fails(
         6,
         "too old: the log begins after index",
-        "choose a newer one",
+        "choose a newer checkpoint",
     );
     ground
         .checkpoint(&["gc", "--keep", "9"])
@@ -401,7 +403,7 @@ fn an_older_checkpoint_and_the_log_make_the_same_state() {
     let kept = ground.checkpoint(&["gc", "--keep", "1", "--json"]).code(0);
     assert_eq!(kept.json()["removed"], serde_json::json!([]));
     let gone = ground.checkpoint(&["gc"]).code(0).out;
-    assert!(gone.starts_with("checkpoint 1 is removed; "), "{gone}");
+    assert!(gone.starts_with("removed checkpoint 1; "), "{gone}");
     holds(&ground.start(), 5);
 }
 
@@ -443,7 +445,7 @@ fn a_lost_list_is_restored_and_nothing_starts_fresh_meanwhile() {
     assert_eq!(rebuilt.json()["was_good"], false);
     assert_eq!(ground.ids(), ids);
     let again = ground.checkpoint(&["rebuild-catalog"]).code(0).out;
-    assert!(again.starts_with("the list is whole"), "{again}");
+    assert!(again.starts_with("the catalog is intact"), "{again}");
     holds(&ground.start(), 3);
 }
 
@@ -487,7 +489,7 @@ fn checkpoints_that_are_gone_are_missed_where_the_log_does_not_go_back_to_the_be
     fs::remove_dir_all(ground.vault()).unwrap();
     let found = ground.checkpoint(&["verify"]).code(6);
     assert!(
-        found.out.contains("no checkpoint goes that far"),
+        found.out.contains("no checkpoint reaches that index"),
         "{}",
         found.out
     );

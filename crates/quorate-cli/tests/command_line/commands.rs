@@ -38,11 +38,11 @@ fn what_is_put_is_what_is_got() {
     let odd = run(&["put", "two\nlines\u{1b}[2J", "v"]).code(0);
     let shown = "two\\nlines\\u{1b}[2J written";
     assert!(odd.out.starts_with(shown), "{}", odd.out);
-    run(&["put", "", "v"]).fails(2, "the key is empty", "one byte at least");
+    run(&["put", "", "v"]).fails(2, "the key is empty", "at least one byte");
     run(&["put", "minus", "-1"]).code(0);
     assert_eq!(run(&["get", "minus"]).code(0).out, "-1");
     assert!(run(&["delete", "in"]).code(0).out.contains("in removed"));
-    assert!(run(&["delete", "in"]).code(0).out.contains("was not there"));
+    assert!(run(&["delete", "in"]).code(0).out.contains("did not exist"));
     run(&["get", "in"]).fails(3, "there is no key \"in\"", "quorate put");
 }
 
@@ -93,7 +93,7 @@ fn a_value_above_the_limit_is_refused() {
         let put = ["put", key, "-", "--http", &http];
         let most = (1 << 20) - 15 - key.len();
         world.run_with(&put, &vec![b'x'; most]).code(0);
-        let says = format!("larger than {most} bytes, the largest value");
+        let says = format!("larger than {most} bytes, the limit for a value");
         let over = world.run_with(&put, &vec![b'x'; most + 1]);
         over.fails(1, &says, "split");
     }
@@ -160,7 +160,7 @@ fn a_watch_goes_on_with_another_peer() {
     assert_eq!(ended.status.code(), Some(0));
     let told = String::from_utf8(ended.stderr).unwrap();
     assert!(
-        told.contains("is gone") && told.contains("going on with"),
+        told.contains("is unreachable") && told.contains("resumed on"),
         "{told}"
     );
 }
@@ -254,7 +254,7 @@ fn a_peer_says_who_it_is_and_stops_in_good_order() {
     let up: Up = world.up(&["--bootstrap", "alone"]);
     up.wait_line(|line| line.starts_with("peer  "));
     up.wait_line(|line| line.starts_with("durability  memory"));
-    up.wait_line(|line| line.contains("ready: this peer leads"));
+    up.wait_line(|line| line.contains("ready: this peer is the leader"));
     assert_eq!(
         fs::read_dir(world.home().join(".local/share/quorate/default"))
             .unwrap()

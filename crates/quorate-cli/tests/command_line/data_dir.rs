@@ -44,12 +44,12 @@ fn a_peer_comes_back_as_itself_with_all_it_had() {
     let mut up = world.up(&["--data-dir", &data]);
     up.wait_ready();
     assert_eq!(up.status()["peer"], before);
-    up.wait_line(|line| line.contains("of the log read in"));
+    up.wait_line(|line| line.contains("recovered the log:"));
     assert_eq!(world.run(&["get", "k"]).code(0).out, "v");
     let (status, _) = up.stop("TERM");
     assert_eq!(status.code(), Some(0));
     let whole = world.run(&["log", "verify", &data]).code(0);
-    assert!(whole.out.starts_with("whole  "), "{}", whole.out);
+    assert!(whole.out.starts_with("ok  "), "{}", whole.out);
     let found = world
         .run(&["log", "inspect", &data, "--json"])
         .code(0)
@@ -66,7 +66,7 @@ fn a_directory_in_use_can_be_looked_into_and_not_opened() {
     let data = directory(&world, "data");
     let up = alone(&world, &data);
     let looked = world.run(&["log", "inspect", &data]).code(0);
-    assert!(looked.out.contains("in use     yes"), "{}", looked.out);
+    assert!(looked.out.contains("in use       yes"), "{}", looked.out);
     let pid = format!("by process {}", up.pid());
     let refused = world.run(&["up", "--data-dir", &data]);
     refused.fails(7, &pid, "--data-dir DIR");
@@ -167,7 +167,7 @@ fn damage_is_named_and_the_exit_code_says_so() {
     let torn = world.run(&["log", "verify", &data]).code(0);
     assert!(torn.out.contains("a torn tail of 50 bytes"), "{}", torn.out);
     let mut up = alone(&world, &data);
-    up.wait_line(|line| line.contains("a torn tail of 50 bytes was cut"));
+    up.wait_line(|line| line.contains("truncated a torn tail of 50 bytes"));
     assert_eq!(world.run(&["get", "39"]).code(0).out, "v");
     // The start mends the log, so it is the last one to see where it was damaged.
     up.stop("TERM");
@@ -175,7 +175,7 @@ fn damage_is_named_and_the_exit_code_says_so() {
     bytes[end / 2] ^= 4;
     fs::write(&segment, &bytes).unwrap();
     let up = world.up(&["--bootstrap", "alone", "--data-dir", &data]);
-    let told = up.wait_line(|line| line.contains("was damaged, segment 1 at byte "));
+    let told = up.wait_line(|line| line.contains("was damaged: segment 1 at byte "));
     assert!(told.contains("from index"), "{told}");
 }
 
@@ -207,7 +207,7 @@ fn an_identity_is_kept_twice_and_without_it_nothing_starts_fresh() {
     fs::write(world.path("data/identity-a"), "cut sho").unwrap();
     let looked = world.run(&["log", "verify", &data]).code(0);
     assert!(
-        looked.out.contains("one copy of the identity is bad"),
+        looked.out.contains("one copy of the identity is damaged"),
         "{}",
         looked.out
     );

@@ -153,18 +153,18 @@ fn the_story_is_told_with_figures() {
     let story = text(&output.stdout);
     assert!(output.status.success(), "{story}{}", text(&output.stderr));
     for part in [
-        "3 peers start on 127.0.0.1",
-        "leads in term",
-        "the first write is committed at cursor (",
+        "starting 3 peers on 127.0.0.1",
+        "is the leader in term",
+        "committed the first write at cursor (",
         "500 entries",
         "joins with an empty state",
-        "asks for a snapshot",
-        "restores the snapshot at cursor (",
+        "requests a snapshot",
+        "restoring the snapshot at cursor (",
         " gave ",
         "follows the live log",
-        "4 living peers stand at cursor (",
+        "4 running peers are at cursor (",
         "digest ",
-        "holds all 500 loaded entries",
+        "has all 500 loaded entries",
     ] {
         assert!(story.contains(part), "{part:?} is missing in\n{story}");
     }
@@ -187,12 +187,9 @@ fn whoever_calls_it_the_wrong_way_is_told_what_to_do() {
         (&["demo", "--peers", "some"], "expected a number"),
         (&["demo", "--entries", "0"], "use --entries 1 or more"),
         (&["demo", "--entries", "-4"], "expected a number of entries"),
-        (
-            &["demo", "--input", "/no/such/file"],
-            "name a file that can",
-        ),
+        (&["demo", "--input", "/no/such/file"], "check the path"),
         (&["demo", "--input", empty], "at least one line"),
-        (&["demo", "--input", directory], "name a file that can"),
+        (&["demo", "--input", directory], "check the path"),
         (
             &["demo", "--peers", "2", "--kill-leader"],
             "use --peers 3 or more",

@@ -55,7 +55,7 @@ fn a_seat_is_given_up_and_the_rest_goes_on() {
         leaver
             .lines()
             .iter()
-            .any(|line| line.contains("given up its seat"))
+            .any(|line| line.contains("left the group"))
     );
     for peer in &peers {
         eventually("two voters", || (!voters(peer).contains(&id)).then_some(()));
@@ -142,14 +142,10 @@ fn a_ticket_lets_a_peer_of_another_machine_in() {
     assert_eq!(there.run(&find).code(0).out, "v");
     let cut = &ticket[..ticket.len() / 2];
     let refused = there.run(&["up", "--peer", cut]).code(2);
-    assert!(refused.err.contains("cut short"), "{}", refused.err);
+    assert!(refused.err.contains("truncated"), "{}", refused.err);
     there
         .run(&["up", "--network", "other", "--peer", &ticket])
-        .fails(
-            2,
-            "the ticket is of network \"shop\"",
-            "leave --network out",
-        );
+        .fails(2, "the ticket is for network \"shop\"", "omit --network");
     let key = there.secret("key", &"1".repeat(64));
     there
         .run(&["up", "--key-file", &key, "--peer", &ticket])
@@ -178,7 +174,7 @@ fn whoever_finds_no_group_says_what_it_waits_for() {
     let founders = world.up(&["--network", "n", "--group", "other", "--expect", "2"]);
     let others = "`quorate up --network n --group other --expect 2`";
     founders.wait_line(|line| {
-        line.contains("waiting for founders: 1 of 2 are here") && line.ends_with(others)
+        line.contains("waiting to bootstrap: 1 of 2 peers are connected") && line.ends_with(others)
     });
     world.run(&["get", "k", "--network", "none"]).fails(
         1,
@@ -234,7 +230,7 @@ fn a_second_interrupt_ends_a_peer_at_once() {
     peers[0].wait_line(|line| line.contains("stopping"));
     let (status, _) = peers[0].stop("INT");
     assert_eq!(status.code(), Some(0));
-    peers[0].wait_line(|line| line.ends_with("stopped at once") || line.ends_with("stopped"));
+    peers[0].wait_line(|line| line.ends_with("stopped immediately") || line.ends_with("stopped"));
 }
 
 #[test]

@@ -208,7 +208,7 @@ fn a_slow_watcher_is_told_the_limit_and_not_that_the_peer_is_gone() {
     command.wait_line(|line| line.contains("behind: the limit is 65536 changes or 32 MiB"));
     assert_eq!(command.wait_end().code(), Some(6));
     let lines = command.lines();
-    assert!(!lines.iter().any(|line| line.contains("is gone")));
+    assert!(!lines.iter().any(|line| line.contains("is unreachable")));
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn a_directory_without_permission_is_named() {
     };
     let name = data.to_str().unwrap();
     let refused = closed(&data, || user.run(&["up", "--data-dir", name]));
-    refused.fails(1, name, "give this user the right");
+    refused.fails(1, name, "give this user read and write access");
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn a_secret_that_may_not_be_read_is_not_taken_for_none() {
     let key = data.join("key");
     let refused = closed(&key, || user.run(&["up", "--data-dir", name]));
     let says = format!("cannot read {}: Permission denied", key.display());
-    refused.fails(1, &says, "give this user the right to read");
+    refused.fails(1, &says, "give this user read and write access");
     Up::start(user.command(&["up", "--data-dir", name])).wait_ready();
 }
 
@@ -145,7 +145,7 @@ fn checkpoints_that_may_not_be_read_are_neither_lost_nor_damaged() {
         let says = path.display().to_string();
         let verify = ["checkpoint", "verify", name, "--deep"];
         let refused = closed(path, || user.run(&verify));
-        let refused = refused.fails(1, &says, "give this user the right to read");
+        let refused = refused.fails(1, &says, "give this user read and write access");
         assert!(refused.err.contains("Permission denied"), "{}", refused.err);
         assert!(!refused.err.contains("rebuild"), "{}", refused.err);
         // A running peer says so at once, and how to go on.
@@ -168,7 +168,7 @@ fn checkpoints_that_may_not_be_read_are_neither_lost_nor_damaged() {
     pinned.fails(
         1,
         &catalog.display().to_string(),
-        "give this user the right",
+        "give this user read and write access",
     );
     mode(&catalog, 0o700);
     let listed = user
@@ -179,7 +179,11 @@ fn checkpoints_that_may_not_be_read_are_neither_lost_nor_damaged() {
     // It is there: nothing is made of what is left.
     let rebuild = ["checkpoint", "rebuild-catalog", name];
     let refused = closed(&newest, || user.run(&rebuild));
-    refused.fails(1, "Permission denied", "give this user the right");
+    refused.fails(
+        1,
+        "Permission denied",
+        "give this user read and write access",
+    );
     let whole = user.run(&["checkpoint", "verify", name, "--deep"]).code(0);
-    assert_eq!(whole.out, "whole    1 checkpoint\n");
+    assert_eq!(whole.out, "ok       1 checkpoint\n");
 }

@@ -15,7 +15,7 @@ fn wrong_arguments_are_usage_errors_with_a_hint() {
     let cases: [(&[&str], &str); 15] = [
         (&["up", "--expect", "0"], "use --expect 1 or more"),
         (&["up", "--expect", "-1"], "expected a number of peers"),
-        (&["up", "--expect", "99"], "the rest join"),
+        (&["up", "--expect", "99"], "more can join later"),
         (
             &["up", "--expect", "3", "--bootstrap", "join"],
             "cannot be used with",
@@ -24,7 +24,7 @@ fn wrong_arguments_are_usage_errors_with_a_hint() {
             &["up", "--bootstrap", "maybe"],
             "possible values: alone, join",
         ),
-        (&["up", "--network", "../x"], "no dot in front"),
+        (&["up", "--network", "../x"], "no leading dot"),
         (&["up", "--group", ""], "expected 1 to 64"),
         (&["up", "--listen", "localhost"], "such as 127.0.0.1:0"),
         (&["up", "--http", "0.0.0.0:0"], "--http-token-file"),
@@ -34,7 +34,7 @@ fn wrong_arguments_are_usage_errors_with_a_hint() {
         ),
         (
             &["up", "--data-dir", "x", "--checkpoint", "32XB"],
-            "expected 32MiB, 100000 (entries) or 60s",
+            "expected a size (32MiB), an entry count",
         ),
         (&["checkpoint", "pin", "x", "latest"], "expected a number"),
         (&["put", "k"], "--file FILE"),
@@ -56,9 +56,9 @@ fn a_key_file_that_is_damaged_or_open_is_refused() {
     let world = World::new();
     let up = |file: &str| world.run(&["up", "--key-file", file]);
     let short = world.secret("short", "0123456789abcdef");
-    up(&short).fails(6, "cut short: 16 of 64", "copy it again");
+    up(&short).fails(6, "truncated: 16 of 64", "copy it again");
     let other = world.secret("other", "a ticket, perhaps?");
-    up(&other).fails(6, "is no key", "copy it again");
+    up(&other).fails(6, "is not a key", "copy it again");
     let open = world.secret("open", &"0".repeat(64));
     mode(open.as_ref(), 0o644);
     up(&open).fails(1, "can be read by others", "chmod 600");
@@ -70,7 +70,7 @@ fn a_key_file_that_is_damaged_or_open_is_refused() {
         .fails(6, "holds no token", "first line");
     world
         .run(&["up", "--http-token-file", "nowhere"])
-        .fails(1, "cannot be read", "openssl rand");
+        .fails(1, "cannot read", "openssl rand");
 }
 
 #[test]
@@ -80,12 +80,12 @@ fn a_port_in_use_is_said_to_be() {
     let http = taken.local_addr().unwrap().to_string();
     world
         .run(&["up", "--http", &http])
-        .fails(7, "HTTP cannot be served on", "--http 127.0.0.1:0");
+        .fails(7, "cannot serve HTTP on", "--http 127.0.0.1:0");
     let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap().to_string();
     world.run(&["up", "--listen", &listen]).fails(
         7,
-        "cannot be listened for on",
+        "cannot listen for peers on",
         "--listen 127.0.0.1:0",
     );
 }
@@ -121,7 +121,7 @@ fn where_no_peer_runs_the_way_to_one_is_said() {
         let gone = [command, &["--http", "127.0.0.1:1"]].concat();
         world
             .run(&gone)
-            .fails(1, "no peer answers at http://127.0.0.1:1", "quorate up");
+            .fails(1, "cannot connect to http://127.0.0.1:1", "quorate up");
     }
 }
 
@@ -143,7 +143,7 @@ fn a_foreign_server_is_no_peer() {
         }
     });
     let ask = || world.run(&["status", "--http", &http]);
-    ask().fails(1, "not that of a peer", "same release");
-    ask().fails(1, "broke the connection off", "--http ADDRESS");
+    ask().fails(1, "not from a quorate peer", "same release");
+    ask().fails(1, "was lost", "--http ADDRESS");
     answering.join().unwrap();
 }

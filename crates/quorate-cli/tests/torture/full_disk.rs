@@ -58,7 +58,7 @@ fn a_peer_whose_disk_is_full_serves_reads_and_goes_on_when_there_is_space() {
     load.wait(SOME);
     let read = Request::get("/v1/kv/again-0?consistency=local").send(full.http);
     assert_eq!(read.unwrap().status, 200);
-    full.wait_line(|line| line.contains("ALARM: the disk: no space is left"));
+    full.wait_line(|line| line.contains("ALARM: disk: no space is left"));
     volume.unfill();
     eventually("it goes on", || {
         full.status()["disk"].is_null().then_some(())

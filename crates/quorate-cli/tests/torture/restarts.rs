@@ -232,7 +232,7 @@ fn a_directory_that_was_copied_is_refused_and_comes_back_as_a_new_member() {
             .command(&["up", "--expect", "3", "--data-dir", path]),
     );
     assert_eq!(refused.wait_end().code(), Some(6), "{:#?}", refused.lines());
-    refused.wait_line(|line| line.contains("copied, or brought back"));
+    refused.wait_line(|line| line.contains("copied or restored"));
     trio.peers[1] = up(&trio.world, 1);
     trio.peers[1].wait_line(|line| line.contains("joins as a new member"));
     load.ask(&trio.addresses());

@@ -1,5 +1,5 @@
-//! Where a peer keeps its data if nobody says where: in the first directory of its group that no
-//! other peer uses, and in a new one only if all that there are are used.
+//! The default data directory: the first directory of the group that no other peer uses. A new one
+//! is created only if all existing ones are in use.
 //!
 //! ```text
 //! DATA/quorate/NETWORK/GROUP/1, 2, ...     DATA is the user's directory for data
@@ -29,7 +29,7 @@ use crate::{
     secret_file::{self, user_data},
 };
 
-use super::kept_secret;
+use super::stored_secret;
 
 /// The file that is locked by the peer whose turn it is to choose.
 const LOCK: &str = "lock";
@@ -39,8 +39,8 @@ pub(super) fn of_group(network: &str, group: &str) -> Result<PathBuf, Failure> {
     let data = user_data().ok_or_else(|| {
         Failure::new(
             Code::Failed,
-            "this user has no directory for data",
-            "set HOME, name a directory with --data-dir DIR, or keep nothing: --memory",
+            "there is no default data directory, because HOME is not set",
+            "set HOME, or use --data-dir DIR or --memory",
         )
     })?;
     // The network's secret is in a file called `key`, and no group's name has a plus.
@@ -67,7 +67,7 @@ pub(super) async fn build(
     for number in used.iter().copied().chain(unused) {
         let directory = place.join(number.to_string());
         if let Some(secret) = secret
-            && kept_secret::is_of_another(&directory, secret).map_err(BuildError::DataDir)?
+            && stored_secret::is_of_another(&directory, secret).map_err(BuildError::DataDir)?
         {
             continue;
         }
@@ -92,7 +92,7 @@ pub(super) async fn build(
 }
 
 /// Returns the numbers of the directories that are there. They come first: where one was moved
-/// away, a new peer in its place would found the group once more if it came before the others.
+/// away, a new peer in its place would bootstrap a second group if it started first.
 fn used(place: &Path) -> BTreeSet<u64> {
     let entries = std::fs::read_dir(place).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());

@@ -1,11 +1,10 @@
-//! The network's secret, as a data directory has it.
+//! The copy of the network's secret in a data directory.
 //!
-//! A peer that starts again in its directory need not be told the secret once more. The file has it
-//! on two lines, so that rot shows: a secret that is damaged is not another one, or a peer would
-//! pass over its own directory and start as somebody else. What is damaged is made good by the
-//! secret that is given, or by this user's own, if the log's group is the one that follows from it.
-//! A file that may not be read is there all the same, and nothing is taken in its
-//! place unless a secret is given.
+//! With this copy, a peer restarts without being given the secret again. The file holds the secret
+//! twice, so that corruption is detected. A damaged secret must not pass for a different one, or
+//! the peer would skip its own directory and start with a new identity. A damaged file is repaired
+//! from the given secret, or from the user's default key if that key yields the log's group. An
+//! unreadable file does not count as missing: only a given secret replaces it.
 
 use std::{
     fs,
@@ -25,7 +24,7 @@ use crate::{
 
 /// What a directory's file says.
 #[derive(PartialEq, Eq, Debug)]
-enum Kept {
+enum Stored {
     Nothing,
     Damaged,
     Secret([u8; 32]),
@@ -34,12 +33,12 @@ enum Kept {
 /// Tells whether a data directory was used with another secret than this one.
 pub(super) fn is_of_another(directory: &Path, secret: &[u8; 32]) -> Result<bool, DataDirError> {
     let kept = read(&file(directory))?;
-    Ok(matches!(kept, Kept::Secret(kept) if kept != *secret))
+    Ok(matches!(kept, Stored::Secret(kept) if kept != *secret))
 }
 
 /// Tells whether the secret in a data directory cannot be read any more.
 pub(crate) fn is_damaged(directory: &Path) -> bool {
-    matches!(read(&file(directory)), Ok(Kept::Damaged))
+    matches!(read(&file(directory)), Ok(Stored::Damaged))
 }
 
 /// Returns the network's secret where none was given: what the data directory was used with
@@ -51,13 +50,13 @@ pub(super) fn find(network: &Network, group: &str) -> Result<[u8; 32], Failure> 
     };
     let path = file(&found.path);
     let problem = match read(&path).map_err(|error| data_dir::failure(&error))? {
-        Kept::Secret(secret) => return Ok(secret),
-        Kept::Nothing => match own()? {
+        Stored::Secret(secret) => return Ok(secret),
+        Stored::Nothing => match own()? {
             Some(secret) => return Ok(secret),
             None if found.groups.is_empty() => return create(network),
             None => "missing",
         },
-        Kept::Damaged => "damaged",
+        Stored::Damaged => "damaged",
     };
     let is_its = |secret: &[u8; 32]| {
         let key = network.ticket(*secret).group_key(group);
@@ -67,10 +66,10 @@ pub(super) fn find(network: &Network, group: &str) -> Result<[u8; 32], Failure> 
         Failure::new(
             Code::Damaged,
             format!(
-                "{} is {problem}, and the group here is none of this user's own network",
+                "{} is {problem}, and this user's default key does not match the directory's group",
                 path.display()
             ),
-            "give the network's secret once more: --peer with a ticket, or --key-file FILE",
+            "supply the network's secret with --peer TICKET or --key-file FILE",
         )
     })
 }
@@ -97,7 +96,7 @@ pub(super) fn keep(network: &Network, secret: &[u8; 32]) -> Result<(), Failure> 
         return Ok(());
     };
     let path = file(&found.path);
-    if matches!(read(&path), Ok(Kept::Secret(kept)) if kept == *secret) {
+    if matches!(read(&path), Ok(Stored::Secret(kept)) if kept == *secret) {
         return Ok(());
     }
     let text = HEXLOWER.encode(secret);
@@ -108,10 +107,10 @@ fn file(directory: &Path) -> PathBuf {
     directory.join("key")
 }
 
-fn read(path: &Path) -> Result<Kept, DataDirError> {
+fn read(path: &Path) -> Result<Stored, DataDirError> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Kept::Nothing),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Stored::Nothing),
         Err(source) => {
             return Err(DataDirError::Io {
                 path: path.to_owned(),
@@ -122,12 +121,12 @@ fn read(path: &Path) -> Result<Kept, DataDirError> {
     };
     let text = String::from_utf8_lossy(&without_bom(bytes)).replace("\r\n", "\n");
     let text = text.trim_end();
-    // Cut short behind the first line it is still whole.
+    // Cut short after the first line it is still whole.
     let (one, other) = text.split_once('\n').unwrap_or((text, text));
     let secret = HEXLOWER.decode(one.as_bytes()).ok();
     Ok(match secret.and_then(|secret| secret.try_into().ok()) {
-        Some(secret) if one == other => Kept::Secret(secret),
-        _ => Kept::Damaged,
+        Some(secret) if one == other => Stored::Secret(secret),
+        _ => Stored::Damaged,
     })
 }
 
@@ -141,24 +140,24 @@ mod tests {
         let path = file(directory.path());
         let read = |path: &Path| read(path).unwrap();
         let is_of_another = |secret| is_of_another(directory.path(), secret).unwrap();
-        assert_eq!(read(&path), Kept::Nothing);
+        assert_eq!(read(&path), Stored::Nothing);
         let text = HEXLOWER.encode(&[0x5a; 32]);
         let whole = format!("{text}\n{text}\n").into_bytes();
         fs::write(&path, &whole).unwrap();
-        assert_eq!(read(&path), Kept::Secret([0x5a; 32]));
+        assert_eq!(read(&path), Stored::Secret([0x5a; 32]));
         assert!(is_of_another(&[1; 32]));
         fs::write(&path, format!("\u{feff}{text}\r\n{text}\r\n")).unwrap();
-        assert_eq!(read(&path), Kept::Secret([0x5a; 32]));
+        assert_eq!(read(&path), Stored::Secret([0x5a; 32]));
         // But for the last byte, which says nothing.
         for at in 0..whole.len() - 1 {
             let mut rotten = whole.clone();
             rotten[at] ^= 1;
             fs::write(&path, rotten).unwrap();
-            assert_eq!(read(&path), Kept::Damaged, "{at}");
+            assert_eq!(read(&path), Stored::Damaged, "{at}");
             assert!(!is_of_another(&[1; 32]));
             fs::write(&path, &whole[..at]).unwrap();
             let is_cut = !(text.len()..=text.len() + 1).contains(&at);
-            assert_eq!(read(&path) == Kept::Damaged, is_cut, "{at}");
+            assert_eq!(read(&path) == Stored::Damaged, is_cut, "{at}");
         }
     }
 }

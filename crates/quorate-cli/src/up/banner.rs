@@ -1,4 +1,4 @@
-//! What a peer says of itself when it starts.
+//! The startup banner: the peer's id, addresses and ticket, on stdout.
 
 use std::net::SocketAddr;
 
@@ -39,12 +39,12 @@ pub(super) fn print(
         });
         format!("{object}\n")
     } else {
-        let group = format!("{} of network {}", args.group, ticket.network);
+        let group = format!("{} in network {}", args.group, ticket.network);
         let mut lines = vec![
             ("peer", words::id(&peer, args.full_ids).to_owned()),
             ("group", group),
             ("durability", durability.to_owned()),
-            ("listens", listens.join(" ")),
+            ("listen", listens.join(" ")),
             ("ticket", ticket.to_string()),
             ("http", http),
         ];
@@ -57,7 +57,7 @@ pub(super) fn print(
     background::print(text).map_err(|error| {
         Failure::new(
             Code::Failed,
-            format!("a thread cannot be started: {error}"),
+            format!("cannot start a thread: {error}"),
             "raise this user's limit on processes: `ulimit -u`",
         )
     })

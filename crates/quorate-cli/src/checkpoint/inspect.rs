@@ -1,4 +1,4 @@
-//! `checkpoint list` and `verify`: they read, take no lock, and write nothing.
+//! `checkpoint list` and `verify`: read-only commands that take no lock.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -112,7 +112,7 @@ pub(super) async fn verify(args: VerifyArgs) -> Result<(), Failure> {
     } else {
         Depth::Shallow
     };
-    // Before the checkpoints: a log is cut behind one that is already there.
+    // Before the checkpoints: a log is compacted only up to an existing checkpoint.
     let mut begins = log_begins(&args.directory);
     let mut problems = Vec::new();
     let (mut seen, mut lost) = (0, false);
@@ -140,14 +140,14 @@ pub(super) async fn verify(args: VerifyArgs) -> Result<(), Failure> {
         history: history.to_string(),
         object: args.directory.join("checkpoints").display().to_string(),
         problem: format!(
-            "the log begins after {}, and no checkpoint goes that far",
+            "the log begins after index {}, but no checkpoint reaches that index",
             base.0
         ),
         hurts: Vec::new(),
     }));
     let text = match args.output.format() {
         Format::Table if problems.is_empty() => {
-            format!("whole    {}\n", words::count(seen as u64, "checkpoint"))
+            format!("ok       {}\n", words::count(seen as u64, "checkpoint"))
         }
         Format::Table => problems.iter().map(ProblemBody::line).collect(),
         Format::Json => {
@@ -162,8 +162,8 @@ pub(super) async fn verify(args: VerifyArgs) -> Result<(), Failure> {
     let directory = args.directory.display();
     let hint = match lost {
         true => rebuild(&args.directory),
-        false => "start its peer, or start it again: it steps over what is damaged, and the log \
-                  and the other peers have the rest"
+        false => "start or restart the peer: it skips damaged checkpoints and recovers from its \
+            log and the other peers"
             .to_owned(),
     };
     let message = format!("checkpoints in {directory} are damaged");
@@ -208,8 +208,8 @@ impl ProblemBody {
         let hurts: Vec<String> = self.hurts.iter().map(u64::to_string).collect();
         let hurts = match hurts.len() {
             0 => String::new(),
-            1 => format!("; it hurts checkpoint {}", hurts[0]),
-            _ => format!("; it hurts checkpoints {}", hurts.join(", ")),
+            1 => format!("; affects checkpoint {}", hurts[0]),
+            _ => format!("; affects checkpoints {}", hurts.join(", ")),
         };
         format!("DAMAGED  {}{hurts}\n", self.problem)
     }

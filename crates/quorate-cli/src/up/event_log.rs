@@ -1,7 +1,7 @@
-//! What happens to a peer, in words, while it runs.
+//! The log that a running peer writes to stderr.
 //!
-//! Two things are told: what happened (the group formed, somebody else leads, a catch-up ended),
-//! and what the peer waits for, once it has waited for a moment. When all is well, nothing is.
+//! The log reports events (a bootstrap, a new leader, a finished catch-up) and what the peer is
+//! waiting for, once the wait has lasted a moment. A healthy peer logs nothing.
 
 use std::{
     collections::BTreeSet,
@@ -23,9 +23,9 @@ use super::UpArgs;
 
 /// Tells what happens to a peer.
 #[derive(Debug)]
-pub(super) struct Story {
+pub(super) struct EventLog {
     group: Group,
-    words: Words,
+    words: Formatter,
     /// Estimates the time left in a catch-up. It does not draw, because drawing can block.
     bar: Option<ProgressBar>,
     /// The earliest time at which the progress line is drawn again.
@@ -34,8 +34,10 @@ pub(super) struct Story {
     told: State,
     /// Who was told to be refused, and why.
     refused: BTreeSet<(PeerId, CloseCode)>,
-    /// What was told last of checkpoints: from which one the state goes on, and what failed.
-    kept: (Option<StartedFrom>, Option<String>),
+    /// The checkpoint that the state was last reported to be loaded from.
+    started_from: Option<StartedFrom>,
+    /// The checkpoint failure that was last reported.
+    checkpoint_failure: Option<String>,
 }
 
 /// How many refusals are remembered, so that each is told once.
@@ -51,23 +53,23 @@ const ADMISSION: Duration = Duration::from_secs(3);
 /// The time between two drawings of the progress line.
 const REDRAW: Duration = Duration::from_millis(50);
 
-const INVITED: &str = "waiting for the peer of the ticket: from another machine it is reached only \
-                       if it, and this one, were started with --listen";
+const INVITED: &str =
+    "waiting for the ticket's peer; across machines, both peers need a reachable --listen address";
 
-const RETURNING: &str = "looking for the others of its group";
+const RETURNING: &str = "connecting to the other members of the group";
 
-const LOOKING: &str = "looking for a group to join; founds one if there is none";
+const LOOKING: &str = "looking for a group to join; will bootstrap one if there is none";
 
 /// Leaves out for how long something has been so where it has just begun: that is not worth a word.
 fn without_no_time(text: &str) -> String {
     text.replace(", for 0 s", "").replace(" for 0 s", "")
 }
 
-impl Story {
+impl EventLog {
     pub(super) fn new(group: Group, args: &UpArgs) -> Self {
         Self {
             group,
-            words: Words {
+            words: Formatter {
                 full_ids: args.full_ids,
                 invited: !args.peer.is_empty(),
                 another: args.another(),
@@ -76,12 +78,13 @@ impl Story {
             next_draw: Instant::now(),
             told: State::default(),
             refused: BTreeSet::new(),
-            kept: (None, None),
+            started_from: None,
+            checkpoint_failure: None,
         }
     }
 
     /// Tells one thing.
-    pub(super) fn tell(&self, what: impl AsRef<str>) {
+    pub(super) fn line(&self, what: impl AsRef<str>) {
         let now = chrono::Local::now().format("%H:%M:%S");
         output::say(format_args!("{now}  {}", what.as_ref()));
     }
@@ -100,18 +103,18 @@ impl Story {
             // It has just begun: nobody can have answered yet.
             self.told = State::of(RETURNING.to_owned());
         }
-        self.tell(&self.told.text);
+        self.line(&self.told.text);
         loop {
             let state = lasting(&self.group, &self.words, &self.told);
             tokio::select! {
                 state = state => match state {
                     Some(state) => {
-                        self.tell(&state.text);
+                        self.line(&state.text);
                         self.told = state;
                     }
                     None => return,
                 },
-                Some(kept) = checkpoints.next() => self.tell_checkpoints(kept),
+                Some(kept) = checkpoints.next() => self.log_checkpoints(kept),
                 event = events.next() => match event {
                     Some(Ok(event)) => self.event(event),
                     Some(Err(_)) => {}
@@ -123,28 +126,26 @@ impl Story {
 
     /// Tells from which checkpoint the state goes on, what was wrong with newer ones, and what
     /// fails.
-    fn tell_checkpoints(&mut self, kept: Checkpoints) {
+    fn log_checkpoints(&mut self, kept: Checkpoints) {
         let failed = kept.failure.map(|failure| failure.text);
         if let Some(why) = &failed
-            && self.kept.1 != failed
+            && self.checkpoint_failure != failed
         {
-            self.tell(format!("ALARM: checkpoints: {why}"));
+            self.line(format!("ALARM: checkpoints: {why}"));
         }
-        self.kept.1 = failed;
+        self.checkpoint_failure = failed;
         let Some(from) = kept
             .started_from
-            .filter(|from| self.kept.0.as_ref() != Some(from))
+            .filter(|from| self.started_from.as_ref() != Some(from))
         else {
             return;
         };
-        self.kept.0 = Some(from.clone());
+        self.started_from = Some(from.clone());
         for why in &from.skipped {
-            self.tell(format!(
-                "ALARM: a checkpoint is bad and was stepped over: {why}"
-            ));
+            self.line(format!("ALARM: skipped a damaged checkpoint: {why}"));
         }
-        self.tell(format!(
-            "the state goes on from the checkpoint at cursor {}: {} read in {:.2} s",
+        self.line(format!(
+            "loaded the checkpoint at cursor {}: {} in {:.2} s",
             from.cursor,
             words::size(from.bytes),
             from.took.as_secs_f64(),
@@ -156,9 +157,9 @@ impl Story {
             Event::PeerDown { peer, code } if self.is_member(peer) => {
                 let what = match code {
                     Some(CloseCode::Shutdown) => "has stopped",
-                    _ => "is gone",
+                    _ => "is unreachable",
                 };
-                self.tell(format!("peer {} {what}", self.words.peer(peer)));
+                self.line(format!("peer {} {what}", self.words.peer(peer)));
             }
             Event::PeerRefused { peer, code } if !self.refused.contains(&(peer, code)) => {
                 if self.refused.len() >= REFUSED {
@@ -166,7 +167,7 @@ impl Story {
                 }
                 self.refused.insert((peer, code));
                 let (peer, why) = (self.words.peer(peer), code.reason());
-                self.tell(format!("no link to peer {peer}: {why}"));
+                self.line(format!("cannot connect to peer {peer}: {why}"));
             }
             Event::Group { event, .. } => self.group_event(event),
             _ => {}
@@ -178,7 +179,7 @@ impl Story {
             GroupEvent::RestoreStarted {
                 items, providers, ..
             } => {
-                self.tell(format!(
+                self.line(format!(
                     "catching up: {}, from {} so far",
                     words::count(items, "item"),
                     words::count(providers as u64, "peer"),
@@ -190,39 +191,39 @@ impl Story {
             } => self.progress(verified, total),
             GroupEvent::Restored { anchor, .. } => {
                 self.end_progress();
-                self.tell(format!(
-                    "caught up with cursor {anchor}; following the rest"
+                self.line(format!(
+                    "installed the snapshot at cursor {anchor}; replaying the log after it"
                 ));
             }
             GroupEvent::CaughtUp { .. } => self.end_progress(),
-            GroupEvent::Diverged { anchor, peer } => self.tell(format!(
-                "ALARM: peer {} has other data at cursor {anchor}: {}",
+            GroupEvent::Diverged { anchor, peer } => self.line(format!(
+                "ALARM: peer {} has a different state at cursor {anchor}: {}",
                 self.words.peer(peer),
                 words::DIVERGED
             )),
-            GroupEvent::CommittedTruncationRefused { peer } => self.tell(format!(
-                "ALARM: peer {} asked to drop what is committed; nothing was changed",
+            GroupEvent::CommittedTruncationRefused { peer } => self.line(format!(
+                "ALARM: peer {} tried to truncate committed entries; nothing was changed",
                 self.words.peer(peer)
             )),
-            GroupEvent::StateLost { at, text } => self.tell(format!(
-                "ALARM: the machine panicked after cursor {at} ({text}); its state is made anew"
+            GroupEvent::StateLost { at, text } => self.line(format!(
+                "ALARM: the state machine panicked after cursor {at} ({text}); rebuilding its state"
             )),
-            GroupEvent::Upgraded { version } => self.tell(format!(
-                "the group's state machine is at version {version} from here on"
+            GroupEvent::Upgraded { version } => self.line(format!(
+                "the group's state machine was upgraded to version {version}"
             )),
-            GroupEvent::CannotRun { version, runs } => self.tell(format!(
-                "ALARM: the group's state machine is at version {version}, this program runs \
-                 {runs}: it keeps the log and votes, and applies nothing more until it gets a \
-                 state from which it can go on"
+            GroupEvent::CannotRun { version, runs } => self.line(format!(
+                "ALARM: the group's state machine is at version {version}, but this program \
+                 supports {runs}: the peer still replicates and votes, but applies nothing until \
+                 it receives a state that it supports"
             )),
-            GroupEvent::Conflict { other } => self.tell(format!(
-                "ALARM: this group was founded twice, and the other history ({}) is in use too; {}",
+            GroupEvent::Conflict { other } => self.line(format!(
+                "ALARM: split brain: this group was bootstrapped twice, and the other history \
+                 ({}) also has writes; {}",
                 words::id(&other.to_string(), self.words.full_ids),
                 words::CONFLICT,
             )),
-            GroupEvent::Poisoned { reason } => self.tell(format!(
-                "ALARM: this peer takes no part any more ({reason}): stop it, see to what is \
-                 wrong, and start it again"
+            GroupEvent::Poisoned { reason } => self.line(format!(
+                "ALARM: this peer has halted ({reason}): fix the cause and restart it"
             )),
             _ => {}
         }
@@ -266,7 +267,7 @@ fn progress_line(done: u64, total: u64, left: Duration) -> String {
 
 /// Waits until the group has been in a state other than `told` for a moment; nothing once the
 /// peer has stopped.
-async fn lasting(group: &Group, words: &Words, told: &State) -> Option<State> {
+async fn lasting(group: &Group, words: &Formatter, told: &State) -> Option<State> {
     let mut state = words.state(&group.status());
     loop {
         let when = group.when();
@@ -311,7 +312,7 @@ impl PartialEq for State {
 
 /// How this peer's user wants things called.
 #[derive(Debug)]
-struct Words {
+struct Formatter {
     full_ids: bool,
     /// Whether this peer was given a ticket.
     invited: bool,
@@ -319,53 +320,53 @@ struct Words {
     another: String,
 }
 
-impl Words {
+impl Formatter {
     /// Says how the group stands here: what is waited for, or that all is well.
     fn state(&self, status: &GroupStatus) -> State {
         if let Some(what) = words::disk(status) {
-            return State::of(format!("ALARM: the disk: {what}"));
+            return State::of(format!("ALARM: disk: {what}"));
         }
-        let Some(standstill) = status.stall() else {
+        let Some(stall) = status.stall() else {
             return State::of(self.ready(status));
         };
-        let alone = standstill.cause == StallReason::NobodyInSight;
+        let alone = stall.cause == StallReason::NobodyInSight;
         let linked = status.peers.iter().any(|peer| peer.link == LinkState::Up);
-        let text = match &standstill.cause {
-            _ if standstill.refused.is_some() => standstill.to_string(),
+        let text = match &stall.cause {
+            _ if stall.refused.is_some() => stall.to_string(),
             StallReason::NobodyInSight | StallReason::NoGroup { .. } => match status.form {
                 Bootstrap::Join if self.invited && !linked => INVITED.to_owned(),
                 Bootstrap::Join => format!(
-                    "waiting for a group to join: start one with `{}`, or name a peer of one \
-                     elsewhere with --peer TICKET",
+                    "waiting for a group to join: start one with `{}`, or join a remote one with \
+                     --peer TICKET",
                     self.another
                 ),
                 _ if alone => LOOKING.to_owned(),
-                _ => "waiting for a peer in sight to let this one into its group; if it cannot, \
-                      `quorate status` says why"
+                _ => "waiting for a discovered peer to add this one to its group; if this \
+                    persists, run `quorate status`"
                     .to_owned(),
             },
             StallReason::Founding { wanted, here } if here >= wanted => {
-                "founding the group".to_owned()
+                "bootstrapping the group".to_owned()
             }
             StallReason::Founding { wanted, here } => format!(
-                "waiting for founders: {here} of {wanted} are here; start the others with \
-                 `{} --expect {wanted}`",
+                "waiting to bootstrap: {here} of {wanted} peers are connected; start the others \
+                 with `{} --expect {wanted}`",
                 self.another
             ),
-            _ => without_no_time(&standstill.to_string()),
+            _ => without_no_time(&stall.to_string()),
         };
         // What is counted, and for how long, changes all the time; what it is about does not.
-        let missing = standstill.missing.iter().map(|peer| peer.peer.short());
+        let missing = stall.missing.iter().map(|peer| peer.peer.short());
         let missing: Vec<String> = missing.collect();
-        let about = match &standstill.cause {
+        let about = match &stall.cause {
             StallReason::CatchingUp { phase, .. } => format!("{phase:?}"),
             StallReason::NoGroup { .. } => String::new(),
             cause => format!("{cause:?}"),
         };
         State {
-            key: format!("{about} {missing:?} {:?}", standstill.refused),
+            key: format!("{about} {missing:?} {:?}", stall.refused),
             text,
-            lasting: match standstill.cause {
+            lasting: match stall.cause {
                 StallReason::NoGroup { .. } | StallReason::NoQuorum { .. } => ADMISSION,
                 _ => LASTING,
             },
@@ -374,8 +375,10 @@ impl Words {
 
     fn ready(&self, status: &GroupStatus) -> String {
         let leads = match status.leader {
-            Some(leader) if !status.is_leader() => format!("{} leads", self.peer(leader.peer)),
-            _ => "this peer leads".to_owned(),
+            Some(leader) if !status.is_leader() => {
+                format!("{} is the leader", self.peer(leader.peer))
+            }
+            _ => "this peer is the leader".to_owned(),
         };
         let configuration = &status.configuration;
         let voters = words::count(configuration.voters.len() as u64, "voter");
@@ -384,7 +387,7 @@ impl Words {
             n => format!(" and {}", words::count(n as u64, "learner")),
         };
         let me = if status.is_learner() {
-            ", this peer among them"
+            ", including this peer"
         } else {
             ""
         };

@@ -1,4 +1,4 @@
-//! What the user reads while the demonstration runs.
+//! The demo's console output: timestamped steps and progress bars.
 
 use std::{
     collections::BTreeMap,
@@ -14,10 +14,10 @@ use crate::words;
 
 /// Tells the steps as they happen, and shows bars during the catch-up.
 #[derive(Debug)]
-pub(crate) struct Story {
+pub(crate) struct Console {
     started: Instant,
     /// Whether stdout is kept for JSON.
-    aside: bool,
+    use_stderr: bool,
     bars: Option<Bars>,
 }
 
@@ -29,18 +29,18 @@ struct Bars {
     lanes: BTreeMap<PeerId, ProgressBar>,
 }
 
-impl Story {
-    /// Starts a story; with `aside` it goes to stderr.
-    pub(crate) fn new(started: Instant, aside: bool) -> Self {
+impl Console {
+    /// Creates a console that writes to stdout, or to stderr with `use_stderr`.
+    pub(crate) fn new(started: Instant, use_stderr: bool) -> Self {
         Self {
             started,
-            aside,
+            use_stderr,
             bars: None,
         }
     }
 
     /// Tells one step.
-    pub(crate) fn tell(&self, step: impl AsRef<str>) {
+    pub(crate) fn step(&self, step: impl AsRef<str>) {
         let line = format!(
             "{:>8.3} s  {}\n",
             self.started.elapsed().as_secs_f64(),
@@ -74,14 +74,14 @@ impl Story {
         bars.whole.set_position(done);
     }
 
-    /// Shows what each provider has brought, below how far all of it is.
-    pub(crate) fn lanes(&mut self, brought: &BTreeMap<PeerId, (u64, u64)>) {
+    /// Shows what each provider has received, below how far all of it is.
+    pub(crate) fn lanes(&mut self, received: &BTreeMap<PeerId, (u64, u64)>) {
         let Some(bars) = &mut self.bars else { return };
         let total = bars.whole.length().unwrap_or(0);
-        for (peer, (items, bytes)) in brought {
+        for (peer, (items, bytes)) in received {
             let lane = bars.lanes.entry(*peer).or_insert_with(|| {
                 let lane = ProgressBar::new(total).with_prefix(format!("peer {}", peer.short()));
-                let style = "            {bar:40} {prefix} gave {human_pos} items, {msg}";
+                let style = "            {bar:40} {prefix} sent {human_pos} items, {msg}";
                 bars.all.add(lane.with_style(styled(style)))
             });
             lane.set_length(total);
@@ -108,7 +108,7 @@ impl Story {
 
     fn write(&self, text: &str) {
         // A reader that has gone away is no reason to stop: the exit code still counts.
-        if self.aside {
+        if self.use_stderr {
             std::io::stderr()
                 .write_all(text.as_bytes())
                 .unwrap_or_default();
