@@ -20,7 +20,7 @@ pub(crate) fn up(network: &str, group: &str) -> String {
     command
 }
 
-/// Reads a name: it stands in file names and on cards, so it has only plain letters.
+/// Parses a name. Names appear in paths and rendezvous records, so few characters are allowed.
 pub(crate) fn name(text: &str) -> Result<String, String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if text.is_empty() || text.len() > NAME || text.starts_with('.') || !text.chars().all(plain) {

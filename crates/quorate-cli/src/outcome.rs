@@ -1,4 +1,4 @@
-//! How a command ends: what the user reads, and what the shell is told.
+//! A command's outcome: its error message and its exit code.
 
 mod redact;
 

@@ -1,4 +1,4 @@
-//! How results are printed: for people, or for programs.
+//! Output of results, as text for people or as JSON for programs.
 
 pub(crate) mod background;
 

@@ -38,7 +38,7 @@ use event_log::EventLog;
 pub(crate) use options::UpArgs;
 use stop::Signals;
 
-/// What a peer's card says of where it serves HTTP, and of its group.
+/// The notes in a peer's rendezvous record that hold its HTTP address and its group.
 pub(crate) const HTTP_NOTE: &str = "http";
 pub(crate) const GROUP_NOTE: &str = "group";
 
@@ -207,7 +207,7 @@ async fn build(
     http: SocketAddr,
     secret: Option<&[u8; 32]>,
 ) -> Result<Network, Failure> {
-    // Whoever reads the card is on this machine.
+    // Only processes on this machine read the rendezvous record.
     let mut reach = http;
     if http.ip().is_unspecified() {
         reach.set_ip(match http {

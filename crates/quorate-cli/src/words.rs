@@ -82,7 +82,7 @@ pub(crate) fn role(status: &GroupStatus) -> &'static str {
 /// Says why a group is stalled, if it is: the missing peers, the duration and the next step.
 pub(crate) fn stall(status: &GroupStatus) -> Option<String> {
     let stall = status.stall()?;
-    // The group decides; only this peer is behind.
+    // The group is available; only this peer lags.
     let elsewhere = matches!(stall.cause, StallReason::CatchingUp { .. });
     (!elsewhere).then(|| stall.to_string())
 }

@@ -1,4 +1,4 @@
-//! What `quorate checkpoint` says when it cannot do what it was asked for.
+//! Error messages of `quorate checkpoint`.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What a peer answered, and what that means for the command.
+//! A peer's HTTP response, and the exit code that an error status maps to.
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;

@@ -272,7 +272,10 @@ fn alarms(status: &StatusBody, full: bool) -> Vec<(&'static str, String)> {
         rows.push(("DISK", what.clone()));
     }
     if let Some(reason) = &status.poisoned {
-        rows.push(("ALARM", format!("this peer has halted: {reason}")));
+        rows.push((
+            "ALARM",
+            format!("this peer stopped participating: {reason}"),
+        ));
     }
     rows
 }
@@ -297,7 +300,7 @@ fn availability(status: &StatusBody, full: bool) -> String {
 
 /// Translates a link state for display. The JSON value is fixed, because programs compare it.
 fn link_text(link: &str) -> String {
-    link.replacen(words::UNDISCOVERED, "not discovered", 1)
+    link.replacen(words::UNDISCOVERED, "unreachable", 1)
 }
 
 fn peer_table(peers: &[PeerBody], full: bool) -> String {

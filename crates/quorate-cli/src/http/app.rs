@@ -1,4 +1,4 @@
-//! What every request has at hand: the peer, its group, its map, and how they are called.
+//! The state that all HTTP handlers share: the peer, its group and its map.
 
 use std::{sync::Arc, time::Duration};
 
@@ -89,7 +89,7 @@ impl App {
     }
 
     /// Refuses where this peer takes no part in its group any more.
-    pub(crate) fn check_not_halted(&self) -> Result<(), ApiError> {
+    pub(crate) fn check_participating(&self) -> Result<(), ApiError> {
         match self.group.status().poisoned {
             Some(reason) => Err(ApiError::poisoned(reason)),
             None => Ok(()),

@@ -1,5 +1,4 @@
-//! What a request is answered when it cannot be served: a status code, and a body that says what
-//! happened and what to do.
+//! HTTP errors: a status code, and a JSON body with the cause and the next step.
 //!
 //! ```text
 //! {"error":"no_quorum","message":"...","hint":"..."}
@@ -137,7 +136,7 @@ impl ApiError {
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "poisoned",
-            format!("this peer has halted: {reason}; nothing was changed"),
+            format!("this peer stopped participating: {reason}; nothing was changed"),
             "use another peer; fix the cause, then restart this one",
         )
     }

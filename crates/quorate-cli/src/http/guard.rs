@@ -1,4 +1,4 @@
-//! Who may ask at all.
+//! Access control for the HTTP API.
 //!
 //! The interface listens on this machine, and so do the browsers of its users. A page from
 //! anywhere can make a browser send requests to 127.0.0.1, and, by answering a lookup of its own

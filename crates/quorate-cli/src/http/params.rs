@@ -1,4 +1,4 @@
-//! What stands in a request's address: the key in the path, and the parameters after the `?`.
+//! Parsing of a request's key and query parameters.
 //!
 //! Unknown parameters are refused: `?consistancy=local` must not silently mean something else.
 

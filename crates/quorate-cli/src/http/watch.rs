@@ -73,7 +73,7 @@ pub(crate) async fn watch(
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["prefix", "from", "timeout_ms"])?;
     let here = app.joined()?;
-    app.check_not_halted()?;
+    app.check_participating()?;
     let from = match last_event_id(request.headers()) {
         Some(id) => Some(params::of_this_history(&app, id)?),
         None => params.from(&app)?,
@@ -272,7 +272,7 @@ impl Watcher {
 
     /// Ends the watch if the peer no longer follows the group, and keeps it alive otherwise.
     fn idle(&mut self) {
-        if let Err(poisoned) = self.app.check_not_halted() {
+        if let Err(poisoned) = self.app.check_participating() {
             return self.end(&poisoned);
         }
         match self.app.why() {

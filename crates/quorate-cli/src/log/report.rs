@@ -1,4 +1,4 @@
-//! What a data directory holds, as it is printed.
+//! The report of `log inspect` and `log verify`.
 
 use std::path::Path;
 

@@ -223,7 +223,7 @@ impl EventLog {
                 words::CONFLICT,
             )),
             GroupEvent::Poisoned { reason } => self.line(format!(
-                "ALARM: this peer has halted ({reason}): fix the cause and restart it"
+                "ALARM: this peer stopped participating ({reason}): fix the cause and restart it"
             )),
             _ => {}
         }

@@ -1,4 +1,4 @@
-//! What tells a peer to stop.
+//! Handlers for the signals that stop a peer.
 
 use std::io;
 

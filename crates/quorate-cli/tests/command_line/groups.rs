@@ -108,11 +108,11 @@ fn the_lead_is_handed_over_from_any_peer_to_any_voter() {
     world
         .run(&["member", "transfer-leader", "nobody", "--http", &http])
         .fails(3, "no voter's id begins with", "quorate members");
-    let wish = |to: Value| Request::post("/v1/transfer-leader", &json!({"to": to}));
-    let refused = wish(json!("nobody")).send(peers[0].http).unwrap();
+    let request = |to: Value| Request::post("/v1/transfer-leader", &json!({"to": to}));
+    let refused = request(json!("nobody")).send(peers[0].http).unwrap();
     assert_eq!(refused.error(409), "not_voter");
     for to in [json!(7), json!("")] {
-        let malformed = wish(to).send(peers[0].http).unwrap();
+        let malformed = request(to).send(peers[0].http).unwrap();
         assert_eq!(malformed.error(400), "malformed");
     }
 }

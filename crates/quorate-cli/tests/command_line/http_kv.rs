@@ -78,8 +78,10 @@ fn a_value_is_replaced_only_if_it_is_the_expected_one() {
     let world = World::new();
     let up = world.alone();
     let cas = |expect, value| {
-        let wish = json!({"expect": expect, "value": value});
-        let answer = Request::post("/v1/kv/k/cas", &wish).send(up.http).unwrap();
+        let request = json!({"expect": expect, "value": value});
+        let answer = Request::post("/v1/kv/k/cas", &request)
+            .send(up.http)
+            .unwrap();
         assert_eq!(answer.status, 200, "{answer:?}");
         index(answer.cursor());
         answer.json()

@@ -230,9 +230,9 @@ impl Writer {
 
     fn exchange(&mut self, key: &str, before: Option<String>, after: String) -> Value {
         let encoded = |text: String| BASE64.encode(text.as_bytes());
-        let wish = json!({"expect": before.map(encoded), "value": encoded(after)});
+        let request = json!({"expect": before.map(encoded), "value": encoded(after)});
         let path = format!("/v1/kv/{key}/cas?timeout_ms=1000");
-        self.named(Request::post(path, &wish)).json()
+        self.named(Request::post(path, &request)).json()
     }
 
     /// Reads what it wrote last.
