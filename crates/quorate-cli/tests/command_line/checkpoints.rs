@@ -160,7 +160,7 @@ fn a_checkpoint_can_have_a_name_and_says_how_much_led_to_it() {
     );
     // Nothing was written since: it is the same one, and has one name.
     create("before & after").code(0);
-    create("another").fails(1, "is called \"before & after\" already", "after a write");
+    create("another").fails(1, "is already named \"before & after\"", "after a write");
     for (name, why) in [
         ("", "the identifier is empty"),
         ("two\nlines", "control characters"),
@@ -212,7 +212,7 @@ fn a_damaged_list_is_whole_again_after_a_start() {
         found.err
     );
     let mut up = ground.start();
-    up.wait_line(|line| line.contains("the list is restored, and all on it are pinned"));
+    up.wait_line(|line| line.contains("ALARM: checkpoints: ") && line.contains("pinned"));
     up.stop("TERM");
     let whole = ground.checkpoint(&["verify", "--deep"]).code(0);
     assert_eq!(whole.out, "ok       1 checkpoint\n");
@@ -277,7 +277,7 @@ fn a_checkpoint_that_cannot_be_written_says_why_and_comes_about_later() {
     put(&up, "k", b"w".to_vec());
     let create = ["checkpoint", "create", "--timeout-ms", "1000"];
     let refused = ground.world.run(&create);
-    refused.fails(1, "the state could not be kept", "see to that");
+    refused.fails(1, "the checkpoint failed", "fix the cause");
     let activity = &ask(&up, "/v1/checkpoint_status")["activity"];
     assert_eq!(activity["state"], "delayed", "{activity}");
     assert!(activity["since"].is_string() && activity["reason"].is_string());
@@ -427,9 +427,15 @@ fn a_lost_list_is_restored_and_nothing_starts_fresh_meanwhile() {
     fs::remove_dir_all(ground.vault().join("catalog")).unwrap();
     let command = format!("`quorate checkpoint rebuild-catalog {}`", ground.data);
     let way_out = format!("stop the peer, run {command}, and start it again");
-    ground.checkpoint(&["list"]).fails(6, "is lost", &way_out);
+    ground
+        .checkpoint(&["list"])
+        .fails(6, "is missing or damaged", &way_out);
     let found = ground.checkpoint(&["verify"]).code(6);
-    assert!(found.out.contains("DAMAGED  the catalog"), "{}", found.out);
+    assert!(
+        found.out.contains("DAMAGED  the checkpoint catalog"),
+        "{}",
+        found.out
+    );
     assert!(found.err.contains(&way_out), "{}", found.err);
     // Without its state it serves nothing, and says why.
     let mut up = ground.world.up(&["--data-dir", &ground.data]);
@@ -476,7 +482,7 @@ fn where_there_are_several_histories_one_must_be_named() {
         "checkpoint list",
     );
     let none = ground.checkpoint(&["pin", "1", "--history", "zz"]);
-    none.fails(3, "no checkpoints of a history zz", other);
+    none.fails(3, "no checkpoints of history zz", other);
     let nowhere = ground.world.run(&["checkpoint", "list", "nowhere"]);
     nowhere.fails(3, "nowhere", "name a directory that is there");
 }

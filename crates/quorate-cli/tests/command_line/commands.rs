@@ -278,7 +278,7 @@ fn a_printed_cursor_and_a_timeout_with_a_unit_are_accepted() {
         assert_eq!(got.code(0).out, "1");
     }
     let wrong = world.run(&["watch", "--from", "17"]);
-    wrong.fails(2, "is no cursor", "(TERM, INDEX)");
+    wrong.fails(2, "is not a cursor", "(TERM, INDEX)");
 }
 
 #[test]

@@ -88,11 +88,11 @@ fn a_directory_of_something_else_is_refused_and_left_alone() {
         );
     world
         .run(&["up", "--group", "other", "--data-dir", &data])
-        .fails(6, "another group than \"other\"", "--group");
+        .fails(6, "does not belong to group \"other\"", "--group");
     let key = world.secret("key", &"7".repeat(64));
     world
         .run(&["up", "--key-file", &key, "--data-dir", &data])
-        .fails(6, "another secret", "--key-file");
+        .fails(6, "a different secret", "--key-file");
     assert_eq!(count(&data), files);
     // What is refused has not changed whose it is.
     alone(&world, &data).stop("TERM");
@@ -100,14 +100,16 @@ fn a_directory_of_something_else_is_refused_and_left_alone() {
     let mine = directory(&world, "mine");
     fs::create_dir(&mine).unwrap();
     fs::write(world.path("mine/thesis.txt"), "mine").unwrap();
-    world
-        .run(&["up", "--data-dir", &mine])
-        .fails(6, "no data directory", "an earlier --data-dir");
+    world.run(&["up", "--data-dir", &mine]).fails(
+        6,
+        "not a Quorate data directory",
+        "an empty directory",
+    );
     assert_eq!(count(&mine), 1);
     let file = directory(&world, "mine/thesis.txt");
     world
         .run(&["up", "--data-dir", &file])
-        .fails(1, &file, "that is a file");
+        .fails(1, &file, "the path is a file");
     let (none, empty) = (directory(&world, "none"), directory(&world, "empty"));
     fs::create_dir(&empty).unwrap();
     // Nothing is damaged where nothing was, and these commands have no --data-dir.
@@ -192,7 +194,7 @@ fn a_file_of_the_log_that_cannot_be_used_is_named_with_the_reason() {
         &["log", "inspect", &data],
         &["log", "verify", &data],
     ] {
-        let why = "/log/log-0000000002: the file is longer than any segment";
+        let why = "/log/log-0000000002: the file is larger than the largest log segment";
         world.run(command).fails(1, &format!("{data}{why}"), "disk");
     }
 }
@@ -245,7 +247,7 @@ fn a_log_that_was_emptied_begins_no_new_group() {
     // Not even if it is told to be a group of its own.
     let mut up = world.up(&["--bootstrap", "alone", "--data-dir", &data]);
     up.wait_line(|line| line.contains("this peer joins as a new member"));
-    up.wait_line(|line| line.contains("is over, and nobody to join is in sight"));
+    up.wait_line(|line| line.contains("has ended, and no peer to join has been discovered"));
     up.stop("TERM");
 }
 

@@ -149,7 +149,7 @@ fn a_ticket_lets_a_peer_of_another_machine_in() {
     let key = there.secret("key", &"1".repeat(64));
     there
         .run(&["up", "--key-file", &key, "--peer", &ticket])
-        .fails(6, "does not hold the secret", "leave --key-file out");
+        .fails(6, "does not hold the secret", "omit --key-file");
 }
 
 #[test]

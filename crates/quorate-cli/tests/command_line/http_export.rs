@@ -98,7 +98,7 @@ fn a_bad_line_in_a_file_is_named_before_anything_is_written() {
     piped.fails(1, "stdin, line 2502", "up to line 2000 was imported");
     assert_eq!(world.run(&["list"]).code(0).out.lines().count(), 2_000);
     let missing = world.run(&["import", "no-such-file"]);
-    missing.fails(1, "no-such-file cannot be read", "JSON lines");
+    missing.fails(1, "cannot read no-such-file", "JSON lines");
 }
 
 #[test]

@@ -307,7 +307,7 @@ fn beyond_the_machine_a_token_is_needed() {
     let get = ["get", "k", "--http", &http];
     world
         .run(&get)
-        .fails(1, "wants a token", "--http-token-file");
+        .fails(1, "token is missing or wrong", "--http-token-file");
     let with = world.run(&[&get[..], &["--http-token-file", &token]].concat());
     assert_eq!(with.code(0).out, "x");
 }

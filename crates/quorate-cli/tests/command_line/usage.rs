@@ -96,7 +96,7 @@ fn a_rendezvous_directory_that_others_can_read_is_refused() {
     let directory = world.runtime().join("quorate");
     fs::create_dir(&directory).unwrap();
     mode(&directory, 0o755);
-    let says = "is open to others (mode 755): run `chmod 700";
+    let says = "is accessible to other users (mode 755): run `chmod 700";
     world.run(&["up"]).fails(1, says, "XDG_RUNTIME_DIR");
     world.run(&["get", "k"]).fails(1, says, "XDG_RUNTIME_DIR");
 }
