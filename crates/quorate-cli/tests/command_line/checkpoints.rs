@@ -252,7 +252,7 @@ fn a_peer_in_memory_keeps_no_checkpoints_and_says_how_one_would() {
         .unwrap();
     assert_eq!(refused.error(409), "no_checkpoints");
     let create = world.run(&["checkpoint", "create"]);
-    create.fails(1, "keeps no checkpoints", "without --memory");
+    create.fails(1, "checkpoints are disabled", "without --memory");
     assert_eq!(
         ask(&up, "/v1/checkpoints"),
         serde_json::json!({"checkpoints": []})
@@ -484,7 +484,7 @@ fn where_there_are_several_histories_one_must_be_named() {
     let none = ground.checkpoint(&["pin", "1", "--history", "zz"]);
     none.fails(3, "no checkpoints of history zz", other);
     let nowhere = ground.world.run(&["checkpoint", "list", "nowhere"]);
-    nowhere.fails(3, "nowhere", "name a directory that is there");
+    nowhere.fails(3, "nowhere", "check the path of the directory");
 }
 
 #[test]

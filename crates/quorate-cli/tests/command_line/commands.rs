@@ -184,7 +184,7 @@ fn without_a_quorum_the_commands_say_so_and_who_is_missing() {
         standstill.contains("2 of 3 voters missing").then_some(())
     });
     let put = run(&["put", "k", "v", "--timeout-ms", "500"]);
-    let put = put.fails(4, "no leader or no quorum", "quorate status");
+    let put = put.fails(4, "without a leader or a quorum", "quorate status");
     let status = run(&["status"]).code(0);
     for id in &gone {
         assert!(status.out.contains(id), "{id} in {}", status.out);
@@ -192,7 +192,7 @@ fn without_a_quorum_the_commands_say_so_and_who_is_missing() {
     }
     assert!(status.out.contains("no: no quorum for"), "{}", status.out);
     let get = run(&["get", "k", "--timeout-ms", "500"]);
-    get.fails(4, "no leader or no quorum", "quorate status");
+    get.fails(4, "without a leader or a quorum", "quorate status");
     run(&["get", "k", "--consistency", "local"]).fails(3, "no key", "quorate put");
     let health = Request::get("/healthz?timeout_ms=300").send(left.http);
     assert_eq!(health.unwrap().error(503), "no_quorum");

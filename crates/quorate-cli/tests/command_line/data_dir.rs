@@ -114,10 +114,10 @@ fn a_directory_of_something_else_is_refused_and_left_alone() {
     fs::create_dir(&empty).unwrap();
     // Nothing is damaged where nothing was, and these commands have no --data-dir.
     for (place, hint) in [
-        (&mine, "hint: name the directory of a peer"),
-        (&empty, "hint: name the directory of a peer"),
-        (&file, "hint: that is a file: name a directory\n"),
-        (&none, "hint: name a directory that is there\n"),
+        (&mine, "hint: pass a peer's data directory"),
+        (&empty, "hint: pass a peer's data directory"),
+        (&file, "hint: the path is a file: pass a directory\n"),
+        (&none, "hint: check the path of the directory\n"),
     ] {
         for command in [
             ["log", "inspect"],

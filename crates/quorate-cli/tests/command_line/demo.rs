@@ -160,7 +160,7 @@ fn the_story_is_told_with_figures() {
         "joins with an empty state",
         "requests a snapshot",
         "restoring the snapshot at cursor (",
-        " gave ",
+        " sent ",
         "follows the live log",
         "4 running peers are at cursor (",
         "digest ",

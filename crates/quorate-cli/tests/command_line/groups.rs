@@ -142,7 +142,7 @@ fn a_ticket_lets_a_peer_of_another_machine_in() {
     assert_eq!(there.run(&find).code(0).out, "v");
     let cut = &ticket[..ticket.len() / 2];
     let refused = there.run(&["up", "--peer", cut]).code(2);
-    assert!(refused.err.contains("truncated"), "{}", refused.err);
+    assert!(refused.err.contains("cut short"), "{}", refused.err);
     there
         .run(&["up", "--network", "other", "--peer", &ticket])
         .fails(2, "the ticket is for network \"shop\"", "omit --network");

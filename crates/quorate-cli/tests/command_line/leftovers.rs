@@ -89,7 +89,7 @@ fn whoever_is_gone_is_not_asked_and_whoever_is_paused_is_not_waited_for() {
     let began = Instant::now();
     world
         .run(&["get", "k", "--timeout-ms", "200", "--http", &named])
-        .fails(5, "has not answered", "another peer");
+        .fails(5, "did not respond", "another peer");
     assert!(
         began.elapsed() < Duration::from_secs(20),
         "{:?}",

@@ -18,7 +18,7 @@ fn a_peer_takes_the_usual_units_and_addresses() {
         let storage = ["--data-dir", &data, "--checkpoint", policy];
         let peer = world.up(&[storage, ["--listen", address, "--http", address]].concat());
         assert_eq!(peer.http.ip(), Ipv4Addr::LOCALHOST);
-        peer.wait_line(|line| line.starts_with("listens") && line.contains(" 127.0.0.1:"));
+        peer.wait_line(|line| line.starts_with("listen ") && line.contains(" 127.0.0.1:"));
     }
 }
 
