@@ -1,20 +1,20 @@
-//! Where a peer can be reached.
+//! [`Address`], a network address of a peer.
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
 use iroh::{EndpointAddr, RelayUrl, TransportAddr};
 
-/// One way to reach a peer; its text form is what tickets and the rendezvous directory carry.
+/// A network address of a peer. Tickets and the rendezvous directory store its text form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Address {
-    /// Directly, over UDP.
+    /// A direct UDP address.
     Ip(SocketAddr),
-    /// Through a relay.
+    /// The URL of an iroh relay.
     Relay(RelayUrl),
 }
 
-/// A text is neither a socket address nor a relay's URL.
+/// A string is neither a socket address nor a relay URL.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid address {text:?}: expected IP:PORT or a relay's https URL")]
 pub struct AddressError {

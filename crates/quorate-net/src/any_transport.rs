@@ -1,8 +1,8 @@
-//! What carries a peer's links: an endpoint, or a switchboard within the process.
+//! [`AnyTransport`], either the QUIC transport or the in-process transport.
 //!
-//! An enum and not a trait: there are these two, whoever drives a peer does the same with both,
-//! and a type parameter would run through everything up to the application's handles. What only
-//! an endpoint has (a router, addresses, its own metrics) is asked of [`Transport`].
+//! It is an enum rather than a trait, because there are only two cases and a type parameter would
+//! spread to every application handle. The router, addresses and endpoint metrics exist only on
+//! [`Transport`].
 
 use std::collections::BTreeSet;
 

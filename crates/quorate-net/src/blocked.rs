@@ -1,4 +1,4 @@
-//! The peers that there are to be no links to: a cut network, for tests.
+//! The set of blocked peers, with which tests simulate a network partition.
 
 use std::{collections::BTreeSet, sync::RwLock};
 

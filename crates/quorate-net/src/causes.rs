@@ -1,10 +1,9 @@
-//! What an error says to people.
+//! Formatting an error with its chain of causes.
 
 use std::error::Error;
 
-/// Returns an error and its causes as one line.
-///
-/// Some errors say themselves what is behind them: that is not said twice.
+/// Formats an error and its chain of sources as one line. Skips a source whose text the line
+/// already contains.
 pub fn with_causes(error: impl Error) -> String {
     let mut line = error.to_string();
     let mut next = error.source();

@@ -17,11 +17,11 @@ const OWN: u32 = 64;
 pub(crate) enum Closing {
     /// For a reason that the core knows.
     Core(CloseCode),
-    /// Too many strangers are at the door.
+    /// Too many connections are unauthenticated.
     Crowded,
     /// A task of ours failed; the peer did nothing wrong.
     Internal,
-    /// Nobody means anything by it: the link is gone, as if the network or the process were.
+    /// The link is aborted without a reason, as by a network failure or a crash.
     Torn,
 }
 

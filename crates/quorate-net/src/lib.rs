@@ -1,7 +1,7 @@
-//! Endpoint, links and finding peers: the only crate of Quorate that names iroh.
+//! Quorate's transport: the iroh endpoint, links between peers, and local discovery.
 //!
-//! All that this crate does is move bytes and find addresses. Decisions are taken elsewhere: it
-//! tells what happens ([`Events`]) and does what it is told ([`Transport`]).
+//! This is the only crate that depends on iroh. It moves bytes and finds addresses, and makes no
+//! protocol decisions. A driver reads [`Events`] and gives commands to a [`Transport`].
 //!
 //! ```text
 //! peer A                                                       peer B
@@ -9,16 +9,16 @@
 //!           never waits                bounded   QUIC                 bounded
 //! ```
 //!
-//! One connection per pair of peers carries everything; [`Lane`]s keep what must not wait for
-//! each other apart. A peer that sends nonsense, too much, or reads nothing loses its own link,
-//! and nothing else happens.
+//! One QUIC connection per pair of peers, called a link, carries all traffic. [`Lane`]s prevent
+//! head-of-line blocking between kinds of traffic. A peer that sends invalid or excessive data, or
+//! stops reading, loses only its own link.
 //!
-//! Peers of one process can do without sockets: they plug in at a [`MemoryNetwork`], and frames are
-//! handed over. What drives a peer takes either as a [`AnyTransport`].
+//! Peers in one process can use a [`MemoryNetwork`] instead of sockets. [`AnyTransport`] holds
+//! either kind.
 //!
 //! A process that runs several peers on few cores should give its tokio runtime a small
-//! `event_interval` (7, say): with the default of 61 a busy runtime looks at its sockets so seldom
-//! that what comes to a quiet one waits for tens of milliseconds while another is loaded.
+//! `event_interval`, such as 7. With the default of 61, a busy runtime polls its sockets so rarely
+//! that packets for a quiet peer wait for tens of milliseconds.
 
 #![forbid(unsafe_code)]
 
@@ -48,7 +48,7 @@ pub use address::{Address, AddressError};
 pub use any_transport::{AnyBatch, AnyTransport};
 pub use causes::with_causes;
 pub use inbox::{Event, Events};
-/// The endpoint's own crate, for applications that bring their endpoint or router.
+/// The iroh crate, for applications that bring their own endpoint or router.
 pub use iroh;
 pub use link::{LinkStats, SendError};
 pub use memory::{AlreadyAttached, MemoryNetwork, MemoryTransport};

@@ -1,16 +1,14 @@
-//! Links between the peers of one process: no endpoint, no socket, no port.
+//! The in-process transport: links without an endpoint, a socket or a port.
 //!
-//! A [`MemoryNetwork`] is where such peers plug in; each sees the others of its network there, and
-//! a dial needs no address. What a [`MemoryTransport`] tells and takes is what [`crate::Transport`]
-//! does, with the same lanes, limits and ends, so a driver cannot tell them apart but by what they
-//! cost: a frame is handed over and not copied, encrypted, sent, received and put together again.
+//! Peers attach to a [`MemoryNetwork`] and discover the other peers of their network there, so a
+//! dial needs no address. A [`MemoryTransport`] has the same events, commands, lanes and limits as
+//! a [`crate::Transport`]. It is cheaper, because frames are passed by reference instead of being
+//! encrypted and sent.
 //!
-//! A peer is named by the public half of a key here too, and only whoever has the key can plug in
-//! as it. A key cannot be plugged in twice in one network. A peer that goes unplugs, and its links
-//! close; one that is dropped without a goodbye unplugs as well.
+//! A peer's id is still its public key, and attaching needs the secret key. A key can be attached
+//! only once per network. A peer detaches, and its links close, when it shuts down or is dropped.
 //!
-//! The drivers run side by side, as they do in processes of their own: one that is busy or hangs
-//! holds up nobody else.
+//! Each driver is its own task, so a busy or hung driver does not block the others.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -44,7 +42,7 @@ use crate::{
     transport::{TORN, TooManyDials},
 };
 
-/// Where peers of one process plug in; clones are the same switchboard.
+/// An in-process network that connects peers without sockets. Clones refer to the same network.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryNetwork {
     endpoints: watch::Sender<Endpoints>,
@@ -58,12 +56,12 @@ struct Attached {
     card: PeerRecord,
 }
 
-/// The key is plugged in already; a peer must not be there twice.
+/// A peer with this key is already attached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("peer {} is already attached to this in-process network", .0.short())]
 pub struct AlreadyAttached(pub PeerId);
 
-/// One peer's place at a switchboard; clones are handles to the same links.
+/// One peer's transport on a [`MemoryNetwork`]. Clones refer to the same links.
 #[derive(Clone, Debug)]
 pub struct MemoryTransport {
     inner: Arc<Inner>,
@@ -87,15 +85,15 @@ struct Inner {
 }
 
 impl MemoryNetwork {
-    /// Makes a switchboard with nobody plugged in.
+    /// Creates a network with no peers.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Plugs in the peer of `network` whose key this is.
+    /// Attaches the peer with `secret_key` to `network`, and returns its transport and events.
     ///
     /// # Errors
-    /// [`AlreadyAttached`]; nothing is changed.
+    /// [`AlreadyAttached`]. Nothing was changed.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -137,8 +135,7 @@ impl MemoryNetwork {
         }
     }
 
-    /// Begins to watch for peers of `network` other than `me`; all that are there already come
-    /// first.
+    /// Watches for peers of `network` other than `me`, starting with those already attached.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -181,7 +178,7 @@ async fn watch(
 }
 
 impl Inner {
-    /// Is to be found no more. Somebody else with the same key may have plugged in since.
+    /// Removes this peer from the network, unless another peer has attached with its key since.
     fn detach(&self) {
         self.memory.endpoints.send_if_modified(|endpoints| {
             let name = (self.network, self.peer);
@@ -283,7 +280,7 @@ impl MemoryTransport {
         }
     }
 
-    /// As [`crate::Transport::bar`].
+    /// As [`crate::Transport::block_peers`].
     pub fn block_peers(&self, peers: BTreeSet<PeerId>) {
         self.inner.blocked.set(peers);
         for way in &self.inner.links {
@@ -297,12 +294,12 @@ impl MemoryTransport {
         }
     }
 
-    /// As [`crate::Transport::crash`]; the key may be plugged in again at once.
+    /// As [`crate::Transport::crash`]. The key can be attached again at once.
     pub fn crash(&self) {
         self.stop(Closing::Torn, TORN);
     }
 
-    /// Closes all links with [`CloseCode::Shutdown`], behind what was sent, and unplugs.
+    /// Delivers the queued frames, closes all links with [`CloseCode::Shutdown`], and detaches.
     pub fn shutdown(&self) {
         let code = CloseCode::Shutdown;
         self.inner.links.iter().for_each(|way| way.flush());

@@ -1,25 +1,23 @@
-//! One link between two peers of one process, and the lanes on it.
+//! An in-process link between two peers, with its lanes.
 //!
-//! No bytes travel: a frame is handed to the other peer's queue of events as it is, shared and not
-//! copied. All the same the link holds to what one over QUIC does: lanes keep their order, a
-//! stranger's handshake is all that is read of it, queues are bounded in bytes, and whatever is
-//! wrong with what a peer sends costs this link and nothing else.
+//! A frame is passed to the other peer's event queue without being copied. The link keeps the
+//! guarantees of a QUIC link: lanes are ordered, only the handshake of an unauthenticated peer is
+//! read, queues are bounded in bytes, and invalid input closes only this link.
 //!
 //! ```text
-//! stage of an end        what passes to its peer
-//! Dark                   nothing: its LinkUp is not queued yet
-//! Stranger               a handshake: the first control frame, and those behind it that fit
-//! Held                   nothing, until this peer says that the other one has proven itself
-//! Open                   everything
-//! Over                   nothing any more
+//! stage of an end        frames delivered to its peer
+//! Dark                   none: its LinkUp is not queued yet
+//! Handshake              the first control frame, and the following ones that fit
+//! Held                   none, until the other peer is marked as authenticated
+//! Open                   all
+//! Over                   none
 //! ```
 //!
-//! Bytes count against their lane from the moment they are sent until the other driver has taken
-//! them: one bound where QUIC has a queue, a window and an inbox in a row. So a peer that hangs
-//! loses its link once a lane is full, as it does there.
+//! Bytes count against their lane from the send until the other driver takes them. This one bound
+//! replaces QUIC's queue, window and inbox, so a hung peer loses its link once a lane is full.
 //!
-//! Invariant: nothing passes an end before its LinkUp or after its LinkDown. Both follow from the
-//! stage, which changes, like all that passes, under the end's lock.
+//! Invariant: an end delivers nothing before its LinkUp or after its LinkDown. The stage ensures
+//! both, because stage changes and deliveries happen under the end's lock.
 
 use std::{
     collections::{BTreeMap, VecDeque},

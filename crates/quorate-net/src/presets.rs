@@ -1,26 +1,26 @@
-//! Endpoints as Quorate wants them, and the QUIC parameters behind.
+//! Endpoint presets and QUIC parameters for Quorate.
 //!
-//! Nothing here waits for the Internet: no relay, no lookup service, no port mapping. What adds
-//! reach is added by the application, on top.
+//! The presets do not use the Internet: they have no relay, no lookup service and no port mapping.
+//! An application can add those.
 //!
-//! iroh's defaults are made for one transfer between two homes: a stream window of 1.25 MB, death
-//! noticed after 15 s. Here one connection per pair carries everything for a long time, mostly on
-//! one machine or one LAN, and a quorum waits for whoever is silent; so windows are larger, and
-//! silence is noticed earlier (still as a backstop: the core's heartbeats are faster).
+//! iroh's defaults suit a single transfer between two home networks, with a 1.25 MB stream window
+//! and a 15 s idle timeout. A Quorate link is long-lived, carries all traffic between two peers,
+//! and mostly stays on one machine or LAN. The presets therefore use larger windows and a shorter
+//! idle timeout. That timeout is only a backstop, because Raft heartbeats detect a failure sooner.
 //!
-//! Acknowledgements are left as they are: asking for fewer of them (QUIC's ACK_FREQUENCY) would
-//! save some work, but with noq 1.4 a peer that dies then makes, one time in twenty or so, the
-//! probe that looks for it overflow its packet, which is a panic, and ends the surviving process.
+//! The presets do not enable QUIC's ACK_FREQUENCY extension, although it would save CPU. With it,
+//! the probe that noq 1.4 sends to a dead peer overflows its packet about one time in twenty, and
+//! the panic ends the surviving process.
 //!
-//! QUIC limits are set per endpoint for incoming connections, not per protocol, so there are two
-//! sets of them:
+//! QUIC limits for incoming connections apply per endpoint, not per protocol, so there are two
+//! sets:
 //!
 //! | | streams | connection window | datagrams | used by |
 //! |---|---|---|---|---|
-//! | exclusive | 1 | [`HANDSHAKE_WINDOW`] | off | [`bind_exclusive`], and every link that we dial |
+//! | exclusive | 1 | [`HANDSHAKE_WINDOW`] | off | [`bind_exclusive`], and every outgoing link |
 //! | shared | iroh's defaults | [`Tuning::link_window`] | on | [`Tuning::quic`] and the presets |
 //!
-//! A link with the exclusive limits is widened once the other side has proven a group's key.
+//! The exclusive limits are raised once the other peer has authenticated with a group key.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -43,23 +43,23 @@ use crate::limits::{BULK_STREAMS, ENTRIES_LANES, HANDSHAKE_WINDOW, STREAM_WINDOW
 /// QUIC parameters of links.
 #[derive(Clone, Debug)]
 pub struct Tuning {
-    /// Bytes a proven peer may send on all streams of a link before we have read them.
+    /// The receive window of an authenticated link, over all streams, in bytes.
     pub link_window: u32,
-    /// Bytes we keep per link until the peer has acknowledged them.
+    /// Unacknowledged bytes that may be buffered per link.
     pub send_window: u64,
-    /// Bytes of bulk on their way at a time: what a control frame may have to wait for. Well below
-    /// the send window.
+    /// Bytes of snapshot data in flight per link, which bounds the delay of a control frame. Keep
+    /// it well below `send_window`.
     pub bulk_in_flight: usize,
-    /// Silence after which a link is down.
+    /// The idle timeout after which a link is considered down.
     pub idle: Duration,
-    /// Silence after which we say something.
+    /// The idle time after which a keep-alive is sent.
     pub keep_alive: Duration,
-    /// The round trip assumed before one is measured.
+    /// The round-trip time that is assumed until one is measured.
     pub initial_rtt: Duration,
     /// The UDP payload size before path MTU discovery raises it. A value that does not fit the path
     /// stalls the link for seconds.
     pub initial_mtu: u16,
-    /// Bytes on the way before the first acknowledgement.
+    /// The initial congestion window, in bytes.
     pub initial_window: u64,
 }
 
@@ -78,7 +78,8 @@ impl Tuning {
         }
     }
 
-    /// Parameters for peers far apart: bulk for 1 Gbit/s at 100 ms, patience, careful starts.
+    /// Parameters for distant peers: windows for 1 Gbit/s at 100 ms, longer timeouts and a cautious
+    /// start.
     pub fn wan() -> Self {
         Self {
             link_window: 64 << 20,
@@ -151,7 +152,7 @@ impl Default for Tuning {
     }
 }
 
-/// An endpoint on this machine only: 127.0.0.1, any free port unless one is given.
+/// The preset for an endpoint that listens only on 127.0.0.1.
 #[derive(Clone, Debug, Default)]
 pub struct Loopback {
     /// The UDP port; 0 for any free one.
@@ -170,7 +171,7 @@ impl Preset for Loopback {
     }
 }
 
-/// An endpoint on one address of this machine, reached directly.
+/// The preset for an endpoint that listens on one local address, without relays.
 #[derive(Clone, Debug)]
 pub struct Lan {
     /// Where to listen; an unspecified address listens on all interfaces of its family.
@@ -193,7 +194,7 @@ impl Preset for Lan {
     }
 }
 
-/// The endpoint could not be bound: most often its port is in use.
+/// The endpoint could not be bound, usually because its port is in use.
 #[derive(Debug, thiserror::Error)]
 #[error("the endpoint cannot be bound")]
 pub struct BindError(#[source] Box<dyn std::error::Error + Send + Sync>);

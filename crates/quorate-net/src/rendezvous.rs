@@ -1,29 +1,28 @@
-//! Finding peers on one machine: a directory with one file per peer.
+//! Peer discovery on one machine, through a directory with one file per peer.
 //!
 //! ```text
 //! $XDG_RUNTIME_DIR/quorate        or <temp>/quorate-<user>, mode 0700
 //!   <network id>/
-//!     <peer id>                   a peer's card, locked by its process for as long as it lives
-//!     founder-<group id>          locked by the peer that may found the group
-//!     reminders-<group id>/       which data directories have a history of it (see `reminder`)
-//!     .sweep                      locked while cards are moved in or swept out
+//!     <peer id>                   a peer's record, locked by its process while it runs
+//!     founder-<group id>          locked by the peer that may bootstrap the group
+//!     reminders-<group id>/       bootstrap guards: the data directories that hold the group
+//!     .sweep                      locked while records are added or removed
 //! ```
 //!
-//! It works without any network, needs no port known beforehand and no multicast (which many
-//! machines and all containers filter on loopback).
+//! This needs no network, no fixed port and no multicast, which many machines and all containers
+//! filter on loopback.
 //!
-//! A process that dies leaves its card behind, so a card alone proves nothing. Its owner holds an
-//! advisory lock on it, which the operating system releases with the process however it ends:
-//! **a card whose lock can be had is stale**, and whoever notices sweeps it out. A process id in
-//! the card would not do: ids are re-used, and say nothing across containers that share a
-//! directory.
+//! A process that dies leaves its record, so the owner also holds an advisory lock on the file,
+//! which the operating system releases at exit. **A record that can be locked is stale**, and any
+//! reader removes it. A process id would not be enough, because ids are reused and mean nothing
+//! across containers that share the directory.
 //!
-//! A card appears whole: it is written and locked under a temporary name and then renamed. Moving
-//! in and sweeping exclude each other by a lock on `.sweep`, else a sweeper that has just found a
-//! stale card could remove the fresh one that took its name.
+//! A record appears atomically: it is written and locked under a temporary name, then renamed. The
+//! lock on `.sweep` serializes renames and removals. Otherwise a reader that has just found a stale
+//! record could remove the new record that replaced it.
 //!
-//! The directory says where peers are, not that they may be trusted: that is proven on the link.
-//! Still, whoever can write in it can make peers dial them, so it must belong to the user alone.
+//! The directory gives addresses, and authentication happens on the link. Anyone who can write to
+//! the directory can still make peers dial them, so it must be private to the user.
 
 mod bootstrap_guard;
 mod record;
@@ -56,19 +55,19 @@ pub struct Rendezvous {
     dir: PathBuf,
 }
 
-/// The right to found a group on this machine; dropping it gives it back.
+/// The exclusive right to bootstrap a group on this machine. Dropping it releases the lock.
 #[derive(Debug)]
 #[must_use = "dropping it releases the lock"]
 pub struct BootstrapLock {
     _file: File,
 }
 
-/// A live peer in the directory.
+/// A running peer in the rendezvous directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Found {
-    /// Who it is, by its own account.
+    /// The id that the peer claims.
     pub peer: PeerId,
-    /// What it says of itself.
+    /// The peer's record.
     pub card: PeerRecord,
 }
 
@@ -76,7 +75,7 @@ pub struct Found {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RendezvousError {
-    /// Others than the user may enter or read it.
+    /// The directory is accessible to other users.
     #[error(
         "{} is accessible to other users (mode {mode:03o}): run `chmod 700 {}` or use another \
          directory",
@@ -85,56 +84,56 @@ pub enum RendezvousError {
     Open {
         /// The directory.
         path: PathBuf,
-        /// Its permissions.
+        /// The directory's permission bits.
         mode: u32,
     },
-    /// It is not a directory of this user.
+    /// The path is not a directory owned by this user.
     #[error(
         "{} is not a directory owned by this user: remove it or use another directory",
         path.display()
     )]
     Foreign {
-        /// What was found.
+        /// The path.
         path: PathBuf,
     },
-    /// A living process on this machine has the same identity.
+    /// A running process on this machine has the same peer id.
     #[error(
         "peer {} already runs on this machine, as process {pid}: stop it, or use a different \
          secret key",
         peer.short()
     )]
     Taken {
-        /// Which identity.
+        /// The id that is in use.
         peer: PeerId,
-        /// The other process, by its own account.
+        /// The process id in the other peer's record.
         pid: u32,
     },
-    /// A card is larger than others would read.
+    /// A peer record exceeds the size limit.
     #[error(
         "the peer record has {len} bytes (limit: {RENDEZVOUS_CARD}): use fewer or shorter notes"
     )]
     CardTooLarge {
-        /// Its size.
+        /// The record's size in bytes.
         len: usize,
     },
-    /// The operating system refuses.
+    /// A file operation failed.
     #[error("cannot {act} {}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation, as a verb.
         act: &'static str,
-        /// On what.
+        /// The file or directory.
         path: PathBuf,
-        /// Why not.
+        /// The operating system's error.
         source: io::Error,
     },
 }
 
 impl Rendezvous {
-    /// Opens the directory of `network` in `root`, or in the user's own place; makes what is
-    /// missing.
+    /// Opens the directory of `network` under `root`, or under the user's default root, and creates
+    /// it if it is missing.
     ///
     /// # Errors
-    /// It belongs to somebody else, is open to others, or cannot be made.
+    /// The directory belongs to another user, is accessible to other users, or cannot be created.
     pub fn open(root: Option<&Path>, network: NetworkId) -> Result<Self, RendezvousError> {
         let root = root.map_or_else(default_root, Path::to_path_buf);
         let dir = root.join(network.to_string());
@@ -143,11 +142,10 @@ impl Rendezvous {
         Ok(rendezvous)
     }
 
-    /// Opens the directory of `network` like [`Self::open`], but makes nothing: nothing is returned
-    /// where no peer of the network has ever been.
+    /// Like [`Self::open`], but returns `None` if the directory is missing.
     ///
     /// # Errors
-    /// It belongs to somebody else, or is open to others.
+    /// The directory belongs to another user, or is accessible to other users.
     pub fn find(root: Option<&Path>, network: NetworkId) -> Result<Option<Self>, RendezvousError> {
         let root = root.map_or_else(default_root, Path::to_path_buf);
         let dir = root.join(network.to_string());
@@ -165,12 +163,11 @@ impl Rendezvous {
         &self.dir
     }
 
-    /// Puts a peer's card into the directory, in place of any that a dead process left.
+    /// Publishes a peer's record, replacing any record that a dead process left.
     ///
     /// # Errors
-    /// [`RendezvousError::Taken`] if a living process has put a card of the same peer there: two
-    /// that speak as one would be taken for one that contradicts itself. Otherwise the card is too
-    /// large, or cannot be written.
+    /// [`RendezvousError::Taken`] if a running process has registered the same peer. Also fails if
+    /// the record is too large or cannot be written.
     pub fn register(
         &self,
         peer: PeerId,
@@ -180,9 +177,9 @@ impl Rendezvous {
         Ok(Registration::new(self.clone(), peer, card.clone(), file))
     }
 
-    /// Returns the live peers, by id, and sweeps out the cards of dead ones.
+    /// Returns the running peers, sorted by id, and removes the records of dead ones.
     ///
-    /// Cards that cannot be read (of a newer version, say) are passed over.
+    /// Skips records that cannot be read, such as those of a newer version.
     ///
     /// # Errors
     /// The directory cannot be listed.
@@ -205,10 +202,10 @@ impl Rendezvous {
         Ok(found)
     }
 
-    /// Takes the right to found `group` on this machine, if no living process has it.
+    /// Takes the bootstrap lock of `group`. Returns `None` if another peer holds it.
     ///
     /// # Errors
-    /// The lock's file cannot be opened.
+    /// The lock file cannot be opened.
     pub fn try_founder_lock(
         &self,
         group: GroupId,

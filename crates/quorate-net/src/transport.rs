@@ -1,11 +1,11 @@
-//! Links to peers over one iroh endpoint.
+//! The QUIC transport: links to peers over one iroh endpoint.
 //!
-//! The transport moves bytes and takes no decision: when to dial, whom to trust, which of two
-//! links to one peer survives, and what a frame means are its driver's. It tells what happens
-//! through [`Events`] and does what it is told without ever making the caller wait.
+//! The transport only moves bytes. Its driver decides when to dial, which peers to trust, which of
+//! two duplicate links survives, and what a frame means. The transport reports through [`Events`],
+//! and its commands never block.
 //!
-//! It owns neither the endpoint nor the router: it is a protocol handler beside the application's
-//! own ([`Transport::install`]), or the only one of a router made for it ([`Transport::serve`]).
+//! The transport owns neither the endpoint nor the router. It is one protocol handler on the
+//! application's router ([`Transport::install`]), or on a router of its own ([`Transport::serve`]).
 
 use std::{
     collections::BTreeSet,
@@ -44,15 +44,17 @@ use crate::{
     writer::StreamLane,
 };
 
-/// The protocol's name and major version, as peers agree on it in the TLS handshake.
+/// The ALPN identifier of Quorate's protocol, which includes its major version.
 pub const ALPN: &[u8] = b"/quorate/1";
 
 /// What is said of a link that is closed without a reason.
 pub(crate) const TORN: &str = "the link was aborted";
 
-/// Links to peers over one endpoint; clones are handles to the same links.
+/// The links of one peer over an iroh endpoint, and the protocol handler that accepts them. Clones
+/// refer to the same links.
 ///
-/// Make it within a tokio runtime; its tasks run there.
+/// An application that mounts a network only adds the transport to its router. The other methods
+/// are for the driver. The transport's tasks run on the tokio runtime in which it was created.
 #[derive(Clone, Debug)]
 pub struct Transport {
     inner: Arc<Inner>,
@@ -75,17 +77,17 @@ struct Inner {
     stopping: AtomicBool,
 }
 
-/// As many dials as allowed are under way.
+/// The limit of concurrent dials is reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("too many dials in progress (limit: {DIALS})")]
 pub struct TooManyDials;
 
 impl Transport {
-    /// Makes the transport for an endpoint, and the queue of what it will tell.
+    /// Creates the transport for an endpoint, and its event queue.
     ///
-    /// It accepts links once it is on a router: see [`Self::serve`] and [`Self::install`].
-    /// `tuning` applies to the links that it dials. Incoming links use the endpoint's parameters:
-    /// iroh's defaults work, and [`Tuning::quic`] detects a dead peer sooner.
+    /// The transport accepts links once it is on a router; see [`Self::serve`] and
+    /// [`Self::install`]. `tuning` applies to outgoing links. Incoming links use the endpoint's
+    /// parameters: iroh's defaults work, and [`Tuning::quic`] detects a dead peer sooner.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -112,8 +114,8 @@ impl Transport {
         )
     }
 
-    /// Spawns a router for the transport alone; dropping it stops accepting, and
-    /// [`Router::shutdown`] shuts the transport down and closes the endpoint.
+    /// Spawns a router that serves only this transport. Dropping the router stops accepting links,
+    /// and [`Router::shutdown`] also shuts the transport down and closes the endpoint.
     #[must_use = "dropping the router stops accepting links"]
     pub fn serve(&self) -> Router {
         self.install(Router::builder(self.inner.endpoint.clone()))
@@ -130,7 +132,7 @@ impl Transport {
         PeerId(*self.inner.endpoint.id().as_bytes())
     }
 
-    /// Returns where this peer can be reached now; never waits for a relay.
+    /// Returns this peer's current addresses. Does not wait for a relay.
     pub fn addresses(&self) -> Vec<Address> {
         Address::of(&self.inner.endpoint.addr())
     }
@@ -140,10 +142,10 @@ impl Transport {
         &self.inner.endpoint
     }
 
-    /// Waits until the endpoint has closed, whoever closed it, and returns why, for a person.
+    /// Waits until the endpoint has closed, and returns the reason as text. Cancel-safe.
     ///
-    /// It closes by itself, and for good, once its sockets fail: when the only address that it
-    /// listens on has been gone for some seconds. The future does not keep the endpoint.
+    /// An endpoint closes permanently when its only listen address has been gone for a few seconds.
+    /// The future does not keep the endpoint alive.
     pub fn closed(&self) -> impl Future<Output = String> + Send + use<> {
         let endpoint = &self.inner.endpoint;
         let (closed, sockets) = (endpoint.closed(), endpoint.bound_sockets());
@@ -153,20 +155,20 @@ impl Transport {
         }
     }
 
-    /// Returns how every link does, in no order: for people, at the price of looking at each.
+    /// Returns the statistics of every link, in no particular order; O(links).
     pub fn link_stats(&self) -> Vec<LinkStats> {
         let links = self.inner.links.iter();
         links.map(|link| link.figures()).collect()
     }
 
-    /// Starts to dial a peer; ends in [`Event::LinkUp`] or [`Event::DialFailed`] within
+    /// Starts to dial a peer. [`Event::LinkUp`] or [`Event::DialFailed`] follows within
     /// [`DIAL_TIME`].
     ///
-    /// Without addresses the endpoint's own lookup services are asked. Two dials of one peer, or
-    /// two peers dialing each other, make two links.
+    /// Without addresses, the endpoint's lookup services are used. Two dials of one peer, or two
+    /// peers dialing each other, create two links.
     ///
     /// # Errors
-    /// [`TooManyDials`]; nothing was started.
+    /// [`TooManyDials`]. Nothing was started.
     pub fn dial(&self, peer: PeerId, addresses: Vec<Address>) -> Result<(), TooManyDials> {
         let permit = Arc::clone(&self.inner.dials)
             .try_acquire_owned()
@@ -195,10 +197,11 @@ impl Transport {
         Ok(())
     }
 
-    /// Sends a frame on a lane of a link; never waits. A [`Batch`] sends several more cheaply.
+    /// Queues a frame on a lane of a link, without blocking. A [`Batch`] is cheaper for several
+    /// frames.
     ///
-    /// Frames of one lane arrive in order, except that bulk frames arrive in any. A lane whose
-    /// queue is full closes its link with [`CloseCode::Slow`]; other links do not notice.
+    /// Frames of one lane arrive in order, except on the bulk lane. If a lane's queue is full, its
+    /// link is closed with [`CloseCode::Slow`], and other links are not affected.
     ///
     /// # Errors
     /// The frame was not queued; see [`SendError`].
@@ -206,7 +209,7 @@ impl Transport {
         self.batch().send(link, lane, frame)
     }
 
-    /// Begins a batch of frames that are handed to QUIC together when it is dropped.
+    /// Starts a batch of frames, which are passed to QUIC together when the batch is dropped.
     pub fn batch(&self) -> Batch<'_> {
         Batch {
             transport: self,
@@ -214,44 +217,44 @@ impl Transport {
         }
     }
 
-    /// Lifts the limits on strangers from a link whose peer has proven itself.
+    /// Marks a link's peer as authenticated, which lifts the handshake limits.
     ///
-    /// Until then only control frames are sent, few are read (a first one of at most
-    /// [`crate::limits::HELLO_FRAME`], and no more than [`crate::limits::HANDSHAKE`] of all), and
-    /// the link goes down after [`HANDSHAKE_TIMEOUT`].
+    /// Until then only control frames are sent, the first received frame is limited to
+    /// [`crate::limits::HELLO_FRAME`] bytes and all together to [`crate::limits::HANDSHAKE`], and
+    /// the link closes after [`HANDSHAKE_TIMEOUT`].
     pub fn authenticate(&self, link: LinkId) {
         if let Some(link) = self.inner.links.get(&link) {
             link.authenticate();
         }
     }
 
-    /// Tells the peer of a link where peers can be reached, as a hint; never waits.
+    /// Sends the addresses of other peers over a link, without blocking.
     ///
-    /// It leaves once both sides have proven themselves, and is left out if too much waits.
+    /// The message is sent once both sides have authenticated, and is dropped if the queue is full.
     pub fn introduce(&self, link: LinkId, peers: &[(PeerId, Vec<Address>)]) {
         if let Some(link) = self.inner.links.get(&link) {
             link.introduce(introduction::encode(peers));
         }
     }
 
-    /// Closes a link now and tells the peer why; what is queued for it is lost.
+    /// Closes a link at once and tells the peer the reason. Queued frames are lost.
     ///
-    /// Frames that came before may still be delivered, up to [`Event::LinkDown`].
+    /// Frames that were already received may still be delivered before [`Event::LinkDown`].
     pub fn close(&self, link: LinkId, code: CloseCode, reason: &str) {
         if let Some(link) = self.inner.links.get(&link) {
             link.close(Closing::Core(code), reason.to_owned());
         }
     }
 
-    /// Closes a link now without a reason, as if the network were gone.
+    /// Closes a link at once without a close code, as a network failure would.
     pub fn abort(&self, link: LinkId) {
         if let Some(link) = self.inner.links.get(&link) {
             link.close(Closing::Torn, TORN.to_owned());
         }
     }
 
-    /// Allows no links to these peers until it is called again: tears those that stand, refuses
-    /// theirs, fails to dial. What a network does that is cut in two, for tests.
+    /// Blocks all links to and from `peers`, and aborts the existing ones. Each call replaces the
+    /// set. Simulates a network partition in tests.
     pub fn block_peers(&self, peers: BTreeSet<PeerId>) {
         self.inner.blocked.set(peers);
         for link in &self.inner.links {
@@ -265,8 +268,8 @@ impl Transport {
         }
     }
 
-    /// Does to all links what the end of the process would: they are gone and nobody says
-    /// goodbye. Accepts and dials no more; the endpoint stays open.
+    /// Aborts all links, as a crash would, and stops accepting and dialing. The endpoint stays
+    /// open.
     pub fn crash(&self) {
         self.inner.stopping.store(true, Ordering::Release);
         for link in &self.inner.links {
@@ -275,9 +278,9 @@ impl Transport {
     }
 
     /// Closes all links with [`CloseCode::Shutdown`] once their control frames are delivered, or
-    /// after [`FLUSH_TIME`]; accepts and dials no more. The endpoint stays open.
+    /// after [`FLUSH_TIME`], and stops accepting and dialing. The endpoint stays open.
     ///
-    /// Cancel-safe: calling it again goes on where it was left.
+    /// Cancel-safe: another call continues the shutdown.
     pub async fn shutdown(&self) {
         self.inner.stopping.store(true, Ordering::Release);
         let links: Vec<_> = self

@@ -12,7 +12,7 @@ use crate::{
     limits::TEXT_BYTES,
 };
 
-/// The number of a checkpoint in its vault: each is larger than all before it.
+/// The id of a checkpoint within its vault. Ids increase and are never reused.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
@@ -33,26 +33,27 @@ impl FromStr for CheckpointId {
     }
 }
 
-/// What its maker says about a checkpoint.
+/// The metadata of a checkpoint, supplied by its creator.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct About {
-    /// A name that people gave it: see [`check_identifier`].
+    /// An optional name; see [`check_identifier`].
     pub identifier: Option<String>,
-    /// What kind of state it is: only a program that names the same kind can restore it.
+    /// The kind of state. Only a program that asks for the same fingerprint can load the
+    /// checkpoint.
     pub fingerprint: String,
-    /// The last entry of the log that the state reflects.
+    /// The last log entry that the state includes.
     pub cursor: Cursor,
-    /// Commands that led to the state; nothing if its maker does not know how many.
+    /// The number of commands applied to the state, if known.
     #[serde(default)]
     pub commands: Option<u64>,
-    /// Items in the state.
+    /// The number of items in the state.
     pub items: u64,
-    /// Bytes of the state, as the state counts them.
+    /// The state's size in bytes, by its own count.
     pub state_bytes: u64,
-    /// What stands for the state's whole content.
+    /// The digest of the whole state.
     #[serde(with = "hex")]
     pub digest: [u8; 32],
-    /// When it was made.
+    /// The creation time.
     pub created: DateTime<Utc>,
 }
 
@@ -69,7 +70,10 @@ impl About {
     }
 }
 
-/// Refuses what people could not read on a list, or tell from nothing.
+/// Checks that `identifier` is a valid checkpoint name.
+///
+/// # Errors
+/// The name is blank, is too long, or contains control characters.
 pub fn check_identifier(identifier: &str) -> Result<(), IdentifierError> {
     if identifier.trim().is_empty() {
         return Err(IdentifierError::Empty);
@@ -83,19 +87,19 @@ pub fn check_identifier(identifier: &str) -> Result<(), IdentifierError> {
     Ok(())
 }
 
-/// A checkpoint as the list of its vault has it: all but its parts.
+/// A checkpoint's entry in the catalog.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ListedCheckpoint {
-    /// Its number.
+    /// The checkpoint's id.
     pub id: CheckpointId,
-    /// What its maker said about it.
+    /// The checkpoint's metadata.
     #[serde(flatten)]
     pub about: About,
-    /// Bytes of all its parts. Those it shares with others lie on the store once.
+    /// The total size of the parts in bytes, including parts shared with other checkpoints.
     pub bytes: u64,
-    /// The number of its parts.
+    /// The number of parts.
     pub parts: u64,
-    /// Why it is never collected; nothing if it may be.
+    /// The reason why the checkpoint is exempt from garbage collection, or `None` if it is not.
     pub pinned: Option<String>,
     /// The name of its manifest.
     pub(crate) manifest: Digest,

@@ -33,12 +33,12 @@ use crate::{
     vault::Vault,
 };
 
-/// The one writer of a vault.
+/// The single writer of a vault.
 ///
-/// Every operation may be dropped at any point: what it had begun on the store is waited for by the
-/// next one, which also reads the list again if a change of it was under way. Until then
-/// [`Checkpointer::list`] may lack that change. Who drops the checkpointer itself, and opens the
-/// same vault again in the same process, first lets its operation end.
+/// Every operation is cancel-safe. The next operation waits for writes that a dropped one had
+/// started, and reloads the catalog if necessary. Until then, [`Checkpointer::list`] may lack the
+/// dropped change. Let an operation finish before dropping the checkpointer, if the same process
+/// will open the vault again.
 #[derive(Debug)]
 pub struct Checkpointer {
     pub(crate) vault: Vault,
@@ -51,28 +51,32 @@ pub struct Checkpointer {
     lock: Option<DirLock>,
 }
 
-/// What an opening found.
+/// The result of opening a vault for writing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Opened {
-    /// Bytes of all objects of the vault.
+    /// The total size of the vault's objects in bytes.
     pub bytes_in_use: u64,
-    /// Objects that belonged to no checkpoint, and were removed.
+    /// The number of unreferenced objects that were removed.
     pub leftovers: u64,
-    /// Of these, what could not be removed; the next opening or collection tries again.
+    /// The number of unreferenced objects that could not be removed. The next open or garbage
+    /// collection tries again.
     pub failed_deletes: u64,
-    /// Catalogs that were damaged, and from whose neighbours the list was restored. All checkpoints
-    /// on it are pinned now: look at them, and unpin those that may go.
+    /// Damaged catalogs that had to be rebuilt. If there are any, all checkpoints are now pinned:
+    /// review them, and unpin those that are not needed.
     pub damaged_catalogs: Vec<String>,
-    /// Why nothing was swept: what a checkpoint on the list consists of cannot be told, or nothing
-    /// can be written.
+    /// The reason why unreferenced objects were not removed: a manifest is unreadable, or the vault
+    /// is not writable.
     pub unswept: Option<String>,
 }
 
 impl Checkpointer {
-    /// Opens the vault in a directory, which is made if it is not there, and locks it.
+    /// Opens and locks the vault in a directory, and creates the directory if it is missing.
     ///
-    /// Blocks shortly, for the lock and for looking through the directory.
+    /// Blocks briefly to take the lock and to scan the directory.
+    ///
+    /// # Errors
+    /// See [`VaultError`]. [`VaultError::Locked`] means that the vault has another writer.
     pub async fn open_local(dir: &Path) -> Result<(Self, Opened), VaultError> {
         local::enter(dir)?;
         local::make_directory(dir)?;
@@ -85,7 +89,10 @@ impl Checkpointer {
         Ok((checkpointer, opened))
     }
 
-    /// Opens a vault without a lock: whoever does must be its only writer.
+    /// Opens a vault without a lock. The caller must ensure that there is no other writer.
+    ///
+    /// # Errors
+    /// See [`VaultError`].
     pub async fn open(vault: Vault) -> Result<(Self, Opened), VaultError> {
         Self::new(vault, None).start().await
     }
@@ -126,7 +133,10 @@ impl Checkpointer {
         &self.catalog.checkpoints
     }
 
-    /// Pins a checkpoint, so that it is never collected, or unpins it.
+    /// Pins a checkpoint, which exempts it from garbage collection. A `reason` of `None` unpins it.
+    ///
+    /// # Errors
+    /// See [`ChangeError`].
     pub async fn pin(
         &mut self,
         id: CheckpointId,
@@ -148,7 +158,10 @@ impl Checkpointer {
         Ok(self.commit(next).await?)
     }
 
-    /// Gives a checkpoint that has no name one, under which people find it on the list.
+    /// Gives an unnamed checkpoint a name that appears in listings.
+    ///
+    /// # Errors
+    /// See [`ChangeError`].
     pub async fn name(&mut self, id: CheckpointId, identifier: &str) -> Result<(), ChangeError> {
         check_identifier(identifier)?;
         self.settle().await?;
@@ -168,9 +181,11 @@ impl Checkpointer {
         }
     }
 
-    /// Takes all checkpoints after `id` off the list, so that it is the latest, and returns them.
+    /// Removes all checkpoints after `id` from the catalog, and returns their ids. The next garbage
+    /// collection deletes their objects.
     ///
-    /// Their objects go with the next collection. If one of them is pinned, nothing happens.
+    /// # Errors
+    /// See [`ChangeError`]. If one of the checkpoints is pinned, none is removed.
     pub async fn roll_back(&mut self, id: CheckpointId) -> Result<Vec<CheckpointId>, ChangeError> {
         self.settle().await?;
         let stay = self.find(id)? + 1;

@@ -24,17 +24,18 @@ use crate::{
     objects::{Name, Objects},
 };
 
-/// What a collection removed.
+/// The result of a garbage collection.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Collected {
-    /// The checkpoints that left the list, oldest first.
+    /// The removed checkpoints, oldest first.
     pub removed: Vec<CheckpointId>,
-    /// Bytes of the objects that were deleted.
+    /// Bytes deleted.
     pub bytes_freed: u64,
-    /// Bytes of the objects that are left.
+    /// Bytes that remain.
     pub bytes_in_use: u64,
-    /// Objects that could not be deleted; the next opening or collection tries again.
+    /// The number of objects that could not be deleted. The next open or garbage collection tries
+    /// again.
     pub failed_deletes: u64,
 }
 
@@ -105,11 +106,14 @@ struct Looked {
 }
 
 impl Checkpointer {
-    /// Removes all checkpoints but the two newest, those that are pinned, and `except`.
+    /// Removes all checkpoints except the two newest, the pinned ones and those in `except`.
     ///
-    /// One that is damaged goes too once a sound one is newer. Those that are pinned or excepted do
-    /// not count toward the two newest, nor does one with another fingerprint than the newest has:
-    /// who can read that cannot go back to this one.
+    /// A damaged checkpoint is removed once an intact one is newer. Pinned and excepted checkpoints
+    /// do not count toward the two newest. Neither does one whose fingerprint differs from the
+    /// newest's, because the current program could not fall back to it.
+    ///
+    /// # Errors
+    /// See [`ChangeError`].
     pub async fn gc(&mut self, except: &[CheckpointId]) -> Result<Collected, ChangeError> {
         self.settle().await?;
         let objects = self.vault.objects.clone();

@@ -39,7 +39,8 @@ pub struct Part<'a> {
 }
 
 impl<'a> Part<'a> {
-    /// Names a part by what stands for its content; `encode` is called only if it is not there yet.
+    /// Creates a part from a key that identifies its content. `encode` is called only if the vault
+    /// does not have the part yet.
     ///
     /// Equal keys must mean equal content, within states of one fingerprint.
     pub fn new(key: [u8; 32], encode: impl FnOnce() -> Bytes + Send + 'a) -> Self {
@@ -61,7 +62,7 @@ impl fmt::Debug for Part<'_> {
     }
 }
 
-/// How far a checkpoint is.
+/// The progress of a checkpoint that is being written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Progress {
@@ -133,14 +134,17 @@ struct Draft {
 }
 
 impl Checkpointer {
-    /// Makes a checkpoint of the state that `parts` are, and returns when it is durable.
+    /// Writes a checkpoint that consists of `parts`, and returns when it is durable.
     ///
-    /// `progress` is called before each part, and once when all are written; if it breaks, the
-    /// checkpoint is abandoned. So it is too if the future is dropped; what was written by then is
-    /// removed by the next collection or opening.
+    /// `progress` is called before each part and once after the last. Returning `Break` or dropping
+    /// the future cancels the checkpoint, and the next open or garbage collection removes any
+    /// objects that remain.
     ///
-    /// Memory: the parts on their way ([`limits::WRITES_AT_ONCE`]), and about 300 bytes for each
-    /// part of every checkpoint on the list, those they share counted once.
+    /// Memory use is [`limits::WRITES_AT_ONCE`] parts in flight, plus about 300 bytes per distinct
+    /// part in the vault.
+    ///
+    /// # Errors
+    /// See [`CreateError`].
     pub async fn create<'a>(
         &mut self,
         about: About,

@@ -1,7 +1,7 @@
-//! What can go wrong, for whoever has to do something about it.
+//! The errors of a vault.
 //!
-//! Each error names the object or the path, and says whether anything was changed and whether to
-//! try again. What the store said is kept as the source.
+//! Each error names the object or the path, and says whether anything changed and whether to retry.
+//! The store's own error is kept as the source.
 
 use std::{error::Error, fmt, io, iter, path::PathBuf};
 
@@ -13,51 +13,51 @@ use crate::{checkpoint::CheckpointId, limits};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum VaultError {
-    /// Another process writes to the directory, or another part of this one.
+    /// Another writer, in this or another process, has locked the vault.
     #[error("{} is in use{}; nothing was changed", path.display(), by(*holder))]
     Locked {
         /// The directory.
         path: PathBuf,
-        /// The process, by its own account.
+        /// The process id in the lock file, if it could be read.
         holder: Option<u32>,
     },
-    /// There are checkpoints, and nothing that lists them.
+    /// The vault has checkpoints but no usable catalog.
     #[error(
         "the checkpoint catalog in {place} is missing or damaged; nothing was changed, and \
          `quorate checkpoint rebuild-catalog` restores it"
     )]
     CatalogLost {
-        /// Where the checkpoints lie.
+        /// The vault's location.
         place: String,
     },
-    /// An object without which nothing can be told cannot be used; nothing was changed.
+    /// A required object is unusable. Nothing was changed.
     #[error(transparent)]
     Unusable(#[from] Unusable),
-    /// The catalog changes each time it is looked at.
+    /// The catalog was replaced during every attempt to read it. Try again.
     #[error("the catalog in {place} changes faster than it can be read: try again")]
     Restless {
-        /// Where the checkpoints lie.
+        /// The vault's location.
         place: String,
     },
-    /// The store did not take a new catalog.
+    /// The new catalog could not be written. Nothing was changed.
     #[error("cannot write {object}; the checkpoint list is unchanged: try again")]
     Unwritten {
         /// The catalog.
         object: String,
-        /// Why not.
+        /// The store's error.
         #[source]
         source: object_store::Error,
     },
-    /// It is not known whether the store took a new catalog for good.
+    /// It is unknown whether the new catalog was written durably.
     #[error("cannot tell whether {object} was written: list the checkpoints before you try again")]
     Unsure {
         /// The catalog.
         object: String,
-        /// What happened.
+        /// The store's error.
         #[source]
         source: object_store::Error,
     },
-    /// Somebody else wrote the next catalog.
+    /// Another writer wrote the next catalog first. This change was not made.
     #[error(
         "{object} already exists: another writer is using {place}; this change was not made, and \
          the catalog was reloaded"
@@ -65,17 +65,17 @@ pub enum VaultError {
     Contended {
         /// The catalog.
         object: String,
-        /// Where the checkpoints lie.
+        /// The vault's location.
         place: String,
     },
-    /// The operating system refused something.
+    /// A file operation failed.
     #[error("cannot {doing} {}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What was to be done.
+        /// The operation, as a verb.
         doing: &'static str,
-        /// Why not.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
@@ -85,9 +85,9 @@ fn by(holder: Option<u32>) -> String {
     holder.map_or_else(String::new, |pid| format!(" by process {pid}"))
 }
 
-/// Tells whether it came down to something that this user may not read or write.
+/// Returns true if the cause of an error is a missing permission or failed authentication.
 ///
-/// Then nothing is damaged or lost, and nothing gets better by itself.
+/// Such an error does not mean that data is damaged, and retrying does not help.
 pub fn is_denied(error: &(dyn Error + 'static)) -> bool {
     use object_store::Error::{PermissionDenied, Unauthenticated};
     let mut causes = iter::successors(Some(error), |&error| error.source());
@@ -110,89 +110,89 @@ pub fn is_out_of_space(error: &(dyn Error + 'static)) -> bool {
     of_system.any(|error| matches!(error.kind(), StorageFull | QuotaExceeded))
 }
 
-/// A checkpoint cannot be called that.
+/// A checkpoint name is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentifierError {
-    /// There is nothing to be seen in it.
+    /// The name is empty or only whitespace.
     #[error("the identifier is empty")]
     Empty,
-    /// It is too long for a list.
+    /// The name exceeds [`limits::TEXT_BYTES`].
     #[error("the identifier has more than {} bytes", limits::TEXT_BYTES)]
     TooLong,
-    /// It would not stay on its line.
+    /// The name contains control characters.
     #[error("the identifier has control characters, such as line breaks")]
     Control,
 }
 
-/// No checkpoint was made, unless it says that this is not known. What was written for it is
-/// removed again: now, or by the next collection or opening.
+/// No checkpoint was created, except possibly after [`VaultError::Unsure`]. Objects written for it
+/// are removed at once, or by the next open or garbage collection.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CreateError {
-    /// It was called off.
+    /// The progress callback cancelled the checkpoint.
     #[error("the checkpoint was cancelled; the checkpoint list is unchanged")]
     Abandoned,
-    /// What the caller says about it cannot be kept.
+    /// The metadata cannot be stored.
     #[error("cannot create the checkpoint: {0}; nothing was changed")]
     About(&'static str),
-    /// It cannot be called that.
+    /// The name is invalid.
     #[error("cannot create the checkpoint: {0}; nothing was changed")]
     Identifier(#[from] IdentifierError),
-    /// The caller's state has a part that is too large.
+    /// A part exceeds [`limits::PART_BYTES`].
     #[error(
         "part {part} of the state has {bytes} bytes (limit: {}); the checkpoint list is unchanged",
         limits::PART_BYTES
     )]
     PartTooLarge {
-        /// Its place, from zero.
+        /// The part's zero-based index.
         part: usize,
-        /// Its length.
+        /// The part's size in bytes.
         bytes: usize,
     },
-    /// The caller's state has too many parts.
+    /// The state has more than [`limits::PARTS`] parts.
     #[error(
         "the state has more than {} parts; the checkpoint list is unchanged",
         limits::PARTS
     )]
     TooManyParts,
-    /// Nobody collects them.
+    /// The vault already has [`limits::CHECKPOINTS`] checkpoints.
     #[error(
         "the limit of {} checkpoints is reached: unpin and collect those that are not needed; \
          nothing was changed",
         limits::CHECKPOINTS
     )]
     TooMany,
-    /// The store did not take an object.
+    /// An object could not be written.
     #[error("cannot write {object}; the checkpoint list is unchanged: try again")]
     Unwritten {
         /// The part or the manifest.
         object: String,
-        /// Why not.
+        /// The store's error.
         #[source]
         source: object_store::Error,
     },
-    /// The vault cannot be read, or its list not be written.
+    /// The vault cannot be read, or its catalog cannot be written.
     #[error(transparent)]
     Vault(#[from] VaultError),
 }
 
-/// The list of checkpoints was not changed as asked, and nothing was deleted.
+/// A change to the catalog failed. Nothing was deleted.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
     /// There is no such checkpoint.
     #[error("there is no checkpoint {id}; nothing was changed")]
     Unknown {
-        /// Which.
+        /// The requested id.
         id: CheckpointId,
     },
-    /// It would remove what somebody wants to be kept.
+    /// The change would remove a pinned checkpoint.
     #[error("checkpoint {id} is newer, and pinned ({reason}): unpin it first; nothing was changed")]
     Pinned {
-        /// Which.
+        /// The pinned checkpoint.
         id: CheckpointId,
-        /// Why it is pinned.
+        /// The reason for the pin.
         reason: String,
     },
     /// The reason for a pin is too long.
@@ -201,31 +201,31 @@ pub enum ChangeError {
         limits::TEXT_BYTES
     )]
     TooLong,
-    /// It cannot be called that.
+    /// The name is invalid.
     #[error("{0}; nothing was changed")]
     Identifier(#[from] IdentifierError),
-    /// It has another name, which somebody may look for.
+    /// The checkpoint already has a different name.
     #[error("checkpoint {id} is already named {identifier:?}; nothing was changed")]
     Named {
-        /// Which.
+        /// The checkpoint.
         id: CheckpointId,
-        /// What it is called.
+        /// The existing name.
         identifier: String,
     },
-    /// What a checkpoint that stays consists of cannot be told, so that nothing may be deleted.
+    /// The manifest of a retained checkpoint is unreadable, so no object can be deleted safely.
     #[error(
         "cannot tell which parts checkpoint {id} needs, so nothing was removed; unless it is \
          pinned, it is dropped once there are {} newer checkpoints",
         limits::KEPT
     )]
     Unreadable {
-        /// Which.
+        /// The checkpoint.
         id: CheckpointId,
-        /// What is wrong with it.
+        /// The problem with its manifest.
         #[source]
         source: Unusable,
     },
-    /// The vault cannot be read, or its list not be written.
+    /// The vault cannot be read, or its catalog cannot be written.
     #[error(transparent)]
     Vault(#[from] VaultError),
 }
@@ -234,7 +234,7 @@ pub enum ChangeError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LatestError {
-    /// The state is of another kind than the program's.
+    /// The checkpoint has a different fingerprint than the caller asked for.
     #[error(
         "checkpoint {id} in {place} holds a state of kind {found:?}, but this program uses \
          {wanted:?}: start the program that wrote it, or pass --accept-older to recover from an \
@@ -243,11 +243,11 @@ pub enum LatestError {
     OtherFingerprint {
         /// The checkpoint.
         id: CheckpointId,
-        /// Where it lies.
+        /// The vault's location.
         place: String,
-        /// The kind of its state.
+        /// The checkpoint's fingerprint.
         found: String,
-        /// The kind that was asked for.
+        /// The requested fingerprint.
         wanted: String,
     },
     /// The vault cannot be read.
@@ -255,25 +255,25 @@ pub enum LatestError {
     Vault(#[from] VaultError),
 }
 
-/// Why an object, and with it a checkpoint, cannot be used.
+/// The reason why an object, and therefore a checkpoint, cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unusable {
-    /// An object is gone.
+    /// An object is missing.
     #[error("{object} is missing")]
     Missing {
         /// The object.
         object: String,
     },
-    /// An object is not what was written.
+    /// An object is corrupt.
     #[error("{object} is damaged: {what}")]
     Damaged {
         /// The object.
         object: String,
-        /// What is wrong with it.
+        /// The kind of damage.
         what: &'static str,
     },
-    /// An object was written by a newer version.
+    /// A newer release wrote the object.
     #[error(
         "{object} has format {found}, but this release reads formats up to {known}: use the \
          release that wrote it"
@@ -281,41 +281,41 @@ pub enum Unusable {
     Format {
         /// The object.
         object: String,
-        /// Its format.
+        /// The object's format version.
         found: u32,
-        /// The newest format that this version knows.
+        /// The newest format version that this release reads.
         known: u32,
     },
-    /// The store does not give an object out.
+    /// The store failed to read an object, which may be intact.
     #[error("cannot read {object}")]
     Unread {
         /// The object.
         object: String,
-        /// Why not.
+        /// The store's error.
         #[source]
         source: object_store::Error,
     },
-    /// The caller has no use for a state that old.
+    /// The checkpoint is older than [`crate::Wanted::not_before`].
     #[error("its cursor {cursor} is before index {}", not_before.0)]
     TooOld {
         /// The checkpoint's cursor.
         cursor: Cursor,
-        /// The first index that is of use.
+        /// The lowest usable index.
         not_before: Index,
     },
-    /// The state is of another kind, and the caller accepts an older one.
+    /// The checkpoint has a different fingerprint, and the caller accepts an older checkpoint.
     #[error("it holds a state of kind {found:?}")]
     OtherFingerprint {
-        /// The kind of its state.
+        /// The checkpoint's fingerprint.
         found: String,
     },
-    /// The parts are what was written, but no state comes of them.
+    /// The parts are intact but do not decode as a state.
     #[error("its parts do not decode as a state")]
     Content(#[source] Box<dyn Error + Send + Sync>),
 }
 
 impl Unusable {
-    /// For loaders: the parts are sound, and mean nothing.
+    /// Creates the error with which a loader reports intact parts that it cannot decode.
     pub fn content(reason: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self::Content(reason.into())
     }
@@ -342,12 +342,12 @@ impl Unusable {
     }
 }
 
-/// Bytes that are no value of the type that was to be restored.
+/// Bytes do not decode as the type that is being restored.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RestoreError(pub(crate) &'static str);
 
 impl RestoreError {
-    /// Says what is wrong with the bytes.
+    /// Creates an error that describes the problem with the bytes.
     pub fn new(what: &'static str) -> Self {
         Self(what)
     }

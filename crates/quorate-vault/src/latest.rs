@@ -21,38 +21,39 @@ use crate::{
     vault::Vault,
 };
 
-/// What a caller has a use for.
+/// The criteria for choosing a checkpoint to load.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Wanted<'a> {
-    /// The kind of its state.
+    /// The kind of state that the caller can load.
     pub fingerprint: &'a str,
-    /// Whether an older checkpoint will do if newer ones are of another kind or a newer format.
+    /// Whether to fall back to an older checkpoint if newer ones have another fingerprint or a
+    /// newer format.
     pub accept_older: bool,
-    /// The first index that is of use: where its log begins, for example. Older checkpoints are
-    /// stepped over.
+    /// The lowest usable index, such as the start of the caller's log. Older checkpoints are
+    /// skipped.
     pub not_before: Index,
 }
 
-/// What was loaded.
+/// The result of loading the latest usable checkpoint.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Latest<T> {
-    /// The checkpoint and what was made of it; nothing if there is none to be used.
+    /// The checkpoint and the loaded value, or `None` if no checkpoint is usable.
     pub loaded: Option<(ListedCheckpoint, T)>,
-    /// Newer checkpoints that were stepped over, newest first.
+    /// Newer checkpoints that were skipped, newest first.
     pub skipped: Vec<Skipped>,
-    /// Damaged catalogs, which may have listed newer ones.
+    /// Damaged catalogs, which may have listed newer checkpoints.
     pub damaged_catalogs: Vec<String>,
 }
 
-/// A checkpoint that was stepped over.
+/// A checkpoint that was skipped.
 #[derive(Debug, thiserror::Error)]
 #[error("checkpoint {id}: {why}")]
 #[non_exhaustive]
 pub struct Skipped {
-    /// Which.
+    /// The checkpoint's id.
     pub id: CheckpointId,
-    /// Why.
+    /// The reason.
     #[source]
     pub why: Unusable,
 }
@@ -82,10 +83,11 @@ impl Parts {
         }
     }
 
-    /// Returns the next part, verified against its hash; nothing after the last one.
+    /// Returns the next part, verified against its hash, or `None` after the last part.
     ///
-    /// After an error there are only errors: who overlooks one does not take the rest for the
-    /// whole.
+    /// # Errors
+    /// The part is missing, damaged or unreadable. All later calls fail too, so a caller cannot
+    /// mistake the remaining parts for the whole state.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Unusable> {
         if self.is_broken {
             return Err(Unusable::content("an earlier part could not be read"));
@@ -103,9 +105,12 @@ impl fmt::Debug for Parts {
 }
 
 impl Vault {
-    /// Loads the newest checkpoint that is wanted and sound, with `load`.
+    /// Calls `load` on the newest intact checkpoint that matches `wanted`.
     ///
-    /// If `load` fails, or what it reads is damaged, the one before is tried, and so on.
+    /// If `load` fails or a part is damaged, the next older checkpoint is tried. Cancel-safe.
+    ///
+    /// # Errors
+    /// See [`LatestError`].
     pub async fn latest<T, F>(
         &self,
         wanted: Wanted<'_>,

@@ -1,39 +1,35 @@
 //! Durable checkpoints of Quorate's states, on a disk or in an object store.
 //!
-//! The log of a group cannot grow for ever, and what its commands came to is in memory only. A
-//! *checkpoint* is a copy of the state at one cursor that outlives the process: the log before it
-//! is not needed any more.
+//! A *checkpoint* is a durable copy of a group's state at one cursor. It allows the log before that
+//! cursor to be compacted. A *vault* is the place that stores checkpoints.
 //!
-//! States are large and change little. So a checkpoint consists of *parts*, which the state cuts
-//! itself into, and an equal part is encoded and written once, however many checkpoints have it.
-//! This crate knows nothing of a state but its parts, each with a *key* that stands for its
-//! content.
+//! States are large and change little, so a state splits itself into *parts*, and equal parts are
+//! encoded and stored once for all checkpoints. This crate sees only the parts, each with a *key*
+//! that identifies its content.
 //!
-//! # On the store
+//! # Layout
 //!
 //! ```text
-//! catalog/<generation>    which checkpoints there are; the newest one counts
-//! manifest/<hash>         what one checkpoint is made of
+//! catalog/<generation>    the list of checkpoints; the highest generation is current
+//! manifest/<hash>         the parts of one checkpoint
 //! chunk/<hash>            one part
-//! lock                    in a directory: locked by the one that writes
+//! lock                    in a directory: locked by the writer
 //! ```
 //!
-//! Catalogs and manifests are JSON, for people too. Everything else on the store is not ours and is
-//! left alone.
+//! Catalogs and manifests are JSON. Other objects in the store are left alone.
 //!
-//! # What always holds
+//! # Invariants
 //!
-//! - A checkpoint is on the list when everything it needs is durable, and off it before the first
-//!   of that is deleted. One write, of the next catalog, decides. A crash leaves too much, never
-//!   too little, and what is left over goes at the next opening or collection.
-//! - Objects are named after the hash of their bytes and compared with it whenever they are read.
-//! - Nothing is deleted on a guess: not while a checkpoint on the list cannot tell what it needs,
-//!   and not because a catalog was lost.
-//! - A damaged checkpoint is stepped over and told; one of another kind is refused.
-//! - Unknown bytes are an error that names the object; they take no more memory than they have.
+//! - A checkpoint is listed only after all its objects are durable, and is unlisted before the
+//!   first of them is deleted. The write of the next catalog is the commit point. A crash can leave
+//!   unused objects, which the next open or garbage collection removes.
+//! - Objects are named by the hash of their bytes, and every read verifies the hash.
+//! - Nothing is deleted while a listed checkpoint's manifest is unreadable, or because a catalog
+//!   was lost.
+//! - A damaged checkpoint is skipped and reported. A checkpoint of another kind is refused.
+//! - Invalid bytes cause an error that names the object, and no allocation beyond their size.
 //!
-//! Read in this order: [`Vault`] (reading), [`Checkpointer`] (writing), `objects`, `catalog` and
-//! `manifest` (what is on the store), `create`, `collect`, `latest`, `rebuild`, [`limits`].
+//! Start with [`Vault`] for reading and [`Checkpointer`] for writing. See also [`limits`].
 
 #![forbid(unsafe_code)]
 

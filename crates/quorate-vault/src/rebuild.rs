@@ -22,37 +22,41 @@ use crate::{
 /// Why a checkpoint is pinned after its list was lost.
 const REASON: &str = "the catalog was rebuilt and may have lost a pin";
 
-/// What a rebuilding found.
+/// The result of rebuilding a catalog.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Rebuilt {
-    /// The checkpoints that are on the list now, oldest first.
+    /// The checkpoints that are now listed, oldest first.
     ///
-    /// All are pinned; unpin those that may be collected. Those that had been rolled back, and not
-    /// collected, are among them.
+    /// After a rebuild all are pinned, so unpin those that may be collected. The list includes
+    /// checkpoints that were rolled back but not yet collected.
     pub checkpoints: Vec<ListedCheckpoint>,
-    /// Objects that are damaged or missing, each of which cost a checkpoint.
+    /// Damaged or missing objects, each of which made a checkpoint unusable.
     pub left_out: Vec<Unusable>,
-    /// Whether the newest catalog was good, so that the list is as it was.
+    /// Whether the newest catalog was intact, so that the list is unchanged.
     pub was_good: bool,
-    /// Catalogs that could not be read, and that are gone now: a newer one says what counts.
+    /// Unreadable catalogs that were deleted after a newer one was written.
     pub replaced: Vec<Unusable>,
 }
 
-/// Restores the lost or damaged catalog of the vault in a directory, which it locks meanwhile.
+/// Rebuilds a missing or damaged catalog from the manifests in a vault directory, under the vault's
+/// lock.
 ///
-/// A catalog that the disk does not give out counts as lost, though an opening would wait for it;
-/// one that this user may not read does not. Nothing is deleted but bad catalogs, once a good one
-/// has taken their place.
+/// A catalog that fails with an I/O error counts as lost, but one that this user may not read does
+/// not. Only damaged catalogs are deleted, and only after a good one has replaced them.
+///
+/// # Errors
+/// See [`VaultError`].
 pub async fn rebuild_catalog_local(dir: &Path) -> Result<Rebuilt, VaultError> {
     let vault = local::vault(dir)?;
     let lock = local::lock(dir)?;
     rebuild(Checkpointer::new(vault, Some(lock))).await
 }
 
-/// Restores the lost or damaged catalog of a vault that nobody writes to.
+/// Like [`rebuild_catalog_local`], for a vault that the caller knows to have no writer.
 ///
-/// See [`rebuild_catalog_local`].
+/// # Errors
+/// See [`VaultError`].
 pub async fn rebuild_catalog(vault: &Vault) -> Result<Rebuilt, VaultError> {
     rebuild(Checkpointer::new(vault.clone(), None)).await
 }

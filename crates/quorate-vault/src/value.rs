@@ -19,10 +19,10 @@ use crate::{
     vault::Vault,
 };
 
-/// A value that can be kept in a checkpoint as a whole.
+/// A value that is stored in a checkpoint as one byte string.
 ///
-/// What is restored equals what was written. Bytes of any other origin are an error, never a panic,
-/// and take no more memory than they have themselves.
+/// Restoring the written bytes must give an equal value. Invalid bytes must cause an error, never a
+/// panic or an allocation beyond their size.
 ///
 /// ```
 /// use quorate_core::{Cursor, Index};
@@ -56,10 +56,13 @@ use crate::{
 /// # runtime.block_on(keep(directory.path())).unwrap();
 /// ```
 pub trait Checkpoint: Sized {
-    /// Writes the value as bytes.
+    /// Encodes the value.
     fn checkpoint(&self) -> Vec<u8>;
 
-    /// Reads what [`Checkpoint::checkpoint`] wrote.
+    /// Decodes the bytes of [`Checkpoint::checkpoint`].
+    ///
+    /// # Errors
+    /// The bytes do not encode a value of this type.
     fn restore(bytes: &[u8]) -> Result<Self, RestoreError>;
 }
 
@@ -96,8 +99,7 @@ impl Checkpoint for () {
     }
 }
 
-/// A state that is made anew each time: nothing of it is written, and what comes back is its
-/// default.
+/// A wrapper for a value that is not stored. Restoring it gives `T::default()`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stateless<T>(pub T);
 
@@ -178,9 +180,12 @@ impl<T: Checkpoint> Checkpoint for Box<T> {
 }
 
 impl Checkpointer {
-    /// Makes a checkpoint of one value, and returns when it is durable.
+    /// Writes a checkpoint of one value, and returns when it is durable.
     ///
-    /// Its items, bytes and digest are filled in, whatever `about` says of them.
+    /// Overwrites the item count, size and digest in `about`.
+    ///
+    /// # Errors
+    /// See [`CreateError`].
     pub async fn create_value<T: Checkpoint>(
         &mut self,
         mut about: About,
@@ -201,7 +206,10 @@ impl Checkpointer {
 }
 
 impl Vault {
-    /// Loads the newest value that is wanted and sound, as [`Vault::latest`] does.
+    /// Loads the newest intact value that matches `wanted`, as [`Vault::latest`] does.
+    ///
+    /// # Errors
+    /// See [`LatestError`].
     pub async fn latest_value<T: Checkpoint>(
         &self,
         wanted: Wanted<'_>,

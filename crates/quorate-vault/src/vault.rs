@@ -12,39 +12,45 @@ use crate::{
     catalog::Newest, checkpoint::ListedCheckpoint, error::VaultError, local, objects::Objects,
 };
 
-/// Where checkpoints lie: a directory, or any object store.
+/// A read-only handle to a store of checkpoints, in a directory or an object store.
 ///
-/// Clones read the same vault. They, and the writer that a vault was given to, tell each other
-/// which parts they found to be damaged.
+/// Reading takes no lock and is cancel-safe. Clones, and a [`crate::Checkpointer`] opened on one of
+/// them, share the knowledge of which parts are damaged.
 #[derive(Clone, Debug)]
 pub struct Vault {
     pub(crate) objects: Objects,
 }
 
-/// What is on the list.
+/// The contents of a vault's catalog.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Listing {
     /// The checkpoints, oldest first.
     pub checkpoints: Vec<ListedCheckpoint>,
-    /// Catalogs that are damaged and newer than the one that was read: there may have been newer
-    /// checkpoints, and other pins. The next opening for writing restores what can be.
+    /// Damaged catalogs that are newer than the one that was read. They may have listed newer
+    /// checkpoints or other pins. The next open for writing recovers what it can.
     pub damaged_catalogs: Vec<String>,
 }
 
 impl Vault {
-    /// Names the vault in a directory, for reading. The directory must be there.
+    /// Opens the vault in an existing directory for reading.
+    ///
+    /// # Errors
+    /// The directory is missing or cannot be read.
     pub fn local(dir: &Path) -> Result<Self, VaultError> {
         local::vault(dir)
     }
 
-    /// Names the vault in an object store; errors call it `name`.
+    /// Creates a handle to the vault in an object store. Error messages call it `name`.
     pub fn over(store: Arc<dyn ObjectStore>, name: impl Into<String>) -> Self {
         let objects = Objects::new(store, &name.into());
         Self { objects }
     }
 
     /// Lists the checkpoints.
+    ///
+    /// # Errors
+    /// See [`VaultError`].
     pub async fn list(&self) -> Result<Listing, VaultError> {
         let newest = Newest::find(&self.objects).await?;
         let (catalog, newest) = newest.or_empty(&self.objects).await?;

@@ -16,24 +16,24 @@ use crate::{
     vault::Vault,
 };
 
-/// How closely to look.
+/// The depth of a verification.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Depth {
-    /// Catalogs and manifests are read; the parts are there with their lengths.
+    /// Reads catalogs and manifests, and checks that each part exists with the right length.
     Shallow,
-    /// Every byte is read and hashed.
+    /// Also reads and hashes every part.
     Deep,
 }
 
-/// One object that is not as it should be.
+/// A missing, damaged or unreadable object that a verification found.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Problem {
-    /// The object.
+    /// The object's name.
     pub object: String,
-    /// What is wrong with it.
+    /// The problem.
     pub why: Unusable,
-    /// The checkpoints that cannot be restored because of it; none for an old catalog.
+    /// The checkpoints that cannot be restored because of it. Empty for an old catalog.
     pub hurts: Vec<CheckpointId>,
 }
 
@@ -59,9 +59,12 @@ struct Use {
 }
 
 impl Vault {
-    /// Looks at everything that the list names, and returns all that is wrong.
+    /// Checks every object that the catalog refers to, and returns all problems.
     ///
-    /// If checkpoints are removed meanwhile, what was hurting only them is not reported.
+    /// Problems that affect only checkpoints removed during the check are not reported.
+    ///
+    /// # Errors
+    /// The catalog cannot be read; see [`VaultError`].
     pub async fn verify(&self, depth: Depth) -> Result<Vec<Problem>, VaultError> {
         let newest = Newest::find(&self.objects).await?;
         let (mut catalog, newest) = newest.or_empty(&self.objects).await?;

@@ -1,27 +1,28 @@
-//! Data directories: where a peer keeps its log, and who it is, across its lives.
+//! Data directories: a peer's identity, write-ahead log and checkpoints on disk.
 //!
 //! ```text
-//! DIR/identity-a, identity-b   network and secret key (see `identity`)
-//! DIR/peers                    where peers of other machines were (see `address_book`)
+//! DIR/identity-a, identity-b   two copies of the network name and the secret key
+//! DIR/peers                    saved addresses of peers on other machines
 //! DIR/lock                     locked by the process that uses the directory
-//! DIR/ballast                  room for compaction on a full volume (see `volume`)
-//! DIR/log/                     the superblock's two copies, and the segments of the log
-//! DIR/checkpoints/             a vault for each history (see `quorate_vault`)
-//! DIR/staging/                 what has come of a catch-up that is under way
+//! DIR/ballast                  space reserved for compaction on a full volume
+//! DIR/log/                     two copies of the superblock, and the log segments
+//! DIR/checkpoints/             one vault of checkpoints per history
+//! DIR/staging/                 snapshot chunks of a catch-up in progress
 //! ```
 //!
-//! One directory is one peer of one network. It is opened under an exclusive lock, and what is not
-//! what it should be (another network's, a newer version's, somebody else's files, both copies of
-//! the identity gone) is refused as it is: nothing is deleted, and nothing starts fresh where
-//! something was. Only a directory that is not there yet, or is empty, begins a new peer.
+//! A directory belongs to one peer of one network, which opens it under an exclusive lock. Only a
+//! missing or empty directory starts a new peer. A directory is refused, and nothing in it is
+//! deleted, if it belongs to another network, has a newer format, holds only unrelated files, or
+//! has lost both identity files.
 //!
-//! While one begins, a crash may come between any two files. So the second copy of the identity is
-//! written last, when the log has begun: a directory with two of them, or with checkpoints, is
-//! *lived in*, and one that has no log, or a log without a superblock, has lost it.
+//! A crash can interrupt initialization between any two files, so the second identity file is
+//! written last, after the log. A directory with both identity files, or with checkpoints, counts
+//! as initialized. If such a directory has no log or no superblock, it has lost data and is not
+//! treated as new.
 //!
-//! Copying the directory of a peer that runs, or that will run again, makes two peers of one
-//! memory: forbidden. It is noticed when the two boots meet (see `quorate_core`'s `boot`); then the
-//! one that did not come first ends its life, and starts the next time as a new member.
+//! Never run a peer on a copy of a directory whose peer runs or will run again: both would claim
+//! the same votes. The other members detect the copy by its boot history. The peer that they see
+//! second ends its incarnation, and joins as a new member at its next start.
 
 mod address_book;
 mod files;
@@ -72,45 +73,45 @@ const LOCK: &str = "lock";
 /// Between two looks whether another process has let go of a directory.
 const LOCK_LOOK: Duration = Duration::from_millis(20);
 
-/// A data directory cannot be used; nothing in it was changed, and nothing was deleted.
+/// A data directory cannot be used. Nothing in it was changed or deleted.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DataDirError {
-    /// Another process uses it, or another peer of this one.
+    /// Another process, or another peer in this process, has locked the directory.
     #[error("{} is in use{}", path.display(), by(*holder))]
     Locked {
         /// The directory.
         path: PathBuf,
-        /// The process, by its own account.
+        /// The process id in the lock file, if it could be read.
         holder: Option<u32>,
     },
-    /// It belongs to a peer of another network.
+    /// The directory belongs to a different network.
     #[error("{} belongs to network {found:?}, not to {wanted:?}", path.display())]
     OtherNetwork {
         /// The directory.
         path: PathBuf,
-        /// The network that it is of.
+        /// The directory's network.
         found: String,
-        /// The network that was asked for.
+        /// The requested network.
         wanted: String,
     },
-    /// It belongs to a peer with another key than the one that was set.
+    /// The directory belongs to a peer with a different key than the configured one.
     #[error("{} belongs to peer {}, not to {}", path.display(), found.short(), wanted.short())]
     OtherPeer {
         /// The directory.
         path: PathBuf,
-        /// Whose it is.
+        /// The directory's peer.
         found: PeerId,
-        /// Whose it was to be.
+        /// The peer of the configured key.
         wanted: PeerId,
     },
-    /// It has none of a data directory's files, and is not empty where a new peer was to begin.
+    /// The path is not a data directory. A new peer needs a missing or empty directory.
     #[error("{} is not a Quorate data directory", path.display())]
     Foreign {
         /// The directory.
         path: PathBuf,
     },
-    /// It was written by a newer version.
+    /// A newer release wrote the file.
     #[error(
         "{} has format {found}, but this release reads formats up to {known}: use the release \
          that wrote it",
@@ -118,36 +119,36 @@ pub enum DataDirError {
     Format {
         /// The file.
         path: PathBuf,
-        /// Its format.
+        /// The file's format version.
         found: u32,
-        /// The newest one that this version knows.
+        /// The newest format version that this release reads.
         known: u32,
     },
-    /// A file without which the peer is nobody is damaged or gone.
+    /// The identity or the log is damaged or missing.
     #[error("{} is damaged: {what}", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The kind of damage.
         what: &'static str,
     },
-    /// The operating system refused something.
+    /// A file operation failed.
     #[error("cannot {doing} {}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What was to be done.
+        /// The operation, as a verb.
         doing: &'static str,
-        /// Why not.
+        /// The operating system's error.
         #[source]
         source: std::io::Error,
     },
-    /// The log in it cannot be read just now.
+    /// Log recovery failed.
     #[error("the log in {} cannot be used", path.display())]
     Log {
         /// The log's directory.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: RecoveryError,
     },
@@ -173,7 +174,7 @@ impl DataDirError {
 pub(crate) struct DataDir {
     path: PathBuf,
     identity: Identity,
-    /// Whether a peer has lived in it, and not only begun to.
+    /// Whether a peer has finished initializing the directory.
     lived_in: bool,
     lock: DirLock,
 }
@@ -270,8 +271,8 @@ impl DataDir {
         })
     }
 
-    /// Starts the log: reads and mends it. Blocks as long as that takes, so it must run on a
-    /// blocking thread of `runtime`.
+    /// Recovers the log and repairs it where possible. Blocks for as long as that takes, so it must
+    /// run on a blocking thread of `runtime`.
     pub(crate) fn recover(
         mut self,
         mut options: StoreOptions,
@@ -321,9 +322,8 @@ fn unusable(path: PathBuf, source: RecoveryError, files: &mut RealFiles) -> Data
     }
 }
 
-/// Tells whether some process uses the data directory; false if it is not there.
-///
-/// It may be used, or not any more, a moment later.
+/// Returns true if a process has locked the data directory, and false if none has or the directory
+/// is missing. The answer can be out of date by the time it is returned.
 pub fn is_in_use(path: &Path) -> bool {
     let file = OpenOptions::new().read(true).open(path.join(LOCK));
     file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
@@ -433,8 +433,8 @@ fn refuse_nameless(path: &Path) -> Result<(), DataDirError> {
     Err(DataDirError::Damaged { path, what })
 }
 
-/// Tells whether a peer has lived in a directory whose copy `bad` of the identity is bad or
-/// missing: one that was being made has the first copy, and neither the second nor checkpoints.
+/// Returns true if initialization has finished, given that copy `bad` of the identity is damaged or
+/// missing. An interrupted initialization leaves only the first copy, and no checkpoints.
 fn is_lived_in(path: &Path, bad: Option<usize>) -> bool {
     bad != Some(1) || has_checkpoints(path)
 }

@@ -1,8 +1,9 @@
-//! Quorate: groups of peers that organize themselves and never lose an acknowledged write.
+//! Quorate is a peer-to-peer replicated state store built on Raft and
+//! [iroh](https://iroh.computer). It never loses a write that it acknowledged.
 //!
-//! Peers that share a network's name find each other, form groups, elect a leader, replicate a log
-//! of commands, and bring a lagging peer up to date from every healthy peer at once. This page is a
-//! guide; each item says what it costs, how it fails, and what dropping its future means.
+//! Peers with the same network name discover each other and form groups. Each group is one Raft
+//! cluster: it elects a leader, replicates a log of commands and applies them to a state machine. A
+//! lagging peer fetches a Merkle-verified snapshot from all healthy peers in parallel.
 //!
 //! ```no_run
 //! use quorate::prelude::*;
@@ -20,40 +21,44 @@
 //! ```
 //!
 //! With [`NetworkBuilder::data_dir`] on every peer, a write is acknowledged once a majority of the
-//! voters has synced it to disk, and it survives a restart of all peers. Without a data directory
-//! a peer keeps its log in memory, and a write survives while a majority of the voters keeps
-//! running.
+//! voters has fsynced it, and it survives a restart of all peers. Without a data directory a peer
+//! keeps its log in memory, and a write survives only while a majority of the voters keeps running.
 //!
-//! # A peer, and how it finds others
+//! # Peers and discovery
 //!
-//! A [`Network`] is one peer: a key, an endpoint, and a driver. On one machine peers meet in a
-//! directory of the user ([`NetworkBuilder::rendezvous`] names another). Beyond it a peer is let in
-//! by a [`Ticket`], or told of others by [`NetworkBuilder::add_peer`]. An application that has an
-//! iroh endpoint of its own mounts the network on it: [`NetworkBuilder::mount`].
+//! A [`Network`] is one peer: a key, a QUIC endpoint and a driver task. Peers on one machine
+//! discover each other through a per-user rendezvous directory ([`NetworkBuilder::rendezvous`]
+//! selects another). A peer on another machine joins with a [`Ticket`] or with
+//! [`NetworkBuilder::add_peer`]. An application that has its own iroh endpoint can share it through
+//! [`NetworkBuilder::mount`].
 //!
-//! # A group, and how it comes to be
+//! # Groups and membership
 //!
-//! A [`Group`] is named by its key and its machine. Opened without a [`Bootstrap`], one peer founds
-//! it and the others join; [`Bootstrap::Expect`] has several found it together. A group grows by
-//! itself, from one voter to three to five, and replaces those that are gone for long.
-//! [`Group::when`] has its conditions as futures, [`Group::status`] says how it stands and why it
-//! may not decide, and [`Group::events`] what happens.
+//! A [`Group`] is identified by its key and the name of its state machine. By default one peer
+//! bootstraps the group and the others join. With [`Bootstrap::Expect`], a fixed number of peers
+//! bootstrap it together. Membership is automatic: a new peer joins as a learner, the group grows
+//! from one voter to three to five, and it replaces voters that stay away for long.
 //!
-//! # Writing and reading
+//! [`Group::when`] waits for conditions, [`Group::status`] reports the Raft state and the reason
+//! for a stall, and [`Group::events`] streams events.
 //!
-//! A [`Map`] is one of many in a group. A write ends in [`Committed`]: a quorum has it, at a
-//! cursor, with an outcome that is the same on every peer. Or it ends in a [`WriteError`], which
-//! says whether anything may have changed, and gives the value back where trying again makes sense.
-//! A read says how fresh it must be: [`Read`]. [`Map::changes`] follows a map from any cursor on.
-//! [`Map::page`] lists the keys of a [`KeyRange`], and [`Map::insert_many`] writes a batch
-//! atomically.
+//! # Writes and reads
+//!
+//! A group holds any number of [`Map`]s. A successful write returns [`Committed`], with its log
+//! position and an outcome that is the same on every peer. A failed write returns a [`WriteError`],
+//! which says whether the write may have been applied, and returns the value if a retry makes
+//! sense. [`Map::insert_many`] writes a batch atomically.
+//!
+//! Each read chooses its consistency with [`Read`]. [`Map::page`] lists a [`KeyRange`], and
+//! [`Map::changes`] streams a map's changes from a cursor.
 //!
 //! Values are encoded with postcard, and a write is refused if its value could not be read back.
 //! The wrapper `Cbor` (feature `cbor`, on by default) stores JSON values and structs that will gain
 //! fields.
 //!
-//! A write whose answer was lost is [`WriteError::Unknown`]. A [`Client`] spares its user that
-//! doubt: its writes are applied once, whatever happens to leaders and links on the way.
+//! A write whose reply was lost fails with [`WriteError::Unknown`]. A [`Client`] gives each write
+//! an idempotency key and retries it until its deadline, so that the write is applied at most once
+//! across leader changes and lost connections.
 //!
 //! ```no_run
 //! # use quorate::prelude::*;
@@ -65,11 +70,11 @@
 //! # }
 //! ```
 //!
-//! # A machine of one's own
+//! # Custom state machines
 //!
-//! Where maps are not enough, a group runs the application's own [`StateMachine`]: commands with
-//! outcomes, queries with answers, and [`Table`]s for a memory. Snapshots, digests and catch-up
-//! come by themselves.
+//! A group can run the application's own [`StateMachine`] instead of maps. The machine defines
+//! commands and queries, and stores its data in [`Table`]s. Quorate provides snapshots, digests and
+//! catch-up.
 //!
 //! ```no_run
 //! use quorate::prelude::*;
@@ -112,27 +117,46 @@
 //! # }
 //! ```
 //!
-//! # Stopping
+//! # Shutdown
 //!
-//! [`Network::close`] hands leadership over and says goodbye, within two seconds; a peer without a
-//! data directory gives up its seats, too. [`Group::leave`] gives up one seat,
-//! [`Group::transfer_leader`] only the lead.
-//! Dropping all handles of a network is a crash to the others. A peer whose endpoint has closed
-//! stops by itself: [`Network::endpoint_failure`] says why.
+//! [`Network::close`] transfers leadership and closes all links within two seconds. A peer without
+//! a data directory also leaves its groups. [`Group::leave`] leaves one group, and
+//! [`Group::transfer_leader`] only transfers leadership. Dropping all handles of a network looks
+//! like a crash to the other peers. A peer stops by itself if its endpoint closes; see
+//! [`Network::endpoint_failure`].
 //!
-//! # What happens
+//! # Logs and metrics
 //!
-//! What happens is said as [`Events`], and to whoever listens to `tracing`, under targets that
-//! stay: `quorate::group` (histories, leaders, members), `quorate::link` (links to peers),
-//! `quorate::sync` (snapshots and catch-ups), `quorate::disk` (data directories); `quorate` for
-//! the rest of this crate, and `quorate_net` for the transport. INFO and above are rare; DEBUG
-//! follows a peer step by step.
+//! [`Network::metrics`] renders OpenMetrics text. Log lines go to `tracing` under the stable
+//! targets below. Lines at INFO and above are rare, and DEBUG follows a peer step by step.
 //!
-//! # Futures, queues and tests
+//! | Target | Subject |
+//! |---|---|
+//! | `quorate::group` | Bootstrap, elections and membership |
+//! | `quorate::link` | Connections to peers |
+//! | `quorate::sync` | Snapshots and catch-up |
+//! | `quorate::disk` | Data directories |
+//! | `quorate` | The rest of this crate |
+//! | `quorate_net` | The transport |
 //!
-//! The futures of all operations are `Send` and `'static`, and do nothing before they are polled.
-//! Every queue is bounded: see [`limits`]. [`testing::Cluster`] is a whole group in one process,
-//! over real QUIC, whose peers can be killed, paused and cut off.
+//! # Futures, limits and tests
+//!
+//! The futures of reads, writes and admin requests are `Send` and `'static`, and do nothing until
+//! they are polled. Every queue is bounded; see [`limits`]. [`testing::Cluster`] runs a whole group
+//! in one process over real QUIC, and can kill, pause and partition its peers.
+//!
+//! # Terms
+//!
+//! | Term | Meaning |
+//! |---|---|
+//! | cursor | A log position: a Raft term and an index. See [`Cursor`]. |
+//! | history | The log that descends from one bootstrap of a group. A [`GenesisId`] names it. |
+//! | incarnation | One continuous memory of a peer. A peer that loses its log is a new member. |
+//! | link | The connection between two peers, which all their groups share. |
+//! | driver | The task that runs a peer. A *turn* is one iteration of its event loop. |
+//! | checkpoint | A snapshot of the state on disk, which allows log compaction. |
+//! | anchor | The cursor at which a snapshot was taken. |
+//! | provider | A peer that serves a snapshot to a peer that is catching up. |
 
 #![forbid(unsafe_code)]
 

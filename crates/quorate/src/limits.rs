@@ -1,4 +1,6 @@
-//! Every limit of the driver and the handles, with the reason for its number.
+//! The limits of the driver and the handles, each with the reason for its value.
+//!
+//! A *turn* is one iteration of the driver's event loop.
 
 use std::time::Duration;
 
@@ -19,47 +21,48 @@ pub const BATCH_BYTES: usize = COMMAND - 4;
 /// little enough that many readers can hold a page each.
 pub const PAGE_BYTES: usize = 4 << 20;
 
-/// Requests that wait for the driver's next turn: several turns' worth, so that a burst does not
-/// make callers wait; beyond it they wait for room.
+/// Requests queued for the driver. Several turns' worth absorbs a burst, and further callers wait
+/// for room.
 pub const MAILBOX_REQUESTS: usize = 16_384;
 
-/// Bytes of commands that wait for the driver's next turn, for the same reason.
+/// Bytes of commands queued for the driver. Further callers wait for room.
 pub const MAILBOX_BYTES: usize = 16 << 20;
 
-/// Transport events taken in one turn: enough to batch, few enough that timers stay punctual.
+/// Transport events handled in one turn: enough for batching, and few enough to keep timers on
+/// time.
 pub const TURN_EVENTS: usize = 2_048;
 
-/// Times one turn goes from finished work to the work that follows from it, before it looks at
-/// the network again. A write at a peer without others takes four.
+/// Rounds of follow-up work in one turn, before the driver polls the network again. A write in a
+/// single-peer group takes four rounds.
 pub const TURN_ROUNDS: usize = 16;
 
-/// Time one turn spends on the states of groups: a small part of an election timeout, a large
-/// part of what it costs to switch tasks.
+/// Time that one turn spends on state machines: small relative to an election timeout, and large
+/// relative to a task switch.
 pub const TURN_STATE: Duration = Duration::from_millis(2);
 
-/// A turn after which other tasks come first: long beside a switch of tasks, short beside a round
-/// trip between machines.
+/// The duration of a turn after which the driver yields: long relative to a task switch, and short
+/// relative to a network round trip.
 pub const LONG_TURN: Duration = Duration::from_micros(200);
 
-/// Time that forking a state may take before it is warned of: it is O(1) but for an opaque state
-/// whose clones cost something, and then a few network round trips on one machine.
+/// The duration of a state fork above which a warning is logged. A fork is O(1), except for an
+/// opaque state with an expensive `clone`.
 pub const SLOW_FORK: Duration = Duration::from_millis(10);
 
-/// Events that wait for a subscriber before it is told that it lags: a whole catch-up reports
+/// Events queued for a subscriber before it gets [`crate::EventsLagged`]. A whole catch-up produces
 /// fewer.
 pub const SUBSCRIBER_EVENTS: usize = 4_096;
 
-/// Changes that wait for a subscriber before it is told that it lags.
+/// Changes queued for a subscriber before it gets [`crate::ChangesError::Missed`].
 pub const SUBSCRIBER_CHANGES: usize = 65_536;
 
-/// Bytes of keys and values of those changes.
+/// Bytes of keys and values in one subscriber's queue of changes.
 pub const SUBSCRIBER_BYTES: usize = 32 << 20;
 
-/// Changes that a group remembers for subscribers who resume from a cursor: as many as the log
-/// keeps entries by default.
+/// Changes that a group buffers for subscribers that resume from a cursor. Equals the default log
+/// retention.
 pub const BUFFERED_CHANGES: usize = 8_192;
 
-/// Bytes of keys and values of those changes.
+/// Bytes of keys and values in a group's buffer of changes.
 pub const BUFFERED_CHANGE_BYTES: usize = 8 << 20;
 
 /// Replays of old changes that run at once, per group. Each holds its own copy of the state, so
@@ -74,80 +77,84 @@ pub const QUEUED_REPLAYS: usize = 1_024;
 /// subscriber that reads, short for the subscribers in the queue.
 pub const REPLAY_STALL: Duration = Duration::from_secs(1);
 
-/// Differences between two states that are looked up together: each slice costs a look-up of where
-/// to go on, and an application gets the first ones soon. A replay applies as many entries at once.
+/// Differences between two states that are computed in one slice. Each slice costs a seek, and
+/// small slices deliver the first changes early. A replay applies as many entries at once.
 pub const SLICE_DIFFERENCES: usize = 1_024;
 
-/// Bytes of keys and values of those differences, or of those entries.
+/// Bytes of keys and values in one slice of differences or of replayed entries.
 pub const SLICE_BYTES: usize = 1 << 20;
 
-/// Peers of which a status says how they stand; those out of sight for longest go first. As many as
-/// a peer keeps links to.
+/// Peers listed in a status, which equals the limit on links. The peer that has been unreachable
+/// longest is dropped first.
 pub const REMEMBERED_PEERS: usize = quorate_core::limits::PEERS;
 
-/// Providers whose bytes are counted apart, per group: each is a series of its own for whoever
-/// collects metrics, and peers without a disk have a new id at every start.
+/// Providers with their own metric series, per group. Peers without a data directory get a new id
+/// at every start, so the series need a bound.
 pub const METERED_PROVIDERS: usize = 256;
 
-/// How long an operation waits unless it is told otherwise: many elections, few for a person.
+/// The default timeout of an operation: long enough for many elections, and short enough for
+/// interactive use.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long an orderly stop may take in all.
+/// The total time for a graceful shutdown.
 pub const CLOSE_TIME: Duration = Duration::from_secs(2);
 
-/// Bytes of a network's name: a name is for people.
+/// Bytes in a network's name, which is meant to be read by people.
 pub const NETWORK_NAME: usize = 255;
 
-/// Addresses that a ticket carries: more than a machine has interfaces.
+/// Addresses in a ticket: more than a machine has interfaces.
 pub const TICKET_ADDRESSES: usize = 32;
 
-/// Bytes of a ticket's text: those addresses, with relays among them, and a name, in base 32.
+/// Bytes in a ticket's text: room for [`TICKET_ADDRESSES`] addresses, including relay URLs, and a
+/// name, in base 32.
 pub const TICKET_TEXT: usize = 16 << 10;
 
-/// How long a peer waits for another one of its own identity to go, which it does if it is the
-/// process that this one takes the place of.
+/// How long a starting peer waits for a previous process with the same identity to exit.
 pub const IDENTITY_TIME: Duration = Duration::from_millis(700);
 
-/// Addresses of a peer that are tried: where it is by the latest account, and where it was before.
+/// Addresses that are tried for one peer: the latest reported ones, then earlier ones.
 pub const KNOWN_ADDRESSES: usize = 32;
 
-/// Bytes that the address book has for one peer: an id, and as many addresses of usual length.
+/// Bytes per peer in the saved address book: an id and [`KNOWN_ADDRESSES`] typical addresses.
 pub const BOOK_LINE: usize = 4 << 10;
 
-/// Dials in a row after which a peer that was only told of, and is no member of a group here, is
-/// forgotten: half a minute if its machine refuses them, and a minute and a half if none answers.
+/// Consecutive failed dials after which a peer is forgotten, if it is known only through peer
+/// exchange and is not a member. That takes 30 s if the dials are refused, and 90 s if they time
+/// out.
 pub const FORGET_DIALS: u32 = 16;
 
-/// Commands that are fed to a group and of which nothing is known yet: as many as keep a leader
-/// busy for a few round trips; beyond it whoever feeds waits.
+/// Outstanding commands of [`crate::Group::submit`], per group: enough to keep a leader busy for a
+/// few round trips. Further callers wait.
 pub const SUBMITTED_COMMANDS: usize = 4_096;
 
-/// Segments of the log that are open at a time: those of a start that reads one after another, and
-/// the two that are written. A process has a few hundred files to open, and its sockets first.
+/// Open log segment files: enough for recovery's sequential reads and the two segments being
+/// written. A process may be limited to a few hundred file descriptors, and sockets need them too.
 pub const OPEN_SEGMENTS: usize = 16;
 
-/// Messages between the driver and the thread of its disk, each way: the store has at most a batch
-/// and a rewrite of the superblock under way, and removals of segments.
+/// Messages in each direction between the driver and its disk thread. The store has at most one
+/// batch and one superblock rewrite in flight, plus segment removals.
 pub const DISK_MESSAGES: usize = 64;
 
-/// What a keeper of checkpoints may have been asked and not begun: to write one, and then, for
-/// another history or a restored snapshot, to go over to that. As many names may wait for it.
+/// Jobs queued for a group's checkpoint task: one write, followed by switches to another history or
+/// to an installed snapshot. Also the limit on queued naming requests.
 pub const CHECKPOINT_JOBS: usize = 8;
 
-/// Chunks of a restore that wait to be written where a restart finds them: some 30 MB at most, and
-/// more than a disk is behind for a moment.
+/// Snapshot chunks queued for staging on disk, where a restart can reuse them. About 30 MB at most,
+/// which absorbs a short disk stall.
 pub const STAGED_CHUNKS: usize = 16;
 
-/// Snapshots of which one catch-up keeps chunks for a restart; with more, each would have little.
+/// Snapshots for which one catch-up stages chunks. With more, each would hold too little to be
+/// useful.
 pub const STAGED_SNAPSHOTS: usize = 4;
 
-/// Answers of keepers that wait for the driver: each keeper has one, and waits for room.
+/// Results of checkpoint tasks queued for the driver. Each task has at most one, and waits for
+/// room.
 pub const CHECKPOINT_RESULTS: usize = 64;
 
-/// Bytes of entries after which a peer with a data directory keeps its state anew: what a start has
-/// to apply once more, and half of what the log takes in memory and on the disk.
+/// Bytes of applied entries between checkpoints, by default. This is how much a restart replays,
+/// and half of the log's size in memory and on disk.
 pub const CHECKPOINT_BYTES: u64 = 32 << 20;
 
-/// How long a stop tries to hand over and to give up this peer's seats, of [`CLOSE_TIME`]; the
-/// rest is for goodbyes.
+/// The part of [`CLOSE_TIME`] for transferring leadership and leaving groups. The rest is for
+/// closing links.
 pub const LEAVE_TIME: Duration = Duration::from_millis(1_200);

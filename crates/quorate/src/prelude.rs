@@ -1,4 +1,4 @@
-//! What most applications need; `use quorate::prelude::*`.
+//! The types that most applications need: `use quorate::prelude::*`.
 
 pub use crate::{
     ApplyContext, Bootstrap, Change, Changes, ChangesError, Client, ClientError, ClientId,

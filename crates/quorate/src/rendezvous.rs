@@ -1,4 +1,4 @@
-//! Looking for live peers of this machine without being one.
+//! Lookup of the running peers on this machine, for programs that are not peers themselves.
 
 use std::path::Path;
 
@@ -10,12 +10,11 @@ pub use quorate_net::rendezvous::{BootstrapGuard, PeerRecord, RendezvousError};
 #[allow(deprecated)]
 pub use crate::compat::rendezvous::*;
 
-/// Returns the live peers of the network called `network` on this machine, by id, with what they
-/// say of themselves; of `directory`, or of the one that this user's peers share.
+/// Returns the running peers of `network` on this machine with their records, sorted by id.
 ///
-/// For programs that are no peers and look for one: its card may say where it serves them, see
-/// [`crate::NetworkBuilder::note`]. Cards of dead processes are swept out on the way. Nothing is
-/// made where there is no directory yet. Reads a few files, so it blocks for about a millisecond.
+/// Reads the rendezvous directory `directory`, or the user's default. A record may say where its
+/// peer serves clients; see [`crate::NetworkBuilder::note`]. Removes the records of dead processes,
+/// and never creates the directory. Blocks for about a millisecond.
 ///
 /// ```no_run
 /// # fn main() -> Result<(), quorate::rendezvous::RendezvousError> {
@@ -27,7 +26,7 @@ pub use crate::compat::rendezvous::*;
 /// ```
 ///
 /// # Errors
-/// The directory is open to others, is not this user's, or cannot be read.
+/// The directory is accessible to other users, belongs to another user, or cannot be read.
 pub fn live(
     network: &str,
     directory: Option<&Path>,

@@ -1,12 +1,11 @@
-//! Whole clusters in one process, over real QUIC on loopback or without sockets.
+//! In-process clusters for tests and demonstrations.
 //!
-//! For tests and demonstrations: peers with keys from a seed that find each other in a directory
-//! of their own, so that any number of clusters run side by side. Everything else is what an
-//! application gets: each peer has its own endpoint, driver and state. [`Cluster::memory`] links
-//! them within the process instead, which is faster and needs nothing of the machine.
+//! Each peer has its own endpoint, driver and state, and talks real QUIC on loopback. Keys are
+//! derived from a seed, and each cluster has its own rendezvous directory, so clusters can run in
+//! parallel. [`Cluster::memory`] uses no sockets or files, and is faster.
 //!
-//! A test of an application starts a cluster, gives the application the handles that it would
-//! have, lets things go wrong, and waits for conditions:
+//! A typical test starts a cluster, passes its handles to the application, injects faults and waits
+//! for conditions:
 //!
 //! ```
 //! use quorate::{prelude::*, testing::Cluster};
@@ -38,11 +37,14 @@
 //! # }
 //! ```
 //!
-//! What can go wrong: [`Cluster::kill`] and [`Cluster::restart`] a peer, [`Cluster::pause`] and
-//! [`Cluster::resume`] one, [`Cluster::partition`] and [`Cluster::heal`] the network. What can be
-//! waited for: [`Cluster::leader`], [`Cluster::caught_up`], [`Cluster::applied`],
-//! [`Cluster::converged`], and everything that [`crate::When`] offers. Nothing here takes a
-//! deadline: put a timeout around what a test waits for.
+//! | Fault | Start | End |
+//! |---|---|---|
+//! | Crash | [`Cluster::kill`] | [`Cluster::restart`] |
+//! | Hang | [`Cluster::pause`] | [`Cluster::resume`] |
+//! | Network partition | [`Cluster::partition`] | [`Cluster::heal`] |
+//!
+//! Wait with [`Cluster::leader`], [`Cluster::caught_up`], [`Cluster::applied`],
+//! [`Cluster::converged`] or [`crate::When`]. None of them has a timeout, so wrap them in one.
 
 mod cluster;
 mod directory;

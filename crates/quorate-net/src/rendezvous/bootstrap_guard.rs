@@ -1,4 +1,4 @@
-//! Reminders: which data directories of this machine have a history of a group.
+//! Bootstrap guards: files that say which data directories on this machine hold a group.
 //!
 //! ```text
 //! reminders-<group id>/<peer id>
@@ -6,14 +6,14 @@
 //!   directory /data/shop-1
 //! ```
 //!
-//! A card ends with its peer, and a directory of cards says nothing of a peer that is stopped and
-//! will come back. Who would found the group then would found it once more, and two histories with
-//! commands never become one. So a peer with a data directory leaves a reminder before it has a
-//! history with commands, and whoever may found reads them first.
+//! A peer's record disappears when the peer stops, although the peer may return. Another peer could
+//! then bootstrap the group again, and two histories with commands can never be merged. So a peer
+//! with a data directory writes a guard before its first command, and a peer reads the guards
+//! before it bootstraps.
 //!
-//! A reminder is a hint like a card: what it says is looked up in the data directory that it
-//! names. It appears whole, as cards do, and is private as they are. One that cannot be read is
-//! passed over, and so is what a newer version writes.
+//! A guard is only a hint, which the reader checks against the named data directory. Like a record,
+//! a guard is private and appears atomically. Unreadable guards and those of a newer version are
+//! skipped.
 
 use std::{
     fs::{self, File},
@@ -29,21 +29,21 @@ use crate::limits::{BOOTSTRAP_GUARD_BYTES, BOOTSTRAP_GUARDS};
 
 const HEAD: &[u8] = b"quorate-reminder 1\ndirectory ";
 
-/// What the peers of a machine are reminded of: a data directory that has a history of a group.
+/// A marker that a data directory on this machine holds a group. It stops other peers from
+/// bootstrapping that group a second time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BootstrapGuard {
-    /// Whose directory it is.
+    /// The peer that owns the data directory.
     pub peer: PeerId,
     /// The data directory.
     pub directory: PathBuf,
 }
 
 impl Rendezvous {
-    /// Returns which data directories have a history of `group`, by the accounts of their peers, in
-    /// the order of these.
+    /// Returns the bootstrap guards of `group`, sorted by peer id.
     ///
     /// # Errors
-    /// The reminders cannot be listed.
+    /// The guards cannot be listed.
     pub fn reminders(&self, group: GroupId) -> Result<Vec<BootstrapGuard>, RendezvousError> {
         let place = self.reminders_of(group);
         let mut peers = listed(&place).map_err(failed("list", &place))?;
@@ -53,8 +53,8 @@ impl Rendezvous {
         Ok(peers.into_iter().filter_map(read).collect())
     }
 
-    /// Removes a reminder that is not true any more, unless its peer has left another one since.
-    /// One that cannot be removed is left for the next look.
+    /// Removes a stale bootstrap guard, unless its peer has replaced it since. A failure is
+    /// ignored, and the next reader tries again.
     pub fn sweep_reminder(&self, group: GroupId, stale: &BootstrapGuard) {
         let place = self.reminders_of(group);
         if let Some((found, file)) = read(&place, stale.peer)

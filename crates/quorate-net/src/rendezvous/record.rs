@@ -1,4 +1,4 @@
-//! What a peer says of itself in the rendezvous directory: a few lines of text.
+//! A peer's record in the rendezvous directory: a few lines of text.
 //!
 //! ```text
 //! quorate-peer 1
@@ -8,8 +8,8 @@
 //! http 127.0.0.1:8080
 //! ```
 //!
-//! The first line is the format's version: readers refuse another. Lines they do not know they
-//! keep as notes, so that a newer peer can say more to those who understand.
+//! The first line is the format version, and readers refuse any other. Readers keep unknown lines
+//! as notes, so a newer peer can add fields.
 
 use std::{
     collections::BTreeMap,
@@ -22,26 +22,27 @@ use crate::address::Address;
 
 const VERSION: &str = "quorate-peer 1";
 
-/// What a peer says of itself.
+/// The record that a running peer publishes in the rendezvous directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PeerRecord {
-    /// Its process, for people.
+    /// The peer's process id, for information only.
     pub pid: u32,
-    /// When it started, in seconds since 1970, for people.
+    /// The peer's start time in seconds since the Unix epoch, for information only.
     pub started: u64,
-    /// Where it can be dialed.
+    /// The peer's addresses.
     pub addresses: Vec<Address>,
-    /// Anything else, as one word and a text without line breaks: where it serves HTTP, say.
+    /// Application-defined notes, such as an HTTP address. A name is one word, and a text is one
+    /// line.
     pub notes: BTreeMap<String, String>,
 }
 
-/// A text is not a card of a version this reads.
+/// A string is not a peer record of a supported version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the peer record does not begin with {VERSION:?}")]
 pub struct CardError;
 
 impl PeerRecord {
-    /// Makes the card of this process, with the time now.
+    /// Creates a record for this process, with the current time.
     pub fn here(addresses: Vec<Address>) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         Self {
@@ -52,13 +53,15 @@ impl PeerRecord {
         }
     }
 
-    /// Tells whether a note may have this name: one word, and none of the card's own.
+    /// Returns true if `name` is a valid note name: one word other than `pid`, `started` and
+    /// `address`.
     pub fn is_note(name: &str) -> bool {
         let own = ["pid", "started", "address"];
         !name.is_empty() && !name.contains(char::is_whitespace) && !own.contains(&name)
     }
 
-    /// Adds a note; line breaks in it become spaces. A note whose name is none is not read back.
+    /// Adds a note, with line breaks replaced by spaces. A note with a reserved or empty name is
+    /// not read back.
     #[must_use]
     pub fn note(mut self, name: &str, text: &str) -> Self {
         let name = name.split_whitespace().collect::<Vec<_>>().join("-");
@@ -86,7 +89,7 @@ impl fmt::Display for PeerRecord {
 impl FromStr for PeerRecord {
     type Err = CardError;
 
-    /// Passes over lines that it cannot read: an address of a newer kind must not hide the others.
+    /// Skips unreadable lines, so that an address of a newer kind does not hide the others.
     fn from_str(text: &str) -> Result<Self, CardError> {
         let mut lines = text.lines();
         if lines.next() != Some(VERSION) {

@@ -1,4 +1,4 @@
-//! Wishes: what is asked of a group that is neither a write nor a read.
+//! Admin requests: leadership transfer, leaving a group, and checkpoints on demand.
 
 use std::{
     fmt,
@@ -21,34 +21,34 @@ use crate::{
     model::checkpoints::CheckpointError,
 };
 
-/// A wish under way, as a future: to hand leadership over, to leave, to keep the state.
+/// The future of a leadership transfer, a removal from the group, or a checkpoint.
 ///
-/// It does nothing before it is first polled. Dropping it later does not take the wish back: it
-/// may or may not be fulfilled. The deadline counts from the first poll.
+/// The request starts at the first poll, and its timeout counts from then. Dropping the future
+/// afterwards does not cancel the request, which may or may not complete.
 #[must_use = "a request does nothing unless it is awaited"]
 pub struct AdminRequest<E, T = ()> {
     ask: Call<AdminCall>,
     judge: fn(Result<Reply, CallError>) -> Result<T, E>,
 }
 
-/// Leadership was not handed over, as far as is known.
+/// A leadership transfer failed or timed out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransferError {
-    /// The peer that was to lead does not vote in the group.
+    /// The target peer is not a voter.
     #[error("the target peer is not a voter of the group: name one of its voters")]
     NotVoter,
-    /// Nobody else votes.
+    /// The group has no other voter.
     #[error("cannot transfer leadership: the group has no other voter")]
     LastVoter,
-    /// Too many wishes are under way; try again later.
+    /// Too many admin requests are in progress. Try again later.
     #[error(
         "too many admin requests are in progress (limit: {} per group): try again later",
         quorate_core::limits::ADMIN_REQUESTS
     )]
     Busy,
-    /// It did not come about until the deadline: no leader, no quorum, or the peer that was to
-    /// lead was not reached. It may still come about.
+    /// The deadline passed: there was no leader or no quorum, or the target was unreachable. The
+    /// transfer may still complete.
     #[error("the leadership transfer timed out and may still complete: check the group's status")]
     Unavailable,
     /// The network is closed on this peer.
@@ -56,20 +56,20 @@ pub enum TransferError {
     Closed,
 }
 
-/// The seat was not given up, as far as is known.
+/// Leaving a group failed or timed out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LeaveError {
-    /// This peer is the last voter: the group would end with it.
+    /// This peer is the last voter. It can leave only by dissolving the group.
     #[error("this peer is the group's last voter and cannot leave: dissolve the group to end it")]
     LastVoter,
-    /// Too many wishes are under way; try again later.
+    /// Too many admin requests are in progress. Try again later.
     #[error(
         "too many admin requests are in progress (limit: {} per group): try again later",
         quorate_core::limits::ADMIN_REQUESTS
     )]
     Busy,
-    /// It did not come about until the deadline: no leader or no quorum. It may still come about.
+    /// There was no leader or no quorum before the deadline. The removal may still complete.
     #[error(
         "leaving the group timed out (no leader or no quorum) and may still complete: check the \
          group's status"
@@ -149,7 +149,7 @@ impl<E, T> AdminRequest<E, T> {
         }
     }
 
-    /// Sets how long it may take; see [`crate::NetworkBuilder::timeout`] for the default.
+    /// Sets the request's timeout. The default is [`crate::NetworkBuilder::timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.ask.set_timeout(timeout);
         self

@@ -1,9 +1,8 @@
-//! Clients: writes that are applied once, whatever happens to leaders and links on the way.
+//! Client sessions, which make retried writes idempotent (section 6.3 of the Raft dissertation).
 //!
-//! A write whose answer is lost leaves its writer with two bad choices: write again, perhaps
-//! twice, or not, perhaps never. A registered client has a third: it numbers its writes, the group
-//! remembers what came of the numbers that the client has not closed yet, and a repeat is told what
-//! the first one came to.
+//! A writer whose reply is lost can retry and risk a duplicate, or give up and risk a loss. A
+//! registered client numbers its writes instead. The group stores the result of each number that is
+//! still open, and answers a retry with the stored result.
 //!
 //! ```text
 //! number    1  2  3  4  5  6
@@ -11,13 +10,13 @@
 //!                  `- the lowest open number travels with every write: what is below is forgotten
 //! ```
 //!
-//! A number is taken when a write is first polled, and closed when its future ends, by an answer
-//! or by being dropped: nobody can repeat it then. So what a group must remember is bounded by
-//! what its clients have under way.
+//! A write takes its number at the first poll. The number closes when the future completes or is
+//! dropped, because no retry can follow. The group's memory is therefore bounded by the writes in
+//! progress.
 //!
-//! The peer sends a named write again by itself when a leader is lost; what is left to do here is
-//! to wait a little and repeat what was refused for want of room, until the deadline. What came
-//! back as unknown may have been applied, and from then on no refusal of a repeat says otherwise.
+//! The core resends a write after a leader change. This module retries writes that were refused or
+//! left unanswered, until the deadline. Once an attempt has ended as unknown, the refusal of a
+//! later attempt no longer proves that the write was not applied.
 
 use std::{
     collections::BTreeSet,
@@ -45,11 +44,11 @@ use crate::{
     },
 };
 
-/// A registered client of a group; clones are handles to the same, and share its numbers.
+/// A client session, whose writes are applied at most once. Created by [`crate::Group::client`].
+/// Clones share the session and its sequence numbers.
 ///
-/// Writes through it are applied once. A client that writes nothing for a quarter of an hour, while
-/// ten thousand entries pass, is forgotten: then writes end in [`WriteError::Expired`], and a new
-/// client is to be registered.
+/// A session expires once it has been idle for both 15 minutes and 10,000 log entries. Its writes
+/// then fail with [`WriteError::Expired`], and the application must register a new client.
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -57,11 +56,11 @@ pub struct Client {
     numbers: Arc<Mutex<Numbers>>,
 }
 
-/// A client could not be registered, as far as is known; trying again is harmless.
+/// A client could not be registered, or the result is unknown. Retrying is safe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// A limit was reached: too much is under way, or as many clients are registered as may be.
+    /// Too many writes are in progress, or the group has reached its limit of clients.
     #[error(
         "too many clients are registered or too many writes are in progress (limits: {} clients \
          and {} uncommitted writes per group): try again later",
@@ -69,10 +68,10 @@ pub enum ClientError {
         quorate_core::limits::WAITING
     )]
     Busy,
-    /// No leader or no quorum until the deadline.
+    /// There was no leader or no quorum before the deadline.
     #[error("no leader or no quorum before the deadline: no client was registered")]
     Unavailable,
-    /// The deadline came, or the network was closed here, while the registration was under way.
+    /// The deadline passed or the network closed while the registration was in progress.
     #[error("it is not known whether a client was registered: register another one")]
     Unknown,
     /// The network is closed on this peer.
@@ -139,12 +138,14 @@ impl Client {
         self.id
     }
 
-    /// Gives a write the next number, and sends it until it is answered or its deadline comes: it
-    /// is applied once, or not at all.
+    /// Gives `write` the next sequence number, and retries it until it is answered or times out.
+    /// The write is applied at most once.
     ///
-    /// Of a map or a machine of the client's own group: another group does not know the client, and
-    /// answers [`WriteError::Expired`]. Any number may be under way at a time; numbers do not order
-    /// them.
+    /// Any number of writes may be in progress, and their sequence numbers do not order them.
+    ///
+    /// # Errors
+    /// See [`WriteError`]. A write to a group other than the client's fails with
+    /// [`WriteError::Expired`].
     pub fn write<I, O>(&self, write: Write<I, O>) -> ClientWrite<I, O> {
         ClientWrite {
             client: self.clone(),
@@ -192,11 +193,11 @@ fn lock(numbers: &Mutex<Numbers>) -> MutexGuard<'_, Numbers> {
         .expect("nothing panics while it holds a client's numbers")
 }
 
-/// A client's write under way, as a future.
+/// The future of [`Client::write`].
 ///
-/// It does nothing before it is first polled. Dropping it later closes its number: it may or may
-/// not be applied, at most once, and is not sent again. The deadline counts from the first poll and
-/// is the write's own: see [`Write::timeout`]. [`WriteError::Unknown`] comes at the deadline only.
+/// The write starts at the first poll, and its [`Write::timeout`] counts from then.
+/// [`WriteError::Unknown`] is returned only after the retries have ended. Dropping the future stops
+/// the retries, and the write is then applied once or not at all.
 #[must_use = "a write does nothing unless it is awaited"]
 pub struct ClientWrite<I, O> {
     client: Client,

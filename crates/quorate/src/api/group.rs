@@ -1,4 +1,4 @@
-//! Groups: the handle to one.
+//! [`Group`], the handle to one Raft group.
 
 use std::{fmt, future::Future, sync::Arc};
 
@@ -29,12 +29,12 @@ use crate::{
 use futures::{Stream, stream};
 use quorate_vault::CheckpointId;
 
-/// One group on this peer; clones are handles to the same.
+/// A handle to one Raft group on this peer. Clones refer to the same group.
 ///
-/// A group runs one machine. Unless the application brings its own (see
-/// [`crate::GroupBuilder::machine`]), it is that of collections: many maps, by name.
+/// A group runs one state machine. The default machine holds named [`Map`]s, and
+/// [`crate::GroupBuilder::machine`] selects another.
 ///
-/// Handles outlive the network: once it is closed, operations say so.
+/// A handle may outlive its network. Operations then fail with a `Closed` error.
 pub struct Group<M = Collections> {
     pub(crate) shared: Arc<Shared>,
     pub(crate) group_shared: Arc<GroupShared>,
@@ -42,22 +42,23 @@ pub struct Group<M = Collections> {
     pub(crate) machine: Arc<M>,
 }
 
-/// The digest of a group's state at one cursor: equal on every peer that holds the same.
+/// The Merkle root of a group's state at one cursor. Peers with equal states have equal digests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct StateDigest {
-    /// The last entry that the state has applied.
+    /// The last applied entry.
     pub cursor: Cursor,
-    /// How many items it has, those of the system included.
+    /// The number of items, including Quorate's internal items.
     pub items: u64,
-    /// Its root digest.
+    /// The root hash.
     pub digest: Digest,
 }
 
 impl Group {
-    /// Returns a handle to the group's map called `name`; costs nothing, and asks nobody.
+    /// Returns a handle to the map called `name`. Does no I/O.
     ///
-    /// Maps come to be by being written to. All of a group's peers should agree on the types.
+    /// The first write creates the map. All peers of the group should use the same `K` and `V` for
+    /// it.
     pub fn map<K, V>(&self, name: &str) -> Map<K, V>
     where
         K: Key,
@@ -89,12 +90,12 @@ impl<M> Group<M> {
         self.group_shared.group
     }
 
-    /// Returns what people call the group: its key's label.
+    /// Returns the group's display name, which is the label of its key.
     pub fn label(&self) -> &str {
         &self.group_shared.label
     }
 
-    /// Returns how the group stands on this peer, as of the driver's last turn.
+    /// Returns the group's status on this peer, as of the driver's last turn. Does no I/O.
     pub fn status(&self) -> GroupStatus {
         self.group_shared.status.borrow().clone()
     }
@@ -103,12 +104,12 @@ impl<M> Group<M> {
         self.group_shared.status.clone()
     }
 
-    /// Returns the group's conditions as futures.
+    /// Returns a [`When`], which waits for conditions such as an elected leader.
     pub fn when(&self) -> When {
         When::new(self.group_shared.status.clone())
     }
 
-    /// Subscribes to what happens in the group and to its peers, from now on. Cancel-safe.
+    /// Subscribes to future events of this group and of the peer's links. Cancel-safe.
     ///
     /// # Errors
     /// [`EventsClosed`] if the network is closed on this peer.
@@ -122,19 +123,23 @@ impl<M> Group<M> {
         }
     }
 
-    /// Takes a consistent snapshot of the whole state, as fresh as `read` asks for; O(1), and it
-    /// stays as it is while writes go on.
+    /// Takes an immutable snapshot of the whole state, with the consistency of `read`.
+    ///
+    /// Costs O(1) in addition to the cost of the [`Read`]. Cancel-safe.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
     pub fn snapshot(&self, read: Read) -> Reading<Snapshot> {
         Reading::snapshot(&self.shared, &self.group_shared, read)
     }
 
-    /// Computes the digest of the state as this peer has it now.
+    /// Computes the digest of this peer's current state.
     ///
-    /// Costs what changed since the last digest; works in slices, so that other tasks go on.
-    /// Cancel-safe: what was hashed is remembered.
+    /// The cost is proportional to the changes since the last digest, and the future yields to
+    /// other tasks while it hashes. Cancel-safe: finished hashes are cached.
     ///
     /// # Errors
-    /// As a local read: see [`ReadError`].
+    /// The [`ReadError`]s of a [`Read::Local`].
     pub fn digest(&self) -> impl Future<Output = Result<StateDigest, ReadError>> + Send + use<M> {
         let taking = self.snapshot(Read::Local);
         async move {
@@ -154,10 +159,11 @@ impl<M> Group<M> {
         }
     }
 
-    /// Registers a client, whose writes are applied once however often they are sent.
+    /// Registers a [`Client`], whose writes are applied at most once however often they are
+    /// retried.
     ///
-    /// Costs a write. Cancel-safe: a client that nobody waited for is never used, and expires. If
-    /// it is not known whether the client was registered, registering another one is harmless.
+    /// Costs one write. Cancel-safe: a client that is never used expires. For the same reason it is
+    /// safe to register again after any error.
     ///
     /// ```no_run
     /// # async fn pay(group: quorate::Group) -> Result<(), Box<dyn std::error::Error>> {
@@ -175,10 +181,11 @@ impl<M> Group<M> {
         register(&self.shared, &self.group_shared)
     }
 
-    /// Hands leadership over to `to`, or to the voter that is best caught up.
+    /// Transfers leadership to `to`, or to the most up-to-date voter if `to` is `None`.
     ///
-    /// May be asked of any peer. Writes wait meanwhile, for a round trip or two. Dropping it does
-    /// not take the wish back. Done means that `to` leads, or another peer than at first.
+    /// Can be called on any peer. Completes when `to` is the leader, or for `None` when the leader
+    /// has changed. Writes pause for one or two round trips. Dropping the future does not cancel
+    /// the transfer.
     ///
     /// # Errors
     /// See [`TransferError`].
@@ -189,12 +196,14 @@ impl<M> Group<M> {
         })
     }
 
-    /// Gives up this peer's seat: it hands over if it leads, and is no member once it is done.
+    /// Removes this peer from the group, after transferring leadership if it is the leader.
     ///
-    /// It stays away: in this life it asks for no seat again. Its state stays readable as it is.
-    /// The last voter is refused, as the group ends with it; with `dissolve` it ends the group. A
-    /// learner that is ready takes the seat, if there is one. Dropping it does not take the wish
-    /// back. [`crate::Network::close`] does the same for all groups of a peer.
+    /// The peer does not rejoin until it is restarted, and its last state stays readable. A learner
+    /// that is ready becomes a voter in its place. The last voter can leave only with `dissolve`,
+    /// which ends the group.
+    ///
+    /// Dropping the future does not cancel the removal. [`crate::Network::close`] leaves all groups
+    /// of a peer that has no data directory.
     ///
     /// # Errors
     /// See [`LeaveError`].
@@ -241,7 +250,7 @@ pub(crate) async fn request<R>(
 }
 
 impl<M> Group<M> {
-    /// Returns how the group's checkpoints stand on this peer; nothing if it keeps none.
+    /// Returns the status of the group's checkpoints, or `None` if this peer has no data directory.
     pub fn checkpoints(&self) -> Option<Checkpoints> {
         Some(
             self.group_shared
@@ -253,9 +262,10 @@ impl<M> Group<M> {
         )
     }
 
-    /// Returns how the group's checkpoints stand on this peer, now and whenever that changes.
+    /// Streams the status of the group's checkpoints: the current status, then each change.
     ///
-    /// It ends with the group, and at once if this peer keeps none. Cancel-safe.
+    /// The stream ends when the group closes, or at once if this peer has no data directory.
+    /// Cancel-safe.
     pub fn watch_checkpoints(&self) -> impl Stream<Item = Checkpoints> + Send + Unpin + use<M> {
         let checkpoint_handle = self.group_shared.checkpoints.as_ref();
         let mut shown = checkpoint_handle.map(|checkpoint_handle| checkpoint_handle.shown.clone());
@@ -270,14 +280,14 @@ impl<M> Group<M> {
         }))
     }
 
-    /// Keeps the state here as a checkpoint, and returns the cursor of the one that holds all that
-    /// was applied here before.
+    /// Writes a checkpoint on this peer and returns its cursor. The checkpoint covers every entry
+    /// that this peer had applied before the call.
     ///
-    /// The state is forked at once and written in the background; writes go on meanwhile. Dropping
-    /// it does not take the wish back.
+    /// The state is forked at once and written in the background, so writes continue. Dropping the
+    /// future does not cancel the checkpoint.
     ///
     /// # Errors
-    /// See [`CheckpointError`]; the state is as it was.
+    /// See [`CheckpointError`]. The state is unchanged.
     pub fn checkpoint(&self) -> AdminRequest<CheckpointError, Cursor> {
         let (group, judge) = (self.group_shared.group, CheckpointError::judge);
         AdminRequest::new(&self.shared, group, judge, |deadline| {
@@ -285,10 +295,11 @@ impl<M> Group<M> {
         })
     }
 
-    /// Gives a checkpoint a name, under which people find it on the list. It must have none yet, or
-    /// this one.
+    /// Gives a checkpoint a name that appears in listings. The checkpoint must not have a different
+    /// name already.
     ///
-    /// Waits while another one is written. Dropping it does not take the wish back.
+    /// Waits while another checkpoint is being written. Dropping the future does not cancel a
+    /// request that is already queued.
     ///
     /// # Errors
     /// See [`NamingError`].
@@ -315,10 +326,10 @@ impl<M> Group<M> {
 }
 
 impl<M> Group<M> {
-    /// Returns how far the catch-up of this peer is, now and whenever that changes; nothing while
-    /// there is none.
+    /// Streams the progress of this peer's catch-up: the current value, then each change. The value
+    /// is `None` while no catch-up is in progress.
     ///
-    /// Whoever is slow to look gets the latest and not all between. It ends with the network.
+    /// A slow reader skips intermediate values. The stream ends when the network closes.
     /// Cancel-safe.
     ///
     /// ```no_run

@@ -1,4 +1,4 @@
-//! Groups that run the application's own machine: commands, queries, and commands that are fed.
+//! The operations of a group with a custom state machine: execute, submit and query.
 
 use std::{
     fmt,
@@ -38,13 +38,15 @@ use crate::{
 };
 
 impl<M: StateMachine> Group<M> {
-    /// Has a command applied by every peer, and waits until a quorum has it and this peer, or the
-    /// leader, has applied it.
+    /// Replicates `command` and returns its outcome, once a quorum has committed it and this peer
+    /// or the leader has applied it.
     ///
-    /// Costs a round trip between the leader and a quorum, and one more to the leader if this peer
-    /// does not lead. Errors: see [`WriteError`]; they give the command back where it may be tried
-    /// again. A command that peers could not decode, or would decode as another command, is not
-    /// proposed: [`WriteError::Encoding`].
+    /// Costs one round trip between the leader and a quorum, plus one to the leader if this peer is
+    /// not the leader. See [`Write`] for cancellation.
+    ///
+    /// # Errors
+    /// See [`WriteError`]. A command that would not decode unchanged is not proposed, and fails
+    /// with [`WriteError::Encoding`].
     pub fn execute(&self, command: M::Command) -> Write<M::Command, M::Outcome> {
         let encoded = encode(&command);
         Write::new(
@@ -56,18 +58,20 @@ impl<M: StateMachine> Group<M> {
         )
     }
 
-    /// Hands a command over without waiting for what becomes of it.
+    /// Queues `command` for replication without waiting for the commit (fire and forget).
     ///
-    /// Ends when this peer has taken the command: it stands in line for the log, here or on its way
-    /// to the leader, after all that was fed through this peer before. It says nothing about
-    /// whether the command will be committed: if the leader is lost, or there is none until the
-    /// deadline, it is lost without a word. While [`crate::limits::SUBMITTED_COMMANDS`] commands
-    /// are fed and not yet heard of, or the group has no room, it waits: whoever feeds too fast is
-    /// held back. Cancel-safe: a command whose future is dropped was taken or was not.
+    /// Completes when this peer has accepted the command, which is ordered after all commands
+    /// submitted earlier through this peer. The command is lost silently if the leader fails, or if
+    /// there is no leader before the deadline.
+    ///
+    /// For backpressure, the future waits while [`crate::limits::SUBMITTED_COMMANDS`] commands are
+    /// outstanding or the group's queue is full. If the future is dropped, the command may or may
+    /// not have been accepted.
     ///
     /// # Errors
-    /// [`WriteError::Busy`] if there was no room until the deadline, [`WriteError::TooLarge`],
-    /// [`WriteError::Closed`], [`WriteError::Encoding`]: the command was not taken.
+    /// The command was not accepted after [`WriteError::Busy`] (no room before the deadline),
+    /// [`WriteError::Unavailable`], [`WriteError::TooLarge`], [`WriteError::Closed`] or
+    /// [`WriteError::Encoding`]. [`WriteError::Unknown`] means that the peer stopped meanwhile.
     pub fn submit(
         &self,
         command: M::Command,
@@ -101,10 +105,13 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// Answers a query from the state here, once it is as fresh as `read` asks for.
+    /// Runs `query` on this peer's state, with the consistency of `read`.
     ///
-    /// The machine answers from a snapshot in the task that polls this, so that a long answer does
-    /// not hold up the group. Costs beyond that what [`Read`] says. Errors: see [`ReadError`].
+    /// The state machine reads a snapshot in the calling task, so a slow query does not block the
+    /// group. See [`Read`] for the remaining cost. Cancel-safe.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
     pub fn query(&self, query: M::Query, read: Read) -> Querying<M> {
         Querying {
             reading: Reading::snapshot(&self.shared, &self.group_shared, read),
@@ -114,10 +121,10 @@ impl<M: StateMachine> Group<M> {
     }
 }
 
-/// Before a command is fed again that found no room.
+/// The backoff before a command that found the queue full is submitted again.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// What a refusal of a command means to whoever feeds it.
+/// Converts the refusal of a submitted command to the caller's error.
 fn untaken<C>(refused: Reply, value: C) -> WriteError<C> {
     match refused {
         Reply::Busy => WriteError::Busy { value },
@@ -160,10 +167,9 @@ impl IntoRequest for SubmitCall {
     }
 }
 
-/// A query under way, as a future.
+/// The future of [`Group::query`].
 ///
-/// It does nothing before it is first polled, and dropping it at any time is harmless. The
-/// deadline counts from the first poll.
+/// The query starts at the first poll, and its timeout counts from then. Cancel-safe.
 #[must_use = "a query does nothing unless it is awaited"]
 pub struct Querying<M: StateMachine> {
     reading: Reading<Snapshot>,
@@ -172,7 +178,7 @@ pub struct Querying<M: StateMachine> {
 }
 
 impl<M: StateMachine> Querying<M> {
-    /// Sets how long it may take; see [`crate::NetworkBuilder::timeout`] for the default.
+    /// Sets the query's timeout. The default is [`crate::NetworkBuilder::timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.reading = self.reading.timeout(timeout);
         self

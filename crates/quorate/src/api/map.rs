@@ -1,4 +1,4 @@
-//! Handles to typed maps.
+//! [`Map`], the handle to a typed, ordered, replicated map.
 
 use std::{fmt, future::Future, marker::PhantomData, sync::Arc};
 
@@ -29,11 +29,10 @@ use crate::{
     },
 };
 
-/// A handle to one of a group's maps, from `K` to `V`; clones are handles to the same map.
+/// A handle to a replicated, ordered map from `K` to `V`. Clones refer to the same map.
 ///
-/// Keys are ordered as their type orders them, for all types that this crate makes [`Key`]s.
-/// A handle knows only the map's name: whether others use the same types is up to the application,
-/// and shows as [`ReadError::Decoding`] if not.
+/// For the built-in [`Key`] types, keys are in the order of their `Ord`. The group does not store
+/// the types of a map. A handle whose types do not match the data gets [`ReadError::Decoding`].
 ///
 /// Values are encoded with postcard. Each write first decodes its value once, and fails with
 /// [`crate::WriteError::Encoding`] unless the value comes back unchanged. Wrap `V` in `Cbor` for
@@ -45,12 +44,12 @@ pub struct Map<K, V> {
     types: PhantomData<fn() -> (K, V)>,
 }
 
-/// What a compare and exchange did.
+/// The outcome of [`Map::compare_exchange`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Exchange<V> {
-    /// Whether the expected value was there, and was replaced.
+    /// True if the stored value matched and was replaced.
     pub swapped: bool,
-    /// The value that is there now.
+    /// The stored value after the operation.
     pub current: Option<V>,
 }
 
@@ -73,10 +72,13 @@ where
         &self.name
     }
 
-    /// Puts `value` in the place of `key`'s; the outcome is the value that was there.
+    /// Sets `key` to `value`. The outcome is the previous value.
     ///
-    /// Costs a round trip between the leader and a quorum, and one more to the leader if this
-    /// peer does not lead. Errors: see [`crate::WriteError`].
+    /// Costs one round trip between the leader and a quorum, plus one to the leader if this peer is
+    /// not the leader. See [`Write`] for cancellation.
+    ///
+    /// # Errors
+    /// See [`crate::WriteError`].
     pub fn insert(&self, key: K, value: V) -> Write<(K, V), Option<V>> {
         let encoded = encode(&value).map(|value| {
             self.command(MapOp::Insert {
@@ -118,8 +120,9 @@ where
         2 + string(self.name.len()) + string(encode_key(key).len()) + string(value)
     }
 
-    /// Removes `key`; the outcome is the value that was there. Costs and errors as of
-    /// [`Self::insert`].
+    /// Removes `key`. The outcome is the previous value.
+    ///
+    /// Cost and errors are those of [`Self::insert`].
     pub fn remove(&self, key: K) -> Write<K, Option<V>> {
         let encoded = self.command(MapOp::Remove {
             key: Raw(&encode_key(&key)),
@@ -127,13 +130,13 @@ where
         self.write(Ok(encoded), key, previous)
     }
 
-    /// Replaces the value of `key` by `value` if it is `expect`; nothing stands for no value on
-    /// either side. Costs and errors as of [`Self::insert`].
+    /// Atomically sets `key` to `value` if its current value is `expect`. `None` means absent, in
+    /// both arguments. Cost and errors are those of [`Self::insert`].
     ///
     /// Peers compare encodings. If the stored value equals `expect` but has other bytes, as a
     /// `HashMap` or an older version of a `Cbor` struct may, the exchange is proposed again with
-    /// those bytes, which costs a second round trip. A [`Write::idempotency_key`] exchange cannot
-    /// be proposed twice and fails with [`crate::WriteError::Incomparable`] in that case.
+    /// those bytes, which costs a second round trip. An exchange with a [`Write::idempotency_key`]
+    /// cannot be proposed twice and fails with [`crate::WriteError::Incomparable`] in that case.
     pub fn compare_exchange(
         &self,
         key: K,
@@ -157,9 +160,12 @@ where
             })
     }
 
-    /// Returns the value of `key`, as fresh as `read` asks for.
+    /// Returns the value of `key`, with the consistency of `read`.
     ///
-    /// Costs O(log n) on this peer beyond what [`Read`] says. Errors: see [`ReadError`].
+    /// Costs O(log n) in addition to the cost of the [`Read`]. Cancel-safe.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
     pub fn get<Q: Lookup<K> + ?Sized>(&self, key: &Q, read: Read) -> Reading<Option<V>> {
         let query = Query::Get {
             map: Arc::clone(&self.name),
@@ -180,7 +186,7 @@ where
         )
     }
 
-    /// Returns how many items the map has; O(log n).
+    /// Returns the number of items. Cost and errors are those of [`Self::get`].
     pub fn len(&self, read: Read) -> Reading<u64> {
         let query = Query::Len {
             map: Arc::clone(&self.name),
@@ -197,13 +203,13 @@ where
         )
     }
 
-    /// Returns the first `limit` items in `range`, as fresh as `read` asks for.
+    /// Returns the first `limit` items in `range`, with the consistency of `read`.
     ///
-    /// Each call reads the state anew, so consecutive pages may have different cursors. To read all
-    /// pages at one cursor, use [`crate::Group::snapshot`] and [`crate::Snapshot::page`].
+    /// Each call reads the current state, so consecutive pages may have different cursors. To read
+    /// all pages at one cursor, use [`crate::Group::snapshot`] and [`crate::Snapshot::page`].
     ///
-    /// Costs O(log n + page) in the calling task, beyond what [`Read`] says. Errors: see
-    /// [`ReadError`].
+    /// Costs O(log n + page) in the calling task, in addition to the cost of the [`Read`].
+    /// Cancel-safe.
     ///
     /// ```no_run
     /// # use quorate::{KeyRange, prelude::*};
@@ -218,6 +224,9 @@ where
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// # Errors
+    /// See [`ReadError`].
     pub fn page(&self, range: &KeyRange<K>, limit: usize, read: Read) -> Reading<Page<K, V>> {
         let query = Query::Page(Arc::new(PageQuery {
             map: Arc::clone(&self.name),
@@ -238,9 +247,9 @@ where
         )
     }
 
-    /// Iterates over all items, in the order of their keys, of one consistent snapshot.
+    /// Iterates in key order over one consistent snapshot of the map.
     ///
-    /// The snapshot is O(1) to take and stays as it is while writes go on. Cancel-safe.
+    /// Taking the snapshot is O(1), and later writes do not affect it. Cancel-safe.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -257,16 +266,16 @@ where
 
     /// Subscribes to the map's changes as this peer applies them.
     ///
-    /// Begins at once, whether the stream is polled or not. A group remembers the last
-    /// [`crate::limits::BUFFERED_CHANGES`] changes for those who resume from a cursor. A peer
-    /// with a data directory also replays older changes from its checkpoints and its log. For the
-    /// errors in the stream, see [`crate::ChangesError`].
+    /// The subscription starts with this call, not with the first poll. A group buffers the last
+    /// [`crate::limits::BUFFERED_CHANGES`] changes for subscribers that resume from a cursor. A
+    /// peer with a data directory also replays older changes from its checkpoints and its log. For
+    /// the errors in the stream, see [`crate::ChangesError`].
     pub fn changes(&self, since: Since) -> Changes<K, V> {
         self.subscribe(&[], since)
     }
 
-    /// Subscribes to the changes of keys that begin with `prefix`: of texts and byte strings those
-    /// that begin with these characters or bytes. Otherwise as [`Self::changes`].
+    /// Like [`Self::changes`], but only for keys that begin with `prefix`. A string or byte string
+    /// key matches if it begins with those characters or bytes.
     pub fn changes_under<Q: Lookup<K> + ?Sized>(&self, prefix: &Q, since: Since) -> Changes<K, V> {
         self.subscribe(&encode_lookup(prefix), since)
     }
@@ -331,7 +340,7 @@ where
         )
     }
 
-    /// Returns the group that the map belongs to.
+    /// Returns the id of the group that holds the map.
     pub fn group(&self) -> GroupId {
         self.group_shared.group
     }

@@ -11,39 +11,39 @@ use crate::{
     model::metrics::{Meters, OfLink, number},
 };
 
-/// The metrics of one peer; clones show the same.
+/// The metrics of one peer. Clones refer to the same metrics.
 ///
-/// | Metric | Labels | What |
+/// | Metric | Labels | Meaning |
 /// |---|---|---|
-/// | `quorate_group_role` | group, role | 1 for the role that this peer is in, else 0 |
-/// | `quorate_group_voter` | group | 1 if this peer counts for quorums |
-/// | `quorate_group_term` | group | the latest term |
-/// | `quorate_group_commit_index`, `_applied_index` | group | how far log and state are |
-/// | `quorate_group_last_index`, `_base_index` | group | the end of the log, and before its start |
-/// | `quorate_group_items`, `_state_bytes` | group | what the state holds |
-/// | `quorate_group_leader_changes_total` | group | how often the leader changed, or was lost |
-/// | `quorate_group_follower_lag_entries` | group, peer | on the leader: entries a member lacks |
-/// | `quorate_group_commit_seconds` | group | from a write's arrival here to its outcome |
-/// | `quorate_group_apply_seconds` | group | what applying one batch of entries took |
-/// | `quorate_group_uncommitted_bytes`, `_waiting_requests` | group | what waits in the core |
-/// | `quorate_group_undecodable_rows_total` | group | rows that deprecated methods skipped |
-/// | `quorate_sync_sessions_total`, `_session_active` | group | catch-ups of this peer |
-/// | `quorate_sync_fetched_bytes_total` | group, provider | bytes that it brought |
-/// | `quorate_sync_fetched_items_total` | group, provider | items that it brought |
-/// | `quorate_sync_snapshots_held`, `_snapshots_cut_total` | group | snapshots kept for others |
-/// | `quorate_sync_pinned_bytes` | group | what they keep in memory that the state does not |
-/// | `quorate_sync_served_chunks_total`, `_served_bytes_total` | group | parts of them sent |
-/// | `quorate_checkpoint_index` | group | up to where the latest checkpoint here goes |
-/// | `quorate_checkpoints_kept`, `_written_total` | group | those there are; those written |
-/// | `quorate_checkpoint_failures_total` | group | those that could not be written or read |
-/// | `quorate_checkpoint_written_bytes_total` | group | bytes of parts that were new |
-/// | `quorate_checkpoint_seconds` | group | from the fork of a state until it is kept |
-/// | `quorate_link_up` | | links that stand |
-/// | `quorate_link_round_trip_microseconds` | peer | as QUIC estimates it |
-/// | `quorate_link_queue_bytes` | peer | frames that QUIC has not taken |
-/// | `quorate_driver_turns_total` | | turns of the driver |
-/// | `quorate_driver_door_requests`, `_door_bytes` | | requests that wait for the driver |
-/// | `endpoint_...` | | the endpoint's own |
+/// | `quorate_group_role` | group, role | 1 for this peer's Raft role, else 0 |
+/// | `quorate_group_voter` | group | 1 if this peer is a voter |
+/// | `quorate_group_term` | group | Current term |
+/// | `quorate_group_commit_index`, `_applied_index` | group | Commit index, applied index |
+/// | `quorate_group_last_index`, `_base_index` | group | Last index, last compacted index |
+/// | `quorate_group_items`, `_state_bytes` | group | Size of the state |
+/// | `quorate_group_leader_changes_total` | group | Times the leader changed or was lost |
+/// | `quorate_group_follower_lag_entries` | group, peer | Replication lag, on the leader |
+/// | `quorate_group_commit_seconds` | group | Write latency at this peer |
+/// | `quorate_group_apply_seconds` | group | Time to apply one batch of entries |
+/// | `quorate_group_uncommitted_bytes`, `_waiting_requests` | group | Pending proposals |
+/// | `quorate_group_undecodable_rows_total` | group | Rows that deprecated methods skipped |
+/// | `quorate_sync_sessions_total`, `_session_active` | group | Catch-ups of this peer |
+/// | `quorate_sync_fetched_bytes_total` | group, provider | Bytes fetched from a provider |
+/// | `quorate_sync_fetched_items_total` | group, provider | Items fetched from a provider |
+/// | `quorate_sync_snapshots_held`, `_snapshots_cut_total` | group | Snapshots for other peers |
+/// | `quorate_sync_pinned_bytes` | group | Extra memory of those snapshots |
+/// | `quorate_sync_served_chunks_total`, `_served_bytes_total` | group | Snapshot data served |
+/// | `quorate_checkpoint_index` | group | Log index of the latest checkpoint |
+/// | `quorate_checkpoints_kept`, `_written_total` | group | Checkpoints on disk, and written |
+/// | `quorate_checkpoint_failures_total` | group | Failed checkpoint writes and reads |
+/// | `quorate_checkpoint_written_bytes_total` | group | Bytes written, after deduplication |
+/// | `quorate_checkpoint_seconds` | group | Time until a checkpoint is durable |
+/// | `quorate_link_up` | | Established links |
+/// | `quorate_link_round_trip_microseconds` | peer | QUIC's round-trip estimate |
+/// | `quorate_link_queue_bytes` | peer | Bytes in the send queues |
+/// | `quorate_driver_turns_total` | | Iterations of the driver's event loop |
+/// | `quorate_driver_door_requests`, `_door_bytes` | | Requests queued for the driver |
+/// | `endpoint_...` | | The metrics of the iroh endpoint |
 #[derive(Clone)]
 pub struct Metrics {
     inner: Arc<Inner>,
@@ -83,9 +83,9 @@ impl Metrics {
         }
     }
 
-    /// Writes all metrics in the OpenMetrics text format, `# EOF` included.
+    /// Renders all metrics in the OpenMetrics text format, including the final `# EOF`.
     ///
-    /// Looks at every link and queue; what the driver counts is as of its last turn.
+    /// Samples every link and queue. The other values are as of the driver's last turn.
     pub fn openmetrics(&self) -> String {
         self.look();
         let text = self.inner.registry.encode_openmetrics_to_string();

@@ -1,4 +1,4 @@
-//! Networks: one peer of one, and the handle to it.
+//! [`Network`], the handle to one running peer.
 
 mod builder;
 mod error;
@@ -26,10 +26,10 @@ use crate::{
 pub use builder::NetworkBuilder;
 pub use error::BuildError;
 
-/// One peer of a network; clones are handles to the same peer.
+/// A handle to one running peer of a network. Clones refer to the same peer.
 ///
-/// Dropping all of them without [`Network::close`] is to the other peers what a crash of the
-/// process is: nobody says goodbye.
+/// Dropping the last handle without [`Network::close`] stops the peer at once, which looks like a
+/// crash to the other peers.
 #[derive(Clone, Debug)]
 pub struct Network {
     inner: Arc<Inner>,
@@ -48,8 +48,8 @@ struct Inner {
 }
 
 impl Inner {
-    /// Gives up this peer's seats if it cannot come back as itself, else the lead, as far as that
-    /// can be done soon.
+    /// Leaves all groups if the log is in memory, and otherwise transfers leadership. Gives up
+    /// after [`LEAVE_TIME`].
     async fn leave(&self) {
         let deadline = self.shared.clock.time().after(LEAVE_TIME);
         let (done, over) = oneshot::channel();
@@ -76,27 +76,27 @@ impl Drop for Inner {
 }
 
 impl Network {
-    /// Starts to make a peer of the network called `name`.
+    /// Returns a builder for a peer of the network called `name`.
     pub fn builder(name: &str) -> NetworkBuilder {
         NetworkBuilder::new(name)
     }
 
-    /// Returns this peer's id: its public key.
+    /// Returns this peer's id, which is its public key.
     pub fn peer(&self) -> PeerId {
         self.inner.shared.peer
     }
 
-    /// Returns the network's id, which follows from its name.
+    /// Returns the network's id, which is derived from its name.
     pub fn id(&self) -> NetworkId {
         self.inner.shared.network
     }
 
-    /// Returns where this peer can be reached now.
+    /// Returns the addresses at which this peer can currently be reached.
     pub fn addresses(&self) -> Vec<Address> {
         self.inner.transport.addresses()
     }
 
-    /// Returns this peer's metrics and its endpoint's.
+    /// Returns the metrics of this peer and of its endpoint.
     pub fn metrics(&self) -> Metrics {
         self.inner.metrics.clone()
     }
@@ -106,29 +106,33 @@ impl Network {
         &self.inner.shared.name
     }
 
-    /// Returns what this peer found in its data directory; nothing if its log is in memory.
+    /// Returns the result of log recovery at startup, or `None` if the peer has no data directory.
     pub fn recovery(&self) -> Option<&RecoveryReport> {
         self.inner.recovery.as_ref()
     }
 
-    /// Tells whether this peer's life is over: the others know a later start of its data directory,
-    /// of which this one is a copy or an older state. It has stopped by itself; the next peer that
-    /// is made in the directory joins as a new member.
+    /// Returns true if this peer has stopped because its incarnation ended.
+    ///
+    /// That happens when the other members have seen a later start of the same data directory, so
+    /// this directory is a copy or a restored backup. The next peer that opens the directory joins
+    /// as a new member.
     pub fn has_ended(&self) -> bool {
         self.inner.shared.over.load(Ordering::Acquire)
     }
 
-    /// Returns why this peer can reach nobody any more, if that is why it has stopped by itself:
-    /// its endpoint has closed. So it does, for good, when the only address that it listens on is
-    /// gone for some seconds. Once that is back, make the peer again.
+    /// Returns the reason if this peer has stopped because its endpoint closed.
+    ///
+    /// An endpoint closes permanently when its only listen address has been gone for a few seconds.
+    /// Build the peer again once the address is back.
     pub fn endpoint_failure(&self) -> Option<&str> {
         self.inner.shared.endpoint_failure.get().map(String::as_str)
     }
 
-    /// Makes a ticket that lets peers of other machines in: the network's name, this peer's id and
-    /// where it can be reached now, and `secret`, from which the groups' keys are to follow. A peer
-    /// that listens on 127.0.0.1, as it does unless told otherwise, is reached from its machine
-    /// only.
+    /// Creates a ticket with which peers on other machines can join.
+    ///
+    /// The ticket holds the network's name, this peer's id and current addresses, and `secret`,
+    /// from which the group keys are derived. By default a peer listens on 127.0.0.1, which other
+    /// machines cannot reach; see [`NetworkBuilder::listen`].
     ///
     /// ```no_run
     /// # async fn up(secret: [u8; 32]) -> Result<(), Box<dyn std::error::Error>> {
@@ -150,12 +154,12 @@ impl Network {
         }
     }
 
-    /// Starts to open the group with this key.
+    /// Returns a builder that opens the group with this key.
     pub fn group(&self, key: GroupKey) -> GroupBuilder {
         GroupBuilder::new(Arc::clone(&self.inner.shared), key)
     }
 
-    /// Subscribes to what happens in all groups and to all peers, from now on. Cancel-safe.
+    /// Subscribes to future events of all groups and links. Cancel-safe.
     ///
     /// # Errors
     /// [`EventsClosed`] if the network is closed.
@@ -169,19 +173,20 @@ impl Network {
         }
     }
 
-    /// Stops this peer in good order, within about two seconds, whatever of it can be done by then:
-    /// it hands leadership over, says goodbye to the other peers, and lets go of its data
-    /// directory, in which it keeps its seats.
+    /// Shuts this peer down gracefully, within about two seconds.
     ///
-    /// A peer that keeps its log in memory cannot come back as itself, so it leaves the groups
-    /// instead of being missed: what is left is a smaller group and not one that lacks a voter. The
-    /// last voter of a group keeps its seat; the group ends with it. Without a quorum nothing can
-    /// be handed over, and it goes as in a crash.
+    /// The peer transfers leadership, closes its links and unlocks its data directory. A peer with
+    /// a data directory stays a member of its groups. A peer without one cannot return as the same
+    /// member, so it leaves its groups, which then shrink instead of missing a voter. The last
+    /// voter of a group does not leave, and the group ends with it. Without a quorum, neither a
+    /// transfer nor a removal is possible, and the effect is that of a crash.
     ///
-    /// Writes under way end as [`crate::WriteError::Unknown`] if they are not answered before.
-    /// Closing twice is harmless. Cancel-safe: what is begun goes on, and calling it again waits
-    /// for the rest. An endpoint or router that the application brought stays open. The port is
-    /// free once every clone of this handle, and of its [`crate::Metrics`], is gone.
+    /// Writes that are still unanswered fail with [`crate::WriteError::Unknown`]. An endpoint or
+    /// router that the application owns stays open. The port is released when every clone of this
+    /// handle and of its [`crate::Metrics`] has been dropped.
+    ///
+    /// Closing twice is harmless. Cancel-safe: steps that have started continue, and another call
+    /// waits for the rest.
     pub fn close(&self) -> impl Future<Output = ()> + Send + use<> {
         let inner = Arc::clone(&self.inner);
         async move {

@@ -1,4 +1,4 @@
-//! Opening a group: with which key, which machine, and how it comes to be.
+//! [`GroupBuilder`]: a group's key, state machine, bootstrap mode and tuning.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::{
     mailbox::{request::Request, shared::Shared},
 };
 
-/// How a group is to be opened; made by [`crate::Network::group`].
+/// Configures and opens a group. Created by [`crate::Network::group`].
 #[must_use = "a builder does nothing until `open` is called"]
 pub struct GroupBuilder<M = Collections> {
     shared: Arc<Shared>,
@@ -25,7 +25,7 @@ pub struct GroupBuilder<M = Collections> {
     runs: Arc<dyn Machine>,
     /// Whether it is one of this crate's.
     own: bool,
-    /// Whether a checkpoint of another kind may be stepped over.
+    /// Whether recovery may skip a checkpoint of another kind.
     accept_older: bool,
 }
 
@@ -36,52 +36,52 @@ pub enum OpenError {
     /// The network is closed on this peer.
     #[error("the network is closed on this peer")]
     Closed,
-    /// This peer has as many groups open as it may.
+    /// This peer has reached its limit of open groups.
     #[error("too many open groups (limit: {most} per peer): open the others on another peer")]
     TooManyGroups {
-        /// As many as there may be.
+        /// The limit.
         most: usize,
     },
-    /// A group must be expected to have at least one peer.
+    /// [`Bootstrap::Expect`] was given 0.
     #[error("cannot bootstrap a group with 0 peers: expect at least 1")]
     NobodyExpected,
-    /// More founders are expected than a group may have voters.
+    /// [`Bootstrap::Expect`] was given more peers than a group may have voters.
     #[error(
         "a group can be bootstrapped by at most {most} peers: expect fewer and let the rest join"
     )]
     TooManyExpected {
-        /// As many as there may be.
+        /// The limit.
         most: usize,
     },
-    /// The group's profile is one that no group could live with.
+    /// The [`GroupProfile`] is invalid.
     #[error("invalid group profile: {flaw}")]
     Profile {
-        /// What is wrong with it.
+        /// The rule that the profile violates.
         flaw: &'static str,
     },
-    /// A machine of the application has no name, or one of this crate's machines'.
+    /// The state machine's name is empty or begins with the reserved prefix `quorate.`.
     #[error(
         "invalid state machine name {name:?}: use a name that is not empty and does not begin \
          with {RESERVED:?}"
     )]
     MachineName {
-        /// Its name.
+        /// The name.
         name: String,
     },
-    /// The machine runs no version, or one before the first, which is 1.
+    /// The state machine's range of versions is empty or includes 0.
     #[error(
         "invalid state machine versions {first}..={last}: use a non-empty range that starts at 1 \
          or higher"
     )]
     MachineVersions {
-        /// The first version that it says it runs.
+        /// The start of the range.
         first: u32,
-        /// The last one.
+        /// The end of the range.
         last: u32,
     },
 }
 
-/// When a state is kept, unless it is said otherwise.
+/// The default checkpoint policy.
 const CHECKPOINTS: CheckpointPolicy = CheckpointPolicy {
     entries: None,
     bytes: Some(CHECKPOINT_BYTES),
@@ -111,10 +111,10 @@ impl GroupBuilder {
 }
 
 impl<M> GroupBuilder<M> {
-    /// Runs the application's own machine in the group, in the place of collections.
+    /// Runs the application's own state machine in the group, instead of maps.
     ///
-    /// The machine's name is part of the group's identity: peers that open one key with machines
-    /// of different names are in different groups.
+    /// The machine's name is part of the group's identity. Peers that use the same key with
+    /// different machine names are in different groups.
     pub fn machine<N: StateMachine>(self, machine: N) -> GroupBuilder<N> {
         let machine = Arc::new(machine);
         GroupBuilder {
@@ -129,23 +129,25 @@ impl<M> GroupBuilder<M> {
         }
     }
 
-    /// Says how the group comes to be where there is none yet.
+    /// Sets how the group is bootstrapped if it does not exist yet.
     ///
-    /// Unless it is said: a peer that was given a ticket joins. Of the peers that find each other
-    /// in a rendezvous directory one founds the group alone if it sees none for half a second, and
-    /// the others join; it is picked by a lock, so there is never a second one. While another data
-    /// directory of this machine has a history of the group, none founds it, and all wait for the
-    /// peer of that ([`crate::StallReason::HistoryElsewhere`]). Without a rendezvous directory
-    /// it is the lowest peer in sight, which is a guess: a network that is split at that moment may
-    /// found two groups.
+    /// The default depends on how the peer finds others:
+    ///
+    /// - A peer with a ticket only joins.
+    /// - Among peers that share a rendezvous directory, a file lock selects one. That peer
+    ///   bootstraps the group alone if it finds no group for half a second, and the others join. If
+    ///   another data directory on this machine already holds the group, all wait for its peer
+    ///   ([`crate::StallReason::HistoryElsewhere`]).
+    /// - Otherwise the discovered peer with the lowest id bootstraps the group. A network partition
+    ///   at that moment can cause a split brain.
     pub fn bootstrap(mut self, form: Bootstrap) -> Self {
         self.form = Some(form);
         self
     }
 
-    /// Sets the operational parameters; [`GroupProfile::lan`] unless said otherwise.
+    /// Sets the group's timeouts and other tuning parameters. The default is [`GroupProfile::lan`].
     ///
-    /// When the state is kept stays as it was, unless the profile says it too.
+    /// The checkpoint policy changes only if `profile` has one.
     pub fn profile(mut self, profile: GroupProfile) -> Self {
         self.profile = GroupProfile {
             checkpoints: profile.checkpoints.or(self.profile.checkpoints),
@@ -154,12 +156,14 @@ impl<M> GroupBuilder<M> {
         self
     }
 
-    /// Sets when this peer keeps its state as a checkpoint, if it has a data directory: whenever
-    /// 32 MiB of entries were applied, unless it is said otherwise; never if `None`, but where the
-    /// state was restored from others.
+    /// Sets when a peer with a data directory writes checkpoints.
     ///
-    /// A start goes on from the latest one, and the log before the older of two is dropped. Without
-    /// any the log stays whole, on the disk and in memory, and a start applies all of it.
+    /// The default is after every 32 MiB of applied entries. With `None`, the peer writes a
+    /// checkpoint only after it has installed a snapshot from other peers.
+    ///
+    /// A restart loads the latest checkpoint, and the log is compacted up to the older of the two
+    /// latest. Without checkpoints the whole log stays on disk and in memory, and a restart applies
+    /// all of it.
     ///
     /// A policy with any automatic trigger also gets checkpoints when the volume is small or almost
     /// full, and after deletes have shrunk the state.
@@ -168,42 +172,43 @@ impl<M> GroupBuilder<M> {
         self
     }
 
-    /// Goes on although the latest checkpoint here holds a state of another kind, as another
-    /// release wrote it: from an older one of the right kind, else from the log or the others.
+    /// Allows the peer to skip a checkpoint that holds a different kind of state, such as one
+    /// written by another release.
     ///
-    /// Unless this is called, such a peer keeps its log, votes, and has no state:
-    /// [`crate::Group::checkpoints`] says why.
+    /// The peer then recovers from an older checkpoint of the right kind, or else from the log or
+    /// from other peers. By default such a peer keeps its log and votes but has no state, and
+    /// [`crate::Group::checkpoints`] reports the reason.
     pub fn accept_older_checkpoint(mut self) -> Self {
         self.accept_older = true;
         self
     }
 
-    /// Sets how many applied entries, and how many bytes of them, the log keeps for peers that
-    /// lag a little.
+    /// Sets how many applied entries, and how many bytes of them, the log retains for lagging
+    /// followers. A follower that needs an entry that was compacted gets a snapshot instead.
     pub fn log_retention(mut self, entries: u64, bytes: u64) -> Self {
         self.profile.reserve_entries = entries;
         self.profile.reserve_bytes = bytes;
         self
     }
 
-    /// Sets how long a snapshot is kept after its last valid fetch.
+    /// Sets how long this peer holds a snapshot after the last valid request for it.
     pub fn snapshot_ttl(mut self, ttl: Duration) -> Self {
         self.profile.snapshot_ttl = ttl;
         self
     }
 
-    /// Returns the id of the group: it follows from the key and the machine's name.
+    /// Returns the group's id, which is derived from the key and the state machine's name.
     pub fn id(&self) -> GroupId {
         self.key.group_id(self.runs.name())
     }
 
-    /// Opens the group and returns its handle, without waiting for peers: see [`Group::when`].
+    /// Opens the group and returns its handle. Does not wait for peers; see [`Group::when`].
     ///
-    /// A group that is open already is returned as it was opened first. Cancel-safe: a group may
-    /// be open although nobody waited for it.
+    /// If the group is already open, it keeps the settings of the first call. Cancel-safe: the
+    /// group may be open even though the future was dropped.
     ///
     /// # Errors
-    /// See [`OpenError`]; nothing was opened.
+    /// See [`OpenError`]. Nothing was opened.
     pub async fn open(self) -> Result<Group<M>, OpenError> {
         self.check()?;
         let opaque = self.runs.opaque();

@@ -1,4 +1,4 @@
-//! Reads: how fresh they are, and what became of them.
+//! Read consistency levels and the [`Reading`] future.
 
 use std::{
     fmt,
@@ -25,25 +25,27 @@ use crate::{
     },
 };
 
-/// How fresh a read must be.
+/// The consistency of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Read {
-    /// What this peer has; may be behind, costs no message.
+    /// Reads this peer's state, which may be stale. Sends no messages.
     ///
     /// Until this peer has caught up once since it started, the read waits as a linearizable read
     /// does, and fails with [`ReadError::NotCaughtUp`] at its deadline.
     Local,
-    /// At least as fresh as this cursor, such as that of a write; waits until this peer has it.
+    /// Waits until this peer has applied the cursor, then reads locally. With the cursor of a
+    /// write, this gives read-your-writes consistency.
     AtLeast(Cursor),
-    /// As fresh as every write that was acknowledged anywhere before the read began; costs a
-    /// round trip between the leader and a quorum, shared by all reads of that moment.
+    /// Sees every write that was acknowledged anywhere before the read began.
+    ///
+    /// Uses Raft's ReadIndex, which costs one round trip between the leader and a quorum.
+    /// Concurrent reads share that round trip.
     Linearizable,
 }
 
-/// A read under way, as a future.
+/// The future of a read.
 ///
-/// It does nothing before it is first polled, and dropping it at any time is harmless. The
-/// deadline counts from the first poll.
+/// The read starts at the first poll, and its timeout counts from then. Cancel-safe.
 #[must_use = "a read does nothing unless it is awaited"]
 pub struct Reading<T> {
     stage: Stage,
@@ -94,7 +96,7 @@ impl<T> Reading<T> {
         Self { stage, decode }
     }
 
-    /// Sets how long the read may take; see [`crate::NetworkBuilder::timeout`] for the default.
+    /// Sets the read's timeout. The default is [`crate::NetworkBuilder::timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
         match &mut self.stage {
             Stage::Local(local) => local.timeout = timeout,

@@ -1,4 +1,4 @@
-//! Conditions of a group as futures.
+//! [`When`]: futures that wait for a condition on a group's status.
 
 use std::future::Future;
 
@@ -7,17 +7,16 @@ use tokio::sync::watch;
 
 use crate::model::status::GroupStatus;
 
-/// Waits for conditions of a group; see each method.
+/// Waits for conditions on a group's status. Created by [`crate::Group::when`].
 ///
-/// Every condition is looked at after each of the driver's turns. All are cancel-safe: nothing is
-/// lost by dropping a future and asking again. They wait for as long as it takes: put a timeout
-/// around them where that matters.
+/// A condition is checked at the first poll and whenever the status changes. The futures are
+/// cancel-safe. They have no timeout, so wrap them in one where that matters.
 #[derive(Clone, Debug)]
 pub struct When {
     status: watch::Receiver<GroupStatus>,
 }
 
-/// The network was closed before the condition came true.
+/// The network was closed before the condition was met.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the network was closed before the condition was met")]
 #[non_exhaustive]
@@ -28,10 +27,10 @@ impl When {
         Self { status }
     }
 
-    /// Waits until this peer knows a leader; returns it.
+    /// Waits until this peer knows a leader, and returns the leader.
     ///
     /// # Errors
-    /// [`WhenClosed`], as for every condition.
+    /// [`WhenClosed`].
     pub fn leader_elected(
         &self,
     ) -> impl Future<Output = Result<Member, WhenClosed>> + Send + use<> {
@@ -39,7 +38,7 @@ impl When {
         async move { known.await?.leader.ok_or(WhenClosed) }
     }
 
-    /// Waits until this peer knows a leader other than `peer`; returns it.
+    /// Waits until this peer knows a leader other than `peer`, and returns that leader.
     ///
     /// # Errors
     /// [`WhenClosed`].
@@ -52,7 +51,7 @@ impl When {
         async move { other(&known.await?).ok_or(WhenClosed) }
     }
 
-    /// Waits until this peer is a member that follows the live log.
+    /// Waits until this peer has caught up with the leader; see [`GroupStatus::is_caught_up`].
     ///
     /// # Errors
     /// [`WhenClosed`].
@@ -105,7 +104,7 @@ impl When {
         })
     }
 
-    /// Waits until the state here has applied everything up to `cursor`.
+    /// Waits until this peer has applied all entries up to `cursor`.
     ///
     /// # Errors
     /// [`WhenClosed`].
@@ -127,7 +126,7 @@ impl When {
         self.meets(move |status| status.genesis.is_some() && status.role == role)
     }
 
-    /// Waits until this peer counts for quorums.
+    /// Waits until this peer is a voter in the committed configuration.
     ///
     /// # Errors
     /// [`WhenClosed`].
@@ -135,7 +134,7 @@ impl When {
         self.meets(|status| status.configuration_committed && status.is_voter())
     }
 
-    /// Waits until `condition` holds; returns the status in which it did.
+    /// Waits until `condition` returns true, and returns the status that satisfied it.
     ///
     /// # Errors
     /// [`WhenClosed`].

@@ -1,4 +1,4 @@
-//! Writes and what became of them.
+//! The [`Write`] future, its result and its errors.
 
 use std::{
     fmt,
@@ -25,22 +25,23 @@ use crate::{
     },
 };
 
-/// A write that a quorum has, and that was applied at its cursor.
+/// A write that a quorum has committed, with the outcome of applying it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Committed<O> {
-    /// Where the write stands in the log: [`crate::Read::AtLeast`] of it sees the write.
+    /// The write's log position. A [`crate::Read::AtLeast`] of this cursor sees the write.
     pub cursor: Cursor,
-    /// What the state answered, equal on every peer.
+    /// The state machine's result, which is the same on every peer.
     pub outcome: O,
 }
 
-/// A write was not committed, or it is not known whether it was.
+/// A write failed, or its result is unknown.
 ///
-/// Where the write was surely not applied and may be tried again, its value comes back.
+/// Each variant says whether the write was applied; see also [`Self::is_surely_not_applied`].
+/// Variants with a `value` return the input for a retry.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError<I> {
-    /// A limit was reached: too much is under way. Surely not applied; try again later.
+    /// Too many writes are in progress. Not applied; try again later.
     #[error(
         "too many writes are in progress (limits: {} writes or {} MiB uncommitted per group, {} \
          requests or {} MiB queued per peer): the write was not applied, try again later",
@@ -50,80 +51,80 @@ pub enum WriteError<I> {
         crate::limits::MAILBOX_BYTES >> 20
     )]
     Busy {
-        /// What was to be written.
+        /// The input of the write.
         value: I,
     },
-    /// There was no leader, or no quorum, until the deadline. Surely not applied.
+    /// There was no leader or no quorum before the deadline. Not applied; safe to retry.
     #[error("no leader or no quorum before the deadline: the write was not applied")]
     Unavailable {
-        /// What was to be written.
+        /// The input of the write.
         value: I,
     },
-    /// The write lost its place to another leader's entries. Surely never applied.
+    /// A new leader overwrote the write's log entry. Not applied; safe to retry.
     #[error("a new leader overwrote the write's log entry: the write was not applied, try again")]
     Superseded {
-        /// What was to be written.
+        /// The input of the write.
         value: I,
     },
-    /// The client is not known, or not any more. Not applied by this request; an earlier one of the
-    /// same name may have been.
+    /// The client is unknown or has expired. This attempt was not applied, but an earlier attempt
+    /// with the same idempotency key may have been.
     #[error(
         "the client is unknown or has expired: this attempt was not applied, but an earlier one \
          may have been"
     )]
     Expired {
-        /// What was to be written.
+        /// The input of the write.
         value: I,
     },
-    /// The write was answered before, and the answer is no longer kept; or the client has said
-    /// that it would not repeat it. Not applied by this request.
+    /// The result for this idempotency key is no longer stored, or the client has declared the
+    /// sequence number complete. This attempt was not applied, but an earlier one may have been.
     #[error(
         "the result for this idempotency key is no longer stored, or the client has completed \
          this sequence number: this attempt was not applied, but an earlier one may have been"
     )]
     Dropped {
-        /// What was to be written.
+        /// The input of the write.
         value: I,
     },
-    /// The network was closed on this peer before, or its group takes no part any more. Surely not
+    /// The network is closed on this peer, or the peer no longer participates in the group. Not
     /// applied.
     #[error("the network or the group is closed on this peer: the write was not applied")]
     Closed {
-        /// What was to be written.
+        /// The input of the write.
         value: I,
     },
-    /// The deadline came, or the network was closed here, while the write was under way: it may
-    /// have been applied, may be later, or never. Read before writing again.
+    /// The deadline passed or the network closed while the write was in progress. The write may
+    /// have been applied, or may be applied later. Read before retrying, or use a
+    /// [`crate::Client`].
     #[error("it is not known whether the write was or will be applied")]
     Unknown,
-    /// The write is larger than a command may be. Surely not applied.
+    /// The encoded write exceeds [`COMMAND`] bytes. Not applied.
     #[error(
         "the write is larger than the limit of {} bytes per command: split it",
         COMMAND
     )]
     TooLarge,
-    /// The state refused the write, on every peer alike. It changed nothing and never will.
+    /// The state machine refused the write, as it does on every peer. Nothing changed.
     #[error("the write was refused: {0}")]
     Refused(Refusal),
-    /// The write was applied, but what it answered does not decode as this handle's types: another
-    /// peer uses other types.
+    /// The write was applied, but its outcome cannot be decoded as this handle's types. Another
+    /// handle probably uses different types.
     #[error(
         "the write at cursor {cursor} was applied, but its outcome cannot be decoded: {reason}"
     )]
     Decoding {
-        /// Where the write stands in the log.
+        /// The write's log position.
         cursor: Cursor,
-        /// Why.
+        /// The decoder's message.
         reason: String,
     },
-    /// The value or command cannot be encoded, or would not be read back unchanged. Surely not
-    /// applied.
+    /// The value or command cannot be encoded, or would not be read back unchanged. Not applied.
     #[error("the key or value could not be encoded: {reason}")]
     Encoding {
-        /// Why.
+        /// The encoder's message.
         reason: String,
     },
-    /// A [`crate::Map::compare_exchange`] could not decide by comparing bytes. Surely not applied.
+    /// A [`crate::Map::compare_exchange`] could not decide by comparing bytes. Not applied.
     #[error("the stored value could not be compared: {reason}")]
     #[non_exhaustive]
     Incomparable {
@@ -133,7 +134,7 @@ pub enum WriteError<I> {
 }
 
 impl<I> WriteError<I> {
-    /// Tells whether the write surely has changed nothing and never will.
+    /// Returns true if the write has certainly changed nothing and never will.
     pub fn is_surely_not_applied(&self) -> bool {
         !matches!(
             self,
@@ -184,12 +185,13 @@ impl<I> From<Rejected> for WriteError<I> {
     }
 }
 
-/// A write under way, as a future.
+/// The future of a write.
 ///
-/// It does nothing before it is first polled. Dropping it later does not take the write back: it
-/// may or may not be applied. The deadline counts from the first poll. Nothing is sent again once
-/// it may be in the log, unless it has a name: see [`Write::idempotency_key`] and
-/// [`crate::Client`].
+/// The write starts at the first poll, and its timeout counts from then. Dropping the future
+/// afterwards does not cancel the write, which may or may not be applied.
+///
+/// A write that may be in the log is never sent again, unless it has an idempotency key. See
+/// [`Write::idempotency_key`] and [`crate::Client`].
 #[must_use = "a write does nothing unless it is awaited"]
 pub struct Write<I, O> {
     ask: Result<Call<WriteCall>, Rejected>,
@@ -208,7 +210,7 @@ pub(crate) struct WriteCall {
 }
 
 impl WriteCall {
-    /// Gives the command a name.
+    /// Sets the command's idempotency key.
     pub(crate) fn name(&mut self, name: IdempotencyKey) {
         self.name = Some(Box::new(name));
     }
@@ -262,7 +264,7 @@ impl<I, O> Write<I, O> {
         self
     }
 
-    /// Sets how long the write may take; see [`crate::NetworkBuilder::timeout`] for the default.
+    /// Sets the write's timeout. The default is [`crate::NetworkBuilder::timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
         if let Ok(ask) = &mut self.ask {
             ask.set_timeout(timeout);
@@ -270,13 +272,15 @@ impl<I, O> Write<I, O> {
         self
     }
 
-    /// Gives the write a name, under which it is applied once however often it is sent, through
-    /// whichever peers of the group.
+    /// Sets an idempotency key, so that the write is applied at most once however often it is sent,
+    /// and through whichever peers.
     ///
-    /// Whoever repeats it is told the cursor and the outcome of the one time it was applied. When a
-    /// leader is lost, it is sent again by itself until the deadline. For those who keep names
-    /// beyond this process; for others [`crate::Client`] does. Two different writes of one name are
-    /// one write: the first to be applied. A name once polled stays.
+    /// A retry returns the cursor and the outcome of the original. After a leader change the peer
+    /// resends the write until its deadline. Of two different writes with the same key, only the
+    /// first to reach the log is applied. Has no effect after the first poll.
+    ///
+    /// Use this method for keys that must outlive the process. Otherwise use a [`crate::Client`],
+    /// which manages the keys.
     pub fn idempotency_key(mut self, name: IdempotencyKey) -> Self {
         if let Ok(ask) = &mut self.ask
             && let Some(draft) = ask.draft_mut()

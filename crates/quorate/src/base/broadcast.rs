@@ -1,9 +1,8 @@
-//! Bounded queues from the driver to subscribers who may be slow, or never look.
+//! A broadcast channel with one bounded queue per subscriber.
 //!
-//! The driver must not wait for a subscriber and must not gather without end for one, so a queue
-//! that is full is emptied and its subscriber told, in the place of what it missed. Dropping the
-//! newest instead would leave a subscriber with the beginning of a story whose end it never
-//! hears; here it goes on with the present.
+//! The driver must neither wait for a subscriber nor buffer without limit. A full queue is
+//! therefore emptied, and its subscriber gets a lag notice and continues with new items. Dropping
+//! the newest items instead would leave the subscriber with stale items and no later ones.
 
 use std::{
     collections::VecDeque,

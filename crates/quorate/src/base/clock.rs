@@ -1,4 +1,4 @@
-//! The driver's clocks: the only place of a peer where time is read.
+//! The driver's monotonic and wall clocks, which supply the core's time.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
-//! Names of clients and of their requests, as they leave the process.
+//! Client ids and idempotency keys, with their text forms.
 //!
-//! A client is registered by an entry of the log; its id is that entry's index in that history. A
-//! request's name is its client's id, the client's own number for the request, and the lowest
-//! number that the client may still repeat. Whoever has a name may send its request again, through
-//! any peer of the group: it is applied once.
+//! A log entry registers a client, and the client's id is that entry's history and index. An
+//! idempotency key consists of the client's id, a sequence number, and the lowest sequence number
+//! that the client may still retry. A request with a key can be sent again through any peer, and is
+//! applied at most once.
 
 use std::{fmt, str::FromStr};
 
@@ -13,19 +13,19 @@ use super::position::{parse_genesis, parse_number};
 
 /// The id of a registered client: the history and the index of the entry that registered it.
 ///
-/// Shown and read as `GENESIS/INDEX`, the genesis in lower-case hexadecimal.
+/// The text form is `GENESIS/INDEX`, with the genesis in lower-case hexadecimal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ClientId {
-    /// The history in which it is registered; no other one knows it.
+    /// The history in which the client is registered. The id is not valid in any other.
     pub genesis: GenesisId,
-    /// The index of the entry that registered it.
+    /// The index of the entry that registered the client.
     pub index: Index,
 }
 
-/// A client's name for one of its requests, under which the request may be repeated.
+/// Identifies one write of a client, so that a retry is not applied twice.
 ///
-/// Shown and read as `GENESIS/INDEX/SEQ/OPEN`; OPEN may be left out if it is SEQ, and is when it is
-/// shown:
+/// The text form is `GENESIS/INDEX/SEQ/OPEN`. `/OPEN` is optional when it equals `SEQ`, and
+/// `Display` then omits it:
 ///
 /// ```
 /// use quorate::IdempotencyKey;
@@ -38,32 +38,32 @@ pub struct ClientId {
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct IdempotencyKey {
-    /// Whose request it is.
+    /// The client that sends the write.
     pub client: ClientId,
-    /// The client's number for it, from 1 on.
+    /// The write's sequence number, starting at 1.
     pub sequence: u64,
-    /// The lowest number that the client may still repeat: the group forgets what is below. At
-    /// least 1 and at most `sequence`.
+    /// The lowest sequence number that the client may still retry, from 1 to `sequence`. The group
+    /// discards the results of lower numbers.
     pub open: u64,
 }
 
-/// A text is no name of a client or of a request.
+/// A string is not a valid [`ClientId`] or [`IdempotencyKey`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NameError {
-    /// It has too few or too many parts.
+    /// The number of `/`-separated parts is wrong.
     #[error(
         "expected GENESIS/INDEX for a client id, or GENESIS/INDEX/SEQ or GENESIS/INDEX/SEQ/OPEN \
          for an idempotency key"
     )]
     Parts,
-    /// Its first part is no genesis.
+    /// `GENESIS` is not 32 lower-case hexadecimal digits.
     #[error("GENESIS must be 32 lower-case hexadecimal digits")]
     Genesis,
-    /// A part is no number.
+    /// `INDEX`, `SEQ` or `OPEN` is not a decimal number from 1 to 2^64 - 1.
     #[error("INDEX, SEQ and OPEN must be decimal numbers from 1 to 2^64 - 1")]
     Number,
-    /// The lowest number still open is above the request's own.
+    /// `OPEN` is greater than `SEQ`.
     #[error("OPEN must not be greater than SEQ")]
     Open,
 }

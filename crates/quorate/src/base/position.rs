@@ -1,16 +1,16 @@
-//! Positions: cursors that say in which history they stand.
+//! [`Position`], a cursor together with the id of its history.
 //!
-//! A cursor alone names an entry of the history that its reader has in mind. What leaves the
-//! process (an HTTP header, a file) may come back when the group has another history, where the
-//! same numbers name something else: there the genesis goes with it.
+//! A cursor that leaves the process, in an HTTP header or a file, may come back after the group was
+//! bootstrapped again. The same term and index then name a different entry, so the genesis id
+//! travels with the cursor.
 
 use std::{fmt, str::FromStr};
 
 use quorate_core::{Cursor, GenesisId, Index, Term};
 
-/// A cursor of one history.
+/// A cursor together with the id of its history, for storing outside the process.
 ///
-/// Shown and read as `GENESIS/TERM/INDEX`, the genesis in lower-case hexadecimal:
+/// The text form is `GENESIS/TERM/INDEX`, with the genesis in lower-case hexadecimal:
 ///
 /// ```
 /// use quorate::Position;
@@ -25,27 +25,27 @@ use quorate_core::{Cursor, GenesisId, Index, Term};
 pub struct Position {
     /// The history.
     pub genesis: GenesisId,
-    /// The place in it.
+    /// The log position within that history.
     pub cursor: Cursor,
 }
 
-/// A text is no position.
+/// A string is not a valid [`Position`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PositionError {
-    /// It has not the three parts.
+    /// The string does not have three `/`-separated parts.
     #[error("expected a position of the form GENESIS/TERM/INDEX")]
     Parts,
-    /// Its first part is no genesis.
+    /// `GENESIS` is not 32 lower-case hexadecimal digits.
     #[error("the GENESIS of a position must be 32 lower-case hexadecimal digits")]
     Genesis,
-    /// Its term or index is no number.
+    /// `TERM` or `INDEX` is not a decimal number below 2^64.
     #[error("the TERM and INDEX of a position must be decimal numbers below 2^64")]
     Number,
 }
 
 impl Position {
-    /// Puts a cursor into the history that it belongs to.
+    /// Creates a position from a history and a cursor in it.
     pub const fn new(genesis: GenesisId, cursor: Cursor) -> Self {
         Self { genesis, cursor }
     }

@@ -1,8 +1,8 @@
-//! A state that took the place of another, for subscribers who watched the one before.
+//! The diff between a replaced state and its replacement, for change subscribers.
 //!
-//! The driver only clones two trees, which is O(1). What differs between them is looked up when a
-//! subscriber comes to it, slice by slice and on a thread for long work: neither the driver nor
-//! the subscriber's task waits for it. Nor does either free a state that nobody else has any more.
+//! The driver only clones the two trees, which is O(1). The differences are computed in slices on a
+//! blocking thread when a subscriber needs them. That thread also frees the trees, so neither the
+//! driver nor the subscriber's task does O(state size) work.
 
 use std::{fmt, sync::Arc};
 

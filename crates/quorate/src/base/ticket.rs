@@ -1,9 +1,9 @@
-//! Tickets: one text that lets a peer beyond this machine in.
+//! [`Ticket`], the join token for peers on other machines.
 //!
-//! A peer elsewhere needs the network's name, the secret its groups' keys follow from, and one
-//! peer that it can dial; whoever it reaches tells it of the others. A ticket is all of that in one
-//! word, which is pasted, mailed and cut short by people and programs. So it says itself how long
-//! it is and carries a checksum, and what is wrong with it is said apart:
+//! A joining peer needs the network's name, the secret from which group keys are derived, and one
+//! peer to dial. It learns the other peers from that one. People and programs paste, mail and
+//! truncate tickets, so a ticket carries its length and a checksum, and each kind of damage has its
+//! own error:
 //!
 //! ```text
 //! quorate  base32( version:1  length:4  body:length  checksum:4 )
@@ -12,12 +12,12 @@
 //! name, address       length:2  text
 //! ```
 //!
-//! The frame (version, length, checksum over all before it) stays in later versions, so that a
-//! ticket of a newer release is told from a damaged one. Numbers are big-endian. An address of a
-//! kind that is not known here is passed over: another may be.
+//! Later versions must keep the frame (version, length, checksum of all preceding bytes), so that a
+//! newer ticket can be told from a damaged one. Numbers are big-endian. Addresses of unknown kinds
+//! are skipped, because another address may work.
 //!
-//! A checksum is no proof: whoever can write a ticket can write a good one. Decoding therefore
-//! reserves nothing by what a ticket says of itself.
+//! The checksum does not authenticate a ticket, so decoding never allocates by a length that the
+//! ticket states.
 
 mod base32;
 
@@ -28,9 +28,10 @@ use quorate_net::Address;
 
 use crate::limits::{TICKET_ADDRESSES, TICKET_TEXT};
 
-/// What a peer elsewhere needs to join: where somebody of the network is, and the secret.
+/// A join token: the network's name and secret, and the address of one peer.
 ///
-/// Its text is one word; whoever has it is let in, so it is to be kept like a password.
+/// The text form is one word. Anyone who has it can join the network's groups, so treat it like a
+/// password. `Debug` omits the secret.
 ///
 /// ```
 /// use quorate::{Address, PeerId, Ticket};
@@ -50,28 +51,28 @@ use crate::limits::{TICKET_ADDRESSES, TICKET_TEXT};
 pub struct Ticket {
     /// The network's name.
     pub network: String,
-    /// The secret from which the keys of the network's groups follow: see [`Ticket::group_key`].
+    /// The secret from which group keys are derived; see [`Ticket::group_key`].
     pub secret: [u8; 32],
-    /// A peer of the network.
+    /// The peer to dial.
     pub peer: PeerId,
-    /// Where it can be reached.
+    /// The addresses of that peer. The text form holds at most [`TICKET_ADDRESSES`].
     pub addresses: Vec<Address>,
 }
 
-/// A text is no ticket that can be read.
+/// A string is not a valid [`Ticket`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TicketError {
-    /// It is something else.
+    /// The string does not contain a ticket.
     #[error("not a ticket: a ticket begins with {PREFIX:?}")]
     NotATicket,
-    /// Its end is missing.
+    /// The ticket is truncated.
     #[error("the ticket was cut short: copy all of it")]
     CutShort,
-    /// It was changed on its way.
+    /// The ticket's checksum or encoding is wrong.
     #[error("the ticket is damaged: copy it again")]
     Damaged,
-    /// A newer release made it.
+    /// A newer release created the ticket.
     #[error("the ticket has version {version}, which this release cannot read: upgrade Quorate")]
     Newer {
         /// The ticket's version.
@@ -91,8 +92,8 @@ const CHECKSUM: usize = 4;
 const CANDIDATES: usize = 16;
 
 impl Ticket {
-    /// Returns the key of the network's group called `group`: the same from every ticket of the
-    /// network, another for each group.
+    /// Derives the key of the group called `group`. All tickets with the same network name and
+    /// secret give the same key, and each group name gives a different key.
     pub fn group_key(&self, group: &str) -> GroupKey {
         let mut hasher = blake3::Hasher::new_derive_key("quorate 2026 group secret of a network");
         hasher

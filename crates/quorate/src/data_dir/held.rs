@@ -1,8 +1,8 @@
-//! A data directory in the hands of people, and where its checkpoints lie.
+//! Locking a data directory for maintenance, and locating its checkpoints.
 //!
-//! Who changes checkpoints must keep peers away for as long as that takes. The lock of a vault is
-//! not enough: a peer that starts meanwhile and finds its vault locked would begin without its
-//! state, and the log does not go back to the beginning any more.
+//! A tool that changes checkpoints must keep peers out of the whole directory. The vault's lock is
+//! not enough: a peer that finds its vault locked would start without its state, and a compacted
+//! log cannot rebuild the state.
 
 use std::{
     fs,
@@ -18,36 +18,37 @@ use crate::base::position::parse_genesis;
 /// What the lock of a held directory says behind the number of the process.
 const BY_HAND: &str = " by hand";
 
-/// A data directory that no peer uses as long as this lives.
+/// A maintenance lock on a data directory. No peer can open the directory until it is dropped.
 #[derive(Debug)]
 pub struct Held {
     _lock: DirLock,
 }
 
-/// Holds a data directory, so that no peer uses it meanwhile. A peer that does is not waited for.
+/// Locks a data directory for maintenance. Does not wait for a running peer.
 ///
-/// A peer of this process that was dropped, not [closed](crate::Network::close), may be writing a
-/// checkpoint still: its vault is locked until that is abandoned, within moments.
+/// A peer of this process that was dropped instead of [closed](crate::Network::close) may still be
+/// writing a checkpoint. Its vault stays locked for the moment that it takes to cancel the write.
 ///
 /// # Errors
-/// [`DataDirError`]: `Locked` if a peer uses it.
+/// [`DataDirError::Locked`] if the directory is in use, or another [`DataDirError`] if it is not a
+/// readable data directory.
 pub fn hold(path: &Path) -> Result<Held, DataDirError> {
     check(path)?;
     let lock = try_lock(path, BY_HAND)?;
     Ok(Held { _lock: lock })
 }
 
-/// Tells whether a data directory is [held](hold): its peer is meant to come back to it.
+/// Returns true if the data directory is locked by [`hold`] rather than by a peer.
 pub fn is_held(path: &Path) -> bool {
     let text = fs::read_to_string(path.join(LOCK)).unwrap_or_default();
     is_in_use(path) && text.ends_with(&format!("{BY_HAND}\n"))
 }
 
-/// Returns the histories of which a data directory has checkpoints, each with the directory of its
-/// vault. Locks nothing and writes nothing.
+/// Returns each history that has a vault in the data directory, with the vault's path. Takes no
+/// lock and writes nothing.
 ///
 /// # Errors
-/// [`DataDirError`], all but `Locked`.
+/// Any [`DataDirError`] except `Locked`.
 pub fn vaults(path: &Path) -> Result<Vec<(GenesisId, PathBuf)>, DataDirError> {
     let place = path.join(CHECKPOINTS);
     let failed = |error| DataDirError::io(&place, "read", error);

@@ -1,4 +1,4 @@
-//! Looks into a data directory and changes nothing in it, whoever uses it.
+//! Read-only inspection of a data directory, which may be in use.
 
 use std::{
     fs::{self, File},
@@ -17,36 +17,37 @@ use super::{
 
 pub use quorate_store::{Damage, GroupFound, SegmentFound, Torn};
 
-/// What a data directory holds.
+/// The result of [`inspect`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Inspection {
-    /// The network, its name escaped where it is not one line of text.
+    /// The network's name, escaped if it is not one line of text.
     pub network: String,
-    /// The peer.
+    /// The peer's id.
     pub peer: PeerId,
-    /// Whether a process used the directory: what it was writing shows as a torn tail then.
+    /// Whether a process was using the directory. If so, a write in progress can show up as a torn
+    /// tail.
     pub in_use: bool,
-    /// Whether one copy of the identity is bad or missing; the next start writes it anew.
+    /// Whether one copy of the identity is damaged or missing. The next start rewrites it.
     pub bad_identity: bool,
-    /// The log.
+    /// The contents and the condition of the log.
     pub log: quorate_store::Inspection,
 }
 
 impl Inspection {
-    /// Tells whether something that had been promised is bad or gone.
+    /// Returns true if log data that had been fsynced is corrupt or missing.
     pub fn is_damaged(&self) -> bool {
         self.log.is_damaged()
     }
 }
 
-/// Reads a data directory whole, without locking it and without writing anything.
+/// Reads and checks a data directory's identity and log, without locking or writing.
 ///
-/// Cost: reads the log once, and holds its entries in memory meanwhile. Of a peer that runs it may
-/// be read up to three times, until nothing was sealed or removed meanwhile.
+/// Reads the whole log and holds its entries in memory meanwhile. The log of a running peer is read
+/// up to three times, until its superblock stays unchanged during the read.
 ///
 /// # Errors
-/// [`DataDirError`], all but `Locked`.
+/// Any [`DataDirError`] except `Locked`.
 pub fn inspect(path: &Path) -> Result<Inspection, DataDirError> {
     let listed = fs::read_dir(path).map_err(|error| DataDirError::io(path, "read", error))?;
     drop(listed);

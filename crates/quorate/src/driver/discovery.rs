@@ -1,5 +1,5 @@
-//! Finding others, and being found: the transport's events, and what is seen in the rendezvous
-//! directory.
+//! Peer discovery: the addresses of other peers, from the rendezvous directory and from peer
+//! exchange.
 
 pub(crate) mod bootstrap_guard;
 pub(crate) mod bootstrap_lock;
@@ -28,7 +28,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Discovery {
     pub(crate) discovery_events: DiscoveryEvents,
-    /// The directory where they meet, and what keeps this peer's card in it; none at a switchboard.
+    /// The rendezvous directory, with this peer's registration and record in it. `None` on an
+    /// in-process network.
     pub(crate) place: Option<(Rendezvous, Registration, PeerRecord)>,
 }
 

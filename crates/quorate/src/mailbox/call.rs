@@ -1,4 +1,4 @@
-//! One request on its way to the driver and back, as a future.
+//! [`Call`], the future of one request to the driver and its reply.
 
 use std::{
     future::Future,

@@ -1,10 +1,9 @@
-//! The way from the handles to the driver: one bounded queue, emptied in one go.
+//! The mailbox: one bounded queue of requests from the handles to the driver.
 //!
-//! A channel per request would cost a wake-up of the driver for each and a lock on both sides for
-//! each; here a request is a push into a vector, the driver is woken once per batch, and it takes
-//! the whole vector by a swap. Callers that find the queue full wait for room, not for the driver
-//! to finish their request: back-pressure reaches whoever writes too fast, and what has not been
-//! queued was surely not carried out.
+//! A channel would cost a wake-up and two lock operations per request. Here a request is a push
+//! onto a vector, the driver is woken once per batch, and it takes the whole vector with a swap. A
+//! caller that finds the queue full waits for room, which gives backpressure. A request that was
+//! never queued was certainly not executed.
 
 use std::{
     pin::Pin,

@@ -1,4 +1,4 @@
-//! What handles ask of the driver.
+//! The requests that handles send to the driver.
 
 use std::{fmt, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! What all handles of one network share with its driver.
+//! The state that all handles of one network share with its driver.
 
 use std::{
     path::{Path, PathBuf},

@@ -1,9 +1,9 @@
-//! Changes of a collection, as an ordered stream that can be resumed from a cursor.
+//! The change stream of a collection: ordered, bounded, and resumable from a cursor.
 //!
-//! A peer that lags behind may be handed a snapshot in the place of entries, a subscriber may be
-//! slower than the group, and one that comes back may ask for what is long forgotten. None of this
-//! may be passed over in silence, and none may make the driver keep everything. So a stream has a
-//! bounded queue, a group remembers a bounded past, and what is missing is said in its place:
+//! A lagging peer may install a snapshot instead of applying entries, a subscriber may be slower
+//! than the group, and a returning subscriber may ask for changes that are no longer retained. The
+//! driver cannot keep everything, and a gap must never be silent. So each stream has a bounded
+//! queue, each group has a bounded buffer, and an error marks each gap:
 //!
 //! ```text
 //! live ... live, Lagged(anchor), differences at the anchor, live ...   a snapshot was installed
@@ -11,13 +11,13 @@
 //! Forgotten or OtherHistory, end                                       it cannot begin there
 //! ```
 //!
-//! A durable peer reproduces changes that it no longer remembers from its checkpoints and its log
-//! (see `driver::history`), and then continues with the live changes.
+//! A peer with a data directory replays changes that have left the buffer from its checkpoints and
+//! its log (see `driver/group/change_log/replay.rs`), and then continues with the live changes.
 //!
-//! After an install nothing is lost: what the subscriber had seen is the state before, which is
-//! kept for it (two trees at most, shared by all subscribers), and it is told in what the new one
-//! differs. A queue that ran over has no such state; there the reader must look for itself. Keeping
-//! a state for each subscriber in case it becomes slow would make every write copy what it touches.
+//! A snapshot install loses nothing. The previous state is kept (at most two trees, shared by all
+//! subscribers), and the subscriber receives the differences. After a queue overflow there is no
+//! such state, so the subscriber must read the map again. Keeping a state per subscriber for that
+//! case would make every write copy the nodes that it touches.
 
 use std::{
     fmt,
@@ -85,39 +85,40 @@ pub(crate) enum Replayed {
     Failed(ChangesError),
 }
 
-/// Where a stream of changes begins.
+/// The starting point of a change stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Since {
-    /// Right after this cursor of the present history, such as that of a write or of a snapshot.
+    /// Just after this cursor of the current history, such as the cursor of a write or a snapshot.
     Cursor(Cursor),
-    /// Right after this cursor, if the group still has that history.
+    /// Just after this position. Fails with [`ChangesError::OtherHistory`] if the group has a
+    /// different history.
     Position(Position),
-    /// With what this peer applies next.
+    /// At the next entry that this peer applies.
     Now,
 }
 
-/// One change of one item.
+/// An insert, update or removal of one item.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change<K, V> {
-    /// The entry that made it, or the anchor of the snapshot that brought it.
+    /// The cursor of the entry that made the change, or of the snapshot that contained it.
     pub cursor: Cursor,
     /// The item's key.
     pub key: K,
-    /// Its new value; nothing if it was removed.
+    /// The new value, or `None` if the item was removed.
     pub value: Option<V>,
 }
 
-/// A stream of changes has no change to give here.
+/// A gap or a failure in a [`Changes`] stream. Each variant says whether the stream continues.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangesError {
-    /// This peer was handed a snapshot in the place of entries, at this anchor. Nothing is lost:
-    /// the differences between the state before and the snapshot follow, as changes at the anchor,
-    /// then what was changed after it.
+    /// This peer installed a snapshot at this cursor instead of applying entries. The stream
+    /// continues with the differences between the previous state and the snapshot, as changes at
+    /// this cursor. Only intermediate values are skipped.
     #[error("this peer installed a snapshot at cursor {0}: the differences follow")]
     Lagged(Cursor),
     /// Changes up to and including this cursor are missing, because the subscriber was too slow.
-    /// Read the state at this cursor or later; the stream goes on right after it.
+    /// Read the state at this cursor or later. The stream continues just after the cursor.
     #[error(
         "changes up to cursor {0} are missing (a subscriber may fall behind by at most {entries} \
          entries or {mib} MiB, and a snapshot may replace entries): read the state at this cursor \
@@ -126,8 +127,8 @@ pub enum ChangesError {
         mib = SUBSCRIBER_BYTES >> 20
     )]
     Missed(Cursor),
-    /// The changes after the cursor that was asked for are not remembered any more; the stream
-    /// ends. Read the state at `first` or later, and subscribe from there.
+    /// The changes after the requested cursor are no longer retained, and the stream ends. Read the
+    /// state at `first` or later, and subscribe from there.
     ///
     /// A replay can also end with this error after some changes, if the peer compacts its log past
     /// the replay. `asked` is then the cursor that the replay had reached.
@@ -136,28 +137,29 @@ pub enum ChangesError {
          {first}): read the state and resume from its cursor"
     )]
     Forgotten {
-        /// What was asked for.
+        /// The requested cursor.
         asked: Cursor,
-        /// The first cursor from which a stream can begin.
+        /// The oldest cursor from which a stream can start.
         first: Cursor,
     },
-    /// The position that was asked for is of another history than the group has here, or this
-    /// peer has none yet; the stream ends. Read the state, and go on from its cursor.
+    /// The requested position belongs to a different history, or this peer has no history yet. The
+    /// stream ends. Read the state and resume from its cursor.
     #[error(
         "the position belongs to history {asked}, not to the group's current history{}",
         present(.here))]
     OtherHistory {
-        /// The history that was asked for.
+        /// The requested history.
         asked: GenesisId,
-        /// The history that the group has here, if any.
+        /// The group's history on this peer, if any.
         here: Option<GenesisId>,
     },
-    /// A change does not decode as this handle's types: another peer uses other types.
+    /// A change cannot be decoded as this handle's types. The stream continues with the next
+    /// change.
     #[error("the change at cursor {cursor} cannot be decoded as this handle's types: {reason}")]
     Decoding {
-        /// The entry that made it.
+        /// The cursor of the change.
         cursor: Cursor,
-        /// Why.
+        /// The decoder's message.
         reason: String,
     },
     /// Too many subscribers wait for old changes on this peer; the stream ends. Subscribe again
@@ -179,13 +181,14 @@ fn present(here: &Option<GenesisId>) -> String {
     }
 }
 
-/// The changes of one map in the order of the log, as a bounded stream; ends when the network is
-/// closed on this peer.
+/// A stream of one map's changes in log order. Created by [`crate::Map::changes`]. Ends when the
+/// network closes.
 ///
-/// Each comes once and after it was applied here. Cancel-safe: a change is taken only by returning
-/// it. To resume, remember the cursor of the last change *of which the next one has come*: the
-/// changes of one entry share its cursor, and so do the differences after a snapshot. Between
-/// these, the states before and after are kept in memory for as long as the stream is not polled.
+/// Each change is yielded once, after this peer has applied it. Cancel-safe.
+///
+/// The changes of one entry share a cursor, and so do the differences after a snapshot. It is
+/// therefore safe to resume from a cursor only once a change with a later cursor has arrived. While
+/// such differences are pending, the stream keeps the old and the new state in memory.
 ///
 /// A peer with a data directory resumes from any cursor that its checkpoints and its log can
 /// reproduce, also after a restart. Such a replay loads a second copy of the state; see
@@ -207,10 +210,10 @@ pub struct Changes<K, V> {
 enum Source {
     /// The driver has been asked.
     Asked(oneshot::Receiver<Subscribed>),
-    /// A replay sends old changes, and then the tap.
+    /// A replay sends old changes, and then the live subscription.
     Replaying(mpsc::Receiver<Replayed>),
     Tapped(ChangesSubscriber),
-    /// Differences come before what the tap has.
+    /// The differences after a snapshot come before the live changes.
     Comparing(ChangesSubscriber, Comparing),
     End,
 }

@@ -1,12 +1,15 @@
-//! Checkpoints of a group's state on this peer.
+//! Checkpoints: durable snapshots of a group's state on this peer.
 //!
-//! A peer with a data directory keeps its state now and then, and starts from what it kept last.
-//! When it does is up to [`CheckpointPolicy`]; [`crate::Group::checkpoint`] asks for one at once.
+//! A peer with a data directory writes checkpoints according to its [`CheckpointPolicy`], and
+//! [`crate::Group::checkpoint`] writes one on demand. A restart loads the latest checkpoint and
+//! replays the log after it.
 //!
-//! Where they lie, [`crate::data_dir::vaults`] tells. A [`Vault`] is read by anybody at any time;
-//! a [`Checkpointer`] changes it, in a directory that is [held](crate::data_dir::hold).
+//! Checkpoints are stored in a *vault*, which [`crate::data_dir::vaults`] locates. A [`Vault`] can
+//! be read at any time. To change it with a [`Checkpointer`], first [hold](crate::data_dir::hold)
+//! the data directory.
 //!
-//! A state of your own that is in no group can be kept in a vault of its own: see [`Checkpoint`].
+//! An application can also store a value that belongs to no group in a separate vault; see
+//! [`Checkpoint`].
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,21 +25,21 @@ pub use quorate_vault::{
     rebuild_catalog_local,
 };
 
-/// How the checkpoints of a group stand on this peer.
+/// The status of a group's checkpoints on this peer.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Checkpoints {
-    /// When this peer keeps its state.
+    /// The policy that triggers checkpoints.
     pub policy: CheckpointPolicy,
-    /// What is done just now.
+    /// The current activity of the checkpoint task.
     pub activity: Activity,
-    /// The checkpoints that are kept, oldest first.
+    /// The stored checkpoints, oldest first.
     pub kept: Arc<[ListedCheckpoint]>,
-    /// Bytes that they took together when this peer started.
+    /// The size of the vault in bytes when this peer started.
     pub bytes: u64,
-    /// From which one the state went on when it began here; nothing if it began empty.
+    /// The checkpoint that was loaded at startup, or `None` if the state started empty.
     pub started_from: Option<StartedFrom>,
-    /// What failed last, whether or not something has succeeded since.
+    /// The last failure, even if a later attempt succeeded.
     pub failure: Option<CheckpointFailure>,
 }
 
@@ -48,33 +51,33 @@ impl Checkpoints {
         }
     }
 
-    /// Returns the latest one that is kept.
+    /// Returns the newest stored checkpoint.
     pub fn latest(&self) -> Option<&ListedCheckpoint> {
         self.kept.last()
     }
 }
 
-/// What a keeper of checkpoints does.
+/// The current activity of a group's checkpoint task.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum Activity {
-    /// Nothing is to be done.
+    /// No checkpoint is due.
     #[default]
     Idle,
-    /// One is to be written, and cannot be.
+    /// A checkpoint is due but cannot be written.
     Delayed {
-        /// Since when.
+        /// When the delay began.
         since: DateTime<Utc>,
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// One is being written.
+    /// A checkpoint is being written.
     InProgress {
-        /// Since when.
+        /// When the write began.
         since: DateTime<Utc>,
-        /// Parts of the state that are done.
+        /// Parts of the state that are finished.
         done: u64,
-        /// How many there are; 0 while they are being counted.
+        /// The total number of parts, or 0 while they are being counted.
         of: u64,
     },
 }
@@ -87,34 +90,34 @@ impl Activity {
     }
 }
 
-/// From which checkpoint a state went on.
+/// The checkpoint that a peer loaded at startup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StartedFrom {
-    /// Where it was cut; the log has the rest.
+    /// The checkpoint's cursor. Later entries come from the log.
     pub cursor: Cursor,
-    /// Bytes that were read.
+    /// Bytes read.
     pub bytes: u64,
-    /// How long that took.
+    /// The time that loading took.
     pub took: Duration,
-    /// Newer ones that were bad, and why.
+    /// Newer checkpoints that were unusable, each with the reason.
     pub skipped: Vec<String>,
 }
 
-/// A checkpoint that could not be written or read.
+/// A failure to write or read a checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CheckpointFailure {
-    /// When.
+    /// The time of the failure.
     pub at: DateTime<Utc>,
-    /// Why.
+    /// The error message.
     pub text: String,
 }
 
-/// What a group's handles have of the keeper of its checkpoints.
+/// A group's handle to its checkpoint task.
 #[derive(Clone, Debug)]
 pub(crate) struct CheckpointHandle {
-    /// How they stand.
+    /// The published status.
     pub(crate) shown: watch::Receiver<Checkpoints>,
-    /// The way to name one.
+    /// The queue of naming requests.
     pub(crate) names: mpsc::Sender<Naming>,
 }
 
@@ -123,31 +126,31 @@ pub(crate) struct CheckpointHandle {
 pub(crate) struct Naming {
     pub(crate) id: CheckpointId,
     pub(crate) identifier: String,
-    /// Hears whether it has it now.
+    /// Receives the result.
     pub(crate) told: oneshot::Sender<Result<(), ChangeError>>,
 }
 
-/// A checkpoint was not named, as far as is known.
+/// Naming a checkpoint failed, or the result is unknown.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NamingError {
-    /// The name was refused, or the list of checkpoints not written.
+    /// The name was refused, or the catalog could not be written.
     #[error(transparent)]
     Refused(#[from] ChangeError),
-    /// This peer keeps no checkpoints, or the network is closed on it.
+    /// This peer has no data directory, or its network is closed.
     #[error("this peer has no data directory, or its network is closed")]
     Closed,
 }
 
-/// The state was not kept.
+/// A requested checkpoint was not confirmed. The state is unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CheckpointError {
-    /// This peer keeps none, it could not be written, or not in time: [`Group::checkpoints`] says
-    /// more.
+    /// This peer has no data directory, or the write failed or timed out. See
+    /// [`crate::Group::checkpoints`] for details.
     #[error("no checkpoint was written before the deadline; one may still complete")]
     Unavailable,
-    /// Too many ask for one already.
+    /// Too many admin requests are in progress. Try again later.
     #[error(
         "too many requests wait for a checkpoint (limit: {} per group): try again later",
         quorate_core::limits::ADMIN_REQUESTS

@@ -1,4 +1,4 @@
-//! What happens, as a stream.
+//! [`Events`], the stream of a peer's events.
 
 use std::{
     pin::Pin,
@@ -12,17 +12,16 @@ use crate::base::broadcast::{Subscriber, Taken};
 
 pub(crate) type EventsSubscriber = Subscriber<Event, ()>;
 
-/// What happens on this peer, in order, as a bounded stream; ends when the network is closed.
+/// A stream of this peer's events, in order. Ends when the network closes. Cancel-safe.
 ///
-/// A subscriber that lets [`crate::limits::SUBSCRIBER_EVENTS`] events wait loses them, is told
-/// [`EventsLagged`] in their place, and goes on with the present. Cancel-safe: an event is taken
-/// only by returning it.
+/// If more than [`crate::limits::SUBSCRIBER_EVENTS`] events are queued, they are dropped. The
+/// stream then yields [`EventsLagged`] and continues with new events.
 #[derive(Debug)]
 pub struct Events {
     subscriber: EventsSubscriber,
 }
 
-/// Events were lost here because the subscriber did not take them in time.
+/// Events were dropped because the subscriber did not read them in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "events were lost: the subscriber fell behind by more than the limit of {} events",
@@ -31,7 +30,7 @@ pub struct Events {
 #[non_exhaustive]
 pub struct EventsLagged;
 
-/// There is nothing to subscribe to: the network is closed on this peer.
+/// The subscription failed because the network is closed on this peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the network is closed on this peer")]
 #[non_exhaustive]

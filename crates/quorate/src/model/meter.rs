@@ -1,4 +1,4 @@
-//! What the driver counts of one group, on its way into the metrics.
+//! The driver's per-group counters, which it flushes to the metrics.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},

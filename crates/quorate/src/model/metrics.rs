@@ -1,10 +1,9 @@
-//! Metrics of one peer: numbers for graphs and alarms, in OpenMetrics.
+//! The metric definitions of one peer.
 //!
-//! Each network has a registry of its own, so that several peers of one process stay apart. The
-//! driver updates what is its own once per turn, from what the turn has looked at anyway, and
-//! counts latencies in a plain array; what links and queues know is looked up when somebody asks.
-//! So a write costs a few additions and no lock. Counting per entry in shared atomics instead
-//! would put a cache line under every write that a scraper reads once in fifteen seconds.
+//! Each network has its own registry, so that several peers in one process stay separate. The
+//! driver updates its metrics once per turn and counts latencies in a plain array. Links and queues
+//! are sampled at scrape time. A write therefore costs a few additions and no lock, whereas shared
+//! atomics would add a contended cache line to every write.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! Who is in sight: the peers that this one knows of, and how its links to them stand.
+//! The peer table: the known peers and the state of the link to each.
 //!
-//! For people who look at a status: nothing is decided from it. Times are wall-clock times of this
-//! peer, stamped by its driver.
+//! The table only feeds the status, and no protocol decision depends on it. Times come from this
+//! peer's wall clock.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,41 +10,41 @@ use quorate_core::{CloseCode, PeerId};
 
 use crate::limits::REMEMBERED_PEERS;
 
-/// What this peer knows of another one.
+/// The state of this peer's connection to another peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct PeerStatus {
-    /// Which peer.
+    /// The other peer's id.
     pub peer: PeerId,
-    /// How the link to it stands.
+    /// The state of the link.
     pub link: LinkState,
-    /// Since when.
+    /// When the link entered that state.
     pub since: DateTime<Utc>,
-    /// Why the last link to it ended, if there was one and a side said why.
+    /// The close code of the last link, if either side gave one.
     pub ended: Option<CloseCode>,
-    /// Why it was refused, if it was since the last link that stood.
+    /// The reason for the last refusal, if there was one since the last established link.
     pub refused: Option<CloseCode>,
 }
 
-/// How the link to a peer stands.
+/// The state of the link to a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum LinkState {
-    /// It stands, and the peer has proven a group's key.
+    /// Connected, and the peer has authenticated with a group key.
     Up,
-    /// The peer is in sight (it can be dialed), but there is no link to it.
+    /// Not connected, but the peer's address is known.
     Down,
-    /// There is no link, and where the peer is, is not known.
+    /// Not connected, and the peer's address is unknown.
     OutOfSight,
 }
 
 impl PeerStatus {
-    /// Tells whether the peer can be dialed or is linked.
+    /// Returns true if the peer is connected or its address is known.
     pub fn is_in_sight(&self) -> bool {
         self.link != LinkState::OutOfSight
     }
 
-    /// Tells whether the link is gone because the peer stopped in good order.
+    /// Returns true if the link closed because the peer shut down gracefully.
     pub fn said_goodbye(&self) -> bool {
         self.link != LinkState::Up && self.ended == Some(CloseCode::Shutdown)
     }
@@ -101,7 +101,7 @@ impl PeerTable {
         });
     }
 
-    /// A peer is a member of a group here, whether it was ever in sight or not.
+    /// Lists a member of a local group, even if it was never discovered.
     pub(crate) fn expect(&mut self, peer: PeerId, now: DateTime<Utc>) {
         if !self.known.contains_key(&peer) {
             self.change(peer, now, |_| {});
@@ -141,8 +141,8 @@ impl PeerTable {
         self.forget();
     }
 
-    /// Forgets a peer once there are too many: of those without a link the one that has been out
-    /// of sight for longest, or else without a link.
+    /// Evicts one unconnected peer if the table is full: the one that has been unreachable longest,
+    /// or else the one that has been disconnected longest.
     fn forget(&mut self) {
         if self.known.len() <= REMEMBERED_PEERS {
             return;

@@ -1,61 +1,61 @@
-//! How far a catch-up is, for people who wait for it.
+//! Progress reports for a catch-up.
 
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use quorate_core::{Cursor, GroupEvent, PeerId, SessionId, Time};
 
-/// How far the catch-up of a peer is.
+/// The progress of a catch-up, in which a lagging peer fetches a snapshot from other peers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct SessionProgress {
-    /// Which catch-up.
+    /// The id of the catch-up.
     pub session: SessionId,
-    /// What it is about now.
+    /// The current phase.
     pub phase: SessionPhase,
-    /// When it began.
+    /// When the catch-up started.
     pub since: DateTime<Utc>,
-    /// Where the snapshot was cut, once one is chosen.
+    /// The cursor of the snapshot, once one is chosen.
     pub anchor: Option<Cursor>,
-    /// Items that are verified.
+    /// Items verified so far.
     pub items: u64,
-    /// Items that the snapshot has.
+    /// Items in the snapshot.
     pub items_total: u64,
-    /// Bytes of keys and values that were fetched; what an earlier snapshot left is not.
+    /// Bytes of keys and values fetched so far, without data reused from an earlier snapshot.
     pub bytes: u64,
-    /// Bytes of keys and values that the snapshot has.
+    /// Bytes of keys and values in the snapshot.
     pub bytes_total: u64,
-    /// What each provider brought, in the order of their ids.
+    /// The share of each provider, sorted by peer id.
     pub sources: Vec<SourceProgress>,
     /// Bytes per second since the snapshot was chosen.
     pub rate: u64,
-    /// How long the rest will take at the pace so far; nothing if there is none yet.
+    /// The estimated remaining time, or `None` if there is no estimate.
     pub left: Option<Duration>,
 }
 
-/// What a catch-up is about.
+/// The phase of a catch-up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum SessionPhase {
-    /// It asks who has a snapshot, and waits until the digest is confirmed.
+    /// Requesting a snapshot and waiting for its digest to be confirmed.
     Asking,
-    /// It fetches the snapshot.
+    /// Fetching the snapshot.
     Restoring,
-    /// The snapshot is in place: it applies what was committed since.
+    /// The snapshot is installed, and the entries after it are being applied.
     Replaying,
 }
 
-/// What one provider brought.
+/// The data that a catch-up has fetched from one provider.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct SourceProgress {
-    /// Who.
+    /// The provider.
     pub peer: PeerId,
-    /// Items that it brought.
+    /// Items fetched from the provider.
     pub items: u64,
-    /// Bytes of keys and values that it brought.
+    /// Bytes of keys and values fetched from the provider.
     pub bytes: u64,
-    /// As many of them per second since the snapshot was chosen.
+    /// Bytes per second from the provider since the snapshot was chosen.
     pub rate: u64,
 }
 

@@ -28,11 +28,11 @@ pub(crate) enum Answer {
     Snapshot(Snapshot),
 }
 
-/// A read was not answered. Reads change nothing: any of them may be tried again.
+/// A read failed. Reads change nothing, so retrying is always safe.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// A limit was reached: too much is under way; try again later.
+    /// Too many requests are in progress. Try again later.
     #[error(
         "too many requests are in progress (limits: {} waiting reads per group, {} queued \
          requests per peer): try again later",
@@ -40,11 +40,10 @@ pub enum ReadError {
         crate::limits::MAILBOX_REQUESTS
     )]
     Busy,
-    /// The state here did not become fresh enough until the deadline: no leader, no quorum, or
-    /// this peer lags.
+    /// The deadline passed: there was no leader or no quorum, or this peer is lagging.
     #[error("the read timed out: there is no leader or no quorum, or this peer is lagging")]
     Unavailable,
-    /// The group runs a newer version of its state machine than this peer's program can read: see
+    /// The group runs a newer state machine version than this program supports; see
     /// [`crate::GroupStatus::version`].
     #[error(
         "the group runs a newer state machine version than this program supports: upgrade the \
@@ -54,14 +53,15 @@ pub enum ReadError {
     /// The network is closed on this peer.
     #[error("the network is closed on this peer")]
     Closed,
-    /// What is stored is not what this handle's types expect: another peer uses other types.
+    /// The stored data cannot be decoded as this handle's types. Another handle probably uses
+    /// different types.
     #[error("the stored data cannot be decoded as this handle's types: {reason}")]
     Decoding {
-        /// Why.
+        /// The decoder's message.
         reason: String,
     },
-    /// A [`Read::Local`] reached its deadline before this peer had caught up with a leader for the
-    /// first time since it started. Its state may lack writes that it served earlier.
+    /// A [`crate::Read::Local`] reached its deadline before this peer had caught up with a leader
+    /// for the first time since it started. Its state may lack writes that it served earlier.
     #[error(
         "this peer has not caught up with a leader since it started, so it does not know the \
          state yet: try again when the group has a quorum, or read at another peer"

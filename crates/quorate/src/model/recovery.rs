@@ -1,4 +1,4 @@
-//! What a peer found in its data directory when it started, for people.
+//! [`RecoveryReport`], the result of recovering a data directory at startup.
 
 use std::{
     path::{Path, PathBuf},
@@ -10,39 +10,40 @@ use quorate_store::{Damage, Torn};
 
 use crate::data_dir::RecoveredLog;
 
-/// What a peer found in its data directory when it started.
+/// The result of recovering a data directory at startup; see [`crate::Network::recovery`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct RecoveryReport {
     /// The data directory.
     pub path: PathBuf,
-    /// Whether it was new.
+    /// Whether the directory was new.
     pub fresh: bool,
-    /// Whether the life that it held had ended, so that this peer starts another one, as a new
-    /// member: it was copied or brought back, or both copies of its superblock were bad.
+    /// Whether the previous incarnation had ended, so that this peer joins as a new member. That
+    /// happens if the directory was a copy or a restored backup, or if both copies of its
+    /// superblock were corrupt.
     pub ended: bool,
-    /// Which life it is now.
+    /// The current incarnation.
     pub incarnation: Incarnation,
-    /// The groups that were in it, in the order of their ids.
+    /// The groups in the log, sorted by id.
     pub groups: Vec<GroupId>,
-    /// The entries of all of them.
+    /// The number of log entries, over all groups.
     pub entries: u64,
-    /// The end of a log that a crash left in pieces, and that was cut; nobody was told that it is
-    /// durable.
+    /// An incomplete write at the end of the log, which was truncated. It had not been
+    /// acknowledged.
     pub torn: Option<Torn>,
-    /// What had been promised and is bad or gone; this peer gets it again from the others, unless a
-    /// checkpoint covers it.
+    /// Fsynced data that is corrupt or missing. This peer fetches it again from other peers, unless
+    /// a checkpoint covers it.
     pub damage: Vec<Damage>,
     /// The groups whose damaged log now starts after a verified checkpoint, with the cursor of that
     /// checkpoint. Damage up to the cursor has lost no write.
     pub repaired: Vec<(GroupId, Cursor)>,
-    /// Files with the names of segments that are none of this log's, and are set aside.
+    /// The number of segment files that belong to another log and were moved aside.
     pub foreign: usize,
-    /// Copies of the superblock that were bad and are written anew.
+    /// The number of corrupt superblock copies that were rewritten.
     pub bad_copies: usize,
-    /// Bytes of the log, without the room that is kept for more.
+    /// Bytes of log that were read, without preallocated space.
     pub read: u64,
-    /// How long reading and mending took.
+    /// The duration of the recovery.
     pub took: Duration,
 }
 

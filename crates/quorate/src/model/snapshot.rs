@@ -20,16 +20,17 @@ use super::{
     range::{Bounds, KeyRange, Page},
 };
 
-/// A group's whole state at one cursor; clones are O(1), and none ever changes.
+/// An immutable snapshot of a group's whole state at one cursor. Cloning is O(1).
 ///
-/// It shares memory with the live state: keeping one for long costs what is written meanwhile.
+/// A snapshot shares memory with the live state. Holding it keeps alive the data that is
+/// overwritten or removed meanwhile.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     cursor: Cursor,
     tree: Tree,
 }
 
-/// The items of a map in a snapshot, in the order of their keys.
+/// An iterator over the items of one map in a [`Snapshot`], ordered by key.
 pub struct MapIter<K, V> {
     snapshot: Snapshot,
     map: String,
@@ -57,15 +58,15 @@ impl Snapshot {
         Self { cursor, tree }
     }
 
-    /// Returns the last cursor that the state had applied.
+    /// Returns the cursor of the last entry that the snapshot includes.
     pub fn cursor(&self) -> Cursor {
         self.cursor
     }
 
-    /// Returns the value of a key of the map called `map`; O(log n).
+    /// Returns the value of `key` in the map called `map`; O(log n).
     ///
     /// # Errors
-    /// [`ReadError::Decoding`] if what is stored is no `V`.
+    /// [`ReadError::Decoding`] if the stored value is not a `V`.
     pub fn get<K, V>(
         &self,
         map: &str,
@@ -82,12 +83,12 @@ impl Snapshot {
             .map_err(undecodable)
     }
 
-    /// Returns how many items the map called `map` has; O(log n).
+    /// Returns the number of items in the map called `map`; O(log n).
     pub fn len(&self, map: &str) -> u64 {
         self.map(map).map_or(0, |map| map.len())
     }
 
-    /// Iterates over the map called `map`, in the order of its keys.
+    /// Iterates over the map called `map` in key order.
     pub fn iter<K, V>(&self, map: &str) -> MapIter<K, V> {
         self.range(map, &KeyRange::all())
     }
@@ -168,7 +169,7 @@ impl<K: Key, V: DeserializeOwned> Iterator for MapIter<K, V> {
 }
 
 impl<K, V> MapIter<K, V> {
-    /// Returns the cursor of the snapshot that is iterated over.
+    /// Returns the cursor of the underlying snapshot.
     pub fn cursor(&self) -> Cursor {
         self.snapshot.cursor
     }

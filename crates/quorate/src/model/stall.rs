@@ -1,7 +1,7 @@
-//! Why a group does not decide, as this peer sees it, in words for people.
+//! Stall diagnosis: why a group is unavailable, as one peer sees it.
 //!
-//! Nothing is decided from it, and it may be wrong about others: a peer sees its own links and
-//! what its log says, not what stands between two others.
+//! No protocol decision depends on the diagnosis. It can be wrong about other peers, because a peer
+//! sees only its own links and its own log.
 
 use std::{fmt, path::PathBuf};
 
@@ -17,110 +17,112 @@ use super::{
 };
 use crate::base::clock;
 
-/// Why a group does not decide, or this peer does not follow what it decides.
+/// The reason why a group is unavailable, or why this peer is not following it.
 ///
-/// `Display` says it in one line: why, since when, who is missing, and what would help.
+/// `Display` gives one line with the reason, the duration, the missing voters and a next step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Stall {
-    /// Why.
+    /// The reason.
     pub cause: StallReason,
-    /// Since when it is so.
+    /// When the stall began.
     pub since: DateTime<Utc>,
-    /// The voters that are missing, if some are.
+    /// The unreachable voters, if they are relevant to the reason.
     pub missing: Vec<PeerStatus>,
-    /// The peer that was refused last, if that may be why.
+    /// The peer that was last refused, if that may be the cause.
     pub refused: Option<(PeerId, CloseCode)>,
 }
 
-/// Why a group does not decide, or this peer does not follow what it decides.
+/// The reason for a [`Stall`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum StallReason {
-    /// The network was closed on this peer.
+    /// The network is closed on this peer.
     Closed,
-    /// This peer's own state contradicts itself, and it takes no part any more.
+    /// This peer found an unrecoverable fault in its own storage or state, and has stopped
+    /// participating.
     Poisoned(&'static str),
-    /// The state machine here cannot run the version in effect: this peer keeps its log and votes,
-    /// and applies no command.
+    /// This program does not support the group's state machine version. The peer keeps its log and
+    /// votes, but applies no commands.
     OtherVersion {
-        /// The version in effect.
+        /// The group's active version.
         version: u32,
-        /// What the machine here runs.
+        /// The versions that this program supports.
         runs: Versions,
     },
-    /// Peers have different states at one cursor, and this one applies nothing to its own.
+    /// Peers have different states at the same cursor, and this peer has stopped applying entries.
     Diverged {
-        /// The cursor.
+        /// The cursor at which the digests differ.
         anchor: Cursor,
-        /// Whether a majority of the voters has decided.
+        /// Whether a majority of the voters agrees on another state.
         doubt: DivergenceState,
     },
-    /// There is no group here, and no peer is in sight.
+    /// This peer has no group yet and has discovered no peers.
     NobodyInSight,
-    /// The group is to be founded by several peers, and not all of them are linked.
+    /// The group is waiting to bootstrap, because too few of the expected peers are connected.
     Founding {
-        /// How many are to found it.
+        /// The number of expected peers.
         wanted: usize,
-        /// How many are here, this peer included.
+        /// The number of connected peers, including this one.
         here: usize,
     },
-    /// An earlier life of the data directory is over, so this peer founds nothing, and nobody who
-    /// has the group is in sight.
+    /// The data directory's previous incarnation has ended, so this peer can only join, and it has
+    /// discovered no peers.
     EarlierLifeOver,
-    /// Another data directory of this machine has a history of the group, and its peer is not
-    /// linked: this one founds no second history beside it.
+    /// Another data directory on this machine already holds the group. This peer waits for that
+    /// directory's peer instead of bootstrapping a second history.
     HistoryElsewhere {
-        /// The directory.
+        /// The other data directory.
         directory: PathBuf,
     },
-    /// There are peers in sight, but this one has found no group among them.
+    /// This peer has discovered other peers, but none of them has the group.
     NoGroup {
-        /// How many peers are in sight.
+        /// The number of discovered peers.
         in_sight: usize,
     },
-    /// The history here was given up for another one, and no member of that is in sight.
+    /// After a split brain, this peer discarded its empty history and has not yet reached a member
+    /// of the other one.
     Dissolved {
-        /// The history that this peer waits for.
+        /// The history that this peer is waiting to join.
         into: GenesisId,
     },
-    /// The group has not made this peer a member yet.
+    /// The group has not added this peer as a member yet.
     NotAdmitted,
-    /// This peer has given up its seat.
+    /// This peer has left the group.
     Left,
-    /// Too few of the voters can be reached to decide anything.
+    /// Too few voters are reachable for a quorum.
     NoQuorum {
-        /// How many voters there are.
+        /// The total number of voters.
         voters: usize,
     },
-    /// This peer only learns, and can reach no voter.
+    /// This peer is a learner and cannot reach any voter.
     OnlyLearner {
-        /// How many voters there are.
+        /// The total number of voters.
         voters: usize,
     },
-    /// Enough voters can be reached, but none leads yet.
+    /// A quorum is reachable, but no leader has been elected yet.
     NoLeader,
-    /// Damage has taken the end of this peer's log, and what is left names no other voter.
+    /// The end of this peer's log is corrupt, and the rest names no other voter to fetch it from.
     LogCutShort,
-    /// The group decides; this peer has no state to apply that to, and none is on its way.
+    /// The group has a leader, but this peer has no state and no catch-up in progress.
     NoState,
-    /// The group decides; this peer is being brought up to date.
+    /// The group has a leader, and this peer is catching up.
     CatchingUp {
-        /// What the catch-up is about.
+        /// The phase of the catch-up.
         phase: SessionPhase,
-        /// Items that are there.
+        /// Items restored so far.
         items: u64,
-        /// Items that the snapshot has.
+        /// Items in the snapshot.
         total: u64,
     },
 }
 
-/// What is said of a peer that can only join, and nobody.
+/// The message for [`StallReason::EarlierLifeOver`].
 const INCARNATION_ENDED: &str =
     "this peer's previous incarnation has ended, and no peer to join has been discovered";
 
 impl StallReason {
-    /// Looks for what is in the way.
+    /// Diagnoses `status`. Returns `None` if the group is not stalled.
     pub(crate) fn of(status: &GroupStatus) -> Option<Self> {
         if status.closed {
             return Some(Self::Closed);
@@ -215,7 +217,7 @@ impl Stall {
         }
     }
 
-    /// Says what would help, in words.
+    /// Returns the next step for an operator, as text.
     pub fn help(&self) -> &'static str {
         if self.refused.is_some() {
             return "start all peers with the same network name and group key";
@@ -344,7 +346,7 @@ impl Stall {
     }
 }
 
-/// Says what is wrong with a state in doubt, and what helps.
+/// Returns the description of a divergence, and the next step.
 fn doubt_in_words(doubt: DivergenceState) -> (&'static str, &'static str) {
     match doubt {
         DivergenceState::Outvoted => (

@@ -1,4 +1,4 @@
-//! How a group stands on this peer.
+//! [`GroupStatus`], a group's Raft state as one peer sees it.
 
 use std::{mem::discriminant, sync::Arc};
 
@@ -16,91 +16,95 @@ use super::{
 };
 use crate::base::position::Position;
 
-/// How a group stands on this peer, as of the driver's last turn.
+/// A group's Raft state on this peer, as of the driver's last turn.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct GroupStatus {
-    /// This peer.
+    /// This peer's id.
     pub peer: PeerId,
-    /// The group.
+    /// The group's id.
     pub group: GroupId,
-    /// The history, once there is one here.
+    /// The id of the group's history, or `None` until this peer has bootstrapped or joined the
+    /// group.
     pub genesis: Option<GenesisId>,
-    /// This peer's life, once the group has been opened by the core.
+    /// This peer's id and incarnation, or `None` until the driver has opened the group.
     pub me: Option<Member>,
-    /// What this peer is in the group.
+    /// This peer's Raft role.
     pub role: Role,
-    /// The latest term it has heard of.
+    /// The current term.
     pub term: Term,
-    /// Whom it follows, or itself, if it knows a leader.
+    /// The current leader, if known. May be this peer.
     pub leader: Option<Member>,
-    /// The last cursor that its log does not hold any more, or never did.
+    /// The cursor just before the first entry of the log. Earlier entries were compacted or
+    /// replaced by a snapshot.
     pub base: Cursor,
-    /// The last cursor of its log.
+    /// The cursor of the last log entry.
     pub last: Cursor,
-    /// The last index it knows to be committed.
+    /// The commit index.
     pub commit: quorate_core::Index,
-    /// The last cursor its state has applied.
+    /// The cursor of the last applied entry.
     pub applied: Cursor,
-    /// The version of the state machine that the next command here is applied by.
+    /// The state machine version that applies the next command.
     pub version: u32,
-    /// The versions that the state machine here can run.
+    /// The state machine versions that this program supports.
     pub versions: Versions,
-    /// The latest configuration in its log.
+    /// The latest membership configuration in the log.
     pub configuration: Arc<Configuration>,
-    /// Whether that configuration is committed.
+    /// Whether `configuration` is committed.
     pub configuration_committed: bool,
-    /// Items in its state.
+    /// The number of items in the state.
     pub items: u64,
-    /// Bytes of keys and values in its state.
+    /// Bytes of keys and values in the state.
     pub bytes: u64,
-    /// The catch-up under way here.
+    /// The catch-up in progress on this peer, if any.
     pub session: Option<SessionView>,
-    /// How far it is.
+    /// The progress of that catch-up.
     pub progress: Option<SessionProgress>,
-    /// How the group was to come to be, where there is none yet.
+    /// The bootstrap mode with which the group was opened.
     pub form: Bootstrap,
-    /// The other peers that this one knows of, in the order of their ids: members of its groups,
-    /// seen or not, and peers in sight.
+    /// The other known peers, sorted by id: the members of this peer's groups, whether reachable or
+    /// not, and discovered peers.
     pub peers: Arc<[PeerStatus]>,
-    /// On the leader, the learners and why each does not vote.
+    /// On the leader: each learner, with the reason why it is not a voter.
     pub learners: Vec<(PeerId, LearnerReason)>,
-    /// Where the snapshots that it keeps for others were cut.
+    /// The cursors of the snapshots that this peer holds for other peers.
     pub snapshots: Vec<Cursor>,
-    /// About how many bytes they keep in memory that its state does not.
+    /// The approximate memory that those snapshots use in addition to the live state, in bytes.
     pub pinned_bytes: u64,
-    /// The peer that was refused last, and why; a wrong group key shows here.
+    /// The peer that was last refused, and the reason. A wrong group key shows up here.
     pub refused: Option<(PeerId, CloseCode)>,
-    /// A peer, maybe this one, whose digest was not the others' for the same cursor, and that
-    /// cursor: somebody has other data than the group has decided. It stays until this peer ends.
+    /// A peer, possibly this one, whose state digest differed from the others', and the cursor at
+    /// which it did. Stays set until this peer stops.
     pub diverged: Option<(PeerId, Cursor)>,
-    /// What speaks against the state here, and where digests differ: nothing is applied to it.
+    /// Set while this peer's state is suspected to have diverged, with the cursor at which the
+    /// digests differ. No entries are applied meanwhile.
     pub doubt: Option<(DivergenceState, Cursor)>,
-    /// Whether this peer has given up its seat, in this life.
+    /// Whether this peer has left the group since it started.
     pub left: bool,
-    /// Another history of the group that is in sight, if both have user commands: they do not mix,
-    /// and both go on.
+    /// The other history of a split brain in which both sides have writes. The two histories cannot
+    /// be merged, and both continue.
     pub conflict: Option<GenesisId>,
-    /// The history that this peer waits for since its own was given up for that one.
+    /// The history that this peer is waiting to join, after discarding its own empty history.
     pub awaits: Option<GenesisId>,
-    /// Whether the log finds no space on its disk: until there is some, this peer does not lead,
-    /// takes no entries, and goes on serving reads.
+    /// Whether the log's volume is full. Until there is space, this peer serves reads, but neither
+    /// leads nor accepts entries.
     pub lacks_space: bool,
-    /// Whether damage has taken the end of its log, and that is not there again: until it is, this
-    /// peer does not lead.
+    /// Whether the end of the log was lost to corruption. This peer does not lead until it has
+    /// received those entries again.
     pub log_cut_short: bool,
-    /// Why this peer takes no part in the group any more, if so.
+    /// The reason why this peer has stopped participating in the group, if it has.
     pub poisoned: Option<&'static str>,
-    /// Whether an earlier life of the data directory is over, so that this peer can only join.
+    /// Whether this peer replaces an ended incarnation of its data directory. Such a peer can join
+    /// a group but does not bootstrap one automatically.
     pub succeeds: bool,
-    /// Another data directory of this machine that has a history of the group, and whose it is: as
-    /// long as it is there, this peer founds no second one.
+    /// Another data directory on this machine that already holds the group. While it exists, this
+    /// peer does not bootstrap a second history.
     pub elsewhere: Option<BootstrapGuard>,
-    /// Whether the network was closed here.
+    /// Whether the network is closed on this peer.
     pub closed: bool,
-    /// Whether its log is known to be the leader's.
+    /// Whether the log is known to match the leader's.
     level: bool,
-    /// What is in the way of decisions, and since when.
+    /// The reason for the current stall, and when it began.
     stands: Option<(StallReason, DateTime<Utc>)>,
 }
 
@@ -158,17 +162,17 @@ impl GroupStatus {
         }
     }
 
-    /// Returns a cursor of this history with the history's name; nothing if there is none here.
+    /// Combines `cursor` with the group's history. Returns `None` if there is no history yet.
     pub fn at(&self, cursor: Cursor) -> Option<Position> {
         Some(Position::new(self.genesis?, cursor))
     }
 
-    /// Tells whether this peer leads.
+    /// Returns true if this peer is the leader.
     pub fn is_leader(&self) -> bool {
         self.role == Role::Leader
     }
 
-    /// Tells whether this peer counts for quorums.
+    /// Returns true if this peer is a voter in the latest configuration.
     pub fn is_voter(&self) -> bool {
         self.me.is_some_and(|me| self.configuration.is_voter(me))
     }
@@ -178,13 +182,13 @@ impl GroupStatus {
         self.is_voter() && self.configuration.all_voters().len() == 1
     }
 
-    /// Tells whether this peer replicates without counting.
+    /// Returns true if this peer is a learner: it replicates the log but does not vote.
     pub fn is_learner(&self) -> bool {
         self.me.is_some_and(|me| self.configuration.is_learner(me))
     }
 
-    /// Tells whether this peer follows a leader's live log: that has been compared with its own, no
-    /// catch-up is under way, and all it knows to be committed is applied.
+    /// Returns true if this peer is a member whose log matches a known leader's, with no catch-up
+    /// in progress, no divergence, and all committed entries applied.
     pub fn is_caught_up(&self) -> bool {
         let member = self.is_voter() || self.is_learner();
         member
@@ -210,15 +214,16 @@ impl GroupStatus {
         applied < self.base.index || (applied.0 == 0 && self.commit.0 > 0)
     }
 
-    /// Says why the group does not decide, or this peer does not follow it; nothing if it does.
+    /// Returns the reason why the group is unavailable or this peer is not following it, or `None`
+    /// if all is well.
     ///
-    /// An election shows as a standstill while it lasts.
+    /// An election counts as a stall while it lasts.
     pub fn stall(&self) -> Option<Stall> {
         let (cause, since) = self.stands.clone()?;
         Some(Stall::new(cause, since, self))
     }
 
-    /// Returns what is known of another peer.
+    /// Returns the status of another peer, if it is known.
     pub fn peer(&self, peer: PeerId) -> Option<&PeerStatus> {
         let at = self.peers.binary_search_by_key(&peer, |it| it.peer);
         self.peers.get(at.ok()?)
@@ -299,7 +304,7 @@ impl GroupStatus {
         self.look(now);
     }
 
-    /// Looks what is in the way; what was there before is there since then.
+    /// Recomputes the stall. A reason that is unchanged keeps its start time.
     fn look(&mut self, now: DateTime<Utc>) {
         let before = self.stands.take();
         self.stands = StallReason::of(self).map(|cause| {

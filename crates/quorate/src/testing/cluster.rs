@@ -1,4 +1,4 @@
-//! A cluster: peers that can be added, killed, paused, cut off and started again.
+//! [`Cluster`]: peers that a test can add, kill, pause, partition and restart.
 
 use std::{collections::BTreeSet, io, time::Duration};
 
@@ -22,10 +22,11 @@ use crate::{
     },
 };
 
-/// Peers of one group in one process, each with its own endpoint on 127.0.0.1, or all of them at
-/// one switchboard ([`Cluster::memory`]).
+/// The peers of one group in one process. Each has its own endpoint on 127.0.0.1, or all share one
+/// in-process network ([`Cluster::memory`]).
 ///
-/// Dropping it crashes every peer; [`Cluster::close`] says goodbye.
+/// Peers are numbered from 0 and keep their logs in memory. Dropping the cluster crashes every
+/// peer, and [`Cluster::close`] shuts them down gracefully.
 #[derive(Debug)]
 pub struct Cluster {
     builder: ClusterBuilder,
@@ -55,13 +56,13 @@ struct Slot {
 /// One peer of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterPeer {
-    /// Its network.
+    /// The peer's network handle.
     pub net: Network,
-    /// Its handle to the cluster's group.
+    /// The peer's handle to the cluster's group.
     pub group: Group,
 }
 
-/// How a cluster is to be made; see [`Cluster::builder`].
+/// Configures and starts a cluster. Created by [`Cluster::builder`].
 #[derive(Clone, Debug)]
 #[must_use = "a builder does nothing until `start` is called"]
 pub struct ClusterBuilder {
@@ -74,26 +75,26 @@ pub struct ClusterBuilder {
     memory: bool,
 }
 
-/// A cluster could not be made, or did not do what was waited for.
+/// A cluster could not be started, or a wait on it failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClusterError {
-    /// A cluster has at least one peer.
+    /// The cluster, or the set of peers to wait for, is empty.
     #[error("a cluster needs at least one peer")]
     Empty,
-    /// The directory where the peers meet could not be made.
+    /// The rendezvous directory could not be created.
     #[error("cannot create the cluster's rendezvous directory")]
     Directory(#[from] io::Error),
-    /// A peer could not be made.
+    /// A peer could not be started.
     #[error(transparent)]
     Build(#[from] BuildError),
     /// A peer could not open the group.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// A peer was closed while it was waited for.
+    /// A peer was closed during the wait.
     #[error(transparent)]
     Closed(#[from] WhenClosed),
-    /// A peer was closed before it could be watched.
+    /// A peer was closed before the cluster could subscribe to its events.
     #[error(transparent)]
     Unwatched(#[from] EventsClosed),
     /// A peer's state could not be read.
@@ -102,17 +103,18 @@ pub enum ClusterError {
     /// Two peers hold different states at one cursor.
     #[error("peers {one} and {other} hold different states at cursor {}", at.cursor)]
     Diverged {
-        /// The one.
+        /// The number of the first peer.
         one: usize,
-        /// The other.
+        /// The number of the second peer.
         other: usize,
-        /// What the one holds.
+        /// The digest of the first peer.
         at: StateDigest,
     },
 }
 
 impl Cluster {
-    /// Starts `n` peers that found a group together, and waits until all know its leader.
+    /// Starts `n` peers on loopback QUIC that bootstrap a group together, and waits until all of
+    /// them know the leader.
     ///
     /// # Errors
     /// See [`ClusterError`].
@@ -120,7 +122,7 @@ impl Cluster {
         Self::builder(n).start().await
     }
 
-    /// Starts `n` peers whose links are within the process, as [`Self::local`] does those on QUIC.
+    /// Like [`Self::local`], but on an in-process network.
     ///
     /// # Errors
     /// See [`ClusterError`].
@@ -128,7 +130,7 @@ impl Cluster {
         Self::builder(n).memory().start().await
     }
 
-    /// Says how to make a cluster of `n` founders.
+    /// Returns a builder for a cluster of `n` initial peers.
     pub fn builder(n: usize) -> ClusterBuilder {
         ClusterBuilder {
             peers: n,
@@ -141,28 +143,28 @@ impl Cluster {
         }
     }
 
-    /// Returns how many peers there have been, killed ones included.
+    /// Returns the number of peers, including stopped ones.
     pub fn len(&self) -> usize {
         self.peers.len()
     }
 
-    /// Tells whether there has never been a peer; there has.
+    /// Returns false, because a cluster has at least one peer.
     pub fn is_empty(&self) -> bool {
         self.peers.is_empty()
     }
 
-    /// Returns a running peer.
+    /// Returns running peer `i`.
     ///
     /// # Panics
-    /// If peer `i` was killed or never was.
+    /// If peer `i` does not exist or is not running.
     pub fn peer(&self, i: usize) -> &ClusterPeer {
         self.peers[i].running.as_ref().expect("the peer runs")
     }
 
-    /// Takes everything that happens to peer `i`, from its start on.
+    /// Takes the stream of peer `i`'s events since its start.
     ///
     /// # Panics
-    /// If there was never a peer `i`, or its events were taken before.
+    /// If peer `i` does not exist, or its events were already taken.
     pub fn events(&mut self, i: usize) -> Events {
         self.peers[i].events.take().expect("events are taken once")
     }
@@ -186,7 +188,7 @@ impl Cluster {
             .find(|i| self.peer(*i).net.peer() == peer)
     }
 
-    /// Starts one more peer, which joins the group; returns its number at once.
+    /// Starts one more peer and returns its number, without waiting until it has joined.
     ///
     /// # Errors
     /// See [`ClusterError`].
@@ -207,10 +209,10 @@ impl Cluster {
         starting.await
     }
 
-    /// Stops peer `i` as a crash would: without a goodbye, and its memory is gone.
+    /// Crashes peer `i`. It loses its log and its state, and does not notify the other peers.
     ///
     /// # Panics
-    /// If there was never a peer `i`.
+    /// If peer `i` does not exist.
     pub fn kill(&mut self, i: usize) {
         self.peers[i].paused = None;
         if let Some(peer) = self.peers[i].running.take() {
@@ -218,10 +220,10 @@ impl Cluster {
         }
     }
 
-    /// Stops peer `i` in good order, as its user would.
+    /// Shuts peer `i` down gracefully, with [`Network::close`].
     ///
     /// # Panics
-    /// If there was never a peer `i`.
+    /// If peer `i` does not exist.
     pub async fn stop(&mut self, i: usize) {
         self.peers[i].paused = None;
         if let Some(peer) = self.peers[i].running.take() {
@@ -229,39 +231,39 @@ impl Cluster {
         }
     }
 
-    /// Lets peer `i` hang: it reads nothing and answers nothing until [`Self::resume`], as a
-    /// process does that is stopped or starved. What others send it waits; its own clock goes on.
+    /// Suspends peer `i` until [`Self::resume`], as `SIGSTOP` would, and returns once it is
+    /// suspended.
     ///
-    /// Returns when it hangs. Operations through it wait until it goes on.
+    /// Incoming messages and operations through the peer wait. Its clock keeps running.
     ///
     /// # Panics
-    /// If peer `i` was killed or never was.
+    /// If peer `i` does not exist or is not running.
     pub async fn pause(&mut self, i: usize) {
         if self.peers[i].paused.is_none() {
             self.peers[i].paused = self.peer(i).net.pause().await;
         }
     }
 
-    /// Lets a paused peer go on.
+    /// Resumes a paused peer.
     ///
     /// # Panics
-    /// If there was never a peer `i`.
+    /// If peer `i` does not exist.
     pub fn resume(&mut self, i: usize) {
         self.peers[i].paused = None;
     }
 
-    /// Cuts the network: there are no links between peers of different `sides` until
-    /// [`Self::heal`], in either direction. Those that stand are gone at once, without a goodbye.
+    /// Partitions the network: peers on different `sides` cannot connect until [`Self::heal`].
+    /// Existing links between the sides are aborted.
     ///
-    /// Peers that are on no side, later ones included, reach everybody. A peer that is killed and
-    /// started again is on the side where it was. Partitions do not add up: the last one counts.
+    /// Peers that are on no side, including peers added later, reach everyone. A restarted peer
+    /// stays on its side. Each call replaces the previous partition.
     pub fn partition(&mut self, sides: &[&[usize]]) {
         let side = |side: &&[usize]| side.iter().copied().collect();
         self.sides = sides.iter().map(side).collect();
         self.bar();
     }
 
-    /// Ends a partition: links come back by themselves, within two seconds or so.
+    /// Ends the partition. Peers reconnect within about two seconds.
     pub fn heal(&mut self) {
         self.sides.clear();
         self.bar();
@@ -283,13 +285,14 @@ impl Cluster {
         others.map(|other| self.builder.id_of(*other)).collect()
     }
 
-    /// Starts peer `i` again after it was killed: the same key, a new life.
+    /// Restarts peer `i` with the same key and an empty log, as a new incarnation. Kills it first
+    /// if it is running.
     ///
     /// # Errors
     /// See [`ClusterError`].
     ///
     /// # Panics
-    /// If there was never a peer `i`.
+    /// If peer `i` does not exist.
     pub async fn restart(&mut self, i: usize) -> Result<(), ClusterError> {
         self.kill(i);
         let key = self.peers[i].key;
@@ -297,10 +300,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until all running peers know one leader among them; returns its number and term.
+    /// Waits until all running peers agree on a leader among them, and returns its number and term.
     ///
-    /// Paused peers are left out, here and in the other conditions. All of them wait for as long
-    /// as it takes: put a timeout around them.
+    /// Like the other waits, it ignores paused peers and has no timeout.
     ///
     /// # Errors
     /// [`ClusterError::Closed`].
@@ -308,11 +310,11 @@ impl Cluster {
         self.leader_among(&self.awake()).await
     }
 
-    /// Waits until these peers know one leader among them, such as those on one side of a
-    /// partition; returns its number and term.
+    /// Waits until `peers`, such as one side of a partition, agree on a leader among them. Returns
+    /// the leader's number and term.
     ///
     /// # Errors
-    /// [`ClusterError::Closed`], or [`ClusterError::Empty`] if it is about nobody.
+    /// [`ClusterError::Closed`], or [`ClusterError::Empty`] if `peers` is empty.
     pub async fn leader_among(&self, peers: &[usize]) -> Result<(usize, Term), ClusterError> {
         let among = peers;
         loop {
@@ -347,13 +349,13 @@ impl Cluster {
         known.iter().all(same).then_some((leader, first.term))
     }
 
-    /// Waits until peer `i` follows the live log, whatever it has to catch up.
+    /// Waits until peer `i` has caught up; see [`GroupStatus::is_caught_up`].
     ///
     /// # Errors
     /// [`ClusterError::Closed`].
     ///
     /// # Panics
-    /// If peer `i` was killed or never was.
+    /// If peer `i` does not exist or is not running.
     pub async fn caught_up(&self, i: usize) -> Result<GroupStatus, ClusterError> {
         Ok(self.peer(i).group.when().caught_up().await?)
     }
@@ -369,9 +371,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until all running peers stand at one cursor, and returns their digests there.
+    /// Waits until all running peers have applied the same cursor, and returns their digests.
     ///
-    /// Returns once nothing more is written, elected or joined; put a timeout around it.
+    /// May not return while writes, elections or membership changes continue.
     ///
     /// # Errors
     /// [`ClusterError::Closed`] or [`ClusterError::Read`].
@@ -395,12 +397,10 @@ impl Cluster {
         }
     }
 
-    /// Waits until all running peers hold the same state at one cursor, as they do once nothing
-    /// more is written, elected or joined; returns what they hold.
+    /// Waits as [`Self::digests`] does, checks that all digests are equal, and returns the digest.
     ///
     /// # Errors
-    /// [`ClusterError::Diverged`] if they hold different states at one cursor; otherwise as of
-    /// [`Self::digests`].
+    /// [`ClusterError::Diverged`] if two digests differ, and the errors of [`Self::digests`].
     pub async fn converged(&self) -> Result<StateDigest, ClusterError> {
         let digests = self.digests().await?;
         let (one, at) = *digests.first().ok_or(ClusterError::Empty)?;
@@ -414,7 +414,7 @@ impl Cluster {
         }
     }
 
-    /// Stops every peer in good order.
+    /// Shuts every peer down gracefully.
     pub async fn close(mut self) {
         for i in 0..self.peers.len() {
             self.stop(i).await;
@@ -423,7 +423,7 @@ impl Cluster {
 }
 
 impl ClusterBuilder {
-    /// Sets the seed that the peers' keys follow from.
+    /// Sets the seed from which the peers' keys are derived. The default is 0.
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = seed;
         self
@@ -441,25 +441,25 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the operational parameters of every peer.
+    /// Sets the [`GroupProfile`] of every peer.
     pub fn profile(mut self, profile: GroupProfile) -> Self {
         self.profile = profile;
         self
     }
 
-    /// Sets how long operations wait unless they are told otherwise.
+    /// Sets the default timeout of operations; see [`crate::NetworkBuilder::timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 
-    /// Links the peers within the process: no sockets and no encryption, otherwise the same.
+    /// Uses an in-process network, without sockets or encryption.
     pub fn memory(mut self) -> Self {
         self.memory = true;
         self
     }
 
-    /// Starts the founders and waits until all of them know the group's leader.
+    /// Starts the initial peers and waits until all of them know the leader.
     ///
     /// # Errors
     /// See [`ClusterError`].

@@ -1,4 +1,4 @@
-//! Makes a peer: who it is, where it listens, how it finds others, where it keeps its log.
+//! [`NetworkBuilder`]: a peer's identity, listen address, discovery and storage.
 
 use std::{
     path::PathBuf,
@@ -31,7 +31,7 @@ use crate::{
     model::recovery::RecoveryReport,
 };
 
-/// Makes a peer; see [`Network::builder`].
+/// Configures and starts a peer. Created by [`Network::builder`].
 #[derive(Clone, Debug)]
 #[must_use = "a builder does nothing until `build` or `mount` is called"]
 pub struct NetworkBuilder {
@@ -79,21 +79,22 @@ impl NetworkBuilder {
         }
     }
 
-    /// Sets the peer's secret key, from which its id follows; otherwise that of its data directory,
-    /// or a new one.
+    /// Sets the peer's secret key, which determines its id.
     ///
-    /// A key must not be in use twice at a time.
+    /// The default is the key in the data directory, or else a new random key. Two running peers
+    /// must not share a key.
     pub fn secret_key(mut self, key: [u8; 32]) -> Self {
         self.secret_key = Some(key);
         self
     }
 
-    /// Keeps the peer's log, state and key in `directory`, so that it survives the end of its
-    /// process and comes back as itself: with its seats, its votes, and all it has acknowledged.
+    /// Stores the peer's key, log and checkpoints in `directory` instead of in memory.
     ///
-    /// Without it these are in memory. The directory is made if there is none, and belongs to one
-    /// peer of one network at a time; it must not be copied and used twice. All groups of the peer
-    /// share it. What was found in it is told by [`Network::recovery`].
+    /// After a restart the peer is the same member, with its votes and every write that it
+    /// acknowledged. [`Network::recovery`] reports what recovery found.
+    ///
+    /// The directory is created if it is missing. It belongs to one peer of one network, and holds
+    /// all groups of that peer. Never run a peer on a copy of another peer's directory.
     ///
     /// ```no_run
     /// # async fn up() -> Result<(), Box<dyn std::error::Error>> {
@@ -112,18 +113,18 @@ impl NetworkBuilder {
         self
     }
 
-    /// Listens on `address` instead of on a free port of 127.0.0.1.
+    /// Listens on `address`. The default is a free port on 127.0.0.1.
     pub fn listen(mut self, address: std::net::SocketAddr) -> Self {
         self.listen = Listen::On(address);
         self
     }
 
-    /// Has links only to other peers of this process, those that plug in at the same switchboard:
-    /// without a socket, a port or a file, for many nodes in one process.
+    /// Connects this peer to the other peers of a [`MemoryNetwork`], without sockets or files.
     ///
-    /// The peers of one network find each other there, unless it is said
-    /// [`Self::without_rendezvous`]. All else is as over QUIC: each has its own identity, driver
-    /// and state. [`Self::rendezvous`], [`Self::tuning`] and notes do not apply.
+    /// Use it to run many peers in one process. Peers with the same network name discover each
+    /// other there, unless [`Self::without_rendezvous`] is set. Each peer has its own identity,
+    /// driver and state, as over QUIC. [`Self::rendezvous`], [`Self::tuning`] and [`Self::note`]
+    /// have no effect.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -149,66 +150,67 @@ impl NetworkBuilder {
         self
     }
 
-    /// Finds peers of this machine in `directory` instead of in the one that this user's peers
-    /// share.
+    /// Discovers the peers on this machine through `directory` instead of the user's default
+    /// rendezvous directory.
     pub fn rendezvous(mut self, directory: impl Into<PathBuf>) -> Self {
         self.discovery = Discovery::In(directory.into());
         self
     }
 
-    /// Does not look for peers of this machine: only those are dialed that were named, by
-    /// [`Self::add_peer`] or a ticket, and whom these and earlier acquaintances tell of.
+    /// Turns off discovery on this machine.
+    ///
+    /// The peer then dials only peers from [`Self::add_peer`], from tickets and from its data
+    /// directory, and peers whose addresses it learns from those.
     pub fn without_rendezvous(mut self) -> Self {
         self.discovery = Discovery::Off;
         self
     }
 
-    /// Adds a peer that need not be found.
+    /// Adds a peer to dial at known addresses.
     pub fn add_peer(mut self, peer: PeerId, addresses: Vec<Address>) -> Self {
         self.known.push((peer, addresses));
         self
     }
 
-    /// Adds the peer that a ticket names, and takes the ticket for a wish to join: groups that are
-    /// opened without a [`crate::Bootstrap`] are joined and never founded. May be called with
-    /// several.
+    /// Joins through the peer that `ticket` names. May be called with several tickets.
     ///
-    /// A ticket of another network is refused by [`Self::build`] and [`Self::mount`], with
-    /// [`BuildError::TicketOfAnotherNetwork`]. The groups' keys follow from it by
-    /// [`Ticket::group_key`].
+    /// Groups that are opened without a [`crate::Bootstrap`] are then only joined, never
+    /// bootstrapped. [`Ticket::group_key`] derives their keys. [`Self::build`] and [`Self::mount`]
+    /// fail with [`BuildError::TicketOfAnotherNetwork`] if the ticket's network name differs.
     ///
-    /// To be given at every start. With a [`Self::data_dir`] a peer remembers where others have
-    /// said that they are, so it finds them also when the ticket's peer is gone.
+    /// Pass the ticket at every start. A peer with a [`Self::data_dir`] also saves the addresses of
+    /// other peers, so it finds the group even if the ticket's peer is gone.
     pub fn ticket(mut self, ticket: &Ticket) -> Self {
         self.tickets.push(ticket.clone());
         self
     }
 
-    /// Adds a note to this peer's card in the rendezvous directory, for whoever looks for it there:
-    /// where it serves HTTP, say. See [`crate::rendezvous::live`].
+    /// Adds a note, such as an HTTP address, to this peer's record in the rendezvous directory.
+    /// Other programs read it with [`crate::rendezvous::live`].
     ///
-    /// `name` is one word, `text` one line. A later note of one name takes the place of the
-    /// earlier one.
+    /// `name` must be one word and `text` one line. A later note replaces an earlier note of the
+    /// same name.
     pub fn note(mut self, name: &str, text: &str) -> Self {
         self.notes.push((name.to_owned(), text.to_owned()));
         self
     }
 
-    /// Sets how long operations wait unless they are told otherwise; 5 seconds by default.
+    /// Sets the default timeout of reads, writes and admin requests. The default is 5 seconds.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Sets the QUIC parameters of links; those for one machine or one LAN by default.
+    /// Sets the QUIC parameters of links. The default is [`Tuning::lan`].
     pub fn tuning(mut self, tuning: Tuning) -> Self {
         self.tuning = tuning;
         self
     }
 
-    /// Makes the peer with an endpoint and a router of its own; must run in a tokio runtime.
+    /// Starts the peer on its own endpoint and router. Must be called in a tokio runtime.
     ///
-    /// Returns as soon as its socket is open: waits for no relay and no peer.
+    /// Returns once the socket is open and the log is recovered. Does not wait for a relay or for
+    /// other peers.
     ///
     /// # Errors
     /// See [`BuildError`].
@@ -216,17 +218,17 @@ impl NetworkBuilder {
         self.built().await
     }
 
-    /// Makes the peer on an endpoint that the application owns.
+    /// Starts the peer on an endpoint that the application owns.
     ///
-    /// The application puts the returned handler on its router, beside its own:
-    /// `.accept(quorate::ALPN, protocol)`. The endpoint's key is the peer's; [`Self::secret_key`]
-    /// and [`Self::listen`] do not apply. [`Network::close`] leaves endpoint and router open.
+    /// Add the returned handler to the application's router with `.accept(quorate::ALPN,
+    /// protocol)`. The peer uses the endpoint's key, so [`Self::secret_key`] and [`Self::listen`]
+    /// have no effect. [`Network::close`] leaves the endpoint and the router open.
     ///
     /// The endpoint needs no special settings. [`crate::presets`] and [`Tuning::quic`] detect dead
     /// peers sooner than iroh's defaults, and leave streams and datagrams to other protocols.
     ///
     /// # Errors
-    /// See [`BuildError`]; all but [`BuildError::Bind`].
+    /// Any [`BuildError`] except [`BuildError::Bind`].
     pub async fn mount(self, endpoint: Endpoint) -> Result<(Network, Transport), BuildError> {
         self.mounted(endpoint).await
     }
@@ -317,7 +319,7 @@ impl NetworkBuilder {
         Ok(Some(directory))
     }
 
-    /// Puts this peer's card where others look, and begins to look for theirs.
+    /// Registers this peer's record for discovery, and starts to watch for other peers.
     async fn meet(
         &self,
         transport: &AnyTransport,

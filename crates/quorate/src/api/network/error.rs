@@ -1,33 +1,33 @@
-//! Why a peer could not be made.
+//! [`BuildError`], the error of starting a peer.
 
 use quorate_core::PeerId;
 use quorate_net::{AlreadyAttached, BindError, rendezvous::RendezvousError};
 
 use crate::data_dir::DataDirError;
 
-/// A peer could not be made; nothing of it is left.
+/// A peer could not be started. Nothing is left running.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BuildError {
-    /// The endpoint could not be bound: most often its port is in use.
+    /// The endpoint could not be bound, usually because its port is in use.
     #[error(transparent)]
     Bind(#[from] BindError),
-    /// The directory where peers of this machine meet cannot be used.
+    /// The rendezvous directory cannot be used.
     #[error("the rendezvous directory cannot be used")]
     Rendezvous(#[source] RendezvousError),
-    /// A living process on this machine has the same identity, or a peer at the same switchboard.
+    /// A running peer on this machine, or in the same [`crate::MemoryNetwork`], has the same key.
     #[error(
         "peer {} already runs on this machine, as process {pid}: stop it, or use a different \
          secret key",
         peer.short()
     )]
     IdentityInUse {
-        /// Which identity.
+        /// The id that is in use.
         peer: PeerId,
-        /// The other process, by its own account.
+        /// The process id that the other peer reports.
         pid: u32,
     },
-    /// A ticket is of another network.
+    /// A ticket belongs to a different network.
     #[error(
         "the ticket is for network {ticket:?}, but this peer is in network {network:?}: use the \
          ticket's network name, or get a ticket for this network"
@@ -44,13 +44,13 @@ pub enum BuildError {
         crate::limits::NETWORK_NAME
     )]
     NetworkName {
-        /// Its size.
+        /// The name's length in bytes.
         len: usize,
     },
     /// The data directory cannot be used.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// A note's name is not one word, or one that cards use themselves.
+    /// A note's name is not one word, or is reserved: `pid`, `started` or `address`.
     #[error("invalid note name {name:?}: use one word other than pid, started or address")]
     Note {
         /// The name.

@@ -1,7 +1,7 @@
-//! Bytes as text that can be read aloud, selected by a double click and put into a command line.
+//! Base 32 for tickets: RFC 4648, in lower case and without padding.
 //!
-//! RFC 4648's base 32 in lower case and without padding. Hexadecimal would be longer; base 64 has
-//! characters at which a shell or a double click stops.
+//! Hexadecimal would be longer. Base 64 has characters that a shell interprets or that end a
+//! double-click selection.
 
 const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 

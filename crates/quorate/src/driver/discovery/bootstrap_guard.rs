@@ -1,9 +1,10 @@
-//! Reminding the peers of this machine of the histories in this peer's data directory.
+//! The writer of this peer's bootstrap guards, which tell other peers on this machine that its data
+//! directory holds a group.
 //!
-//! Only a history with commands is worth it: one without gives way to any other that it meets. The
-//! reminder comes before the first command is written. A peer that dies in between leaves one of a
-//! history without commands, and takes it back at its next start. It is one small file for each
-//! group that this peer opens, written by the driver itself, as cards are.
+//! Only a history with commands needs a guard, because an empty history yields to any other. The
+//! guard is written before the first command. A peer that crashes in between leaves a guard for an
+//! empty history, and removes it at its next start. Each guard is one small file, which the driver
+//! writes synchronously.
 
 use quorate_core::{Body, Cursor, DiskOp, DiskWrite, Entry, GenesisId, GroupId};
 

@@ -1,24 +1,21 @@
-//! Who may found a group on this machine: waiting for the lock that picks one.
+//! The bootstrap lock, which selects the one peer on this machine that may bootstrap a group.
 //!
-//! Of all peers that open a group without saying how it comes to be, the holder of a lock in the
-//! rendezvous directory may found it. The lock goes with the process that holds it, however that
-//! ends, and the next one who looks gets it. Looking costs one attempt to lock a file, in a thread
-//! for work that blocks; waiting for the lock in such a thread would cost the thread, and would
-//! keep the runtime from ending.
+//! Among the peers that open a group without a bootstrap mode, only the holder of a file lock in
+//! the rendezvous directory may bootstrap it. The lock is released when its process exits. Peers
+//! poll for it on a blocking thread, because a blocking wait would occupy the thread and keep the
+//! runtime from shutting down. A peer stops polling once it has a history.
 //!
-//! Whoever has a history does not look any more: it founds nothing.
+//! The absence of a running member is not enough. A stopped peer may return with its log, and two
+//! histories with commands can never be merged. The holder therefore reads the bootstrap guards
+//! (see [`super::bootstrap_guard`]). If another data directory still holds the group, the holder
+//! releases the lock, reports that directory and polls again. The directory may be removed, or its
+//! peer may start, and that peer needs the lock if its history was discarded.
 //!
-//! That nobody in sight has one is not enough. A peer that is stopped comes back with what its data
-//! directory has, and two histories with commands never become one. So such peers leave reminders
-//! (see `reminders`), and the holder reads them. If another directory is still there, it gives the
-//! lock back, says so, and looks again: its peer may come up, or the directory may go. The peer
-//! of that directory may need the lock meanwhile, if its history came to nothing.
-//!
-//! If the directory is removed, its locks go too, and the next one who looks gets a new one beside
-//! the old holder. But a holder looks around for half a second before it founds, and the living put
-//! their cards back a tenth of a second after there can be a directory again; half a second after
-//! it was removed, if that was only just now. What remains open: if none of them is found or
-//! answers in time, a second group is founded. The two meet later, and an empty one is given up.
+//! If the rendezvous directory is deleted, a second peer can take a new lock beside the old holder.
+//! A holder waits half a second before it bootstraps. Running peers restore their records 100 ms
+//! after the directory can be created again, or half a second after a very recent deletion. If none
+//! of them is found in time, a second history is bootstrapped. When the two meet, an empty one is
+//! discarded.
 
 use std::{
     path::{Path, PathBuf},

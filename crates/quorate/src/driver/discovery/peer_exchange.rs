@@ -1,25 +1,25 @@
-//! Whom this peer tells where somebody else can be reached.
+//! Peer exchange: the gossip of addresses between linked peers.
 //!
-//! Peers of one rendezvous directory see each other there, and nothing is told. Whoever came by a
-//! ticket or an address knows one peer, and only that one has a link to it: the rest of the group
-//! could not vote with it once that one is gone. So everybody says of itself where it can be
-//! reached, and passes on what others have said of themselves:
+//! Peers in one rendezvous directory discover each other there. A peer that joined by ticket or
+//! address knows only one member, and would be cut off if that member stopped. So each peer
+//! announces its own addresses, and forwards the announcements that it received directly:
 //!
-//! | when | to whom | what |
+//! | When | To | Content |
 //! |---|---|---|
-//! | a peer has proven a group's key | that peer | where I am, and where my other peers are |
-//! | a peer says where it is itself | all my other peers | where it is |
+//! | A peer has authenticated | That peer | The addresses of this peer and of its other peers |
+//! | A peer announces its own addresses | All other peers | Those addresses |
 //!
-//! Nothing is passed on at second hand, so nothing circles; and nothing is told of one peer of this
-//! directory to another. What a peer says of itself replaces what was known. What it says of others
-//! is added, unless there is a link to them: who starts again elsewhere is found through those whom
-//! it has found. Somebody who was only told of and cannot be reached many times in a row is
-//! forgotten: memory peers come back under other keys, and would otherwise be dialed for ever. Not
-//! a member: two that were out of each other's reach for long may be the majority once they look
-//! again.
+//! Forwarded addresses are not forwarded again, so there are no loops. Peers of the same rendezvous
+//! directory are not told about each other. A peer's own announcement replaces its known addresses.
+//! Forwarded addresses are added unless the peer is connected, so a peer that restarts elsewhere is
+//! found through the peers that it dials.
 //!
-//! What peers say of themselves is written into the address book, so that the next start knows it;
-//! whoever is in there is told of from the start.
+//! A peer that is known only through peer exchange is forgotten after many failed dials, because
+//! in-memory peers return with new keys. Members are never forgotten: two members that were long
+//! separated may form the majority when they reconnect.
+//!
+//! Direct announcements are saved in the address book, whose peers count as introduced at the next
+//! start.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
-//! A change as it is remembered.
+//! The compact form of a change in the change buffer.
 //!
-//! Most changes are never asked for, and most are small. Each of them with memory of its own for
-//! its key and its value would be two places that are cold again when it is forgotten, thousands of
-//! changes later, which costs more than making it did. So small ones lie in the row itself.
+//! Most changes are small and are never read. Separate allocations for the key and the value would
+//! be out of cache when the change is evicted, thousands of changes later, and freeing them would
+//! cost more than creating them. Small changes are therefore stored inline.
 
 use bytes::Bytes;
 use quorate_core::Cursor;

@@ -1,4 +1,4 @@
-//! A group's changes: the recent past for those who resume, and the present for those who listen.
+//! A group's change log: a bounded buffer of recent changes, and the live subscribers.
 
 mod replay;
 mod resume;
