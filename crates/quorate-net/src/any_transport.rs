@@ -31,16 +31,16 @@ pub enum AnyTransport {
 #[derive(Debug)]
 #[must_use = "frames are sent through the batch"]
 pub struct AnyBatch<'a> {
-    way: BatchWay<'a>,
+    link_end: BatchTarget<'a>,
 }
 
 #[derive(Debug)]
-enum BatchWay<'a> {
+enum BatchTarget<'a> {
     Endpoint(transport::Batch<'a>),
     Switchboard {
-        plug: &'a MemoryTransport,
+        transport: &'a MemoryTransport,
         /// Links to flush at the end.
-        ways: Vec<LinkEnd>,
+        link_ends: Vec<LinkEnd>,
     },
 }
 
@@ -51,8 +51,8 @@ impl From<Transport> for AnyTransport {
 }
 
 impl From<MemoryTransport> for AnyTransport {
-    fn from(plug: MemoryTransport) -> Self {
-        Self::Switchboard(plug)
+    fn from(transport: MemoryTransport) -> Self {
+        Self::Switchboard(transport)
     }
 }
 
@@ -61,11 +61,11 @@ impl AnyTransport {
     pub fn peer(&self) -> PeerId {
         match self {
             Self::Endpoint(transport) => transport.peer(),
-            Self::Switchboard(plug) => plug.peer(),
+            Self::Switchboard(transport) => transport.peer(),
         }
     }
 
-    /// Returns where this peer can be reached; nowhere but in its process at a switchboard.
+    /// Returns where this peer can be reached; nowhere but in its process at an in-process network.
     pub fn addresses(&self) -> Vec<Address> {
         match self {
             Self::Endpoint(transport) => transport.addresses(),
@@ -85,18 +85,18 @@ impl AnyTransport {
     pub fn link_stats(&self) -> Vec<LinkStats> {
         match self {
             Self::Endpoint(transport) => transport.link_stats(),
-            Self::Switchboard(plug) => plug.link_stats(),
+            Self::Switchboard(transport) => transport.link_stats(),
         }
     }
 
-    /// Starts to dial a peer; see [`Transport::dial`]. A switchboard needs no addresses.
+    /// Starts to dial a peer; see [`Transport::dial`]. A in-process network needs no addresses.
     ///
     /// # Errors
     /// [`TooManyDials`]; nothing was started.
     pub fn dial(&self, peer: PeerId, addresses: Vec<Address>) -> Result<(), TooManyDials> {
         match self {
             Self::Endpoint(transport) => transport.dial(peer, addresses),
-            Self::Switchboard(plug) => plug.dial(peer),
+            Self::Switchboard(transport) => transport.dial(peer),
         }
     }
 
@@ -110,21 +110,21 @@ impl AnyTransport {
 
     /// Begins a batch of frames that leave together when it is dropped.
     pub fn batch(&self) -> AnyBatch<'_> {
-        let way = match self {
-            Self::Endpoint(transport) => BatchWay::Endpoint(transport.batch()),
-            Self::Switchboard(plug) => BatchWay::Switchboard {
-                plug,
-                ways: Vec::new(),
+        let link_end = match self {
+            Self::Endpoint(transport) => BatchTarget::Endpoint(transport.batch()),
+            Self::Switchboard(transport) => BatchTarget::Switchboard {
+                transport,
+                link_ends: Vec::new(),
             },
         };
-        AnyBatch { way }
+        AnyBatch { link_end }
     }
 
-    /// Lifts the limits on strangers from a link; see [`Transport::authenticate`].
+    /// Lifts the limits on unauthenticated peers from a link; see [`Transport::authenticate`].
     pub fn authenticate(&self, link: LinkId) {
         match self {
             Self::Endpoint(transport) => transport.authenticate(link),
-            Self::Switchboard(plug) => plug.authenticate(link),
+            Self::Switchboard(transport) => transport.authenticate(link),
         }
     }
 
@@ -132,7 +132,7 @@ impl AnyTransport {
     pub fn introduce(&self, link: LinkId, peers: &[(PeerId, Vec<Address>)]) {
         match self {
             Self::Endpoint(transport) => transport.introduce(link, peers),
-            Self::Switchboard(plug) => plug.introduce(link, peers),
+            Self::Switchboard(transport) => transport.introduce(link, peers),
         }
     }
 
@@ -140,7 +140,7 @@ impl AnyTransport {
     pub fn close(&self, link: LinkId, code: CloseCode, reason: &str) {
         match self {
             Self::Endpoint(transport) => transport.close(link, code, reason),
-            Self::Switchboard(plug) => plug.close(link, code, reason),
+            Self::Switchboard(transport) => transport.close(link, code, reason),
         }
     }
 
@@ -148,7 +148,7 @@ impl AnyTransport {
     pub fn abort(&self, link: LinkId) {
         match self {
             Self::Endpoint(transport) => transport.abort(link),
-            Self::Switchboard(plug) => plug.abort(link),
+            Self::Switchboard(transport) => transport.abort(link),
         }
     }
 
@@ -156,7 +156,7 @@ impl AnyTransport {
     pub fn block_peers(&self, peers: BTreeSet<PeerId>) {
         match self {
             Self::Endpoint(transport) => transport.block_peers(peers),
-            Self::Switchboard(plug) => plug.block_peers(peers),
+            Self::Switchboard(transport) => transport.block_peers(peers),
         }
     }
 
@@ -164,7 +164,7 @@ impl AnyTransport {
     pub fn crash(&self) {
         match self {
             Self::Endpoint(transport) => transport.crash(),
-            Self::Switchboard(plug) => plug.crash(),
+            Self::Switchboard(transport) => transport.crash(),
         }
     }
 
@@ -172,7 +172,7 @@ impl AnyTransport {
     pub async fn shutdown(&self) {
         match self {
             Self::Endpoint(transport) => transport.shutdown().await,
-            Self::Switchboard(plug) => plug.shutdown(),
+            Self::Switchboard(transport) => transport.shutdown(),
         }
     }
 }
@@ -183,12 +183,15 @@ impl AnyBatch<'_> {
     /// # Errors
     /// The frame was not queued; see [`SendError`].
     pub fn send(&mut self, link: LinkId, lane: Lane, frame: Bytes) -> Result<(), SendError> {
-        match &mut self.way {
-            BatchWay::Endpoint(batch) => batch.send(link, lane, frame),
-            BatchWay::Switchboard { plug, ways } => {
-                let way = plug.way(link).ok_or(SendError::Down)?;
-                if way.send(lane, frame)? {
-                    ways.push(way);
+        match &mut self.link_end {
+            BatchTarget::Endpoint(batch) => batch.send(link, lane, frame),
+            BatchTarget::Switchboard {
+                transport,
+                link_ends,
+            } => {
+                let link_end = transport.link_end(link).ok_or(SendError::Down)?;
+                if link_end.send(lane, frame)? {
+                    link_ends.push(link_end);
                 }
                 Ok(())
             }
@@ -198,8 +201,8 @@ impl AnyBatch<'_> {
 
 impl Drop for AnyBatch<'_> {
     fn drop(&mut self) {
-        if let BatchWay::Switchboard { ways, .. } = &self.way {
-            ways.iter().for_each(LinkEnd::flush);
+        if let BatchTarget::Switchboard { link_ends, .. } = &self.link_end {
+            link_ends.iter().for_each(LinkEnd::flush);
         }
     }
 }

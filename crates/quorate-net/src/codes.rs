@@ -22,7 +22,7 @@ pub(crate) enum Closing {
     /// A task of ours failed; the peer did nothing wrong.
     Internal,
     /// The link is aborted without a reason, as by a network failure or a crash.
-    Torn,
+    Aborted,
 }
 
 impl Closing {
@@ -32,7 +32,7 @@ impl Closing {
             Self::Core(code) => code as u32,
             Self::Crowded => OWN,
             Self::Internal => OWN + 1,
-            Self::Torn => OWN + 2,
+            Self::Aborted => OWN + 2,
         })
     }
 
@@ -40,7 +40,7 @@ impl Closing {
     pub(crate) fn core(self) -> Option<CloseCode> {
         match self {
             Self::Core(code) => Some(code),
-            Self::Crowded | Self::Internal | Self::Torn => None,
+            Self::Crowded | Self::Internal | Self::Aborted => None,
         }
     }
 }

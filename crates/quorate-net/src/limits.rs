@@ -1,7 +1,8 @@
 //! Every limit of the transport, with the reason for its number.
 //!
-//! Frame sizes are the core's; what is here bounds memory per link and time per stranger. What
-//! bounds queues holds for links within a process too, until the other driver has taken the frame.
+//! Frame sizes are the core's; what is here bounds memory per link and time per unauthenticated
+//! peer. What bounds queues holds for links within a process too, until the other driver has taken
+//! the frame.
 
 use std::time::Duration;
 
@@ -89,15 +90,16 @@ pub const BULK_STREAMS: usize = 256;
 /// bound.
 pub const STREAM_WINDOW: u32 = 1_250_000;
 
-/// Connection window of a stranger: enough for its first frame, little enough that a thousand
-/// strangers cost less than one member.
+/// Connection window of an unauthenticated peer: enough for its first frame, little enough that a
+/// thousand unauthenticated peers cost less than one member.
 pub const HANDSHAKE_WINDOW: u32 = 8 << 10;
 
-/// Bytes of control frames taken from a stranger: its first one, and the proofs of as many groups
-/// as a peer may have. All strangers there may be cost about what one member does.
+/// Bytes of control frames taken from an unauthenticated peer: its first one, and the proofs of as
+/// many groups as a peer may have. All unauthenticated peers there may be cost about what one
+/// member does.
 pub const HANDSHAKE: usize = HELLO_FRAME + quorate_core::limits::GROUPS * 48;
 
-/// How long a stranger has to prove itself, streams and first frame included.
+/// How long an unauthenticated peer has to prove itself, streams and first frame included.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Links of one peer, whoever made them; further ones are turned away at once. Twice as many as
@@ -122,17 +124,17 @@ pub const REASON: usize = 512;
 /// Peers of one network read from a rendezvous directory.
 pub const RENDEZVOUS_PEERS: usize = quorate_core::limits::PEERS;
 
-/// Bytes of one peer's card in a rendezvous directory.
+/// Bytes of one peer's record in a rendezvous directory.
 pub const RENDEZVOUS_CARD: usize = 16 << 10;
 
-/// Data directories with a history of one group that the peers of a machine are reminded of: more
-/// than there are voters. One is enough to keep them from founding the group once more.
+/// Data directories with a history of one group that have a bootstrap guard: more
+/// than there are voters. One is enough to keep them from bootstrapping the group again.
 pub const BOOTSTRAP_GUARDS: usize = 64;
 
-/// Bytes of one reminder: no system has longer paths.
+/// Bytes of one guard: no system has longer paths.
 pub const BOOTSTRAP_GUARD_BYTES: usize = 64 << 10;
 
-/// Sightings that wait for the driver; the watcher itself waits beyond that.
+/// Discovery events that wait for the driver; the watcher itself waits beyond that.
 pub const SIGHTINGS: usize = 256;
 
 const _: () = assert!(HELLO_FRAME + 64 <= HANDSHAKE_WINDOW as usize);

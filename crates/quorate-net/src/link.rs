@@ -11,9 +11,9 @@
 //! introduction 4, then one frame
 //! ```
 //!
-//! A link begins as a stranger's: of its control stream one small frame is read, then proofs of
-//! groups, and nothing else, until the driver says that the peer has proven itself; all within
-//! [`HANDSHAKE_TIMEOUT`], and with a window that holds little more than that first frame.
+//! A link begins as an unauthenticated peer's: of its control stream one small frame is read, then
+//! proofs of groups, and nothing else, until the driver says that the peer has proven itself; all
+//! within [`HANDSHAKE_TIMEOUT`], and with a window that holds little more than that first frame.
 //!
 //! Whatever is wrong with what a peer sends, its link is closed with a code and words, and nothing
 //! else is touched. Errors inside a task of ours close the link too, and only the link.
@@ -139,8 +139,8 @@ pub(crate) struct Startup {
     pub(crate) tuning: Tuning,
     /// By when the peer must have proven itself.
     pub(crate) deadline: Instant,
-    /// The place among the strangers, given back when the peer has proven itself.
-    pub(crate) stranger: Option<OwnedSemaphorePermit>,
+    /// The place among the unauthenticated peers, given back when the peer has proven itself.
+    pub(crate) handshake_permit: Option<OwnedSemaphorePermit>,
     pub(crate) gate: oneshot::Receiver<()>,
 }
 
@@ -210,7 +210,7 @@ impl Link {
         }
     }
 
-    /// Lifts the limits on strangers.
+    /// Lifts the limits on unauthenticated peers.
     pub(crate) fn authenticate(&self) {
         self.proven.store(true, Ordering::Release);
         let gate = self
@@ -237,7 +237,7 @@ impl Link {
     }
 
     /// Returns how the link does.
-    pub(crate) fn figures(&self) -> LinkStats {
+    pub(crate) fn stats(&self) -> LinkStats {
         let paths = self.connection.paths();
         let path = paths.iter().find(|path| path.is_selected());
         let lanes = self
@@ -372,7 +372,7 @@ async fn serve(link: &Arc<Link>, startup: Startup) -> Result<(), Fault> {
         inbox,
         tuning,
         deadline,
-        stranger,
+        handshake_permit,
         mut gate,
     } = startup;
     let exporter = link.exporter()?;
@@ -406,7 +406,7 @@ async fn serve(link: &Arc<Link>, startup: Startup) -> Result<(), Fault> {
         Fault::code(code, code.reason().to_owned())
     };
     timeout_at(deadline, proof).await.map_err(|_| late())??;
-    drop(stranger);
+    drop(handshake_permit);
 
     link.connection
         .set_receive_window(VarInt::from_u32(tuning.link_window));

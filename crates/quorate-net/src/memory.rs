@@ -39,7 +39,7 @@ use crate::{
     link::{LinkStats, SendError},
     memory_link::{self, LinkEnd, Socket},
     rendezvous::{self, DiscoveryEvent, DiscoveryEvents, Found, PeerRecord},
-    transport::{TORN, TooManyDials},
+    transport::{ABORTED, TooManyDials},
 };
 
 /// An in-process network that connects peers without sockets. Clones refer to the same network.
@@ -52,8 +52,8 @@ type Endpoints = BTreeMap<(NetworkId, PeerId), Attached>;
 
 #[derive(Clone, Debug)]
 struct Attached {
-    plug: Weak<Inner>,
-    card: PeerRecord,
+    transport: Weak<Inner>,
+    record: PeerRecord,
 }
 
 /// A peer with this key is already attached.
@@ -77,7 +77,7 @@ struct Inner {
     /// Links by number; looked up, and swept at the end, never iterated to decide.
     links: DashMap<LinkId, LinkEnd>,
     next_link: AtomicU64,
-    strangers: Arc<Semaphore>,
+    handshake_permits: Arc<Semaphore>,
     dials: Arc<Semaphore>,
     /// Peers that there are to be no links to.
     blocked: Blocked,
@@ -112,14 +112,14 @@ impl MemoryNetwork {
             inbox,
             links: DashMap::new(),
             next_link: AtomicU64::new(1),
-            strangers: Arc::new(Semaphore::new(UNAUTHENTICATED_LINKS)),
+            handshake_permits: Arc::new(Semaphore::new(UNAUTHENTICATED_LINKS)),
             dials: Arc::new(Semaphore::new(DIALS)),
             blocked: Blocked::default(),
             stopping: AtomicBool::new(false),
         });
         let attached = Attached {
-            plug: Arc::downgrade(&inner),
-            card: PeerRecord::here(Vec::new()),
+            transport: Arc::downgrade(&inner),
+            record: PeerRecord::here(Vec::new()),
         };
         let free = self.endpoints.send_if_modified(|endpoints| {
             let free = !endpoints.contains_key(&(network, peer));
@@ -147,7 +147,7 @@ impl MemoryNetwork {
 
     fn find(&self, network: NetworkId, peer: PeerId) -> Option<MemoryTransport> {
         let endpoints = self.endpoints.borrow();
-        let inner = endpoints.get(&(network, peer))?.plug.upgrade()?;
+        let inner = endpoints.get(&(network, peer))?.transport.upgrade()?;
         Some(MemoryTransport { inner })
     }
 }
@@ -163,11 +163,11 @@ async fn watch(
         let there = endpoints.borrow_and_update().clone();
         let there = there.into_iter().filter(|((of, _), _)| *of == network);
         let found = there.map(|((_, peer), attached)| {
-            let card = attached.card;
-            Found { peer, card }
+            let record = attached.record;
+            Found { peer, card: record }
         });
-        for sighting in rendezvous::compare(&mut known, found.collect(), me) {
-            if tell.send(sighting).await.is_err() {
+        for event in rendezvous::compare(&mut known, found.collect(), me) {
+            if tell.send(event).await.is_err() {
                 return;
             }
         }
@@ -184,7 +184,7 @@ impl Inner {
             let name = (self.network, self.peer);
             let here = endpoints
                 .get(&name)
-                .is_some_and(|it| std::ptr::eq(it.plug.as_ptr(), self));
+                .is_some_and(|it| std::ptr::eq(it.transport.as_ptr(), self));
             if here {
                 endpoints.remove(&name);
             }
@@ -208,7 +208,7 @@ impl MemoryTransport {
     /// As [`crate::Transport::link_stats`]; there is no round trip.
     pub fn link_stats(&self) -> Vec<LinkStats> {
         let links = self.inner.links.iter();
-        links.map(|way| way.figures()).collect()
+        links.map(|link_end| link_end.stats()).collect()
     }
 
     /// Starts to dial a peer of this network; ends in [`Event::LinkUp`] or [`Event::DialFailed`].
@@ -219,17 +219,22 @@ impl MemoryTransport {
         let permit = Arc::clone(&self.inner.dials)
             .try_acquire_owned()
             .map_err(|_| TooManyDials)?;
-        let plug = self.clone();
+        let transport = self.clone();
         self.inner.runtime.spawn(async move {
-            let connected = plug.connect(peer);
+            let connected = transport.connect(peer);
             drop(permit);
             match connected {
-                Ok(end) => plug.run(end).await,
+                Ok(end) => transport.run(end).await,
                 Err(error) => {
                     let error = error.to_owned();
                     let failed = Event::DialFailed { peer, error };
                     // Nobody to tell: the driver is gone.
-                    plug.inner.inbox.begin(failed).await.unwrap_or_default();
+                    transport
+                        .inner
+                        .inbox
+                        .begin(failed)
+                        .await
+                        .unwrap_or_default();
                 }
             }
         });
@@ -241,80 +246,83 @@ impl MemoryTransport {
     /// # Errors
     /// The frame was not queued; see [`SendError`].
     pub fn send(&self, link: LinkId, lane: Lane, frame: Bytes) -> Result<(), SendError> {
-        let way = self.way(link).ok_or(SendError::Down)?;
-        way.send(lane, frame)?;
-        way.flush();
+        let link_end = self.link_end(link).ok_or(SendError::Down)?;
+        link_end.send(lane, frame)?;
+        link_end.flush();
         Ok(())
     }
 
     /// The link of this number.
-    pub(crate) fn way(&self, link: LinkId) -> Option<LinkEnd> {
-        self.inner.links.get(&link).map(|way| way.clone())
+    pub(crate) fn link_end(&self, link: LinkId) -> Option<LinkEnd> {
+        self.inner.links.get(&link).map(|link_end| link_end.clone())
     }
 
     /// As [`crate::Transport::authenticate`].
     pub fn authenticate(&self, link: LinkId) {
-        if let Some(way) = self.way(link) {
-            way.authenticate();
+        if let Some(link_end) = self.link_end(link) {
+            link_end.authenticate();
         }
     }
 
     /// As [`crate::Transport::introduce`].
     pub fn introduce(&self, link: LinkId, peers: &[(PeerId, Vec<Address>)]) {
-        if let Some(way) = self.way(link) {
-            way.introduce(&introduction::encode(peers));
+        if let Some(link_end) = self.link_end(link) {
+            link_end.introduce(&introduction::encode(peers));
         }
     }
 
     /// As [`crate::Transport::close`].
     pub fn close(&self, link: LinkId, code: CloseCode, reason: &str) {
-        if let Some(way) = self.way(link) {
-            way.close(Closing::Core(code), reason.to_owned());
+        if let Some(link_end) = self.link_end(link) {
+            link_end.close(Closing::Core(code), reason.to_owned());
         }
     }
 
     /// As [`crate::Transport::abort`].
     pub fn abort(&self, link: LinkId) {
-        if let Some(way) = self.way(link) {
-            way.close(Closing::Torn, TORN.to_owned());
+        if let Some(link_end) = self.link_end(link) {
+            link_end.close(Closing::Aborted, ABORTED.to_owned());
         }
     }
 
     /// As [`crate::Transport::block_peers`].
     pub fn block_peers(&self, peers: BTreeSet<PeerId>) {
         self.inner.blocked.set(peers);
-        for way in &self.inner.links {
-            self.abort_if_blocked(&way);
+        for link_end in &self.inner.links {
+            self.abort_if_blocked(&link_end);
         }
     }
 
-    fn abort_if_blocked(&self, way: &LinkEnd) {
-        if self.inner.blocked.holds(way.peer()) {
-            way.close(Closing::Torn, TORN.to_owned());
+    fn abort_if_blocked(&self, link_end: &LinkEnd) {
+        if self.inner.blocked.holds(link_end.peer()) {
+            link_end.close(Closing::Aborted, ABORTED.to_owned());
         }
     }
 
     /// As [`crate::Transport::crash`]. The key can be attached again at once.
     pub fn crash(&self) {
-        self.stop(Closing::Torn, TORN);
+        self.stop(Closing::Aborted, ABORTED);
     }
 
     /// Delivers the queued frames, closes all links with [`CloseCode::Shutdown`], and detaches.
     pub fn shutdown(&self) {
         let code = CloseCode::Shutdown;
-        self.inner.links.iter().for_each(|way| way.flush());
+        self.inner
+            .links
+            .iter()
+            .for_each(|link_end| link_end.flush());
         self.stop(Closing::Core(code), code.reason());
     }
 
     fn stop(&self, closing: Closing, reason: &str) {
         self.inner.stopping.store(true, Ordering::Release);
         self.inner.detach();
-        for way in &self.inner.links {
-            way.close(closing, reason.to_owned());
+        for link_end in &self.inner.links {
+            link_end.close(closing, reason.to_owned());
         }
     }
 
-    /// Draws a line to a peer; its end of it begins to run.
+    /// Draws a link to a peer; its end of it begins to run.
     fn connect(&self, peer: PeerId) -> Result<End, &'static str> {
         let memory = &self.inner.memory;
         let other = memory.find(self.inner.network, peer);
@@ -323,22 +331,23 @@ impl MemoryTransport {
             return Err("a peer cannot dial itself");
         }
         if self.inner.blocked.holds(peer) || other.inner.blocked.holds(self.peer()) {
-            return Err(TORN);
+            return Err(ABORTED);
         }
-        let stranger = Arc::clone(&other.inner.strangers).try_acquire_owned();
-        let stranger = stranger.map_err(|_| "the peer has too many unauthenticated connections")?;
+        let handshake_permit = Arc::clone(&other.inner.handshake_permits).try_acquire_owned();
+        let handshake_permit =
+            handshake_permit.map_err(|_| "the peer has too many unauthenticated connections")?;
         let exporter = SecretKey::generate().to_bytes();
         let [here, there] = memory_link::draw([self.socket(), other.socket()]);
-        let end = |(way, gate), stranger: Option<OwnedSemaphorePermit>| End {
-            way,
+        let end = |(link_end, gate), handshake_permit: Option<OwnedSemaphorePermit>| End {
+            link_end,
             gate,
             exporter,
-            dialed: stranger.is_none(),
-            stranger,
+            dialed: handshake_permit.is_none(),
+            handshake_permit,
         };
-        let (here, there) = (end(here, None), end(there, Some(stranger)));
-        self.admit(&here.way);
-        other.admit(&there.way);
+        let (here, there) = (end(here, None), end(there, Some(handshake_permit)));
+        self.admit(&here.link_end);
+        other.admit(&there.link_end);
         let runtime = other.inner.runtime.clone();
         runtime.spawn(async move { other.run(there).await });
         Ok(here)
@@ -353,24 +362,24 @@ impl MemoryTransport {
     }
 
     /// Adds a link, unless this peer stops or has barred the other one meanwhile.
-    fn admit(&self, way: &LinkEnd) {
-        self.inner.links.insert(way.link(), way.clone());
-        self.abort_if_blocked(way);
+    fn admit(&self, link_end: &LinkEnd) {
+        self.inner.links.insert(link_end.link(), link_end.clone());
+        self.abort_if_blocked(link_end);
         if self.inner.stopping.load(Ordering::Acquire) {
-            way.close(Closing::Torn, TORN.to_owned());
+            link_end.close(Closing::Aborted, ABORTED.to_owned());
         }
     }
 
-    /// Runs one end of a line from its first event to its last.
+    /// Runs one end of a link from its first event to its last.
     async fn run(&self, end: End) {
         let End {
-            way,
+            link_end,
             gate,
             exporter,
             dialed,
-            stranger,
+            handshake_permit,
         } = end;
-        let (link, peer) = (way.link(), way.peer());
+        let (link, peer) = (link_end.link(), link_end.peer());
         let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
         let up = Event::LinkUp {
             link,
@@ -380,14 +389,14 @@ impl MemoryTransport {
             exporter,
         };
         if self.inner.inbox.begin(up).await.is_ok() {
-            way.begin();
-            prove(&way, gate, deadline).await;
+            link_end.begin();
+            prove(&link_end, gate, deadline).await;
         } else {
             let code = CloseCode::Shutdown;
-            way.close(Closing::Core(code), code.reason().to_owned());
+            link_end.close(Closing::Core(code), code.reason().to_owned());
         }
-        drop(stranger);
-        let (code, reason) = way.closed().await;
+        drop(handshake_permit);
+        let (code, reason) = link_end.closed().await;
         debug!(link = link.0, ?peer, %reason, "a link is closed");
         self.inner.links.remove(&link);
         let down = Event::LinkDown {
@@ -401,27 +410,27 @@ impl MemoryTransport {
     }
 }
 
-/// One end of a line, before it runs.
+/// One end of a link, before it runs.
 struct End {
-    way: LinkEnd,
+    link_end: LinkEnd,
     /// Opens when the peer has proven itself.
     gate: oneshot::Receiver<()>,
     exporter: [u8; 32],
     dialed: bool,
-    /// The place among the strangers, given back when the peer has proven itself.
-    stranger: Option<OwnedSemaphorePermit>,
+    /// The place among the unauthenticated peers, given back when the peer has proven itself.
+    handshake_permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Waits until the peer has proven itself or the link is closed; closes it if that takes too long.
-async fn prove(way: &LinkEnd, gate: oneshot::Receiver<()>, deadline: Instant) {
+async fn prove(link_end: &LinkEnd, gate: oneshot::Receiver<()>, deadline: Instant) {
     let proof = async {
         tokio::select! {
             _ = gate => {}
-            _ = way.closed() => {}
+            _ = link_end.closed() => {}
         }
     };
     if timeout_at(deadline, proof).await.is_err() {
         let code = CloseCode::Stranger;
-        way.close(Closing::Core(code), code.reason().to_owned());
+        link_end.close(Closing::Core(code), code.reason().to_owned());
     }
 }

@@ -70,7 +70,7 @@ struct End {
 #[derive(Debug)]
 struct Intake {
     stage: Stage,
-    /// Bytes of a stranger's handshake that may pass still.
+    /// Bytes of an unauthenticated peer's handshake that may pass still.
     left: usize,
     /// Sent and not passed on yet, in order.
     waiting: VecDeque<Waiting>,
@@ -85,7 +85,7 @@ struct Intake {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     Dark,
-    Stranger,
+    Handshake,
     Held,
     Open,
     Over,
@@ -104,34 +104,34 @@ enum Waiting {
     },
 }
 
-/// A line as the peer at one of its ends sees it.
+/// A link as the peer at one of its ends sees it.
 #[derive(Clone, Debug)]
 pub(crate) struct LinkEnd {
-    line: Arc<MemoryLink>,
+    shared: Arc<MemoryLink>,
     /// Which end is this peer's.
     side: usize,
 }
 
-/// What one end of a new line is made of.
+/// What one end of a new link is made of.
 pub(crate) struct Socket {
     pub(crate) link: LinkId,
     pub(crate) owner: PeerId,
     pub(crate) inbox: Inbox,
 }
 
-/// Makes a line between two peers; each way comes with what opens once its peer has proof.
+/// Makes a link between two peers; each way comes with what opens once its peer has proof.
 pub(crate) fn draw(sockets: [Socket; 2]) -> [(LinkEnd, oneshot::Receiver<()>); 2] {
     let [(one, at_one), (other, at_other)] = sockets.map(End::new);
-    let line = Arc::new(MemoryLink {
+    let shared = Arc::new(MemoryLink {
         ends: [one, other],
         closing: OnceLock::new(),
         over: watch::Sender::new(false),
     });
-    let way = |side| LinkEnd {
-        line: Arc::clone(&line),
+    let link_end = |side| LinkEnd {
+        shared: Arc::clone(&shared),
         side,
     };
-    [(way(0), at_one), (way(1), at_other)]
+    [(link_end(0), at_one), (link_end(1), at_other)]
 }
 
 impl End {
@@ -166,7 +166,7 @@ impl End {
     /// Passes on what may pass.
     fn flush(&self, intake: &mut Intake) -> Result<(), Fault> {
         intake.fresh = false;
-        while intake.stage == Stage::Stranger {
+        while intake.stage == Stage::Handshake {
             match intake.take_handshake()? {
                 Some(frame) => self.pass(frame)?,
                 None => break,
@@ -245,7 +245,7 @@ impl Intake {
         }
     }
 
-    /// Takes the next frame of a stranger's handshake, if it came and is not too much.
+    /// Takes the next frame of an unauthenticated peer's handshake, if it came and is not too much.
     fn take_handshake(&mut self) -> Result<Option<Waiting>, FrameFault> {
         for (at, waiting) in self.waiting.iter_mut().enumerate() {
             let Waiting::Frames {
@@ -307,11 +307,11 @@ impl From<Undelivered> for Fault {
 
 impl LinkEnd {
     fn mine(&self) -> &End {
-        &self.line.ends[self.side]
+        &self.shared.ends[self.side]
     }
 
     fn other(&self) -> &End {
-        &self.line.ends[1 - self.side]
+        &self.shared.ends[1 - self.side]
     }
 
     /// The number that the link has here.
@@ -343,7 +343,7 @@ impl LinkEnd {
 
     /// Hands over what was sent, as far as the other end lets it pass.
     pub(crate) fn flush(&self) {
-        self.line.change(1 - self.side, |_| {});
+        self.shared.change(1 - self.side, |_| {});
     }
 
     /// Sends where peers can be reached; left out if there is no room, or no proof yet.
@@ -355,7 +355,7 @@ impl LinkEnd {
         let Some(peers) = introduction::decode(list) else {
             return;
         };
-        self.line.change(1 - self.side, |intake| {
+        self.shared.change(1 - self.side, |intake| {
             let mut charge = Charge::none(&intake.introductions);
             if intake.stage != Stage::Over && charge.grow(list.len(), INTRODUCTION_QUEUE) {
                 let introduced = Waiting::Introduced { peers, charge };
@@ -367,22 +367,22 @@ impl LinkEnd {
     /// Lets pass what the other peer sends from now on: its [`Event::LinkUp`] is queued.
     pub(crate) fn begin(&self) {
         let proven = &self.mine().proven;
-        self.line.change(self.side, |intake| {
+        self.shared.change(self.side, |intake| {
             // The driver may have been faster.
             match (intake.stage, proven.load(Ordering::Acquire)) {
                 (Stage::Dark, true) => intake.stage = Stage::Open,
-                (Stage::Dark, false) => intake.stage = Stage::Stranger,
+                (Stage::Dark, false) => intake.stage = Stage::Handshake,
                 _ => {}
             }
         });
     }
 
-    /// Lifts the limits on strangers from what the other peer sends.
+    /// Lifts the limits on unauthenticated peers from what the other peer sends.
     pub(crate) fn authenticate(&self) {
         let end = self.mine();
         end.proven.store(true, Ordering::Release);
-        self.line.change(self.side, |intake| {
-            if matches!(intake.stage, Stage::Stranger | Stage::Held) {
+        self.shared.change(self.side, |intake| {
+            if matches!(intake.stage, Stage::Handshake | Stage::Held) {
                 intake.stage = Stage::Open;
             }
         });
@@ -396,16 +396,16 @@ impl LinkEnd {
 
     /// Closes the link now; the first reason stands, and what did not pass yet is lost.
     pub(crate) fn close(&self, closing: Closing, reason: String) {
-        self.line.close(self.side, closing, reason);
+        self.shared.close(self.side, closing, reason);
     }
 
     /// Waits until the link is closed; returns why, as this peer is told. From then on nothing
     /// passes any more.
     pub(crate) async fn closed(&self) -> (Option<CloseCode>, String) {
-        let mut over = self.line.over.subscribe();
+        let mut over = self.shared.over.subscribe();
         // Fails when nobody is left to close it, and this way is.
         over.wait_for(|over| *over).await.map(drop).unwrap_or(());
-        match self.line.closing.get() {
+        match self.shared.closing.get() {
             Some((side, closing, reason)) if *side == self.side => (closing.core(), reason.clone()),
             Some((_, closing, reason)) => codes::said(closing.number(), reason),
             None => (None, String::new()),
@@ -413,7 +413,7 @@ impl LinkEnd {
     }
 
     /// Returns how the link does.
-    pub(crate) fn figures(&self) -> LinkStats {
+    pub(crate) fn stats(&self) -> LinkStats {
         LinkStats {
             link: self.mine().link,
             peer: self.peer(),
@@ -427,7 +427,7 @@ impl LinkEnd {
 
 impl MemoryLink {
     /// Changes an end and passes on what may pass then. If that cannot be, or must not, the peer
-    /// at that end closes the line.
+    /// at that end closes the link.
     fn change(&self, side: usize, change: impl FnOnce(&mut Intake)) {
         let end = &self.ends[side];
         let passed = {

@@ -48,7 +48,7 @@ struct Shared {
     bulk: Semaphore,
 }
 
-/// The control lane of a link while its peer is a stranger: little of it is read.
+/// The control lane of a link while its peer is an unauthenticated peer: little of it is read.
 pub(crate) struct Handshake {
     recv: RecvStream,
     deframer: Deframer,

@@ -171,10 +171,10 @@ impl Rendezvous {
     pub fn register(
         &self,
         peer: PeerId,
-        card: &PeerRecord,
+        record: &PeerRecord,
     ) -> Result<Registration, RendezvousError> {
-        let file = self.put(peer, card, None)?;
-        Ok(Registration::new(self.clone(), peer, card.clone(), file))
+        let file = self.put(peer, record, None)?;
+        Ok(Registration::new(self.clone(), peer, record.clone(), file))
     }
 
     /// Returns the running peers, sorted by id, and removes the records of dead ones.
@@ -191,8 +191,8 @@ impl Rendezvous {
             let Some(peer) = entry.file_name().to_str().and_then(peer_id) else {
                 continue;
             };
-            if let Some(card) = self.read(peer) {
-                found.push(Found { peer, card });
+            if let Some(record) = self.read(peer) {
+                found.push(Found { peer, card: record });
             }
             if found.len() == RENDEZVOUS_PEERS {
                 break;
@@ -228,27 +228,27 @@ impl Rendezvous {
         ensure_private(&self.dir)
     }
 
-    fn card_path(&self, peer: PeerId) -> PathBuf {
+    fn record_path(&self, peer: PeerId) -> PathBuf {
         self.dir.join(peer.to_string())
     }
 
-    /// Returns under which name a card is written. Process ids are not enough: in two containers
+    /// Returns under which name a record is written. Process ids are not enough: in two containers
     /// that share the directory they are the same, and one process would wait for the other's lock.
     fn temporary(&self, peer: PeerId, nth: u64) -> PathBuf {
         let pid = std::process::id();
         self.dir.join(format!(".card-{peer}-{pid}-{nth}"))
     }
 
-    /// Writes a card, locked, under its peer's name, where no living peer's may lie but the one
+    /// Writes a record, locked, under its peer's name, where no living peer's may lie but the one
     /// that is replaced.
     fn put(
         &self,
         peer: PeerId,
-        card: &PeerRecord,
+        record: &PeerRecord,
         replaced: Option<&File>,
     ) -> Result<File, RendezvousError> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        let text = card.to_string();
+        let text = record.to_string();
         if text.len() > RENDEZVOUS_CARD {
             return Err(RendezvousError::CardTooLarge { len: text.len() });
         }
@@ -269,7 +269,7 @@ impl Rendezvous {
         peer: PeerId,
         replaced: Option<&File>,
     ) -> Result<File, RendezvousError> {
-        let path = &self.card_path(peer);
+        let path = &self.record_path(peer);
         let mut file = OpenOptions::new()
             .write(true)
             .create(true)
@@ -281,24 +281,24 @@ impl Rendezvous {
             .map_err(failed("write", temporary))?;
         let _sweep = self.sweep_lock()?;
         if !replaced.is_some_and(|own| same_file(path, own))
-            && let Some(card) = living(path)
+            && let Some(record) = living(path)
         {
-            let pid = card.pid;
+            let pid = record.pid;
             return Err(RendezvousError::Taken { peer, pid });
         }
         fs::rename(temporary, path).map_err(failed("create", path))?;
         Ok(file)
     }
 
-    /// Reads a peer's card if the peer lives; sweeps it out if not.
+    /// Reads a peer's record if the peer lives; sweeps it out if not.
     fn read(&self, peer: PeerId) -> Option<PeerRecord> {
-        let path = self.card_path(peer);
-        // A card may be replaced between opening and locking it: then look at the new one.
+        let path = self.record_path(peer);
+        // A record may be replaced between opening and locking it: then look at the new one.
         for _ in 0..REPLACED {
             let mut file = File::open(&path).ok()?;
             // Shared, so that two who look at once do not take each other for the owner.
             match file.try_lock_shared() {
-                Err(TryLockError::WouldBlock) => return read_card(&mut file),
+                Err(TryLockError::WouldBlock) => return read_record(&mut file),
                 Err(TryLockError::Error(_)) => return None,
                 Ok(()) if same_file(&path, &file) => {
                     self.sweep(&path, &file);
@@ -310,8 +310,8 @@ impl Rendezvous {
         None
     }
 
-    /// Removes a stale card, unless a fresh one has taken its name meanwhile. A card that cannot
-    /// be removed is left for the next scan.
+    /// Removes a stale record, unless a fresh one has taken its name meanwhile. A record that
+    /// cannot be removed is left for the next scan.
     fn sweep(&self, path: &Path, stale: &File) {
         let lock = open_lock(&self.dir.join(".sweep"));
         if let Ok(lock) = lock
@@ -330,19 +330,19 @@ impl Rendezvous {
     }
 }
 
-/// Reads the card at `path` if its owner lives; one that cannot be read says nothing.
+/// Reads the record at `path` if its owner lives; one that cannot be read says nothing.
 fn living(path: &Path) -> Option<PeerRecord> {
     let mut file = File::open(path).ok()?;
     match file.try_lock_shared() {
-        Err(TryLockError::WouldBlock) => Some(read_card(&mut file).unwrap_or_default()),
+        Err(TryLockError::WouldBlock) => Some(read_record(&mut file).unwrap_or_default()),
         _ => None,
     }
 }
 
-/// How often in a row a card is looked at again because it was replaced meanwhile.
+/// How often in a row a record is looked at again because it was replaced meanwhile.
 const REPLACED: usize = 4;
 
-fn read_card(file: &mut File) -> Option<PeerRecord> {
+fn read_record(file: &mut File) -> Option<PeerRecord> {
     let mut text = String::new();
     let most = u64::try_from(RENDEZVOUS_CARD).unwrap_or(u64::MAX);
     file.take(most).read_to_string(&mut text).ok()?;
@@ -461,7 +461,7 @@ fn failed(act: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Rendezvou
     }
 }
 
-/// Reads a card's file name.
+/// Reads a record's file name.
 fn peer_id(name: &str) -> Option<PeerId> {
     let mut id = [0; 32];
     if name.len() != 64 || !name.is_ascii() {

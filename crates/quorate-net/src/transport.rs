@@ -48,7 +48,7 @@ use crate::{
 pub const ALPN: &[u8] = b"/quorate/1";
 
 /// What is said of a link that is closed without a reason.
-pub(crate) const TORN: &str = "the link was aborted";
+pub(crate) const ABORTED: &str = "the link was aborted";
 
 /// The links of one peer over an iroh endpoint, and the protocol handler that accepts them. Clones
 /// refer to the same links.
@@ -70,7 +70,7 @@ struct Inner {
     /// Links by number; looked up, and swept at the end, never iterated to decide.
     links: DashMap<LinkId, Arc<Link>>,
     next_link: AtomicU64,
-    strangers: Arc<Semaphore>,
+    handshake_permits: Arc<Semaphore>,
     dials: Arc<Semaphore>,
     /// Peers that there are to be no links to.
     blocked: Blocked,
@@ -101,7 +101,7 @@ impl Transport {
             inbox,
             links: DashMap::new(),
             next_link: AtomicU64::new(1),
-            strangers: Arc::new(Semaphore::new(UNAUTHENTICATED_LINKS)),
+            handshake_permits: Arc::new(Semaphore::new(UNAUTHENTICATED_LINKS)),
             dials: Arc::new(Semaphore::new(DIALS)),
             blocked: Blocked::default(),
             stopping: AtomicBool::new(false),
@@ -158,7 +158,7 @@ impl Transport {
     /// Returns the statistics of every link, in no particular order; O(links).
     pub fn link_stats(&self) -> Vec<LinkStats> {
         let links = self.inner.links.iter();
-        links.map(|link| link.figures()).collect()
+        links.map(|link| link.stats()).collect()
     }
 
     /// Starts to dial a peer. [`Event::LinkUp`] or [`Event::DialFailed`] follows within
@@ -178,7 +178,7 @@ impl Transport {
             let dialed = timeout(DIAL_TIME, Box::pin(transport.connect(peer, addresses))).await;
             drop(permit);
             let error = match dialed {
-                _ if transport.inner.blocked.holds(peer) => TORN.to_owned(),
+                _ if transport.inner.blocked.holds(peer) => ABORTED.to_owned(),
                 Ok(Ok((connection, send, recv))) => {
                     return transport.run(connection, Some((send, recv)), None).await;
                 }
@@ -249,7 +249,7 @@ impl Transport {
     /// Closes a link at once without a close code, as a network failure would.
     pub fn abort(&self, link: LinkId) {
         if let Some(link) = self.inner.links.get(&link) {
-            link.close(Closing::Torn, TORN.to_owned());
+            link.close(Closing::Aborted, ABORTED.to_owned());
         }
     }
 
@@ -264,7 +264,7 @@ impl Transport {
 
     fn abort_if_blocked(&self, link: &Link) {
         if self.inner.blocked.holds(link.peer) {
-            link.close(Closing::Torn, TORN.to_owned());
+            link.close(Closing::Aborted, ABORTED.to_owned());
         }
     }
 
@@ -273,7 +273,7 @@ impl Transport {
     pub fn crash(&self) {
         self.inner.stopping.store(true, Ordering::Release);
         for link in &self.inner.links {
-            link.close(Closing::Torn, TORN.to_owned());
+            link.close(Closing::Aborted, ABORTED.to_owned());
         }
     }
 
@@ -339,13 +339,13 @@ impl Transport {
             .blocked
             .holds(PeerId(*connection.remote_id().as_bytes()))
         {
-            return connection.close(Closing::Torn.number(), TORN.as_bytes());
+            return connection.close(Closing::Aborted.number(), ABORTED.as_bytes());
         }
         if self.inner.links.len() >= LINKS {
             return connection.close(Closing::Crowded.number(), b"too many links");
         }
-        match Arc::clone(&self.inner.strangers).try_acquire_owned() {
-            Ok(stranger) => self.run(connection, None, Some(stranger)).await,
+        match Arc::clone(&self.inner.handshake_permits).try_acquire_owned() {
+            Ok(handshake_permit) => self.run(connection, None, Some(handshake_permit)).await,
             Err(_) => connection.close(
                 Closing::Crowded.number(),
                 b"too many unauthenticated connections",
@@ -358,7 +358,7 @@ impl Transport {
         &self,
         connection: Connection,
         streams: Option<(SendStream, RecvStream)>,
-        stranger: Option<OwnedSemaphorePermit>,
+        handshake_permit: Option<OwnedSemaphorePermit>,
     ) {
         let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
         let dialed = streams.is_some();
@@ -390,7 +390,7 @@ impl Transport {
             inbox,
             tuning,
             deadline,
-            stranger,
+            handshake_permit,
             gate,
         };
         let (code, reason) = link::run(&link, startup).await;

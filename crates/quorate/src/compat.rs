@@ -53,6 +53,9 @@ pub(crate) mod limits {
     #[deprecated(note = "use `SUBMITTED_COMMANDS`")]
     #[doc(hidden)]
     pub const FED_COMMANDS: usize = crate::limits::SUBMITTED_COMMANDS;
+    #[deprecated(note = "use `VOTERS`")]
+    #[doc(hidden)]
+    pub use crate::limits::VOTERS as FOUNDERS;
 }
 
 pub(crate) mod prelude {

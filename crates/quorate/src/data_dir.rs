@@ -175,7 +175,7 @@ pub(crate) struct DataDir {
     path: PathBuf,
     identity: Identity,
     /// Whether a peer has finished initializing the directory.
-    lived_in: bool,
+    initialized: bool,
     lock: DirLock,
 }
 
@@ -209,7 +209,7 @@ impl DataDir {
         refuse_foreign(path)?;
         io::make_directory(path).map_err(|error| DataDirError::io(path, "create", error))?;
         let lock = lock(path).await?;
-        let mut lived_in = false;
+        let mut initialized = false;
         let identity = match Identity::read(path)? {
             Some((identity, bad)) => {
                 if !identity.is_of(network) {
@@ -219,14 +219,14 @@ impl DataDir {
                         wanted: network.to_owned(),
                     });
                 }
-                lived_in = is_lived_in(path, bad);
+                initialized = is_initialized(path, bad);
                 let log = path.join(LOG);
                 if !has_no_log(path)? {
                     // What has only begun gets its second copy when the log is there.
-                    if let Some(copy) = bad.filter(|_| lived_in) {
-                        mend(path, &identity, copy);
+                    if let Some(copy) = bad.filter(|_| initialized) {
+                        repair_identity(path, &identity, copy);
                     }
-                } else if lived_in {
+                } else if initialized {
                     return Err(DataDirError::Damaged {
                         path: log,
                         what: "the log is missing",
@@ -243,7 +243,7 @@ impl DataDir {
         Ok(Self {
             path,
             identity,
-            lived_in,
+            initialized,
             lock,
         })
     }
@@ -282,7 +282,7 @@ impl DataDir {
         let path = self.path.join(LOG);
         let files = RealFiles::new(path.clone());
         let mut files = files.map_err(|error| DataDirError::io(&path, "open", error))?;
-        options.lived_in = self.lived_in;
+        options.lived_in = self.initialized;
         let mut volume = Volume::open(&self.path);
         if let Some(free) = volume.check() {
             options.segment_bytes = quorate_store::limits::segment_bytes(free);
@@ -297,8 +297,8 @@ impl DataDir {
         let opened = opened.map_err(|source| unusable(path, source, &mut files))?;
         if opened.report.fresh {
             self.identity.write(&self.path, 1)?;
-        } else if !self.lived_in {
-            mend(&self.path, &self.identity, 1);
+        } else if !self.initialized {
+            repair_identity(&self.path, &self.identity, 1);
         }
         Ok(RecoveredLog {
             opened,
@@ -339,11 +339,11 @@ pub(crate) fn is_home_of(path: &Path, peer: PeerId) -> bool {
         }
         _ => return false,
     }
-    let lives = match Identity::read(path) {
+    let is_owner = match Identity::read(path) {
         Ok(found) => found.is_some_and(|(identity, _)| identity.peer() == peer),
         Err(_) => true,
     };
-    lives && !matches!(has_no_log(path), Ok(true))
+    is_owner && !matches!(has_no_log(path), Ok(true))
 }
 
 /// Tells whether no log has begun in a data directory.
@@ -370,7 +370,7 @@ fn has_no_log(path: &Path) -> Result<bool, DataDirError> {
 
 /// Writes a copy of the identity anew, since it was bad. Where that cannot be done just now, the
 /// next start tries again: the other copy has it all.
-fn mend(path: &Path, identity: &Identity, copy: usize) {
+fn repair_identity(path: &Path, identity: &Identity, copy: usize) {
     let file = path.join(identity::NAMES[copy]);
     let written = identity.write(path, copy).err();
     tracing::warn!(
@@ -435,7 +435,7 @@ fn refuse_nameless(path: &Path) -> Result<(), DataDirError> {
 
 /// Returns true if initialization has finished, given that copy `bad` of the identity is damaged or
 /// missing. An interrupted initialization leaves only the first copy, and no checkpoints.
-fn is_lived_in(path: &Path, bad: Option<usize>) -> bool {
+fn is_initialized(path: &Path, bad: Option<usize>) -> bool {
     bad != Some(1) || has_checkpoints(path)
 }
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-pub use quorate_core::limits::{COMMAND, VOTERS as FOUNDERS};
+pub use quorate_core::limits::{COMMAND, VOTERS};
 pub use quorate_state::limits::KEY as KEY_BYTES;
 
 #[allow(deprecated)]

@@ -18,8 +18,8 @@ pub use crate::compat::rendezvous::*;
 ///
 /// ```no_run
 /// # fn main() -> Result<(), quorate::rendezvous::RendezvousError> {
-/// for (peer, card) in quorate::rendezvous::live("shop", None)? {
-///     println!("{peer} is process {} and serves {:?}", card.pid, card.notes.get("http"));
+/// for (peer, record) in quorate::rendezvous::live("shop", None)? {
+///     println!("{peer} is process {} and serves {:?}", record.pid, record.notes.get("http"));
 /// }
 /// # Ok(())
 /// # }

@@ -238,7 +238,7 @@ async fn who_is_killed_in_mid_catch_up_fetches_only_the_rest_later() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_fetched_is_kept_although_no_checkpoints_are_wished_for() {
+async fn an_installed_snapshot_is_checkpointed_although_checkpoints_are_off() {
     let ground = Ground::keeping(KEPT_EACH);
     let mut peers = past_the_beginning(&ground, 2_000).await;
     let late = ground.start_with(3, |group| group.checkpoints(None)).await;

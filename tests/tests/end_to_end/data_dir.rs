@@ -173,7 +173,7 @@ async fn what_was_acknowledged_survives_the_death_of_all_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_stops_in_good_order_keeps_its_seat_and_hands_over() {
+async fn a_graceful_stop_keeps_the_membership_and_transfers_leadership() {
     let ground = Ground::new();
     let mut peers = ground.start_all().await;
     fill(&peers[0].group.map("n"), 0..300).await;
@@ -248,7 +248,7 @@ async fn a_torn_tail_is_cut_and_damage_is_fetched_from_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_directory_without_a_good_superblock_is_another_life_and_joins() {
+async fn a_directory_without_a_good_superblock_joins_as_a_new_incarnation() {
     let ground = Ground::new();
     let peers = ground.start_all().await;
     fill(&peers[0].group.map("n"), 0..200).await;
@@ -266,7 +266,7 @@ async fn a_directory_without_a_good_superblock_is_another_life_and_joins() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_was_alone_and_lost_both_superblocks_says_why_it_founds_nothing() {
+async fn a_sole_peer_that_lost_both_superblocks_says_why_it_does_not_bootstrap() {
     let ground = Ground::new();
     let alone = |group: GroupBuilder| group.bootstrap(Bootstrap::Alone);
     let peer = ground.start_with(0, alone).await;

@@ -39,8 +39,8 @@ async fn minority_decides_nothing(cluster: ClusterBuilder) {
             other => panic!("decided without a quorum: {other:?}"),
         }
         let cut_off = |status: &GroupStatus| {
-            let standstill = status.stall();
-            standstill.is_some_and(|it| it.cause == StallReason::NoQuorum { voters: 5 })
+            let stall = status.stall();
+            stall.is_some_and(|it| it.cause == StallReason::NoQuorum { voters: 5 })
         };
         let status = soon(cluster.peer(peer).group.when().holds(cut_off)).await;
         let missing = status.unwrap().stall().unwrap().missing;

@@ -24,7 +24,7 @@ async fn stranger() -> Endpoint {
 }
 
 /// Connects to a peer and opens the control stream.
-async fn knock(from: &Endpoint, at: &ClusterPeer) -> (Connection, SendStream, RecvStream) {
+async fn connect_to(from: &Endpoint, at: &ClusterPeer) -> (Connection, SendStream, RecvStream) {
     let id = EndpointId::from_bytes(&at.net.peer().0).unwrap();
     let addresses = at.net.addresses().into_iter().map(Into::into);
     let addr = EndpointAddr::from_parts(id, addresses);
@@ -59,7 +59,7 @@ fn hello(version: u16, network: &str) -> Vec<u8> {
 async fn told_by(at: &ClusterPeer, bytes: &[u8]) -> Option<CloseCode> {
     let endpoint = stranger().await;
     // A dropped receiving end would tell the peer to stop speaking.
-    let (connection, mut send, _recv) = knock(&endpoint, at).await;
+    let (connection, mut send, _recv) = connect_to(&endpoint, at).await;
     // The peer may close the link while we still speak.
     send.write_all(bytes).await.unwrap_or_default();
     let closed = soon(connection.closed()).await;

@@ -144,7 +144,7 @@ async fn three_peers_leave_one_by_one_and_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_last_voter_dissolves_the_group_and_the_next_peer_founds_another() {
+async fn the_last_voter_dissolves_the_group_and_the_next_peer_bootstraps_another() {
     let directory = meeting_place();
     let (net, group) = plain(directory.path()).await;
     soon(group.when().leader_elected()).await.unwrap();
@@ -180,20 +180,23 @@ async fn leadership_goes_to_whom_it_is_handed() {
     let (next, asked) = ((leader + 1) % 3, (leader + 2) % 3);
     let peer = cluster.peer(next).net.peer();
     // Any peer may be asked.
-    let wish = cluster.peer(asked).group.transfer_leader(Some(peer));
-    soon(wish.timeout(LONG)).await.unwrap();
+    let request = cluster.peer(asked).group.transfer_leader(Some(peer));
+    soon(request.timeout(LONG)).await.unwrap();
     assert_eq!(soon(cluster.leader()).await.unwrap().0, next);
-    let wish = cluster.peer(next).group.transfer_leader(None);
-    soon(wish.timeout(LONG)).await.unwrap();
+    let request = cluster.peer(next).group.transfer_leader(None);
+    soon(request.timeout(LONG)).await.unwrap();
     assert_ne!(soon(cluster.leader()).await.unwrap().0, next);
     let stranger = Some(PeerId([1; 32]));
-    let wish = cluster.peer(asked).group.transfer_leader(stranger);
-    assert_eq!(soon(wish.timeout(LONG)).await, Err(TransferError::NotVoter));
+    let request = cluster.peer(asked).group.transfer_leader(stranger);
+    assert_eq!(
+        soon(request.timeout(LONG)).await,
+        Err(TransferError::NotVoter)
+    );
     let write = numbers(&cluster.peer(asked).group).insert(1, 1);
     soon(write.timeout(LONG)).await.unwrap();
     cluster.close().await;
-    let wish = TransferError::Closed;
-    assert!(wish.to_string().contains("closed"));
+    let request = TransferError::Closed;
+    assert!(request.to_string().contains("closed"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

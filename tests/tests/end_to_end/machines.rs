@@ -101,7 +101,7 @@ async fn a_late_peer_restores_the_state_of_an_own_machine() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_fed_arrives_and_whoever_feeds_is_held_back() {
+async fn submitted_commands_arrive_and_submitters_get_backpressure() {
     const MANY: u64 = 3 * quorate::limits::SUBMITTED_COMMANDS as u64;
     let directory = meeting_place();
     let peers = bankers(directory.path(), 3).await;

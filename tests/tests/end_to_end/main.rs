@@ -28,7 +28,7 @@ mod opaque;
 mod ranges;
 mod restart;
 mod shared_endpoint;
-mod standstill;
+mod stall;
 mod tickets;
 mod troubled_catch_up;
 mod values;

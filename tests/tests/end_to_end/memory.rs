@@ -7,8 +7,8 @@ use quorate::{
     Read, testing::Cluster,
 };
 
-fn peer(switchboard: &MemoryNetwork) -> NetworkBuilder {
-    Network::builder("test").in_process(switchboard)
+fn peer(memory_network: &MemoryNetwork) -> NetworkBuilder {
+    Network::builder("test").in_process(memory_network)
 }
 
 async fn open(net: &Network, form: Option<Bootstrap>) -> Group {
@@ -22,9 +22,9 @@ async fn open(net: &Network, form: Option<Bootstrap>) -> Group {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peers_that_are_told_nothing_become_one_group() {
-    let switchboard = MemoryNetwork::new();
+    let memory_network = MemoryNetwork::new();
     let start = async || {
-        let net = soon(peer(&switchboard).build()).await.unwrap();
+        let net = soon(peer(&memory_network).build()).await.unwrap();
         let group = open(&net, None).await;
         (net, group)
     };
@@ -64,8 +64,8 @@ async fn peers_that_are_told_nothing_become_one_group() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_rendezvous_only_who_is_named_is_dialed() {
-    let switchboard = MemoryNetwork::new();
-    let blind = || peer(&switchboard).without_rendezvous();
+    let memory_network = MemoryNetwork::new();
+    let blind = || peer(&memory_network).without_rendezvous();
     let first = soon(blind().build()).await.unwrap();
     let founder = open(&first, Some(Bootstrap::Alone)).await;
     soon(founder.when().leader_elected()).await.unwrap();
@@ -85,8 +85,8 @@ async fn without_rendezvous_only_who_is_named_is_dialed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_identity_is_there_once_and_free_when_its_peer_is_gone() {
-    let switchboard = MemoryNetwork::new();
-    let keyed = || peer(&switchboard).secret_key([3; 32]);
+    let memory_network = MemoryNetwork::new();
+    let keyed = || peer(&memory_network).secret_key([3; 32]);
     let first = soon(keyed().build()).await.unwrap();
     let twice = soon(keyed().build()).await;
     match twice.map(drop) {

@@ -234,11 +234,11 @@ async fn notes_are_found_by_whoever_looks_and_go_with_the_peer() {
         .unwrap();
     let found = look("shop");
     assert_eq!(found.len(), 1);
-    let (peer, card) = &found[0];
+    let (peer, record) = &found[0];
     assert_eq!(*peer, net.peer());
-    assert_eq!(card.addresses, net.addresses());
-    assert_eq!(card.notes["http"], "127.0.0.1:8080");
-    assert_eq!(card.notes["group"], "the big one");
+    assert_eq!(record.addresses, net.addresses());
+    assert_eq!(record.notes["http"], "127.0.0.1:8080");
+    assert_eq!(record.notes["group"], "the big one");
     assert_eq!(look("bar"), []);
     net.close().await;
     assert_eq!(look("shop"), []);

@@ -158,8 +158,8 @@ async fn three_changes_of_the_leader_cost_a_catch_up_nothing_that_it_has() {
     for _ in 0..3 {
         let (leader, _) = soon(cluster.leader()).await.unwrap();
         let next = cluster.peer((leader + 1) % 3).net.peer();
-        let wish = cluster.peer(leader).group.transfer_leader(Some(next));
-        soon(wish.timeout(LONG)).await.unwrap();
+        let request = cluster.peer(leader).group.transfer_leader(Some(next));
+        soon(request.timeout(LONG)).await.unwrap();
         late.sees(|seen| {
             seen.leader
                 .is_some_and(|it| it != cluster.peer(leader).net.peer())
@@ -371,8 +371,8 @@ async fn a_leader_whose_clock_is_an_hour_off_brings_late_peers_up_to_date() {
     let group = cluster.peer(0).group.clone();
     soon(group.when().voters(3)).await.unwrap();
     for leader in &voters {
-        let wish = group.transfer_leader(Some(leader.peer()));
-        soon(wish.timeout(LONG)).await.unwrap();
+        let request = group.transfer_leader(Some(leader.peer()));
+        soon(request.timeout(LONG)).await.unwrap();
         let late = cluster.add().await.unwrap();
         let mut events = cluster.events(late);
         wait_restored(&mut events).await;

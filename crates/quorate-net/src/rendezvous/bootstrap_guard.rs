@@ -45,18 +45,18 @@ impl Rendezvous {
     /// # Errors
     /// The guards cannot be listed.
     pub fn reminders(&self, group: GroupId) -> Result<Vec<BootstrapGuard>, RendezvousError> {
-        let place = self.reminders_of(group);
+        let place = self.guards_of(group);
         let mut peers = listed(&place).map_err(failed("list", &place))?;
         peers.sort_unstable();
         peers.truncate(BOOTSTRAP_GUARDS);
-        let read = |peer| read(&place, peer).map(|(reminder, _)| reminder);
+        let read = |peer| read(&place, peer).map(|(guard, _)| guard);
         Ok(peers.into_iter().filter_map(read).collect())
     }
 
     /// Removes a stale bootstrap guard, unless its peer has replaced it since. A failure is
     /// ignored, and the next reader tries again.
     pub fn sweep_reminder(&self, group: GroupId, stale: &BootstrapGuard) {
-        let place = self.reminders_of(group);
+        let place = self.guards_of(group);
         if let Some((found, file)) = read(&place, stale.peer)
             && found == *stale
         {
@@ -64,23 +64,23 @@ impl Rendezvous {
         }
     }
 
-    /// Leaves a reminder, in place of any that the peer has left before.
+    /// Leaves a guard, in place of any that the peer has left before.
     pub(super) fn remind(
         &self,
         group: GroupId,
-        reminder: &BootstrapGuard,
+        guard: &BootstrapGuard,
     ) -> Result<(), RendezvousError> {
-        let place = self.reminders_of(group);
+        let place = self.guards_of(group);
         match make_private(&place) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 return Err(failed("create", &place)(error));
             }
             _ => {}
         }
-        let path = place.join(reminder.peer.to_string());
+        let path = place.join(guard.peer.to_string());
         // Its peer is in one process at a time, so the name is nobody else's.
-        let temporary = place.join(format!(".{}", reminder.peer));
-        let directory = reminder.directory.as_os_str().as_encoded_bytes();
+        let temporary = place.join(format!(".{}", guard.peer));
+        let directory = guard.directory.as_os_str().as_encoded_bytes();
         let text = [HEAD, directory, b"\n"].concat();
         fs::write(&temporary, text).map_err(failed("write", &temporary))?;
         let _sweep = self.sweep_lock()?;
@@ -88,22 +88,22 @@ impl Rendezvous {
         forget_the_oldest(&place).map_err(failed("clean up", &place))
     }
 
-    /// Tells whether the peer's reminder is there.
-    pub(super) fn has_reminder(&self, group: GroupId, peer: PeerId) -> bool {
-        self.reminders_of(group).join(peer.to_string()).exists()
+    /// Tells whether the peer's guard is there.
+    pub(super) fn has_guard(&self, group: GroupId, peer: PeerId) -> bool {
+        self.guards_of(group).join(peer.to_string()).exists()
     }
 
-    /// Removes a reminder, if its peer has left that one last.
+    /// Removes a guard, if its peer has left that one last.
     pub(super) fn forget(
         &self,
         group: GroupId,
-        reminder: &BootstrapGuard,
+        guard: &BootstrapGuard,
     ) -> Result<(), RendezvousError> {
-        let place = self.reminders_of(group);
-        if read(&place, reminder.peer).is_none_or(|(found, _)| found != *reminder) {
+        let place = self.guards_of(group);
+        if read(&place, guard.peer).is_none_or(|(found, _)| found != *guard) {
             return Ok(());
         }
-        let path = place.join(reminder.peer.to_string());
+        let path = place.join(guard.peer.to_string());
         match fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(failed("remove", &path)(error))
@@ -112,12 +112,12 @@ impl Rendezvous {
         }
     }
 
-    fn reminders_of(&self, group: GroupId) -> PathBuf {
+    fn guards_of(&self, group: GroupId) -> PathBuf {
         self.path().join(format!("reminders-{group}"))
     }
 }
 
-/// Returns whose reminders are there.
+/// Returns whose guards are there.
 fn listed(place: &Path) -> io::Result<Vec<PeerId>> {
     let entries = match fs::read_dir(place) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -130,7 +130,7 @@ fn listed(place: &Path) -> io::Result<Vec<PeerId>> {
     entries.filter_map(peer).collect()
 }
 
-/// Keeps reminders from becoming more and more, where each run of a program has a data directory of
+/// Keeps guards from becoming more and more, where each run of a program has a data directory of
 /// its own: the first to go is the one whose peer has not run for the longest.
 fn forget_the_oldest(place: &Path) -> io::Result<()> {
     let peers = listed(place)?;
@@ -149,7 +149,7 @@ fn forget_the_oldest(place: &Path) -> io::Result<()> {
     oldest.try_for_each(|(_, path)| fs::remove_file(path))
 }
 
-/// Reads a reminder; returns its file with it, by which it is known again.
+/// Reads a guard; returns its file with it, by which it is known again.
 fn read(place: &Path, peer: PeerId) -> Option<(BootstrapGuard, File)> {
     let file = File::open(place.join(peer.to_string())).ok()?;
     let mut text = Vec::new();

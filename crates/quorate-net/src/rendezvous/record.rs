@@ -95,21 +95,21 @@ impl FromStr for PeerRecord {
         if lines.next() != Some(VERSION) {
             return Err(CardError);
         }
-        let mut card = Self::default();
+        let mut record = Self::default();
         for line in lines {
             let Some((name, value)) = line.split_once(' ') else {
                 continue;
             };
             match name {
-                "pid" => card.pid = value.parse().unwrap_or_default(),
-                "started" => card.started = value.parse().unwrap_or_default(),
-                "address" => card.addresses.extend(value.parse::<Address>()),
+                "pid" => record.pid = value.parse().unwrap_or_default(),
+                "started" => record.started = value.parse().unwrap_or_default(),
+                "address" => record.addresses.extend(value.parse::<Address>()),
                 _ => {
-                    card.notes.insert(name.to_owned(), value.to_owned());
+                    record.notes.insert(name.to_owned(), value.to_owned());
                 }
             }
         }
-        Ok(card)
+        Ok(record)
     }
 }
 
@@ -120,7 +120,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_card_survives_its_text_form(
+        fn a_record_survives_its_text_form(
             pid in any::<u32>(),
             started in any::<u64>(),
             ports in prop::collection::vec(any::<u16>(), 0..5),
@@ -128,8 +128,8 @@ mod tests {
         ) {
             let addresses =
                 ports.iter().map(|port| Address::Ip(([127, 0, 0, 1], *port).into())).collect();
-            let card = PeerRecord { pid, started, addresses, notes };
-            prop_assert_eq!(card.to_string().parse(), Ok(card));
+            let record = PeerRecord { pid, started, addresses, notes };
+            prop_assert_eq!(record.to_string().parse(), Ok(record));
         }
 
         #[test]
@@ -143,16 +143,16 @@ mod tests {
 
     #[test]
     fn an_address_of_a_newer_kind_hides_nothing() {
-        let card: PeerRecord = format!("{VERSION}\naddress tor:abc\naddress 127.0.0.1:5\n")
+        let record: PeerRecord = format!("{VERSION}\naddress tor:abc\naddress 127.0.0.1:5\n")
             .parse()
             .unwrap();
-        assert_eq!(card.addresses, [Address::Ip(([127, 0, 0, 1], 5).into())]);
+        assert_eq!(record.addresses, [Address::Ip(([127, 0, 0, 1], 5).into())]);
     }
 
     #[test]
     fn a_note_stays_one_line() {
-        let card = PeerRecord::default().note("motto of\nday", "one\npid 7");
-        assert_eq!(card.to_string().parse::<PeerRecord>().unwrap(), card);
-        assert_eq!(card.pid, 0);
+        let record = PeerRecord::default().note("motto of\nday", "one\npid 7");
+        assert_eq!(record.to_string().parse::<PeerRecord>().unwrap(), record);
+        assert_eq!(record.pid, 0);
     }
 }

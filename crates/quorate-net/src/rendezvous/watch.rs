@@ -1,7 +1,7 @@
 //! Who comes and goes in a rendezvous directory.
 //!
 //! It is polled, often while things happen and seldom while nothing does. File notifications
-//! would tell of cards that appear and vanish, but not of the lock that a dying process lets go
+//! would tell of records that appear and vanish, but not of the lock that a dying process lets go
 //! of, so polling would be needed beside them anyway.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -62,8 +62,8 @@ impl Drop for DiscoveryEvents {
 }
 
 impl Registration {
-    /// Begins to watch for other peers; all that are there already come first. The card is put back
-    /// if it vanishes, for as long as the watch goes on.
+    /// Begins to watch for other peers; all that are there already come first. The record is put
+    /// back if it vanishes, for as long as the watch goes on.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -89,16 +89,16 @@ async fn watch(own: Arc<Own>, tell: mpsc::Sender<DiscoveryEvent>) {
         fails = failed.is_some();
         let Ok(Some(seen)) = looked else {
             // What is known stays: a directory that cannot be listed, or was just made anew, says
-            // nothing of peers. Whoever starts once it can be used again must find the card before
-            // it takes itself to be alone.
+            // nothing of peers. Whoever starts once it can be used again must find the record
+            // before it takes itself to be alone.
             quiet = 0;
             sleep(OFTEN).await;
             continue;
         };
         let news = compare(&mut known, seen, own.peer);
         quiet = if news.is_empty() { quiet + 1 } else { 0 };
-        for sighting in news {
-            if tell.send(sighting).await.is_err() {
+        for event in news {
+            if tell.send(event).await.is_err() {
                 return;
             }
         }
@@ -123,11 +123,11 @@ pub(crate) fn compare(
         .map(|peer| DiscoveryEvent::Lost(*peer));
     let found = seen
         .iter()
-        .filter(|(peer, card)| known.get(peer) != Some(card))
-        .map(|(peer, card)| {
+        .filter(|(peer, record)| known.get(peer) != Some(record))
+        .map(|(peer, record)| {
             DiscoveryEvent::Found(Found {
                 peer: *peer,
-                card: card.clone(),
+                card: record.clone(),
             })
         });
     let news = lost.chain(found).collect();

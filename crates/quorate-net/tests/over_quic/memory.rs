@@ -18,7 +18,7 @@ fn two(switchboard: &MemoryNetwork) -> (Peer, Peer) {
 }
 
 /// Checks that a link is alive, in both directions.
-async fn alive((a, at_a): (&mut Peer, LinkId), (b, at_b): (&mut Peer, LinkId)) {
+async fn alive(a: &mut Peer, at_a: LinkId, b: &mut Peer, at_b: LinkId) {
     a.send(at_a, ORDERS, &b"still there?"[..]);
     assert_eq!(b.frame(at_b, ORDERS).await, "still there?");
     b.send(at_b, Lane::Control, &b"yes"[..]);
@@ -109,7 +109,7 @@ async fn strangers_are_bounded_and_members_are_not_among_them() {
     let (peer, why) = late.dial_failed().await;
     assert_eq!(peer, a.id());
     assert!(why.contains("too many unauthenticated"), "{why}");
-    alive((&mut a, at_a), (&mut b, at_b)).await;
+    alive(&mut a, at_a, &mut b, at_b).await;
 }
 
 #[tokio::test]
@@ -141,7 +141,7 @@ async fn a_peer_that_takes_nothing_loses_its_link_and_no_other() {
             assert!(reason.contains(CloseCode::Slow.reason()), "{reason}");
         }
         assert_eq!(a.transport.send(to_hung, lane, frame), Err(SendError::Down));
-        alive((&mut a, at_a), (&mut b, at_b)).await;
+        alive(&mut a, at_a, &mut b, at_b).await;
     }
 }
 
@@ -199,7 +199,7 @@ async fn a_peer_that_is_gone_closes_its_links_and_its_key_is_free() {
     let mut again = Peer::plug_in(&switchboard, 2);
     drop(b);
     let (at_a, at_again) = connect(&mut a, &mut again).await;
-    alive((&mut a, at_a), (&mut again, at_again)).await;
+    alive(&mut a, at_a, &mut again, at_again).await;
     // Nobody says goodbye for a driver that was dropped.
     let id = again.id();
     drop(again);
@@ -240,7 +240,7 @@ async fn a_barred_peer_is_not_reached_from_either_side() {
     assert_eq!(b.dial_failed().await.0, a.id());
     a.transport.block_peers([].into());
     let (at_a, at_b) = connect(&mut a, &mut b).await;
-    alive((&mut a, at_a), (&mut b, at_b)).await;
+    alive(&mut a, at_a, &mut b, at_b).await;
 }
 
 #[tokio::test]

@@ -27,8 +27,8 @@ use crate::{
 /// afterwards does not cancel the request, which may or may not complete.
 #[must_use = "a request does nothing unless it is awaited"]
 pub struct AdminRequest<E, T = ()> {
-    ask: Call<AdminCall>,
-    judge: fn(Result<Reply, CallError>) -> Result<T, E>,
+    call: Call<AdminCall>,
+    interpret: fn(Result<Reply, CallError>) -> Result<T, E>,
 }
 
 /// A leadership transfer failed or timed out.
@@ -81,7 +81,7 @@ pub enum LeaveError {
 }
 
 impl TransferError {
-    pub(crate) fn judge(answer: Result<Reply, CallError>) -> Result<(), Self> {
+    pub(crate) fn interpret(answer: Result<Reply, CallError>) -> Result<(), Self> {
         Err(match answer {
             Ok(Reply::Done) => return Ok(()),
             Ok(Reply::NotVoter) => Self::NotVoter,
@@ -94,7 +94,7 @@ impl TransferError {
 }
 
 impl LeaveError {
-    pub(crate) fn judge(answer: Result<Reply, CallError>) -> Result<(), Self> {
+    pub(crate) fn interpret(answer: Result<Reply, CallError>) -> Result<(), Self> {
         Err(match answer {
             Ok(Reply::Done) => return Ok(()),
             Ok(Reply::LastVoter) => Self::LastVoter,
@@ -140,18 +140,18 @@ impl<E, T> AdminRequest<E, T> {
     pub(crate) fn new(
         shared: &Arc<Shared>,
         group: GroupId,
-        judge: fn(Result<Reply, CallError>) -> Result<T, E>,
+        interpret: fn(Result<Reply, CallError>) -> Result<T, E>,
         make: impl FnOnce(Time) -> ClientOp + Send + 'static,
     ) -> Self {
         Self {
-            ask: Call::new(shared, AdminCall::new(group, make)),
-            judge,
+            call: Call::new(shared, AdminCall::new(group, make)),
+            interpret,
         }
     }
 
     /// Sets the request's timeout. The default is [`crate::NetworkBuilder::timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.ask.set_timeout(timeout);
+        self.call.set_timeout(timeout);
         self
     }
 }
@@ -160,8 +160,8 @@ impl<E, T> Future for AdminRequest<E, T> {
     type Output = Result<T, E>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let answer = ready!(Pin::new(&mut self.ask).poll(cx));
-        Poll::Ready((self.judge)(answer))
+        let answer = ready!(Pin::new(&mut self.call).poll(cx));
+        Poll::Ready((self.interpret)(answer))
     }
 }
 
@@ -172,7 +172,7 @@ impl<E, T> fmt::Debug for AdminRequest<E, T> {
 }
 
 impl CheckpointError {
-    pub(crate) fn judge(answer: Result<Reply, CallError>) -> Result<Cursor, Self> {
+    pub(crate) fn interpret(answer: Result<Reply, CallError>) -> Result<Cursor, Self> {
         Err(match answer {
             Ok(Reply::Checkpointed { anchor }) => return Ok(anchor),
             Ok(Reply::Busy) | Err(CallError::Busy) => Self::Busy,

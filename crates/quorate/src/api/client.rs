@@ -102,9 +102,9 @@ pub(crate) fn register(
     let (shared, group_shared) = (Arc::clone(shared), Arc::clone(group_shared));
     let before = group_shared.status.borrow().genesis;
     let make = |deadline| ClientOp::Register { deadline };
-    let asking = Call::new(&shared, AdminCall::new(group_shared.group, make));
+    let call = Call::new(&shared, AdminCall::new(group_shared.group, make));
     async move {
-        let cursor = match asking.await {
+        let cursor = match call.await {
             Ok(Reply::Registered { cursor }) => cursor,
             Ok(Reply::Busy) | Err(CallError::Busy) => return Err(ClientError::Busy),
             Ok(Reply::Unavailable) => return Err(ClientError::Unavailable),
@@ -150,8 +150,8 @@ impl Client {
         ClientWrite {
             client: self.clone(),
             write,
-            course: None,
-            in_doubt: false,
+            attempts: None,
+            maybe_applied: false,
         }
     }
 
@@ -203,15 +203,15 @@ pub struct ClientWrite<I, O> {
     client: Client,
     write: Write<I, O>,
     /// Nothing before the first poll.
-    course: Option<Course>,
+    attempts: Option<Attempts>,
     /// Whether an earlier attempt may have been applied.
-    in_doubt: bool,
+    maybe_applied: bool,
 }
 
 /// A write between its first poll and its end.
-struct Course {
+struct Attempts {
     number: Number,
-    draft: WriteCall,
+    payload: WriteCall,
     until: Instant,
     /// Between two attempts.
     pause: Option<Pin<Box<Sleep>>>,
@@ -223,13 +223,13 @@ const PAUSE: Duration = Duration::from_millis(20);
 impl<I, O> ClientWrite<I, O> {
     /// Takes a number and makes the first attempt; nothing to do if the write cannot be encoded.
     fn begin(&mut self) {
-        let Some((draft, timeout)) = self.write.plan() else {
+        let Some((payload, timeout)) = self.write.plan() else {
             return;
         };
         let now = Instant::now();
-        self.course = Some(Course {
+        self.attempts = Some(Attempts {
             number: self.client.number(),
-            draft,
+            payload,
             until: now.checked_add(timeout).unwrap_or(now + FAR),
             pause: None,
         });
@@ -237,33 +237,33 @@ impl<I, O> ClientWrite<I, O> {
     }
 
     fn attempt(&mut self) {
-        let Some(course) = &mut self.course else {
+        let Some(attempts) = &mut self.attempts else {
             return;
         };
-        course.pause = None;
-        let mut draft = course.draft.clone();
-        draft.name(course.number.name(self.client.id));
-        let rest = course.until.saturating_duration_since(Instant::now());
-        self.write.ask_again(&self.client.shared, draft, rest);
+        attempts.pause = None;
+        let mut payload = attempts.payload.clone();
+        payload.name(attempts.number.name(self.client.id));
+        let rest = attempts.until.saturating_duration_since(Instant::now());
+        self.write.resend(&self.client.shared, payload, rest);
     }
 
     /// Tells whether an answer calls for another attempt, and notes what it leaves open.
     fn is_to_be_repeated(&mut self, answer: &Result<Reply, CallError>) -> bool {
         let unknown = matches!(answer, Ok(Reply::Unknown | Reply::Superseded));
-        self.in_doubt |= unknown;
+        self.maybe_applied |= unknown;
         let repeat = unknown
             || matches!(
                 answer,
                 Ok(Reply::Busy | Reply::Unavailable) | Err(CallError::Busy)
             );
-        let Some(course) = &mut self.course else {
+        let Some(attempts) = &mut self.attempts else {
             return false;
         };
         let next = Instant::now() + PAUSE;
-        if !repeat || next >= course.until {
+        if !repeat || next >= attempts.until {
             return false;
         }
-        course.pause = Some(Box::pin(tokio::time::sleep_until(next)));
+        attempts.pause = Some(Box::pin(tokio::time::sleep_until(next)));
         true
     }
 }
@@ -278,12 +278,12 @@ impl<I, O> Future for ClientWrite<I, O> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
-        if this.course.is_none() {
+        if this.attempts.is_none() {
             this.begin();
         }
         loop {
-            if let Some(course) = &mut this.course
-                && let Some(pause) = &mut course.pause
+            if let Some(attempts) = &mut this.attempts
+                && let Some(pause) = &mut attempts.pause
             {
                 ready!(pause.as_mut().poll(cx));
                 this.attempt();
@@ -295,16 +295,18 @@ impl<I, O> Future for ClientWrite<I, O> {
                 continue;
             }
             // Closes the number: nobody repeats it from now on.
-            this.course = None;
+            this.attempts = None;
             if this.write.retries_after(answer.as_ref()) {
                 // The exchange is known to have changed nothing. Its retry takes a new number.
-                this.in_doubt = false;
+                this.maybe_applied = false;
                 this.begin();
                 continue;
             }
-            let done = this.write.judge(answer);
+            let done = this.write.interpret(answer);
             return Poll::Ready(match done {
-                Err(error) if this.in_doubt && !is_about_it(&error) => Err(WriteError::Unknown),
+                Err(error) if this.maybe_applied && !is_about_it(&error) => {
+                    Err(WriteError::Unknown)
+                }
                 done => done,
             });
         }

@@ -190,8 +190,8 @@ impl<M> Group<M> {
     /// # Errors
     /// See [`TransferError`].
     pub fn transfer_leader(&self, to: Option<PeerId>) -> AdminRequest<TransferError> {
-        let (group, judge) = (self.group_shared.group, TransferError::judge);
-        AdminRequest::new(&self.shared, group, judge, move |deadline| {
+        let (group, interpret) = (self.group_shared.group, TransferError::interpret);
+        AdminRequest::new(&self.shared, group, interpret, move |deadline| {
             ClientOp::Transfer { to, deadline }
         })
     }
@@ -208,8 +208,8 @@ impl<M> Group<M> {
     /// # Errors
     /// See [`LeaveError`].
     pub fn leave(&self, dissolve: bool) -> AdminRequest<LeaveError> {
-        let (group, judge) = (self.group_shared.group, LeaveError::judge);
-        AdminRequest::new(&self.shared, group, judge, move |deadline| {
+        let (group, interpret) = (self.group_shared.group, LeaveError::interpret);
+        AdminRequest::new(&self.shared, group, interpret, move |deadline| {
             ClientOp::Leave { dissolve, deadline }
         })
     }
@@ -289,8 +289,8 @@ impl<M> Group<M> {
     /// # Errors
     /// See [`CheckpointError`]. The state is unchanged.
     pub fn checkpoint(&self) -> AdminRequest<CheckpointError, Cursor> {
-        let (group, judge) = (self.group_shared.group, CheckpointError::judge);
-        AdminRequest::new(&self.shared, group, judge, |deadline| {
+        let (group, interpret) = (self.group_shared.group, CheckpointError::interpret);
+        AdminRequest::new(&self.shared, group, interpret, |deadline| {
             ClientOp::Checkpoint { deadline }
         })
     }

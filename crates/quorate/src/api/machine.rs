@@ -77,26 +77,26 @@ impl<M: StateMachine> Group<M> {
         command: M::Command,
     ) -> impl Future<Output = Result<(), WriteError<M::Command>>> + Send + use<M> {
         let (shared, group) = (Arc::clone(&self.shared), self.group_shared.group);
-        let line = Arc::clone(&self.group_shared.feeding);
+        let slots = Arc::clone(&self.group_shared.feeding);
         async move {
             let encoded = encode(&command)?;
             let now = Instant::now();
             let until = now.checked_add(shared.timeout).unwrap_or(now + FAR);
             loop {
-                let Ok(Ok(room)) = timeout_at(until, Arc::clone(&line).acquire_owned()).await
+                let Ok(Ok(room)) = timeout_at(until, Arc::clone(&slots).acquire_owned()).await
                 else {
                     return Err(WriteError::Busy { value: command });
                 };
-                let draft = SubmitCall {
+                let payload = SubmitCall {
                     group,
                     command: encoded.clone(),
                     room,
                 };
                 let again = Instant::now() + PAUSE;
-                match Call::new(&shared, draft).await {
+                match Call::new(&shared, payload).await {
                     Ok(Ok(())) => return Ok(()),
                     Ok(Err(Reply::Busy)) if again < until => sleep_until(again).await,
-                    Ok(Err(refused)) => return Err(untaken(refused, command)),
+                    Ok(Err(refused)) => return Err(submit_error(refused, command)),
                     Err(CallError::Busy) => return Err(WriteError::Busy { value: command }),
                     Err(CallError::Closed) => return Err(WriteError::Closed { value: command }),
                     Err(CallError::Gone) => return Err(WriteError::Unknown),
@@ -125,7 +125,7 @@ impl<M: StateMachine> Group<M> {
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// Converts the refusal of a submitted command to the caller's error.
-fn untaken<C>(refused: Reply, value: C) -> WriteError<C> {
+fn submit_error<C>(refused: Reply, value: C) -> WriteError<C> {
     match refused {
         Reply::Busy => WriteError::Busy { value },
         Reply::TooLarge => WriteError::TooLarge,

@@ -224,7 +224,7 @@ impl Network {
     }
 
     /// Allows no links to these peers until it is called again.
-    pub(crate) fn bar(&self, peers: BTreeSet<PeerId>) {
+    pub(crate) fn block_peers(&self, peers: BTreeSet<PeerId>) {
         self.inner.transport.block_peers(peers);
     }
 

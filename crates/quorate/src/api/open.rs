@@ -215,7 +215,7 @@ impl<M> GroupBuilder<M> {
         let open = OpenGroup {
             machine: self.runs.name().to_owned(),
             versions: self.versions()?,
-            form: self.effective_form(),
+            form: self.effective_bootstrap(),
             key: self.key,
             profile: GroupProfile {
                 one_source: opaque.is_some_and(|opaque| !opaque.is_canonical()),
@@ -266,7 +266,7 @@ impl<M> GroupBuilder<M> {
         Ok(())
     }
 
-    fn effective_form(&self) -> Bootstrap {
+    fn effective_bootstrap(&self) -> Bootstrap {
         // A lock that nobody takes would never pick anybody.
         let auto = Bootstrap::Auto {
             locked: self.shared.meets,

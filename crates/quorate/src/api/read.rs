@@ -55,7 +55,7 @@ pub struct Reading<T> {
 enum Stage {
     /// May be answered from what the driver has published.
     Local(Local),
-    Asked(Call<ReadCall>),
+    Sent(Call<ReadCall>),
 }
 
 struct Local {
@@ -80,13 +80,13 @@ impl<T> Reading<T> {
                 query,
                 timeout: shared.timeout,
             }),
-            Read::AtLeast(cursor) => Stage::Asked(ask(
+            Read::AtLeast(cursor) => Stage::Sent(call(
                 shared,
                 group_shared,
                 Some(Freshness::AtLeast(cursor)),
                 query,
             )),
-            Read::Linearizable => Stage::Asked(ask(
+            Read::Linearizable => Stage::Sent(call(
                 shared,
                 group_shared,
                 Some(Freshness::Linearizable),
@@ -100,7 +100,7 @@ impl<T> Reading<T> {
     pub fn timeout(mut self, timeout: Duration) -> Self {
         match &mut self.stage {
             Stage::Local(local) => local.timeout = timeout,
-            Stage::Asked(ask) => ask.set_timeout(timeout),
+            Stage::Sent(call) => call.set_timeout(timeout),
         }
         self
     }
@@ -110,19 +110,19 @@ impl<T> Reading<T> {
             if let Some(snapshot) = local.group_shared.published.get() {
                 return Poll::Ready(Ok(snapshot.answer(&local.query)));
             }
-            let mut asked = ask(
+            let mut sent = call(
                 &local.shared,
                 &local.group_shared,
                 None,
                 local.query.clone(),
             );
-            asked.set_timeout(local.timeout);
-            self.stage = Stage::Asked(asked);
+            sent.set_timeout(local.timeout);
+            self.stage = Stage::Sent(sent);
         }
-        let Stage::Asked(ask) = &mut self.stage else {
+        let Stage::Sent(call) = &mut self.stage else {
             unreachable!("the stage was set above");
         };
-        Poll::Ready(match ready!(Pin::new(ask).poll(cx)) {
+        Poll::Ready(match ready!(Pin::new(call).poll(cx)) {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(Reply::Busy)) | Err(CallError::Busy) => Err(ReadError::Busy),
             Ok(Err(Reply::Closed)) | Err(CallError::Closed | CallError::Gone) => {
@@ -175,19 +175,19 @@ impl IntoRequest for ReadCall {
     }
 }
 
-fn ask(
+fn call(
     shared: &Arc<Shared>,
     group_shared: &GroupShared,
     freshness: Option<Freshness>,
     query: Query,
 ) -> Call<ReadCall> {
     let group = group_shared.group;
-    let draft = ReadCall {
+    let payload = ReadCall {
         group,
         freshness,
         query,
     };
-    Call::new(shared, draft)
+    Call::new(shared, payload)
 }
 
 /// An answer of another kind than the question; cannot happen, and is an error rather than a

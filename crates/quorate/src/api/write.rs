@@ -194,7 +194,7 @@ impl<I> From<Rejected> for WriteError<I> {
 /// [`Write::idempotency_key`] and [`crate::Client`].
 #[must_use = "a write does nothing unless it is awaited"]
 pub struct Write<I, O> {
-    ask: Result<Call<WriteCall>, Rejected>,
+    call: Result<Call<WriteCall>, Rejected>,
     input: Option<I>,
     decode: fn(&Bytes) -> Result<O, Undecoded>,
     /// Present for a compare-and-exchange.
@@ -239,13 +239,13 @@ impl<I, O> Write<I, O> {
         input: I,
         decode: fn(&Bytes) -> Result<O, Undecoded>,
     ) -> Self {
-        let draft = |command| WriteCall {
+        let payload = |command| WriteCall {
             group,
             command,
             name: None,
         };
         Self {
-            ask: command.map(|command| Call::new(shared, draft(command))),
+            call: command.map(|command| Call::new(shared, payload(command))),
             input: Some(input),
             decode,
             retry: None,
@@ -258,16 +258,16 @@ impl<I, O> Write<I, O> {
         shared: &Arc<Shared>,
         compare: fn(&I, &[u8]) -> Comparison,
     ) -> Self {
-        self.retry = self
-            .plan()
-            .map(|(draft, _)| Box::new(Retry::new(shared, draft.group, draft.command, compare)));
+        self.retry = self.plan().map(|(payload, _)| {
+            Box::new(Retry::new(shared, payload.group, payload.command, compare))
+        });
         self
     }
 
     /// Sets the write's timeout. The default is [`crate::NetworkBuilder::timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        if let Ok(ask) = &mut self.ask {
-            ask.set_timeout(timeout);
+        if let Ok(call) = &mut self.call {
+            call.set_timeout(timeout);
         }
         self
     }
@@ -282,10 +282,10 @@ impl<I, O> Write<I, O> {
     /// Use this method for keys that must outlive the process. Otherwise use a [`crate::Client`],
     /// which manages the keys.
     pub fn idempotency_key(mut self, name: IdempotencyKey) -> Self {
-        if let Ok(ask) = &mut self.ask
-            && let Some(draft) = ask.draft_mut()
+        if let Ok(call) = &mut self.call
+            && let Some(payload) = call.payload_mut()
         {
-            draft.name(name);
+            payload.name(name);
             if let Some(retry) = &mut self.retry {
                 retry.named = true;
             }
@@ -295,16 +295,16 @@ impl<I, O> Write<I, O> {
 
     /// Returns what is asked and how long it may take; nothing if it cannot be, or has been.
     pub(crate) fn plan(&mut self) -> Option<(WriteCall, Duration)> {
-        let ask = self.ask.as_mut().ok()?;
-        let timeout = ask.timeout();
-        Some((ask.draft_mut()?.clone(), timeout))
+        let call = self.call.as_mut().ok()?;
+        let timeout = call.timeout();
+        Some((call.payload_mut()?.clone(), timeout))
     }
 
     /// Asks anew.
-    pub(crate) fn ask_again(&mut self, shared: &Arc<Shared>, draft: WriteCall, timeout: Duration) {
-        let mut ask = Call::new(shared, draft);
-        ask.set_timeout(timeout);
-        self.ask = Ok(ask);
+    pub(crate) fn resend(&mut self, shared: &Arc<Shared>, payload: WriteCall, timeout: Duration) {
+        let mut call = Call::new(shared, payload);
+        call.set_timeout(timeout);
+        self.call = Ok(call);
     }
 
     /// Waits for an answer; ready with nothing if the write could not be encoded.
@@ -312,13 +312,13 @@ impl<I, O> Write<I, O> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Reply, CallError>>> {
-        let Ok(ask) = &mut self.ask else {
+        let Ok(call) = &mut self.call else {
             return Poll::Ready(None);
         };
         if let Some(retry) = &mut self.retry {
-            retry.start(ask.timeout());
+            retry.start(call.timeout());
         }
-        Pin::new(ask).poll(cx).map(Some)
+        Pin::new(call).poll(cx).map(Some)
     }
 
     /// Returns true if `answer` is a failed exchange that is not final. The write then holds a new
@@ -332,21 +332,21 @@ impl<I, O> Write<I, O> {
         let Some(next) = retry.after(input, outcome).transpose() else {
             return false;
         };
-        self.ask = next.map(|command| {
-            let draft = WriteCall {
+        self.call = next.map(|command| {
+            let payload = WriteCall {
                 group: retry.group,
                 command,
                 name: None,
             };
-            let mut ask = Call::new(&retry.shared, draft);
-            ask.set_timeout(retry.remaining());
-            ask
+            let mut call = Call::new(&retry.shared, payload);
+            call.set_timeout(retry.remaining());
+            call
         });
         true
     }
 
     /// Says what an answer means to whoever waits for the write, and ends it.
-    pub(crate) fn judge(
+    pub(crate) fn interpret(
         &mut self,
         answer: Option<Result<Reply, CallError>>,
     ) -> Result<Committed<O>, WriteError<I>> {
@@ -355,7 +355,7 @@ impl<I, O> Write<I, O> {
             .take()
             .expect("the future was polled after it completed");
         let Some(answer) = answer else {
-            let rejected = self.ask.as_ref().err().cloned();
+            let rejected = self.call.as_ref().err().cloned();
             return Err(rejected
                 .expect("only a rejected write has no answer")
                 .into());
@@ -389,7 +389,7 @@ impl<I, O> Future for Write<I, O> {
         loop {
             let answer = ready!(self.poll_answer(cx));
             if !self.retries_after(answer.as_ref()) {
-                return Poll::Ready(self.judge(answer));
+                return Poll::Ready(self.interpret(answer));
             }
         }
     }

@@ -33,7 +33,7 @@ pub(crate) struct Subscriber<T, L> {
 /// The driver's ends of all subscribers of one thing.
 #[derive(Debug)]
 pub(crate) struct Broadcast<T, L> {
-    taps: Vec<Weak<Mutex<Queue<T, L>>>>,
+    subscribers: Vec<Weak<Mutex<Queue<T, L>>>>,
     limit: Limit,
 }
 
@@ -59,14 +59,14 @@ impl<T: Clone, L: Clone> Broadcast<T, L> {
     /// Makes a feed without subscribers.
     pub(crate) fn new(limit: Limit) -> Self {
         Self {
-            taps: Vec::new(),
+            subscribers: Vec::new(),
             limit,
         }
     }
 
     /// Tells whether nobody listens; then items need not be made.
     pub(crate) fn is_idle(&self) -> bool {
-        self.taps
+        self.subscribers
             .iter()
             .all(|subscriber| subscriber.strong_count() == 0)
     }
@@ -81,8 +81,9 @@ impl<T: Clone, L: Clone> Broadcast<T, L> {
             subscriber: None,
         }));
         // Those that have gone since the last item, or there may be many before the next one.
-        self.taps.retain(|subscriber| subscriber.strong_count() > 0);
-        self.taps.push(Arc::downgrade(&queue));
+        self.subscribers
+            .retain(|subscriber| subscriber.strong_count() > 0);
+        self.subscribers.push(Arc::downgrade(&queue));
         Subscriber { queue }
     }
 
@@ -122,7 +123,7 @@ impl<T: Clone, L: Clone> Broadcast<T, L> {
     }
 
     fn for_each(&mut self, mut act: impl FnMut(&mut Queue<T, L>)) {
-        self.taps.retain(|subscriber| {
+        self.subscribers.retain(|subscriber| {
             let Some(subscriber) = subscriber.upgrade() else {
                 return false;
             };
@@ -141,7 +142,7 @@ impl<T: Clone, L: Clone> Broadcast<T, L> {
 impl<T, L> Drop for Broadcast<T, L> {
     fn drop(&mut self) {
         for subscriber in self
-            .taps
+            .subscribers
             .drain(..)
             .filter_map(|subscriber| subscriber.upgrade())
         {
@@ -222,12 +223,12 @@ mod tests {
 
     #[test]
     fn items_come_in_order_and_then_the_end() {
-        let mut feed = Broadcast::new(LIMIT);
-        let subscriber = feed.subscribe();
+        let mut broadcast = Broadcast::new(LIMIT);
+        let subscriber = broadcast.subscribe();
         for item in 0..3 {
-            feed.push(&item, 1, &item);
+            broadcast.push(&item, 1, &item);
         }
-        drop(feed);
+        drop(broadcast);
         for item in 0..3 {
             assert_eq!(take(&subscriber), Some(Taken::Item(item)));
         }
@@ -237,13 +238,13 @@ mod tests {
 
     #[test]
     fn a_full_queue_is_emptied_and_says_so_once() {
-        let mut feed = Broadcast::new(LIMIT);
-        let (slow, quick) = (feed.subscribe(), feed.subscribe());
+        let mut broadcast = Broadcast::new(LIMIT);
+        let (slow, quick) = (broadcast.subscribe(), broadcast.subscribe());
         for item in 0..4 {
-            feed.push(&item, 1, &item);
+            broadcast.push(&item, 1, &item);
             assert_eq!(take(&quick), Some(Taken::Item(item)));
         }
-        feed.push(&4, 1, &4);
+        broadcast.push(&4, 1, &4);
         // The queue was emptied at item 3, which is told as what was missed last.
         assert_eq!(take(&slow), Some(Taken::Lagged(3)));
         assert_eq!(take(&slow), Some(Taken::Item(4)));
@@ -252,28 +253,28 @@ mod tests {
 
     #[test]
     fn bytes_count_too_but_one_item_always_fits() {
-        let mut feed = Broadcast::new(LIMIT);
-        let subscriber = feed.subscribe();
-        feed.push(&1, 1_000, &1);
+        let mut broadcast = Broadcast::new(LIMIT);
+        let subscriber = broadcast.subscribe();
+        broadcast.push(&1, 1_000, &1);
         assert_eq!(take(&subscriber), Some(Taken::Item(1)));
-        feed.push(&2, 60, &2);
-        feed.push(&3, 60, &3);
+        broadcast.push(&2, 60, &2);
+        broadcast.push(&3, 60, &3);
         assert_eq!(take(&subscriber), Some(Taken::Lagged(3)));
         assert_eq!(take(&subscriber), None);
     }
 
     #[test]
     fn an_item_takes_the_place_of_all_from_the_one_it_merges_with() {
-        let mut feed = Broadcast::new(LIMIT);
-        let (one, other) = (feed.subscribe(), feed.subscribe());
-        feed.push(&1, 10, &0);
-        feed.push(&2, 10, &0);
-        feed.push(&3, 10, &0);
+        let mut broadcast = Broadcast::new(LIMIT);
+        let (one, other) = (broadcast.subscribe(), broadcast.subscribe());
+        broadcast.push(&1, 10, &0);
+        broadcast.push(&2, 10, &0);
+        broadcast.push(&3, 10, &0);
         assert_eq!(take(&other), Some(Taken::Item(1)));
         assert_eq!(take(&other), Some(Taken::Item(2)));
-        feed.push_over(&100, |waiting| (*waiting == 2).then_some(102));
+        broadcast.push_over(&100, |waiting| (*waiting == 2).then_some(102));
         // The bytes of what was displaced are free again.
-        feed.push(&5, 90, &0);
+        broadcast.push(&5, 90, &0);
         for (subscriber, items) in [(one, vec![1, 102, 5]), (other, vec![3, 100, 5])] {
             let taken = items.into_iter().map(|item| Some(Taken::Item(item)));
             assert!(taken.eq(std::iter::repeat_with(|| take(&subscriber)).take(3)));
@@ -283,9 +284,9 @@ mod tests {
 
     #[test]
     fn a_dropped_subscriber_frees_its_queue_without_the_driver() {
-        let mut feed = Broadcast::new(LIMIT);
-        let (subscriber, item) = (feed.subscribe(), Arc::new(1));
-        feed.push(&item, 1, &());
+        let mut broadcast = Broadcast::new(LIMIT);
+        let (subscriber, item) = (broadcast.subscribe(), Arc::new(1));
+        broadcast.push(&item, 1, &());
         assert_eq!(Arc::strong_count(&item), 2);
         drop(subscriber);
         assert_eq!(Arc::strong_count(&item), 1);
@@ -294,11 +295,11 @@ mod tests {
     #[test]
     fn a_queue_shrinks_after_a_burst() {
         let items = 8 * IDLE_CAPACITY;
-        let mut feed = Broadcast::new(Limit { items, ..LIMIT });
-        let (reader, overrun) = (feed.subscribe(), feed.subscribe());
-        (0..items).for_each(|_| feed.push(&1, 0, &1));
+        let mut broadcast = Broadcast::new(Limit { items, ..LIMIT });
+        let (reader, overrun) = (broadcast.subscribe(), broadcast.subscribe());
+        (0..items).for_each(|_| broadcast.push(&1, 0, &1));
         while take(&reader).is_some() {}
-        feed.push(&1, 0, &1);
+        broadcast.push(&1, 0, &1);
         for subscriber in [reader, overrun] {
             assert!(lock(&subscriber.queue).items.capacity() < 2 * IDLE_CAPACITY);
         }
@@ -306,12 +307,12 @@ mod tests {
 
     #[test]
     fn a_subscriber_that_left_costs_nothing() {
-        let mut feed = Broadcast::<u32, u32>::new(LIMIT);
+        let mut broadcast = Broadcast::<u32, u32>::new(LIMIT);
         for _ in 0..10 {
-            drop(feed.subscribe());
+            drop(broadcast.subscribe());
         }
-        assert_eq!(feed.taps.len(), 1);
-        feed.push(&1, 1, &1);
-        assert!(feed.is_idle());
+        assert_eq!(broadcast.subscribers.len(), 1);
+        broadcast.push(&1, 1, &1);
+        assert!(broadcast.is_idle());
     }
 }

@@ -11,8 +11,8 @@ use quorate_core::PeerId;
 use quorate_store::{RecoveryError, limits::LONGEST_SEGMENT, superblock};
 
 use super::{
-    DataDirError, LOG, files::read_segment, has_no_log, identity::Identity, is_in_use, is_lived_in,
-    refuse_nameless,
+    DataDirError, LOG, files::read_segment, has_no_log, identity::Identity, is_in_use,
+    is_initialized, refuse_nameless,
 };
 
 pub use quorate_store::{Damage, GroupFound, SegmentFound, Torn};
@@ -57,8 +57,8 @@ pub fn inspect(path: &Path) -> Result<Inspection, DataDirError> {
         return Err(DataDirError::Foreign { path });
     };
     let log = path.join(LOG);
-    let lived_in = is_lived_in(path, bad);
-    if (lived_in && has_no_log(path)?) || !log.is_dir() {
+    let initialized = is_initialized(path, bad);
+    if (initialized && has_no_log(path)?) || !log.is_dir() {
         return Err(DataDirError::Damaged {
             path: log,
             what: "the log is missing",
@@ -69,7 +69,7 @@ pub fn inspect(path: &Path) -> Result<Inspection, DataDirError> {
         tries -= 1;
         let in_use = is_in_use(path);
         let copies = superblocks(&log)?;
-        let found = inspect_log(&log, copies.clone(), lived_in);
+        let found = inspect_log(&log, copies.clone(), initialized);
         // What a peer writes meanwhile may make it look as if something were missing.
         if !in_use || tries == 0 || superblocks(&log)? == copies {
             break (in_use, found?);
@@ -99,13 +99,13 @@ fn superblocks(log: &Path) -> Result<[Option<Bytes>; 2], DataDirError> {
 fn inspect_log(
     log: &Path,
     copies: [Option<Bytes>; 2],
-    lived_in: bool,
+    initialized: bool,
 ) -> Result<quorate_store::Inspection, DataDirError> {
     let segments = segment_names(log)?.into_iter().map(|(number, path)| {
         let bytes = read_segment(&path).map_err(|error| DataDirError::io(&path, "read", error))?;
         Ok::<_, ReadError>((number, bytes))
     });
-    quorate_store::inspect(copies, segments, lived_in).map_err(|error| match error {
+    quorate_store::inspect(copies, segments, initialized).map_err(|error| match error {
         ReadError::Log(source) => DataDirError::Log {
             path: log.to_owned(),
             source,

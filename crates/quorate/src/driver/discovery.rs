@@ -3,12 +3,11 @@
 
 pub(crate) mod bootstrap_guard;
 pub(crate) mod bootstrap_lock;
+#[path = "inbound.rs"]
+mod inbound;
 pub(crate) mod peer_exchange;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_core::{Input, LinkId, Member, Now, PeerId};
 use quorate_net::{
@@ -17,10 +16,10 @@ use quorate_net::{
 };
 
 use self::peer_exchange::PeerAddrs;
-use super::{Driver, trace};
+use super::Driver;
 use crate::{
     base::clock::Clock,
-    limits::{KNOWN_ADDRESSES, TURN_EVENTS},
+    limits::KNOWN_ADDRESSES,
     mailbox::{request::Request, shared::Shared},
 };
 
@@ -34,57 +33,23 @@ pub(crate) struct Discovery {
 }
 
 impl Driver {
-    pub(super) fn take_events(&mut self, now: Now) {
-        let mut next = self.first.take().or_else(|| self.events.try_recv());
-        for _ in 0..TURN_EVENTS {
-            let Some(event) = next else {
-                return;
-            };
-            self.take_event(now, event);
-            next = self.events.try_recv();
-        }
-        self.first = next;
-    }
-
-    fn take_event(&mut self, now: Now, event: quorate_net::Event) {
-        match &event {
-            quorate_net::Event::LinkUp { link, peer, .. } => self.peer_exchange.up(*link, *peer),
-            quorate_net::Event::LinkDown { link, .. } => {
-                if let Some(peer) = self.peer_exchange.down(*link) {
-                    self.forget(now, peer);
-                }
-                self.renew_card();
-            }
-            quorate_net::Event::DialFailed { peer, error } => {
-                trace::dial_failed(*peer, error);
-                self.dial_failed(now, *peer);
-                self.renew_card();
-            }
-            _ => {}
-        }
-        match event {
-            quorate_net::Event::Introduced { link, peers } => self.hear(now, link, peers),
-            event => self.step(now, input_of(event, &self.named)),
-        }
-    }
-
     /// Tells the others of this machine where this peer is, if that has changed: links end when a
     /// machine goes to another network, and who dials needs the new address.
-    fn renew_card(&mut self) {
+    pub(super) fn refresh_record(&mut self) {
         let discovery = self.discovery.as_mut();
-        let Some((_, registration, card)) = discovery.and_then(|it| it.place.as_mut()) else {
+        let Some((_, registration, record)) = discovery.and_then(|it| it.place.as_mut()) else {
             return;
         };
         let addresses = self.transport.addresses();
-        let same = addresses.len() == card.addresses.len()
-            && addresses.iter().all(|one| card.addresses.contains(one));
+        let same = addresses.len() == record.addresses.len()
+            && addresses.iter().all(|one| record.addresses.contains(one));
         if same || addresses.is_empty() {
             return;
         }
-        let mut new = card.clone();
+        let mut new = record.clone();
         new.addresses = addresses;
         match registration.update(&new) {
-            Ok(()) => *card = new,
+            Ok(()) => *record = new,
             Err(error) => {
                 tracing::warn!(target: "quorate::net", %error, "cannot publish the new address");
             }
@@ -92,7 +57,7 @@ impl Driver {
     }
 
     /// Takes note that a peer could not be reached, and may forget it.
-    fn dial_failed(&mut self, now: Now, peer: PeerId) {
+    pub(super) fn dial_failed(&mut self, now: Now, peer: PeerId) {
         let mut groups = self.hosts.keys().filter_map(|group| self.peer.view(*group));
         let is_peer = |member: &Member| member.peer == peer;
         let is_member = groups.any(|view| view.configuration.members().iter().any(is_peer));
@@ -102,14 +67,14 @@ impl Driver {
     }
 
     /// Forgets where a peer can be reached.
-    fn forget(&mut self, now: Now, peer: PeerId) {
+    pub(super) fn forget(&mut self, now: Now, peer: PeerId) {
         self.addresses.remove(&peer);
         self.peer_table.lost(peer, Clock::date(now));
         self.step(now, Input::Lost(peer));
     }
 
     /// Takes note of where peers can be reached, and passes on what is to be.
-    fn hear(&mut self, now: Now, link: LinkId, peers: Vec<PeerAddrs>) {
+    pub(super) fn on_introduction(&mut self, now: Now, link: LinkId, peers: Vec<PeerAddrs>) {
         let (me, addresses) = (self.shared.peer, &self.addresses);
         let knows = |peer| addresses.contains_key(&peer);
         let news = self.peer_exchange.hear(link, me, peers, knows);
@@ -192,26 +157,4 @@ pub(super) async fn next_discovery_event(discovery: Option<&mut Discovery>) -> D
         return discovery_event;
     }
     std::future::pending().await
-}
-
-fn input_of(event: quorate_net::Event, named: &BTreeSet<PeerId>) -> Input {
-    match event {
-        quorate_net::Event::LinkUp {
-            link,
-            peer,
-            dialed,
-            near,
-            exporter,
-        } => Input::LinkUp {
-            link,
-            peer,
-            dialed,
-            invited: near || named.contains(&peer),
-            exporter,
-        },
-        quorate_net::Event::Frame { link, lane, bytes } => Input::Frame { link, lane, bytes },
-        quorate_net::Event::LinkDown { link, code, .. } => Input::LinkDown { link, code },
-        quorate_net::Event::DialFailed { peer, .. } => Input::DialFailed(peer),
-        _ => Input::Wake,
-    }
 }

@@ -68,11 +68,11 @@ pub(crate) enum CallError {
 
 impl<D: IntoRequest> Call<D> {
     /// Prepares a request.
-    pub(crate) fn new(shared: &Arc<Shared>, draft: D) -> Self {
+    pub(crate) fn new(shared: &Arc<Shared>, payload: D) -> Self {
         Self {
             shared: Arc::clone(shared),
             timeout: shared.timeout,
-            stage: Stage::New(draft),
+            stage: Stage::New(payload),
         }
     }
 
@@ -87,9 +87,9 @@ impl<D: IntoRequest> Call<D> {
     }
 
     /// Returns what is to be requested, if it has not been yet.
-    pub(crate) fn draft_mut(&mut self) -> Option<&mut D> {
+    pub(crate) fn payload_mut(&mut self) -> Option<&mut D> {
         match &mut self.stage {
-            Stage::New(draft) => Some(draft),
+            Stage::New(payload) => Some(payload),
             _ => None,
         }
     }
@@ -122,10 +122,11 @@ impl<D: IntoRequest> Future for Call<D> {
         let this = &mut *self;
         loop {
             match std::mem::replace(&mut this.stage, Stage::Over) {
-                Stage::New(draft) => {
+                Stage::New(payload) => {
                     let (reply, answer) = oneshot::channel();
                     let deadline = this.shared.clock.time().after(this.timeout);
-                    if let Err(why) = this.try_send(draft.request(deadline, reply), answer, None) {
+                    if let Err(why) = this.try_send(payload.request(deadline, reply), answer, None)
+                    {
                         return Poll::Ready(Err(why));
                     }
                 }

@@ -120,7 +120,7 @@ impl Request {
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Write(write) => write.command.len(),
-            Self::Submit(feed) => feed.command.len(),
+            Self::Submit(submit) => submit.command.len(),
             Self::Read(ReadRequest {
                 query: Query::Get { key, .. },
                 ..

@@ -55,7 +55,7 @@ pub(crate) type Batch = Arc<[RawChange]>;
 
 /// What a subscriber is told.
 #[derive(Clone, Debug)]
-pub(crate) enum Told {
+pub(crate) enum Notification {
     /// An entry changed this.
     Changes(Batch),
     /// Another state took the place of the one that it has followed.
@@ -63,7 +63,7 @@ pub(crate) enum Told {
 }
 
 /// A subscriber's end of a collection's changes.
-pub(crate) type ChangesSubscriber = Subscriber<Told, Cursor>;
+pub(crate) type ChangesSubscriber = Subscriber<Notification, Cursor>;
 
 /// What the driver answers who wants to subscribe.
 pub(crate) type Subscribed = Result<Subscription, ChangesError>;
@@ -212,7 +212,7 @@ enum Source {
     Asked(oneshot::Receiver<Subscribed>),
     /// A replay sends old changes, and then the live subscription.
     Replaying(mpsc::Receiver<Replayed>),
-    Tapped(ChangesSubscriber),
+    Live(ChangesSubscriber),
     /// The differences after a snapshot come before the live changes.
     Comparing(ChangesSubscriber, Comparing),
     End,
@@ -245,7 +245,7 @@ impl<K, V> Changes<K, V> {
     /// that was applied before that poll. Otherwise older changes may still be on their way, from
     /// a replay or from the comparison of two states.
     pub fn is_live(&self) -> bool {
-        matches!(self.source, Source::Tapped(_))
+        matches!(self.source, Source::Live(_))
     }
 
     /// Fills the batch, perhaps with nothing, or says what there is in its place.
@@ -260,7 +260,7 @@ impl<K, V> Changes<K, V> {
                         return Poll::Pending;
                     }
                     Poll::Ready(Ok(Ok(Subscription::Live(subscriber)))) => {
-                        self.source = Source::Tapped(subscriber)
+                        self.source = Source::Live(subscriber)
                     }
                     Poll::Ready(Ok(Ok(Subscription::Replay(replay)))) => {
                         self.source = Source::Replaying(replay)
@@ -269,7 +269,7 @@ impl<K, V> Changes<K, V> {
                     Poll::Ready(Err(_)) => return Poll::Ready(None),
                 },
                 Source::Replaying(replay) => return self.poll_replay(cx, replay),
-                Source::Tapped(subscriber) => return self.poll_subscriber(cx, subscriber),
+                Source::Live(subscriber) => return self.poll_subscriber(cx, subscriber),
                 Source::Comparing(subscriber, comparing) => {
                     return self.poll_slice(cx, subscriber, comparing);
                 }
@@ -289,7 +289,7 @@ impl<K, V> Changes<K, V> {
             match replayed {
                 Replayed::Changes(batch) => (self.at, self.batch) = (0, batch),
                 Replayed::Live(subscriber, after) => {
-                    (self.source, self.after) = (Source::Tapped(subscriber), after);
+                    (self.source, self.after) = (Source::Live(subscriber), after);
                 }
                 Replayed::Failed(error) => {
                     self.source = Source::End;
@@ -306,14 +306,14 @@ impl<K, V> Changes<K, V> {
         subscriber: ChangesSubscriber,
     ) -> Poll<Option<Result<(), ChangesError>>> {
         let taken = subscriber.poll_take(cx);
-        self.source = Source::Tapped(subscriber);
+        self.source = Source::Live(subscriber);
         Poll::Ready(match ready!(taken) {
-            Taken::Item(Told::Changes(batch)) => {
+            Taken::Item(Notification::Changes(batch)) => {
                 let wanted = batch.first().is_some_and(|c| c.cursor.index > self.after);
                 (self.at, self.batch) = (if wanted { 0 } else { batch.len() }, batch);
                 Some(Ok(()))
             }
-            Taken::Item(Told::Replaced(replacement)) => self.replaced(replacement),
+            Taken::Item(Notification::Replaced(replacement)) => self.replaced(replacement),
             Taken::Lagged(cursor) => {
                 // What was lost may have been the news of another history, with lower cursors.
                 self.after = self.after.min(cursor.index);
@@ -337,7 +337,7 @@ impl<K, V> Changes<K, V> {
         if !seen {
             return Some(Err(ChangesError::Missed(anchor)));
         }
-        if let Source::Tapped(subscriber) = std::mem::replace(&mut self.source, Source::End) {
+        if let Source::Live(subscriber) = std::mem::replace(&mut self.source, Source::End) {
             let slice = replacement.compare(self.prefix.clone(), self.prefix.to_vec());
             self.source = Source::Comparing(subscriber, Comparing { replacement, slice });
         }
@@ -364,7 +364,7 @@ impl<K, V> Changes<K, V> {
                 comparing.slice = comparing.replacement.compare(self.prefix.clone(), from);
                 Source::Comparing(subscriber, comparing)
             }
-            None => Source::Tapped(subscriber),
+            None => Source::Live(subscriber),
         };
         Poll::Ready(Some(Ok(())))
     }

@@ -266,7 +266,7 @@ impl Stall {
                  and if a majority is lost for good, the group must be bootstrapped again \
                  (`--bootstrap alone`) and starts empty"
             }
-            StallReason::Diverged { doubt, .. } => doubt_in_words(doubt).1,
+            StallReason::Diverged { doubt, .. } => describe_divergence(doubt).1,
             StallReason::NoLeader => "an election is in progress",
             StallReason::LogCutShort => {
                 "start the other members; if there are none, stop this peer and start one with a \
@@ -298,7 +298,7 @@ impl Stall {
                 )
             }
             StallReason::Diverged { anchor, doubt } => {
-                let (what, _) = doubt_in_words(*doubt);
+                let (what, _) = describe_divergence(*doubt);
                 write!(
                     f,
                     "state diverged {ago} ago, so no entries are applied: at cursor {anchor} \
@@ -334,7 +334,7 @@ impl Stall {
                 total,
             } => {
                 write!(f, "catching up for {ago}: ")?;
-                describe_catch_up(f, *phase, (*items, *total))
+                describe_catch_up(f, *phase, *items, *total)
             }
             cause @ (StallReason::NobodyInSight
             | StallReason::EarlierLifeOver
@@ -347,7 +347,7 @@ impl Stall {
 }
 
 /// Returns the description of a divergence, and the next step.
-fn doubt_in_words(doubt: DivergenceState) -> (&'static str, &'static str) {
+fn describe_divergence(doubt: DivergenceState) -> (&'static str, &'static str) {
     match doubt {
         DivergenceState::Outvoted => (
             "this peer's state differs from that of a majority of the voters",
@@ -398,7 +398,8 @@ fn describe_waiting(f: &mut fmt::Formatter<'_>, cause: &StallReason, ago: &Ago) 
 fn describe_catch_up(
     f: &mut fmt::Formatter<'_>,
     phase: SessionPhase,
-    (items, total): (u64, u64),
+    items: u64,
+    total: u64,
 ) -> fmt::Result {
     match phase {
         SessionPhase::Asking => write!(f, "requesting a snapshot"),

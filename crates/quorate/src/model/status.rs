@@ -103,9 +103,9 @@ pub struct GroupStatus {
     /// Whether the network is closed on this peer.
     pub closed: bool,
     /// Whether the log is known to match the leader's.
-    level: bool,
+    log_caught_up: bool,
     /// The reason for the current stall, and when it began.
-    stands: Option<(StallReason, DateTime<Utc>)>,
+    stalled: Option<(StallReason, DateTime<Utc>)>,
 }
 
 /// What the driver shows of a group beside what the core does.
@@ -157,8 +157,8 @@ impl GroupStatus {
             succeeds: false,
             elsewhere: None,
             closed: false,
-            level: false,
-            stands: None,
+            log_caught_up: false,
+            stalled: None,
         }
     }
 
@@ -192,7 +192,7 @@ impl GroupStatus {
     pub fn is_caught_up(&self) -> bool {
         let member = self.is_voter() || self.is_learner();
         member
-            && self.level
+            && self.log_caught_up
             && self.doubt.is_none()
             && self.leader.is_some()
             && self.session.is_none()
@@ -205,7 +205,10 @@ impl GroupStatus {
     /// An election among reachable voters does not count. [`Self::stall`] has the details.
     pub fn lacks_quorum(&self) -> bool {
         use StallReason::{NoQuorum, OnlyLearner};
-        matches!(self.stands, Some((NoQuorum { .. } | OnlyLearner { .. }, _)))
+        matches!(
+            self.stalled,
+            Some((NoQuorum { .. } | OnlyLearner { .. }, _))
+        )
     }
 
     /// Tells whether there is nothing here to which what is committed could be applied.
@@ -219,7 +222,7 @@ impl GroupStatus {
     ///
     /// An election counts as a stall while it lasts.
     pub fn stall(&self) -> Option<Stall> {
-        let (cause, since) = self.stands.clone()?;
+        let (cause, since) = self.stalled.clone()?;
         Some(Stall::new(cause, since, self))
     }
 
@@ -283,8 +286,8 @@ impl GroupStatus {
             lacks_space: view.lacks_space(),
             log_cut_short: view.floor().is_some(),
             poisoned: view.poisoned,
-            level: view.is_log_caught_up(),
-            stands: self.stands.clone(),
+            log_caught_up: view.is_log_caught_up(),
+            stalled: self.stalled.clone(),
             ..Self::new(self.peer, self.group, self.form)
         };
         if *self.configuration != *view.configuration {
@@ -306,8 +309,8 @@ impl GroupStatus {
 
     /// Recomputes the stall. A reason that is unchanged keeps its start time.
     fn look(&mut self, now: DateTime<Utc>) {
-        let before = self.stands.take();
-        self.stands = StallReason::of(self).map(|cause| {
+        let before = self.stalled.take();
+        self.stalled = StallReason::of(self).map(|cause| {
             let same = before.filter(|(it, _)| discriminant(it) == discriminant(&cause));
             let since = same.map_or(now, |(_, since)| since);
             (cause, since)

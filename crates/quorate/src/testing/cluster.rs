@@ -40,7 +40,7 @@ pub struct Cluster {
 #[derive(Debug)]
 enum Place {
     Directory(Directory),
-    Switchboard(MemoryNetwork),
+    InProcess(MemoryNetwork),
 }
 
 #[derive(Debug)]
@@ -202,10 +202,10 @@ impl Cluster {
 
     /// Starts peer `i`, on its side of the partition if there is one.
     async fn start(&self, i: usize, key: [u8; 32]) -> Result<Slot, ClusterError> {
-        let barred = self.barred(i);
+        let blocked = self.blocked(i);
         let starting = self
             .builder
-            .spawn(&self.place, key, Bootstrap::Join, barred);
+            .spawn(&self.place, key, Bootstrap::Join, blocked);
         starting.await
     }
 
@@ -260,23 +260,23 @@ impl Cluster {
     pub fn partition(&mut self, sides: &[&[usize]]) {
         let side = |side: &&[usize]| side.iter().copied().collect();
         self.sides = sides.iter().map(side).collect();
-        self.bar();
+        self.block_peers();
     }
 
     /// Ends the partition. Peers reconnect within about two seconds.
     pub fn heal(&mut self) {
         self.sides.clear();
-        self.bar();
+        self.block_peers();
     }
 
-    fn bar(&self) {
+    fn block_peers(&self) {
         for i in self.living() {
-            self.peer(i).net.bar(self.barred(i));
+            self.peer(i).net.block_peers(self.blocked(i));
         }
     }
 
     /// Whom peer `i` may have no link to.
-    fn barred(&self, i: usize) -> BTreeSet<PeerId> {
+    fn blocked(&self, i: usize) -> BTreeSet<PeerId> {
         let Some(own) = self.sides.iter().find(|side| side.contains(&i)) else {
             return BTreeSet::new();
         };
@@ -468,16 +468,16 @@ impl ClusterBuilder {
             return Err(ClusterError::Empty);
         }
         let place = if self.memory {
-            Place::Switchboard(MemoryNetwork::new())
+            Place::InProcess(MemoryNetwork::new())
         } else {
             Place::Directory(Directory::new()?)
         };
         let form = Bootstrap::Expect(self.peers);
-        let founders = (0..self.peers).map(|i| {
+        let initial = (0..self.peers).map(|i| {
             let (key, nobody) = (self.key_of(i), BTreeSet::new());
             self.spawn(&place, key, form, nobody)
         });
-        let peers = try_join_all(founders).await?;
+        let peers = try_join_all(initial).await?;
         let cluster = Cluster {
             builder: self,
             peers,
@@ -493,19 +493,19 @@ impl ClusterBuilder {
         place: &Place,
         key: [u8; 32],
         form: Bootstrap,
-        barred: BTreeSet<PeerId>,
+        blocked: BTreeSet<PeerId>,
     ) -> Result<Slot, ClusterError> {
         let net = Network::builder(&self.network).secret_key(key);
         let mut net = match place {
             Place::Directory(directory) => net.rendezvous(directory.path()),
-            Place::Switchboard(switchboard) => net.in_process(switchboard),
+            Place::InProcess(memory) => net.in_process(memory),
         };
         if let Some(timeout) = self.timeout {
             net = net.timeout(timeout);
         }
         let net = net.build().await?;
         // Before there is a group, and so before it dials.
-        net.bar(barred);
+        net.block_peers(blocked);
         let events = net.events().await?;
         let group = net
             .group(self.key.clone())

@@ -52,7 +52,7 @@ enum Listen {
     Loopback,
     On(std::net::SocketAddr),
     /// Not at all: links are within the process.
-    Within(MemoryNetwork),
+    InProcess(MemoryNetwork),
 }
 
 #[derive(Clone, Debug)]
@@ -131,10 +131,10 @@ impl NetworkBuilder {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use quorate::{MemoryNetwork, prelude::*};
     ///
-    /// let switchboard = MemoryNetwork::new();
+    /// let memory = MemoryNetwork::new();
     /// let mut maps = Vec::new();
     /// for _ in 0..3 {
-    ///     let net = Network::builder("fleet").in_process(&switchboard).build().await?;
+    ///     let net = Network::builder("fleet").in_process(&memory).build().await?;
     ///     let group = net.group(GroupKey::named("places"));
     ///     let group = group.bootstrap(Bootstrap::Expect(3)).open().await?;
     ///     maps.push((net, group.map::<String, u64>("places")));
@@ -145,8 +145,8 @@ impl NetworkBuilder {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn in_process(mut self, switchboard: &MemoryNetwork) -> Self {
-        self.listen = Listen::Within(switchboard.clone());
+    pub fn in_process(mut self, memory: &MemoryNetwork) -> Self {
+        self.listen = Listen::InProcess(memory.clone());
         self
     }
 
@@ -251,10 +251,10 @@ impl NetworkBuilder {
                     let listen = *listen;
                     quorate_net::bind_exclusive(Lan { listen, tuning }, &key).await?
                 }
-                Listen::Within(switchboard) => {
+                Listen::InProcess(memory) => {
                     let network = NetworkId::from_name(&self.name);
-                    let (plug, events) = switchboard.attach(network, &key)?;
-                    return self.start(plug.into(), events, None, directory).await;
+                    let (transport, events) = memory.attach(network, &key)?;
+                    return self.start(transport.into(), events, None, directory).await;
                 }
             };
             let (transport, events) = Transport::new(endpoint, self.tuning.clone());
@@ -327,9 +327,9 @@ impl NetworkBuilder {
     ) -> Result<Option<driver::Discovery>, BuildError> {
         let root = match (&self.discovery, &self.listen) {
             (Discovery::Off, _) => return Ok(None),
-            (_, Listen::Within(switchboard)) => {
+            (_, Listen::InProcess(memory)) => {
                 return Ok(Some(driver::Discovery {
-                    discovery_events: switchboard.watch(network, transport.peer()),
+                    discovery_events: memory.watch(network, transport.peer()),
                     place: None,
                 }));
             }
@@ -338,13 +338,13 @@ impl NetworkBuilder {
         };
         let rendezvous = Rendezvous::open(root, network)?;
         let me = transport.peer();
-        let card = self.notes.iter().fold(
+        let record = self.notes.iter().fold(
             PeerRecord::here(transport.addresses()),
-            |card, (name, text)| card.note(name, text),
+            |record, (name, text)| record.note(name, text),
         );
         let until = Instant::now() + IDENTITY_TIME;
         let registration = loop {
-            match rendezvous.register(me, &card) {
+            match rendezvous.register(me, &record) {
                 // Whose place this peer takes may be on its way out.
                 Err(RendezvousError::Taken { .. }) if Instant::now() < until => {
                     tokio::time::sleep(IDENTITY_LOOK).await;
@@ -354,7 +354,7 @@ impl NetworkBuilder {
         };
         Ok(Some(driver::Discovery {
             discovery_events: registration.watch(),
-            place: Some((rendezvous, registration, card)),
+            place: Some((rendezvous, registration, record)),
         }))
     }
 

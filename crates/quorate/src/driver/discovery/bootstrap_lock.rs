@@ -36,7 +36,7 @@ use crate::{
 /// Between two looks whether the lock is free: as often as peers are looked for.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Begins to look for the right to found a group; tells the driver when this peer has it.
+/// Begins to look for the bootstrap lock; tells the driver when this peer has it.
 pub(in crate::driver) fn seek(
     rendezvous: &Rendezvous,
     shared: &Arc<Shared>,
@@ -48,7 +48,7 @@ pub(in crate::driver) fn seek(
         // If the driver has stopped, nobody wants to know.
         let tell = |of| drop(shared.mailbox.enter(Request::Reminded { group, of }));
         let home = shared.data_dir().map(Path::to_owned);
-        if let Some(lock) = wait(rendezvous, (group, home), status, tell).await {
+        if let Some(lock) = wait(rendezvous, group, home, status, tell).await {
             // If the driver has stopped, the lock is free again.
             drop(shared.mailbox.enter(Request::Founder { group, lock }));
         }
@@ -59,7 +59,8 @@ pub(in crate::driver) fn seek(
 /// tells; nothing once the lock is not needed any more.
 async fn wait(
     rendezvous: Rendezvous,
-    (group, home): (GroupId, Option<PathBuf>),
+    group: GroupId,
+    home: Option<PathBuf>,
     mut status: watch::Receiver<GroupStatus>,
     tell: impl Fn(Option<BootstrapGuard>),
 ) -> Option<BootstrapLock> {
@@ -101,7 +102,7 @@ async fn wait(
     }
 }
 
-/// Returns another data directory that has a history of the group; sweeps out reminders of those
+/// Returns another data directory that has a history of the group; sweeps out guards of those
 /// that are gone, or are somebody else's by now.
 fn elsewhere(
     rendezvous: &Rendezvous,
@@ -124,7 +125,7 @@ fn elsewhere(
     others.next()
 }
 
-/// Tells whether the right to found a group is of no use any more.
+/// Tells whether the bootstrap lock is of no use any more.
 fn over(status: &GroupStatus) -> bool {
     status.closed || status.left || status.genesis.is_some()
 }
@@ -189,14 +190,7 @@ mod tests {
     async fn the_lock_goes_on_when_its_holder_goes() {
         let (_place, rendezvous) = place();
         let status = status();
-        let wait = || {
-            wait(
-                rendezvous.clone(),
-                (GROUP, None),
-                status.subscribe(),
-                |_| {},
-            )
-        };
+        let wait = || wait(rendezvous.clone(), GROUP, None, status.subscribe(), |_| {});
         let held = wait().await.expect("nobody has it");
         let mut next = Box::pin(wait());
         // Several looks.
@@ -218,26 +212,21 @@ mod tests {
         ];
         for end in ends {
             let status = status();
-            let waiting = wait(
-                rendezvous.clone(),
-                (GROUP, None),
-                status.subscribe(),
-                |_| {},
-            );
+            let waiting = wait(rendezvous.clone(), GROUP, None, status.subscribe(), |_| {});
             status.send_modify(end);
             let waited = timeout(Duration::from_secs(60), waiting).await.unwrap();
             assert!(waited.is_none());
         }
     }
 
-    /// Leaves a reminder of a history in a new data directory, whose peer is gone.
+    /// Leaves a guard of a history in a new data directory, whose peer is gone.
     async fn reminded(rendezvous: &Rendezvous, directory: &Path) -> PeerId {
         let made = DataDir::open(directory, "shop", || [5; 32]).await.unwrap();
         fs::write(directory.join("log").join("log-0000000001"), "").unwrap();
         let key = SecretKey::from_bytes(&made.secret());
         let peer = PeerId(*key.public().as_bytes());
-        let card = rendezvous.register(peer, &PeerRecord::default()).unwrap();
-        card.remind(GROUP, directory).unwrap();
+        let record = rendezvous.register(peer, &PeerRecord::default()).unwrap();
+        record.remind(GROUP, directory).unwrap();
         peer
     }
 
@@ -248,7 +237,7 @@ mod tests {
         let peer = reminded(&rendezvous, &directory).await;
         let (status, (tell, mut told)) = (status(), watch::channel(None));
         let tell = |of| drop(tell.send_replace(of));
-        let waiting = wait(rendezvous.clone(), (GROUP, None), status.subscribe(), tell);
+        let waiting = wait(rendezvous.clone(), GROUP, None, status.subscribe(), tell);
         let removed = async {
             let found = told.wait_for(Option::is_some).await.unwrap().clone();
             let expected = BootstrapGuard {

@@ -108,7 +108,7 @@ impl PeerExchange {
     /// A peer is not in the same directory any more; tells whether it is to be forgotten.
     ///
     /// Not while there is a link to it: then it lives, or did a moment ago, and it is the directory
-    /// that has lost its card.
+    /// that has lost its record.
     pub(in crate::driver) fn lost(&mut self, peer: PeerId) -> bool {
         self.discovered.remove(&peer);
         let linked = self.is_linked(peer);
@@ -274,7 +274,7 @@ mod tests {
                 ..News::default()
             }
         );
-        // A stranger to the directory is told of all, and all of it.
+        // A unauthenticated peer to the directory is told of all, and all of it.
         met.up(LinkId(3), peer(3));
         assert_eq!(met.proven(LinkId(3), at(0)), [at(0), at(1)]);
         let news = hear(&mut met, 3, vec![at(3)]);
@@ -330,7 +330,7 @@ mod tests {
         for n in [2, 3, 4] {
             assert!(!met.lost(peer(n)));
         }
-        // One puts its card back, one says itself where it is.
+        // One puts its record back, one says itself where it is.
         met.discovered(peer(2));
         let news = met.hear(LinkId(3), ME, vec![at(3)], |_| true);
         assert_eq!(news.found, Some(at(3)));

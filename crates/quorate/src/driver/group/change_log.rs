@@ -19,7 +19,7 @@ use crate::{
         replacement::Replacement,
     },
     limits::{BUFFERED_CHANGE_BYTES, BUFFERED_CHANGES, SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
-    model::changes::{Batch, ChangesError, ChangesSubscriber, Since, Told},
+    model::changes::{Batch, ChangesError, ChangesSubscriber, Notification, Since},
 };
 pub(crate) use resume::{Pending, Recovery, Replays};
 
@@ -37,13 +37,15 @@ pub(crate) struct ChangeLog {
     /// Up to where those who listen know all, while a state that was lost is made anew.
     known: Option<Cursor>,
     /// Subscribers by the prefix of the keys they listen to.
-    feeds: BTreeMap<Bytes, Broadcast<Told, Cursor>>,
+    broadcasts: BTreeMap<Bytes, Broadcast<Notification, Cursor>>,
 }
 
 impl ChangeLog {
     /// Tells whether anybody listens; then they must be told what a state is replaced by.
     pub(in crate::driver) fn is_watched(&self) -> bool {
-        self.feeds.values().any(|feed| !feed.is_idle())
+        self.broadcasts
+            .values()
+            .any(|broadcast| !broadcast.is_idle())
     }
 
     /// Takes the changes that the state has just made, in order.
@@ -56,8 +58,8 @@ impl ChangeLog {
             }
             changes.retain(|change| change.cursor.index > known.index);
         }
-        self.feeds.retain(|_, feed| !feed.is_idle());
-        if !self.feeds.is_empty() {
+        self.broadcasts.retain(|_, broadcast| !broadcast.is_idle());
+        if !self.broadcasts.is_empty() {
             for entry in changes.chunk_by(|a, b| a.cursor == b.cursor) {
                 self.publish(entry);
             }
@@ -105,8 +107,8 @@ impl ChangeLog {
         self.from = anchor;
         if self.known.take().is_some() {
             // The state that they know is gone: nobody can tell how this one differs.
-            for feed in self.feeds.values_mut() {
-                feed.break_off(&anchor);
+            for broadcast in self.broadcasts.values_mut() {
+                broadcast.break_off(&anchor);
             }
             return;
         }
@@ -115,12 +117,14 @@ impl ChangeLog {
         };
         // One that still waits becomes one with it, so that a queue never holds more than two
         // states.
-        let merge = |waiting: &Told| match waiting {
-            Told::Replaced(before) => Some(Told::Replaced(Arc::new(before.then(&replaced)))),
-            Told::Changes(_) => None,
+        let merge = |waiting: &Notification| match waiting {
+            Notification::Replaced(before) => {
+                Some(Notification::Replaced(Arc::new(before.then(&replaced))))
+            }
+            Notification::Changes(_) => None,
         };
-        for feed in self.feeds.values_mut() {
-            feed.push_over(&Told::Replaced(Arc::clone(&replaced)), merge);
+        for broadcast in self.broadcasts.values_mut() {
+            broadcast.push_over(&Notification::Replaced(Arc::clone(&replaced)), merge);
         }
     }
 
@@ -135,9 +139,11 @@ impl ChangeLog {
             items: SUBSCRIBER_CHANGES,
             bytes: SUBSCRIBER_BYTES,
         };
-        self.feeds.retain(|_, feed| !feed.is_idle());
-        let feed = self.feeds.entry(prefix.clone());
-        let subscriber = feed.or_insert_with(|| Broadcast::new(limit)).subscribe();
+        self.broadcasts.retain(|_, broadcast| !broadcast.is_idle());
+        let broadcast = self.broadcasts.entry(prefix.clone());
+        let subscriber = broadcast
+            .or_insert_with(|| Broadcast::new(limit))
+            .subscribe();
         if let Some(after) = after {
             self.preload(&subscriber, &prefix, after);
         }
@@ -178,18 +184,18 @@ impl ChangeLog {
             .collect();
         subscriber.preload(late.chunk_by(|a, b| a.cursor == b.cursor).map(|entry| {
             let bytes = entry.iter().map(cost).sum();
-            (Told::Changes(Batch::from(entry)), bytes)
+            (Notification::Changes(Batch::from(entry)), bytes)
         }));
     }
 
     /// Gives the changes of one entry to those who listen.
     fn publish(&mut self, entry: &[Change]) {
-        for (prefix, feed) in &mut self.feeds {
+        for (prefix, broadcast) in &mut self.broadcasts {
             let theirs = |change: &&Change| change.key.starts_with(prefix);
             let batch: Batch = entry.iter().filter(theirs).cloned().collect();
             if let Some(last) = batch.last() {
                 let (bytes, cursor) = (batch.iter().map(cost).sum(), last.cursor);
-                feed.push(&Told::Changes(batch), bytes, &cursor);
+                broadcast.push(&Notification::Changes(batch), bytes, &cursor);
             }
         }
     }
@@ -254,8 +260,10 @@ mod tests {
         let mut taken = Vec::new();
         while let Poll::Ready(next) = subscriber.poll_take(&Context::from_waker(Waker::noop())) {
             taken.push(match next {
-                Taken::Item(Told::Changes(batch)) => Ok((batch[0].cursor.index.0, batch.len())),
-                Taken::Item(Told::Replaced(with)) => Err(with.anchor().index.0),
+                Taken::Item(Notification::Changes(batch)) => {
+                    Ok((batch[0].cursor.index.0, batch.len()))
+                }
+                Taken::Item(Notification::Replaced(with)) => Err(with.anchor().index.0),
                 Taken::Lagged(cursor) => Err(cursor.index.0),
                 Taken::End => return taken,
             });
@@ -313,7 +321,7 @@ mod tests {
         let addresses = |it: &Change| (it.key.as_ptr(), it.value.as_ref().unwrap().as_ptr());
         for subscriber in [live, other_prefix, resumed] {
             let taken = subscriber.poll_take(&Context::from_waker(Waker::noop()));
-            let Poll::Ready(Taken::Item(Told::Changes(batch))) = taken else {
+            let Poll::Ready(Taken::Item(Notification::Changes(batch))) = taken else {
                 panic!("every subscriber gets the change");
             };
             assert_eq!(addresses(&batch[0]), addresses(&large));
@@ -327,7 +335,8 @@ mod tests {
         let observer = history.subscribe(Bytes::from_static(PREFIX), Since::Now);
         history.record(vec![live(1, 0)]);
         let mut cx = Context::from_waker(Waker::noop());
-        let Poll::Ready(Taken::Item(Told::Changes(batch))) = observer.unwrap().poll_take(&cx)
+        let Poll::Ready(Taken::Item(Notification::Changes(batch))) =
+            observer.unwrap().poll_take(&cx)
         else {
             panic!("every subscriber gets the change");
         };

@@ -1,4 +1,4 @@
-//! A group that cannot decide says why, who is missing, and since when.
+//! A stalled group reports the reason, the missing voters and the start time.
 
 use crate::common::{fill, meeting_place, peer_in, small_reserve, soon};
 use quorate::{
@@ -9,8 +9,8 @@ use quorate::{
 /// Waits until a group stands still for a reason of this kind.
 async fn stands(group: &Group, kind: impl Fn(&StallReason) -> bool + Sync) -> Stall {
     let still = |status: &GroupStatus| {
-        let standstill = status.stall();
-        standstill.is_some_and(|it| kind(&it.cause))
+        let stall = status.stall();
+        stall.is_some_and(|it| kind(&it.cause))
     };
     let status = soon(group.when().holds(still)).await.unwrap();
     status.stall().unwrap()
@@ -55,15 +55,15 @@ async fn a_lost_quorum_names_the_missing_and_a_goodbye_is_one() {
     // Two voters crash: those who are left know nothing but that the links are gone.
     cluster.kill(1);
     cluster.kill(2);
-    let standstill = stands(&left, |cause| *cause == StallReason::NoQuorum { voters: 3 });
-    let standstill = standstill.await;
-    let mut missing: Vec<_> = standstill.missing.iter().map(|it| it.peer).collect();
+    let stall = stands(&left, |cause| *cause == StallReason::NoQuorum { voters: 3 });
+    let stall = stall.await;
+    let mut missing: Vec<_> = stall.missing.iter().map(|it| it.peer).collect();
     missing.sort_unstable();
     let mut expected = ids[1..].to_vec();
     expected.sort_unstable();
     assert_eq!(missing, expected);
-    assert!(standstill.missing.iter().all(|it| !it.said_goodbye()));
-    let said = standstill.to_string();
+    assert!(stall.missing.iter().all(|it| !it.said_goodbye()));
+    let said = stall.to_string();
     for peer in expected {
         assert!(said.contains(&peer.short()), "{said}");
     }

@@ -1,0 +1,75 @@
+//! The inbound path: transport events, including every received frame, become inputs of the core.
+//!
+//! Address announcements go to the `discovery` module instead, which also sees link changes.
+
+use std::collections::BTreeSet;
+
+use quorate_core::{Input, Now, PeerId};
+
+use crate::{
+    driver::{Driver, trace},
+    limits::TURN_EVENTS,
+};
+
+impl Driver {
+    /// Steps the core through the queued transport events, at most [`TURN_EVENTS`] per turn.
+    pub(in crate::driver) fn take_events(&mut self, now: Now) {
+        let mut next = self.first.take().or_else(|| self.events.try_recv());
+        for _ in 0..TURN_EVENTS {
+            let Some(event) = next else {
+                return;
+            };
+            self.take_event(now, event);
+            next = self.events.try_recv();
+        }
+        self.first = next;
+    }
+
+    fn take_event(&mut self, now: Now, event: quorate_net::Event) {
+        match &event {
+            quorate_net::Event::LinkUp { link, peer, .. } => self.peer_exchange.up(*link, *peer),
+            quorate_net::Event::LinkDown { link, .. } => {
+                if let Some(peer) = self.peer_exchange.down(*link) {
+                    self.forget(now, peer);
+                }
+                self.refresh_record();
+            }
+            quorate_net::Event::DialFailed { peer, error } => {
+                trace::dial_failed(*peer, error);
+                self.dial_failed(now, *peer);
+                self.refresh_record();
+            }
+            _ => {}
+        }
+        match event {
+            quorate_net::Event::Introduced { link, peers } => {
+                self.on_introduction(now, link, peers)
+            }
+            event => self.step(now, input_of(event, &self.named)),
+        }
+    }
+}
+
+/// Converts an event to an input. A peer is trusted to vote if it runs on this machine or is in
+/// `named`.
+fn input_of(event: quorate_net::Event, named: &BTreeSet<PeerId>) -> Input {
+    match event {
+        quorate_net::Event::LinkUp {
+            link,
+            peer,
+            dialed,
+            near,
+            exporter,
+        } => Input::LinkUp {
+            link,
+            peer,
+            dialed,
+            invited: near || named.contains(&peer),
+            exporter,
+        },
+        quorate_net::Event::Frame { link, lane, bytes } => Input::Frame { link, lane, bytes },
+        quorate_net::Event::LinkDown { link, code, .. } => Input::LinkDown { link, code },
+        quorate_net::Event::DialFailed { peer, .. } => Input::DialFailed(peer),
+        _ => Input::Wake,
+    }
+}
