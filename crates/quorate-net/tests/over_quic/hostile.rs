@@ -399,7 +399,7 @@ async fn strangers_are_bounded_and_members_are_not_among_them() {
     let ConnectionError::ApplicationClosed(close) = turned_away else {
         panic!("{turned_away:?}")
     };
-    assert_eq!(close.reason, "too many unauthenticated");
+    assert_eq!(close.reason, "too many unauthenticated connections");
     assert!(
         crowd.len() > limits::UNAUTHENTICATED_LINKS,
         "{} came",

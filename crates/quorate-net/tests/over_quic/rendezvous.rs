@@ -69,12 +69,14 @@ fn a_card_goes_with_its_registration_and_changes_with_it() {
     let place = Place::new();
     let shop = place.open("shop");
     let mut alice = shop.register(ALICE, &card(1)).unwrap();
-    alice.update(&card(7)).unwrap();
+    // Made once, because a record holds the current second.
+    let updated = card(7);
+    alice.update(&updated).unwrap();
     assert_eq!(
         shop.scan().unwrap(),
         [Found {
             peer: ALICE,
-            card: card(7)
+            card: updated
         }]
     );
     drop(alice);

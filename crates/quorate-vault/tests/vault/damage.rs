@@ -152,7 +152,7 @@ async fn without_its_catalog_nothing_is_touched_until_it_is_rebuilt() {
             let name = place.vault();
             let name = format!("{name:?}");
             let named = text
-                .split(" is lost")
+                .split(" is missing or damaged")
                 .next()
                 .and_then(|it| it.rsplit(' ').next());
             assert!(named.is_some_and(|named| name.contains(named)), "{text}");
