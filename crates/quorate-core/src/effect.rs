@@ -122,23 +122,23 @@ impl CloseCode {
     /// Returns what to tell a person.
     pub fn reason(self) -> &'static str {
         match self {
-            Self::Shutdown => "the peer stops",
-            Self::Duplicate => "another link between the two peers survives",
+            Self::Shutdown => "the peer is shutting down",
+            Self::Duplicate => "duplicate link: the peers keep their other link",
             Self::WrongNetwork => {
-                "the peer is in another network: start both with one network name"
+                "the peer is in another network: start both with the same network name"
             }
             Self::WrongKey => {
-                "the peer has another key for the group: give it a ticket of this one, or both the \
-                 same key"
+                "the peer has a different group key: join it with a ticket from this group, or \
+                 start both with the same key"
             }
-            Self::BadFrame => "a frame could not be read",
-            Self::TooLarge => "a frame was larger than its lane allows",
-            Self::UnknownVersion => "the peer speaks another version: run one release on both",
-            Self::Slow => "the peer does not read what it is sent",
-            Self::Misbehaved => "the peer asked for something no correct peer asks for",
-            Self::Stranger => "the peer did not prove a group key in time",
+            Self::BadFrame => "a frame could not be decoded",
+            Self::TooLarge => "a frame exceeded the size limit",
+            Self::UnknownVersion => "the peer uses an unsupported protocol version: run the same release on both",
+            Self::Slow => "the peer reads too slowly: its send queue is full",
+            Self::Misbehaved => "the peer violated the protocol",
+            Self::Stranger => "the peer did not authenticate with a group key in time",
             Self::Disowned => {
-                "a directory was copied or brought back: a later start of it is known"
+                "stale data directory: it was copied or restored, and a later start of it is known"
             }
         }
     }

@@ -136,15 +136,15 @@ impl GroupProfile {
             self.replace_after,
         ];
         if self.heartbeat < shortest || self.election_min < self.heartbeat.saturating_mul(2) {
-            Some("a heartbeat takes at least 1 ms and at most half the shortest election timeout")
+            Some("heartbeat must be at least 1 ms and at most half of election_min")
         } else if self.election_max < self.election_min {
             Some("election_max is below election_min")
         } else if self.voters == 0 {
-            Some("a group has at least one voter")
+            Some("voters must be at least 1")
         } else if waits.into_iter().any(|wait| wait < shortest) {
-            Some("waits and lives of snapshots take at least 1 ms")
+            Some("request_timeout, fetch_timeout, snapshot_ttl and replace_after must be 1 ms or more")
         } else if self.batch_items == 0 || self.batch_bytes == 0 {
-            Some("a session asks for at least one item and one byte at once")
+            Some("batch_items and batch_bytes must be at least 1")
         } else if is_slow(self.catch_up_rate, self.snapshot_ttl) {
             Some("catch_up_rate is too low: 256 KiB take more than half of snapshot_ttl")
         } else if is_slow(self.serve_rate, self.fetch_timeout) {

@@ -279,7 +279,7 @@ impl Raft {
     /// Takes the completion of a disk operation.
     pub(crate) fn on_disk(&mut self, now: Time, id: DiskId, failed: bool, out: &mut Outbox) {
         if failed {
-            self.poison("the durable log failed: what it holds is in doubt", out);
+            self.poison("a write to the log failed, so its contents are unknown", out);
             return;
         }
         if let Some(ballot) = self.pending_hard_states.remove(&id) {

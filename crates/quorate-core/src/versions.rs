@@ -55,7 +55,7 @@ impl Versions {
 
 /// What was to be a range of versions has none in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("no range of versions: from {0} to {1}")]
+#[error("invalid version range {0}..={1}: it must start at 1 or higher and not be empty")]
 pub struct NoVersions(u32, u32);
 
 impl TryFrom<(u32, u32)> for Versions {

@@ -45,7 +45,7 @@ const RETRY: Duration = Duration::from_secs(1);
 const DOUBLINGS: u32 = 6;
 
 /// Why a group is poisoned whose log and checkpoint contradict each other.
-const CHECKPOINT: &str = "a checkpoint holds what the log of the leader here does not";
+const CHECKPOINT: &str = "this leader's log contradicts its own checkpoint";
 
 /// The checkpoints of one group.
 #[derive(Clone, Hash, Debug, Default)]

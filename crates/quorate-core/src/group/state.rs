@@ -33,10 +33,10 @@ use crate::{
 };
 
 /// Why a group is poisoned whose log is in doubt.
-const LOG: &str = "the durable log failed: what it holds is in doubt";
+const LOG: &str = "a write to the log failed, so its contents are unknown";
 
 /// Why a group is poisoned whose machine fails time and again.
-const MACHINE: &str = "the machine failed, and again before the state was beyond that entry";
+const MACHINE: &str = "the state machine failed again before it was rebuilt past the first failure";
 
 impl Group {
     /// Takes an answer of the state.

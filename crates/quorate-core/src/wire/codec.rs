@@ -116,7 +116,7 @@ impl Reader {
         if self.remaining() == 0 {
             Ok(())
         } else {
-            Err(Malformed("bytes behind the end"))
+            Err(Malformed("trailing bytes"))
         }
     }
 }
@@ -284,7 +284,7 @@ pub(super) fn take_name(reader: &mut Reader) -> Result<ClientSequence, Malformed
         open: reader.varint()?,
     };
     if name.is_anonymous() {
-        return Err(Malformed("a name without a client"));
+        return Err(Malformed("sequence number without a client id"));
     }
     Ok(name)
 }
@@ -301,6 +301,6 @@ fn take_postcard<T: serde::de::DeserializeOwned>(reader: &mut Reader) -> Result<
     if rest.is_empty() {
         Ok(value)
     } else {
-        Err(Malformed("bytes behind a value"))
+        Err(Malformed("trailing bytes after a value"))
     }
 }

@@ -230,7 +230,7 @@ fn check(message: &Control) -> Result<(), Malformed> {
             Err(Malformed("too many proofs in a handshake"))
         }
         Control::Hello(hello) if !hello.lineage.is_plausible() => {
-            Err(Malformed("impossible boots in a handshake"))
+            Err(Malformed("invalid boot history in a handshake"))
         }
         Control::Group(Envelope {
             message: Message::Propose(genesis),
