@@ -1,26 +1,24 @@
-//! Planted bugs, which measure the simulator: it must find each of them.
+//! Canaries: planted bugs that measure how much the simulator can find.
 //!
-//! A simulator that finds nothing proves little until one knows what it would have found. A canary
-//! is a bug with a story, re-created at the very place where the code does it right: a core that is
-//! started with one planted has it, and the simulator must notice within a stated number of seeds.
-//! Several are published bugs of other systems, under their own names.
+//! A clean simulator run proves little unless the simulator is known to find real bugs. Each canary
+//! is a deliberate bug, placed next to the correct code, that the simulator must find within a
+//! stated number of seeds. Several re-create published bugs of other systems.
 //!
-//! Without the feature `canary` none can be planted: [`Planted`] is empty, and each test for it is
-//! constantly false, so that a program that uses the library has the code without it. Only the
-//! simulator turns the feature on, and only a run that is told to plants one; the binary `quorate`
-//! has the simulator in it, and a peer that it starts has nothing planted.
+//! Without the feature `canary`, [`Planted`] is empty and every check for a bug is constant false.
+//! Only the simulator enables the feature, and only a run that names a bug plants it. The `quorate`
+//! binary contains the simulator, but never plants a bug in a real peer.
 
 #[cfg(feature = "canary")]
 mod stories;
 
 #[cfg(feature = "canary")]
-use stories::ABOUT;
+use stories::describe;
 
-/// A bug that can be planted.
+/// A planted bug that a scenario can name. [`Bug`] also covers newer ones.
 ///
-/// Each variant is documented where it is planted; what it tells is at `Canary::story`.
+/// `Canary::story` describes each variant.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-#[allow(missing_docs, reason = "the stories are below, once")]
+#[allow(missing_docs, reason = "`Canary::story` describes each variant")]
 pub enum Canary {
     AckBeforeSync,
     VoteBeforeSync,
@@ -83,20 +81,44 @@ pub enum Canary {
     NatsLazyFsync,
 }
 
-/// What is planted in one peer: nothing, or one canary.
+/// Any bug that can be planted.
+///
+/// [`Canary`] is exhaustive and cannot gain variants, so newer bugs are listed here.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
+#[non_exhaustive]
+pub enum Bug {
+    /// A bug that a scenario can name.
+    Canary(Canary),
+    /// A candidate counts a vote that was granted in an earlier term.
+    StaleVoteCounted,
+    /// A follower that knows no leader accepts a leader of an older term.
+    StaleLeaderAccepted,
+}
+
+/// The bug that is planted in one peer, if any.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Hash)]
-pub struct Planted(#[cfg(feature = "canary")] Option<Canary>);
+pub struct Planted(#[cfg(feature = "canary")] Option<Bug>);
 
 impl Planted {
-    /// Tells whether this canary is planted; never without the feature `canary`.
+    /// Returns true if `canary` is planted. Always false without the feature `canary`.
     #[cfg(feature = "canary")]
     pub fn has(self, canary: Canary) -> bool {
-        self.0 == Some(canary)
+        self.has_bug(Bug::Canary(canary))
     }
 
-    /// Tells whether this canary is planted; never without the feature `canary`.
+    /// Returns true if `canary` is planted. Always false without the feature `canary`.
     #[cfg(not(feature = "canary"))]
     pub const fn has(self, _: Canary) -> bool {
+        false
+    }
+
+    #[cfg(feature = "canary")]
+    pub(crate) fn has_bug(self, bug: Bug) -> bool {
+        self.0 == Some(bug)
+    }
+
+    #[cfg(not(feature = "canary"))]
+    pub(crate) const fn has_bug(self, _: Bug) -> bool {
         false
     }
 }
@@ -104,13 +126,49 @@ impl Planted {
 #[cfg(feature = "canary")]
 impl From<Option<Canary>> for Planted {
     fn from(canary: Option<Canary>) -> Self {
-        Self(canary)
+        Self(canary.map(Bug::Canary))
+    }
+}
+
+#[cfg(feature = "canary")]
+impl From<Bug> for Planted {
+    fn from(bug: Bug) -> Self {
+        Self(Some(bug))
+    }
+}
+
+#[cfg(feature = "canary")]
+impl Bug {
+    /// Returns every bug, starting with [`Canary::ALL`].
+    pub fn all() -> impl Iterator<Item = Self> {
+        let canaries = Canary::ALL.into_iter().map(Self::Canary);
+        canaries.chain([Self::StaleVoteCounted, Self::StaleLeaderAccepted])
+    }
+
+    /// Returns the bug called `name`.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::all().find(|bug| bug.name() == name)
+    }
+
+    /// Returns the bug's name, in kebab case.
+    pub fn name(self) -> &'static str {
+        describe(self).name
+    }
+
+    /// Describes the bug in a sentence or two.
+    pub fn story(self) -> &'static str {
+        describe(self).story
+    }
+
+    /// Returns the URL of the original report, if the bug is from another system.
+    pub fn link(self) -> Option<&'static str> {
+        describe(self).link
     }
 }
 
 #[cfg(feature = "canary")]
 impl Canary {
-    /// All of them, in the order in which they are told.
+    /// Every canary, in declaration order.
     pub const ALL: [Self; 59] = [
         Self::AckBeforeSync,
         Self::VoteBeforeSync,
@@ -178,28 +236,23 @@ impl Canary {
         Self::ALL.into_iter().find(|canary| canary.name() == name)
     }
 
-    /// Returns its name.
+    /// Returns the canary's name, in kebab case.
     pub fn name(self) -> &'static str {
-        self.about().0
+        Bug::Canary(self).name()
     }
 
-    /// Returns what goes wrong, in a sentence or two.
+    /// Describes the bug in a sentence or two.
     pub fn story(self) -> &'static str {
-        self.about().1
+        Bug::Canary(self).story()
     }
 
-    /// Returns where the bug was published, if it was one of another system.
+    /// Returns the URL of the original report, if the bug is from another system.
     pub fn link(self) -> Option<&'static str> {
-        Some(self.about().2).filter(|link| !link.is_empty())
-    }
-
-    fn about(self) -> (&'static str, &'static str, &'static str) {
-        let row = ABOUT.iter().find(|row| row.0 == self);
-        row.map_or(("", "", ""), |row| (row.1, row.2, row.3))
+        Bug::Canary(self).link()
     }
 }
 
-/// A canary is written as its name.
+/// A canary is serialized as its name.
 #[cfg(feature = "canary")]
 impl serde::Serialize for Canary {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -225,6 +278,9 @@ mod tests {
         for (place, canary) in Canary::ALL.into_iter().enumerate() {
             assert_eq!(canary as usize, place, "{canary:?} is out of order");
             assert_eq!(Canary::named(canary.name()), Some(canary));
+        }
+        for canary in Bug::all() {
+            assert_eq!(Bug::named(canary.name()), Some(canary));
             let words: Vec<&str> = canary.name().split('-').collect();
             assert!(words.len() >= 2, "{canary:?}");
             let plain = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit();

@@ -1,9 +1,9 @@
-//! Who belongs to a group and who counts.
+//! The membership of a group: its voters and learners.
 //!
-//! A configuration is an entry of the log and takes effect when it is appended (Raft dissertation,
-//! section 4.3, the joint form of the original paper, section 6). While it is joint, a decision
-//! needs a majority of both halves. Nothing is ever derived from who is reachable: that would let
-//! each side of a partition decide alone.
+//! A configuration is a log entry and takes effect when it is appended (Raft, section 6;
+//! dissertation, section 4.3). While it is joint, a decision needs a majority of both halves.
+//! Membership is never derived from reachability, because each side of a partition could then
+//! decide alone.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,16 +15,16 @@ use crate::{
 /// The members of a group at one cursor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Configuration {
-    /// Those whose durable copies and votes count, sorted.
+    /// The members whose votes and durable copies count toward a quorum, sorted.
     pub voters: Vec<Member>,
-    /// While joint, the voters of the configuration being left, sorted; else empty.
+    /// The voters of the old configuration during a joint change, sorted. Empty otherwise.
     pub outgoing: Vec<Member>,
-    /// Those that replicate without counting, sorted.
+    /// The members that replicate the log without voting, sorted.
     pub learners: Vec<Member>,
 }
 
 impl Configuration {
-    /// Makes a configuration of `voters` alone.
+    /// Creates a configuration with these voters and no learners.
     pub fn of_voters(mut voters: Vec<Member>) -> Self {
         voters.sort_unstable();
         voters.dedup();
@@ -35,23 +35,23 @@ impl Configuration {
         }
     }
 
-    /// Tells whether two majorities are needed.
+    /// Returns true during a joint change, when a quorum needs a majority of both halves.
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// Tells whether `member` counts in either half.
+    /// Returns true if `member` is a voter in either half.
     pub fn is_voter(&self, member: Member) -> bool {
         // A search by halves costs more than a look at each: they are few.
         self.voters.contains(&member) || self.outgoing.contains(&member)
     }
 
-    /// Tells whether `member` replicates without counting.
+    /// Returns true if `member` is a learner.
     pub fn is_learner(&self, member: Member) -> bool {
         !self.is_voter(member) && self.learners.binary_search(&member).is_ok()
     }
 
-    /// Tells whether `member` belongs to the group at all.
+    /// Returns true if `member` is a voter or a learner.
     pub fn contains(&self, member: Member) -> bool {
         self.is_voter(member) || self.learners.binary_search(&member).is_ok()
     }
@@ -78,7 +78,7 @@ impl Configuration {
         all
     }
 
-    /// Returns the life of `peer` that belongs to the group, voters before learners.
+    /// Returns the incarnation of `peer` that is a member, preferring a voter to a learner.
     pub fn life_of(&self, peer: PeerId) -> Option<Member> {
         self.voters
             .iter()
@@ -88,7 +88,7 @@ impl Configuration {
             .copied()
     }
 
-    /// Tells whether those for whom `holds` is true are a majority of every half.
+    /// Returns true if `holds` is true for a majority of each half.
     pub fn quorum(&self, mut holds: impl FnMut(Member) -> bool) -> bool {
         let mut majority =
             |half: &[Member]| half.iter().filter(|member| holds(**member)).count() > half.len() / 2;
@@ -97,8 +97,8 @@ impl Configuration {
 
     /// Returns the greatest value that a majority of every half has reached.
     ///
-    /// Sorts the values each time: with at most a few voters that costs nothing, and a structure
-    /// kept sorted across updates is where a commit without a quorum came from elsewhere
+    /// The values are sorted on each call, which is cheap for a few voters. A structure that stays
+    /// sorted across updates has caused a commit without a quorum in another system
     /// (<https://github.com/databendlabs/openraft/issues/1802>).
     pub fn quorum_value<T: Ord + Copy + Default>(&self, mut value: impl FnMut(Member) -> T) -> T {
         let mut reached = |half: &[Member]| {
@@ -129,7 +129,8 @@ impl Configuration {
         }
     }
 
-    /// Tells whether the lists are sorted, free of doubles, not empty and within the limits.
+    /// Returns true if there is a voter, no learner is a voter, and each list is sorted, free of
+    /// duplicates and within its limit.
     pub fn is_valid(&self) -> bool {
         let sorted = |list: &[Member]| list.windows(2).all(|pair| pair[0] < pair[1]);
         !self.voters.is_empty()

@@ -4,33 +4,33 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The number of an election; at most one leader per term.
+/// A Raft term. Each term has at most one leader.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Term(pub u64);
 
-/// A place in the log; the first entry has index 1 and index 0 means nothing.
+/// A log index. The first entry has index 1, and index 0 means no entry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Index(pub u64);
 
-/// An entry's name: the term it was proposed in and its index.
+/// The id of a log entry: its term and its index.
 ///
 /// Ordered by term first, then index, which is the order in which logs are compared in elections.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Cursor {
     /// The term the entry was proposed in.
     pub term: Term,
-    /// The entry's place in the log.
+    /// The entry's index.
     pub index: Index,
 }
 
 impl Index {
-    /// Returns the index after this one, staying at the last possible one.
+    /// Returns the next index, saturating at the maximum.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// Returns the index before this one; nothing stays nothing.
+    /// Returns the previous index, saturating at 0.
     #[must_use]
     pub fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))
@@ -43,7 +43,7 @@ impl Index {
 }
 
 impl Term {
-    /// Returns the term after this one, staying at the last possible one.
+    /// Returns the next term, saturating at the maximum.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0.saturating_add(1))
@@ -57,7 +57,7 @@ impl Cursor {
         index: Index(0),
     };
 
-    /// Names the entry at `index` proposed in `term`.
+    /// Creates the cursor of the entry at `index` that was proposed in `term`.
     pub const fn new(term: Term, index: Index) -> Self {
         Self { term, index }
     }

@@ -47,7 +47,7 @@ pub struct DiskOp {
 /// What a disk operation writes.
 #[derive(Clone, Hash, Debug)]
 pub enum DiskWrite {
-    /// Replaces the group's ballot.
+    /// Replaces the group's hard state.
     Ballot(HardState),
     /// Starts the group's log with the genesis entry; whatever the group had before is dropped.
     Genesis(Genesis),
@@ -148,7 +148,7 @@ pub struct RecoveredGroup {
     pub refused: Vec<GenesisId>,
     /// Histories that have dissolved, each with the one it dissolved into.
     pub tombstones: Vec<(GenesisId, GenesisId)>,
-    /// Its ballot.
+    /// Its hard state.
     pub ballot: HardState,
     /// The cursor before the first entry it holds.
     pub base: Cursor,

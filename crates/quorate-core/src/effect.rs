@@ -36,10 +36,10 @@ pub enum Effect {
         /// Why, for programs.
         code: CloseCode,
     },
-    /// The other side has proven a group's key: lift the limits on strangers.
+    /// The other side has proven a group's key, so the limits on unauthenticated peers are lifted.
     ///
-    /// Until then the driver delivers what comes on the control lane alone, and keeps the rest:
-    /// entries may overtake the greeting, and the core passes over what strangers send.
+    /// Until then the driver delivers only the control lane and buffers the rest. Entries may
+    /// overtake the handshake, and the core ignores what an unauthenticated peer sends.
     Authenticated(LinkId),
     /// Send a frame; never blocks. A link that cannot keep up goes down.
     Send {
@@ -81,37 +81,37 @@ pub enum Effect {
 /// The effects of one step, in order.
 pub type Effects = Vec<Effect>;
 
-/// Why a link is closed, for programs.
+/// The reason why a link was closed. Both sides learn it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u32)]
 #[non_exhaustive]
 pub enum CloseCode {
-    /// The peer stops.
+    /// The peer is shutting down.
     Shutdown = 1,
-    /// Another link to the same peer survives.
+    /// The two peers had two links, and keep the other one.
     Duplicate = 2,
     /// The other side is in another network.
     WrongNetwork = 3,
     /// The other side runs a group of the same name with another key.
     WrongKey = 4,
-    /// A frame could not be read.
+    /// A frame could not be decoded.
     BadFrame = 5,
-    /// A frame was larger than its lane allows.
+    /// A frame exceeded the size limit of its lane.
     TooLarge = 6,
-    /// The other side speaks a version that this one does not.
+    /// The other side uses an unsupported protocol version.
     UnknownVersion = 7,
-    /// The other side does not read what it is sent.
+    /// The other side reads too slowly, and its send queue is full.
     Slow = 8,
-    /// The other side asked for something no correct peer asks for.
+    /// The other side violated the protocol.
     Misbehaved = 9,
-    /// The other side did not prove a group's key in time.
+    /// Authentication timeout: the other side did not prove a group's key in time.
     Stranger = 10,
-    /// The directory of one of the two peers is a copy, or an older state that was brought back.
+    /// Stale data directory: one of the two peers runs from a copy or a restored backup.
     Disowned = 11,
 }
 
 impl CloseCode {
-    /// Tells whether the link is closed for what the other side has sent over it.
+    /// Returns true if the link was closed because the other side sent something invalid.
     pub fn blames(self) -> bool {
         matches!(
             self,
@@ -119,7 +119,7 @@ impl CloseCode {
         )
     }
 
-    /// Returns what to tell a person.
+    /// Returns the reason as text for users.
     pub fn reason(self) -> &'static str {
         match self {
             Self::Shutdown => "the peer is shutting down",
@@ -133,7 +133,9 @@ impl CloseCode {
             }
             Self::BadFrame => "a frame could not be decoded",
             Self::TooLarge => "a frame exceeded the size limit",
-            Self::UnknownVersion => "the peer uses an unsupported protocol version: run the same release on both",
+            Self::UnknownVersion => {
+                "the peer uses an unsupported protocol version: run the same release on both"
+            }
             Self::Slow => "the peer reads too slowly: its send queue is full",
             Self::Misbehaved => "the peer violated the protocol",
             Self::Stranger => "the peer did not authenticate with a group key in time",

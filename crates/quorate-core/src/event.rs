@@ -1,188 +1,188 @@
-//! What happens in a group, for people and programs that watch.
+//! The events that a peer reports to applications and operators.
 
 use crate::{
     configuration::Configuration,
     cursor::{Cursor, Term},
     effect::CloseCode,
     id::{GenesisId, GroupId, Member, PeerId, SessionId},
-    sync::DivergenceState,
     versions::Versions,
 };
 
-/// Something that happened, with the group it happened in.
+/// An event of this peer or of one of its groups.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Event {
-    /// A link to a peer stands and the peer has proven a group's key.
+    /// A peer has connected and has proven a group's key.
     PeerUp {
-        /// Which peer.
+        /// The connected peer.
         peer: PeerId,
     },
-    /// The link to a peer is gone.
+    /// The link to a peer has closed.
     PeerDown {
-        /// Which peer.
+        /// The disconnected peer.
         peer: PeerId,
-        /// Why, if known.
+        /// The reason, if known.
         code: Option<CloseCode>,
     },
     /// A peer was refused.
     PeerRefused {
-        /// Which peer.
+        /// The refused peer.
         peer: PeerId,
-        /// Why.
+        /// The reason.
         code: CloseCode,
     },
-    /// This peer's directory is a copy, or an older state that was brought back: its incarnation is
-    /// over, and the peer starts anew as the next one, a learner.
+    /// This peer's data directory is a copy or a restored backup. Its incarnation has ended, and
+    /// the peer restarts as a new incarnation, which joins as a learner.
     IncarnationEnded,
-    /// Something happened in a group.
+    /// An event in a group.
     Group {
-        /// In which group.
+        /// The group.
         group: GroupId,
-        /// What.
+        /// The event.
         event: GroupEvent,
     },
 }
 
-/// Something that happened in one group.
+/// An event in one group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum GroupEvent {
-    /// The group has a history here from now on.
+    /// This peer has bootstrapped or joined a history of the group.
     Formed {
-        /// Which history.
+        /// The id of the history.
         genesis: GenesisId,
     },
-    /// The history here was given up for another one, which this peer joins; nothing was ever
-    /// applied in it.
+    /// The local history was dissolved to resolve a split brain, and this peer joins the other one.
+    /// The dissolved history never applied a user command.
     Dissolved {
-        /// The history that is no more.
+        /// The dissolved history.
         genesis: GenesisId,
-        /// The one that its members go to.
+        /// The history that its members join.
         into: GenesisId,
     },
-    /// Another history of the group is in sight, and both have applied user commands: they do not
-    /// mix, and both go on.
+    /// Split brain: another history of the group is reachable, and both have applied user commands.
+    /// The histories are not merged, and both continue.
     Conflict {
         /// The other history.
         other: GenesisId,
     },
-    /// This peer follows another leader, or none.
+    /// The leader has changed, or is no longer known.
     LeaderChanged {
-        /// In which term.
+        /// The current term.
         term: Term,
-        /// Who leads, if known.
+        /// The new leader, if known.
         leader: Option<Member>,
     },
     /// The role of this peer changed.
     RoleChanged {
-        /// In which term.
+        /// The current term.
         term: Term,
-        /// What it is now.
+        /// The new role.
         role: Role,
     },
-    /// A configuration took effect here.
+    /// A configuration has taken effect on this peer.
     ConfigurationChanged {
         /// The configuration.
         configuration: Configuration,
         /// Whether it is committed.
         committed: bool,
     },
-    /// Commands are applied by another version of the state machine from here on.
+    /// The group has upgraded its state machine. Later commands are applied by the new version.
     Upgraded {
-        /// The version.
+        /// The new version.
         version: u32,
     },
-    /// The state machine here cannot run the version in effect: this peer keeps its log and votes,
-    /// and applies no more commands until it gets a state from which it can go on.
+    /// The local state machine cannot run the group's active version. This peer keeps replicating
+    /// and voting, but applies no commands until it gets a snapshot from which it can continue.
     CannotRun {
-        /// The version in effect.
+        /// The group's active version.
         version: u32,
-        /// What the machine here runs.
+        /// The versions that the local state machine can run.
         runs: Versions,
     },
-    /// This peer has given up its seat: it is in the group no more, in this life.
+    /// This peer has left the group. This incarnation will not rejoin.
     Left,
-    /// The state here is kept as a checkpoint, from which the next start goes on.
+    /// A checkpoint was written. The next start resumes from it.
     Checkpointed {
-        /// Where it was cut.
+        /// The last entry that the checkpoint covers.
         anchor: Cursor,
     },
-    /// A snapshot was cut for somebody who lags.
+    /// A snapshot was taken for a lagging peer.
     SnapshotCut {
-        /// Where.
+        /// The last entry that the snapshot covers.
         anchor: Cursor,
-        /// How many items it has.
+        /// The number of items in the snapshot.
         items: u64,
     },
-    /// A snapshot was forgotten: unused for its TTL, or over a limit.
+    /// A snapshot was dropped, because its TTL expired or a limit was exceeded.
     SnapshotForgotten {
-        /// Where it was cut.
+        /// The last entry that the snapshot covered.
         anchor: Cursor,
     },
-    /// A snapshot of this peer was refused to somebody.
+    /// This peer refused to serve a fetch from its snapshot.
     FetchRefused {
-        /// To whom.
+        /// The peer that asked.
         peer: PeerId,
-        /// Why.
+        /// The reason.
         reason: Refusal,
     },
-    /// This peer lags behind what the leader still has, and asks for a snapshot.
+    /// This peer needs entries that the leader has compacted, and has requested a snapshot.
     SessionStarted {
         /// The catch-up.
         session: SessionId,
     },
-    /// The catch-up restores from a snapshot.
+    /// The catch-up has chosen a snapshot and started to fetch it.
     RestoreStarted {
         /// The catch-up.
         session: SessionId,
-        /// Where the snapshot was cut.
+        /// The last entry that the snapshot covers.
         anchor: Cursor,
-        /// How many items it has.
+        /// The number of items in the snapshot.
         items: u64,
-        /// How many bytes of keys and values it has.
+        /// The size of the snapshot's keys and values, in bytes.
         bytes: u64,
-        /// How many peers offer it so far.
+        /// The number of peers that have offered the snapshot so far.
         providers: usize,
-        /// Whether a majority of voters, or the leader and one other, state the digest.
+        /// Whether a majority of the voters, or the leader and one other peer, state the same
+        /// digest.
         confirmed: bool,
     },
-    /// A provider brought a part of the snapshot.
+    /// A provider has delivered a part of the snapshot.
     RestoreProgress {
         /// The catch-up.
         session: SessionId,
-        /// Who brought it.
+        /// The provider.
         from: PeerId,
-        /// How many items it brought.
+        /// The number of items in this part.
         items: u64,
-        /// How many bytes of keys and values it brought.
+        /// The size of this part's keys and values, in bytes.
         bytes: u64,
-        /// How many items are verified by now.
+        /// The number of items verified so far.
         verified: u64,
-        /// How many items the snapshot has.
+        /// The number of items in the snapshot.
         total: u64,
     },
-    /// A member that the leader has referred to brought committed entries.
+    /// Another member has delivered committed entries on the leader's behalf.
     Replayed {
-        /// Who brought them.
+        /// The member that sent the entries.
         from: PeerId,
-        /// How many they are.
+        /// The number of entries.
         entries: u64,
-        /// About how many bytes they have.
+        /// Their approximate size in bytes.
         bytes: u64,
     },
-    /// A provider is set aside for a time.
+    /// A provider is in backoff: the catch-up does not use it for a while.
     ProviderSetAside {
-        /// Who.
+        /// The provider.
         peer: PeerId,
-        /// Why.
+        /// The reason.
         reason: Refusal,
     },
-    /// The restored state is in place.
+    /// The snapshot is installed.
     Restored {
         /// The catch-up.
         session: SessionId,
-        /// The cursor of the snapshot.
+        /// The last entry that the snapshot covers.
         anchor: Cursor,
     },
     /// The catch-up is over: this peer follows the live log.
@@ -194,71 +194,86 @@ pub enum GroupEvent {
     },
     /// Two peers state different digests at one anchor.
     Diverged {
-        /// Where.
+        /// The cursor at which the digests differ.
         anchor: Cursor,
-        /// Who has another digest than most voters, which may be this peer; while they have not
-        /// spoken, another than this peer's session or snapshot.
+        /// The peer whose digest differs from the majority's, which may be this peer. Until a
+        /// majority is known, a peer whose digest differs from that of this peer's catch-up or
+        /// snapshot.
         peer: PeerId,
     },
-    /// The state here may not be what the log gives: nothing is applied to it. Log and votes go on.
+    /// This peer's state may have diverged, so it applies no entries. It keeps replicating and
+    /// voting.
     InDoubt {
-        /// Where digests differ.
+        /// The cursor at which the digests differ.
         anchor: Cursor,
-        /// What is known, and what happens now.
+        /// Whether the state is disputed or outvoted.
         doubt: DivergenceState,
     },
-    /// The state here is in doubt no more: it was borne out, or replaced.
+    /// The divergence is resolved: this peer's state was confirmed or replaced.
     DoubtLifted,
-    /// A leader asked to drop what is committed; nothing was changed.
+    /// A leader asked this peer to truncate committed entries. The request was refused.
     CommittedTruncationRefused {
-        /// Who asked.
+        /// The leader that asked.
         peer: PeerId,
     },
-    /// The machine failed at the entry after `at`. The log and the ballot are whole, so this peer
-    /// votes and acknowledges on; its state begins anew, from the log or from the others'
-    /// snapshots. If it fails again before that is beyond the entry, the group is poisoned here.
-    /// Reads of what is here see how it is made anew.
+    /// The state machine failed at the entry after `at`, and its state is being rebuilt from the
+    /// log or from a snapshot.
+    ///
+    /// This peer keeps voting and acknowledging, because its log and hard state are intact. Local
+    /// reads see the partly rebuilt state. A second failure before the state has passed that entry
+    /// poisons the group on this peer.
     StateLost {
         /// The last entry that was applied.
         at: Cursor,
-        /// What the machine said.
+        /// The state machine's failure message.
         text: String,
     },
-    /// This peer's own durable state contradicts itself; it takes no part any more.
+    /// This peer has stopped taking part in the group, because its durable state is inconsistent or
+    /// its state machine keeps failing.
     Poisoned {
-        /// What is wrong.
+        /// The cause.
         reason: &'static str,
     },
 }
 
-/// What a peer is in a group.
+/// A peer's Raft role. A learner is a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Role {
     /// Follows a leader, or waits for one.
     Follower,
-    /// Asks whether it would be voted for.
+    /// Runs a pre-vote: asks whether it would win an election, without raising its term.
     PreCandidate,
-    /// Asks for votes.
+    /// Requests votes.
     Candidate,
-    /// Orders entries.
+    /// Appends and replicates entries.
     Leader,
 }
 
-/// Why a provider did not serve, or is not asked.
+/// The reason why a provider did not serve a request, or is in backoff.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, serde::Serialize, serde::Deserialize)]
 pub enum Refusal {
-    /// It does not have a snapshot at that anchor, or no longer.
+    /// The provider has no snapshot at that anchor.
     UnknownAnchor,
     /// The range is empty or reversed.
     EmptyRange,
     /// The range starts after the snapshot's end.
     OutOfRange,
-    /// Too much is asked of it at once; ask again later.
+    /// The provider is overloaded. Retry later.
     Busy,
-    /// It does not lead, or not any more.
+    /// The peer is not the leader.
     NotLeader,
-    /// It did not answer in time.
+    /// The provider did not answer in time.
     TimedOut,
-    /// What it sent does not belong to the snapshot, or is not the entries that the leader named.
+    /// The provider's data does not match the snapshot's digest or the leader's hash.
     WrongChunk,
+}
+
+/// A peer's status after state digests have differed, in order of severity.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum DivergenceState {
+    /// No digest has a known majority of the voters. The peer applies nothing until one has, or
+    /// until the peers that differ are gone.
+    Disputed,
+    /// A majority of the voters has a different state, which the peer restores.
+    Outvoted,
 }

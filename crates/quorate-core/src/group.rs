@@ -1,8 +1,19 @@
-//! One group on one peer: formation, consensus, state and state sync, put together.
+//! One Raft group on one peer: bootstrap, consensus, the state machine and state sync.
 //!
-//! This file routes: what comes in goes to the part it belongs to, and after each input the parts
-//! are looked at once for what follows from it (entries to apply, a catch-up to start, peers to be
-//! told where this one stands). The decisions are in the parts.
+//! This module only routes. It passes each input to the component that owns it, and then checks
+//! once for consequences: committed entries to apply, a catch-up to start, or an announcement to
+//! send.
+//!
+//! | Module | Subject |
+//! |---|---|
+//! | [`dispatch`] | routing of received messages |
+//! | [`crate::raft`] | RequestVote, AppendEntries, commit and log compaction |
+//! | [`bootstrap`] | creating or joining the group, and split brain |
+//! | [`applier`], [`state`] | applying committed entries, and state machine failures |
+//! | [`catch_up`], [`state_sync`] | snapshot transfer, which replaces the InstallSnapshot RPC |
+//! | [`checkpoints`], [`compaction`] | local snapshots, which allow log compaction |
+//! | [`divergence`] | comparison of state digests |
+//! | [`presence`], [`view`] | reachable peers, and the read-only status |
 
 pub(crate) mod applier;
 pub(crate) mod bootstrap;
@@ -24,7 +35,7 @@ use std::{
 use self::{
     applier::Applier,
     bootstrap::{
-        formation::{Formation, Step},
+        formation::{Formation, LogStatus, Step},
         pending::PendingRequests,
         split_brain::SplitBrainResolver,
     },
@@ -59,7 +70,7 @@ pub(crate) struct Group {
     seed: u64,
     planted: Planted,
     random: Random,
-    /// The ballot in a history that was dropped, should this peer come back to it.
+    /// The hard state in a history that was dropped, should this peer come back to it.
     given_up: HardState,
     formation: Formation,
     pub(crate) genesis: Option<GenesisId>,
@@ -67,7 +78,7 @@ pub(crate) struct Group {
     /// Other histories of the group, and those that are no more.
     split_brain: SplitBrainResolver,
     /// What has become of the history here, as its state says.
-    fate: HistoryStatus,
+    history_status: HistoryStatus,
     /// After which entry the machine failed last, in this history.
     state_lost: Option<Cursor>,
     /// Whether the state answers for the history here: before, its answers are for another one.
@@ -84,13 +95,14 @@ pub(crate) struct Group {
     told: Option<GroupAnnouncement>,
     /// When the group is asked next to let this peer in, or out.
     ask_at: Time,
-    /// Whether nobody in sight had a history when this peer last wanted to ask for a seat.
+    /// Whether nobody connected had a history when this peer last wanted to ask for a seat.
     found_nobody: bool,
-    /// Whether the group was asked for a seat, in this life: true also where that may have been.
+    /// Whether the group was asked for a seat, in this incarnation: true also where that may have
+    /// been.
     pub(crate) has_asked: bool,
     /// How often it was asked, through somebody who does not lead, to let this peer go.
     asked: usize,
-    early: PendingRequests,
+    pending_requests: PendingRequests,
     /// Since when each peer has a link, or has none any more.
     links: BTreeMap<PeerId, Time>,
     /// Those of them that may learn here, and not vote.
@@ -107,17 +119,26 @@ pub(crate) struct Group {
     seen: Option<Index>,
 }
 
+/// What a group inherits from the peer that opens it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Owner {
+    pub(crate) me: Member,
+    /// The seed of the peer's random numbers.
+    pub(crate) seed: u64,
+    pub(crate) planted: Planted,
+}
+
 impl Group {
     /// Opens a group with what the durable log held of it.
     pub(crate) fn open(
         open: &OpenGroup,
         id: GroupId,
-        me: Member,
-        (seed, planted): (u64, Planted),
+        owner: Owner,
         recovered: Option<RecoveredGroup>,
         now: Time,
         out: &mut Outbox,
     ) -> Self {
+        let Owner { me, seed, planted } = owner;
         let refused = recovered
             .iter()
             .flat_map(|group| group.refused.iter().copied());
@@ -134,12 +155,12 @@ impl Group {
             seed,
             planted,
             random: Random::new(seed, me.peer),
-            formation: Formation::new(id, me, (open.form, planted), refused),
+            formation: Formation::new(id, me, open.form, planted, refused),
             given_up: HardState::default(),
             genesis: None,
             raft: None,
             split_brain,
-            fate: HistoryStatus::Empty,
+            history_status: HistoryStatus::Empty,
             begun: false,
             state_lost: None,
             applier: Applier::new(open.versions, planted),
@@ -153,7 +174,7 @@ impl Group {
             found_nobody: false,
             has_asked: false,
             asked: 0,
-            early: PendingRequests::default(),
+            pending_requests: PendingRequests::default(),
             links: BTreeMap::new(),
             untrusted: BTreeSet::new(),
             round_trips: BTreeMap::new(),
@@ -162,7 +183,7 @@ impl Group {
             touched: false,
             seen: None,
         };
-        if group.split_brain.has_buried() {
+        if group.split_brain.has_tombstone() {
             group.formation.retire();
         }
         if let Some(recovered) = recovered {
@@ -182,7 +203,7 @@ impl Group {
             self.formation.resume(founding);
         }
         self.start(now, genesis, out, |start| RaftStart {
-            ballot: recovered.ballot,
+            hard_state: recovered.ballot,
             base: recovered.base,
             configuration: recovered.configuration,
             entries: recovered.entries,
@@ -211,7 +232,7 @@ impl Group {
             profile: self.profile.clone(),
             versions: self.applier.versions(),
             random: Random::new(seed, self.me.peer),
-            ballot: HardState::default(),
+            hard_state: HardState::default(),
             base: Cursor::ZERO,
             configuration: Configuration::default(),
             entries: Vec::new(),
@@ -234,17 +255,17 @@ impl Group {
             body: Body::Configuration(Box::new(genesis.configuration())),
         };
         let me = self.me;
-        let mut ballot = HardState {
+        let mut hard_state = HardState {
             term: Genesis::CURSOR.term,
             voted_for: genesis.voters.first().copied(),
         };
-        if self.given_up.term > ballot.term {
+        if self.given_up.term > hard_state.term {
             // Ballots never go back, whatever they were for: a history that was given up may still
             // turn out to be established, and a vote in it be asked for once more.
-            ballot = self.given_up;
+            hard_state = self.given_up;
         }
         self.start(now, genesis.id(), out, |start| RaftStart {
-            ballot,
+            hard_state,
             entries: vec![entry],
             ..start
         });
@@ -273,7 +294,7 @@ impl Group {
             self.take_step(now.time, step, out);
         }
         if result.is_ok() {
-            self.on_buried(id, out);
+            self.on_tombstone_durable(id, out);
         }
         if let Some(raft) = &mut self.raft {
             raft.on_disk(now.time, id, result.is_err(), out);
@@ -301,7 +322,7 @@ impl Group {
                     out.belongs_to(genesis);
                     self.genesis = None;
                     if let Some(mut raft) = self.raft.take() {
-                        self.given_up = raft.ballot();
+                        self.given_up = raft.hard_state();
                         raft.disband(out);
                     }
                     self.forget_history();
@@ -311,8 +332,8 @@ impl Group {
     }
 
     /// Takes the news that this peer, and no other of the machine, may found the group.
-    pub(crate) fn on_founder(&mut self, now: Now, out: &mut Outbox) {
-        self.formation.on_founder();
+    pub(crate) fn on_bootstrap_lock(&mut self, now: Now, out: &mut Outbox) {
+        self.formation.on_bootstrap_lock();
         self.follow_up(now, out);
     }
 
@@ -363,13 +384,16 @@ impl Group {
             (Some(_), ClientOp::Checkpoint { deadline }) => {
                 self.ask_for_checkpoint(request, deadline, out);
             }
-            (None, op) => self.early.push(request, op, out),
+            (None, op) => self.pending_requests.push(request, op, out),
         }
     }
 
     /// Does what is due.
     pub(crate) fn tick(&mut self, now: Now, out: &mut Outbox) {
-        let log = (self.is_bare(), self.has_voted());
+        let log = LogStatus {
+            bare: self.is_bare(),
+            voted: self.has_voted(),
+        };
         let step = self
             .formation
             .tick(now.time, self.genesis, log, &mut self.random, out);
@@ -379,7 +403,7 @@ impl Group {
         if let Some(raft) = &mut self.raft {
             raft.tick(now.time, out);
         }
-        self.early.expire(now.time, out);
+        self.pending_requests.expire(now.time, out);
         self.tick_sync(now, out);
         self.tick_checkpoints(now.time, out);
         self.tick_compaction(now.time, out);
@@ -402,7 +426,7 @@ impl Group {
             }
         }
         self.plan_compaction(now.time, out);
-        self.keep_state(now, out);
+        self.maybe_checkpoint(now, out);
         // A follower is throttled by the checkpoint that may have just begun.
         self.throttle_appends();
         self.announce(out);
@@ -420,15 +444,15 @@ impl Group {
         raft.min(ask)
             .min(self.formation.deadline())
             .min(self.state_sync.deadline(leads))
-            .min(self.early.deadline())
+            .min(self.pending_requests.deadline())
             .min(self.checkpoint_deadline())
             .min(self.split_brain.deadline())
     }
 
     /// Looks once at what follows from an input.
     pub(crate) fn follow_up(&mut self, now: Now, out: &mut Outbox) {
-        if self.raft.is_some() && !self.early.is_empty() {
-            for (request, op) in self.early.take() {
+        if self.raft.is_some() && !self.pending_requests.is_empty() {
+            for (request, op) in self.pending_requests.take() {
                 self.on_client(request, op, out);
             }
         }
@@ -442,7 +466,10 @@ impl Group {
             self.formation.established();
         }
         if self.raft.is_none() || bare {
-            let log = (bare, self.has_voted());
+            let log = LogStatus {
+                bare,
+                voted: self.has_voted(),
+            };
             let step = self
                 .formation
                 .tick(now.time, self.genesis, log, &mut self.random, out);
@@ -469,12 +496,12 @@ impl Group {
     /// Tells whether a vote was given, or may have been, after that which founders begin with.
     fn has_voted(&self) -> bool {
         let raft = self.raft.as_ref();
-        raft.is_some_and(|raft| raft.ballot().term > Genesis::CURSOR.term)
+        raft.is_some_and(|raft| raft.hard_state().term > Genesis::CURSOR.term)
     }
 
     /// Answers everybody who waits: this peer takes no part any more.
     pub(crate) fn close(&mut self, out: &mut Outbox) {
-        self.early.close(out);
+        self.pending_requests.close(out);
         self.checkpoints.close(out);
         if let Some(raft) = &mut self.raft {
             raft.close(out);

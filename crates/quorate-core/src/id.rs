@@ -1,10 +1,9 @@
-//! Names of things: networks, groups, histories, peers, lives, links.
+//! Identifiers of networks, groups, histories, peers, incarnations and links.
 //!
-//! A peer is its public key. One key can have several lives: a data directory (or, for a memory
-//! peer, a process) mints an [`Incarnation`] when it is first started, and a voter is always the
-//! pair [`Member`]. Counting a peer that lost its memory as the peer that gave its word is how a
-//! re-used node id breaks other systems, so nothing in the log or on the wire names a bare peer
-//! where a promise is meant.
+//! A peer is identified by its public key. A data directory, or the process of an in-memory peer,
+//! creates an [`Incarnation`] at its first start, and a voter is always the pair [`Member`]. A peer
+//! that has lost its data cannot keep the promises of its earlier incarnation. The log and the wire
+//! therefore never name a bare peer where a promise is meant.
 
 use std::{cmp::Ordering, fmt};
 
@@ -42,7 +41,7 @@ macro_rules! byte_id {
         }
 
         impl $name {
-            /// Returns the first five bytes in hexadecimal, for people.
+            /// Returns the first five bytes in hexadecimal, for display.
             pub fn short(&self) -> String {
                 hex(&self.0[..5])
             }
@@ -63,19 +62,20 @@ macro_rules! byte_id {
 }
 
 byte_id!(
-    /// A peer: a process, named by its ed25519 public key.
+    /// The id of a peer: its ed25519 public key.
     PeerId, 32
 );
 byte_id!(
-    /// All peers that share a network name.
+    /// The id of a network, derived from its name.
     NetworkId, 16
 );
 byte_id!(
-    /// A group: peers that replicate one log. Derived from the group's key and machine name.
+    /// The id of a group, derived from its key and the name of its state machine.
     GroupId, 16
 );
 byte_id!(
-    /// One history of a group: the digest of its first committed configuration.
+    /// The id of one history of a group: the digest of its first configuration. Two separate
+    /// bootstraps of a group have different ids.
     GenesisId, 16
 );
 byte_id!(
@@ -90,9 +90,10 @@ impl NetworkId {
     }
 }
 
-/// The secret that a group's members share: proof of it opens a link for the group.
+/// The secret that a group's members share. A peer must prove it before a link carries the group's
+/// messages.
 ///
-/// It never leaves the process and never shows in `Debug`.
+/// The secret is never sent to a peer and never appears in `Debug` output.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct GroupKey {
     secret: [u8; 32],
@@ -101,9 +102,10 @@ pub struct GroupKey {
 }
 
 impl GroupKey {
-    /// Makes a key that anybody who knows the name can make too.
+    /// Derives a key from a name. Anybody who knows the name can derive the same key.
     ///
-    /// Peers from beyond the machine that nobody has told this one of only learn in such a group.
+    /// In such a group, a peer on another machine stays a learner unless the application has named
+    /// it.
     pub fn named(name: &str) -> Self {
         Self {
             secret: blake3::derive_key(
@@ -115,7 +117,7 @@ impl GroupKey {
         }
     }
 
-    /// Makes a key from 32 secret bytes; `label` is what status and errors call the group.
+    /// Derives a key from 32 secret bytes. `label` names the group in status output and errors.
     pub fn secret(label: &str, secret: [u8; 32]) -> Self {
         Self {
             secret: blake3::derive_key("quorate 2026 group key from a secret", &secret),
@@ -124,12 +126,12 @@ impl GroupKey {
         }
     }
 
-    /// Tells whether anybody who knows the group's name can make it.
+    /// Returns true if the key is derived from a name and not from a secret.
     pub fn is_public(&self) -> bool {
         self.public
     }
 
-    /// Returns what people call the group.
+    /// Returns the group's display name.
     pub fn label(&self) -> &str {
         &self.label
     }
@@ -144,8 +146,8 @@ impl GroupKey {
 
     /// Returns the proof of this key by one side of one TLS session.
     ///
-    /// Bound to the session by its exporter, so a recorded proof is worth nothing elsewhere, and
-    /// to the side, so it cannot be reflected.
+    /// The exporter binds the proof to the session, so it cannot be replayed. `dialer` binds it to
+    /// one side, so it cannot be reflected.
     pub fn proof(&self, group: GroupId, exporter: &[u8; 32], dialer: bool) -> [u8; 32] {
         let key = blake3::derive_key("quorate 2026 group proof", &self.secret);
         let mut hasher = blake3::Hasher::new_keyed(&key);
@@ -165,10 +167,10 @@ impl fmt::Debug for GroupKey {
     }
 }
 
-/// Which life of a data directory (or of a memory peer's process) a peer is in.
+/// The id of one data directory of a peer, or of one process of an in-memory peer.
 ///
-/// Minted at random at the first start. Only equality means anything: an order would need clocks
-/// that agree.
+/// The id is chosen at random at the first start. A peer that loses its data gets a new one. Only
+/// equality is meaningful: the order does not tell which incarnation is newer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Incarnation(pub u64);
 
@@ -178,12 +180,12 @@ impl fmt::Debug for Incarnation {
     }
 }
 
-/// A member: one life of one peer, as named in configurations and on the wire.
+/// One incarnation of one peer, as configurations and messages name it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Member {
-    /// Whose life it is.
+    /// The peer's public key.
     pub peer: PeerId,
-    /// Which life of the peer it is.
+    /// The peer's incarnation.
     pub incarnation: Incarnation,
 }
 
@@ -197,7 +199,7 @@ impl fmt::Debug for Member {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct LinkId(pub u64);
 
-/// One catch-up on the lagging side; unique among the sessions of one incarnation.
+/// The id of one catch-up, unique within an incarnation of the lagging peer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct SessionId(pub u64);
 

@@ -77,14 +77,13 @@ pub enum Input {
     },
     /// The application opens a group.
     Open(Box<OpenGroup>),
-    /// This peer holds the lock that picks the founder of a group: of all peers that open it with
-    /// [`Bootstrap::Auto`] and a lock, it alone may found it.
+    /// This peer holds the group's bootstrap lock. Of all peers that open the group with
+    /// [`Bootstrap::Auto`] and a lock, only the holder may bootstrap it.
     ///
-    /// Given after the group is opened, and after everybody that the directory of the lock lists
-    /// was given as [`Input::Found`]: what is known and has not answered keeps this peer from
-    /// founding. A driver whose directory shows which living peers have a genesis holds this back
-    /// while one has: a member that does not answer just then is a member all the same. The lock
-    /// is kept for as long as the process lives.
+    /// The driver sends this input after opening the group, and after [`Input::Found`] for every
+    /// peer in the lock's directory. A known peer that has not answered delays the bootstrap. If
+    /// the directory shows a live peer with a genesis, the driver withholds the input, because that
+    /// peer is a member even while it does not answer. The lock is held until the process exits.
     Founder(GroupId),
     /// A client asks something of a group.
     Client {
@@ -108,27 +107,29 @@ pub struct OpenGroup {
     pub machine: String,
     /// The versions of the machine that this peer can run.
     pub versions: Versions,
-    /// How the group comes to be.
+    /// The bootstrap mode.
     pub form: Bootstrap,
     /// Its operational parameters, which may differ between peers.
     pub profile: GroupProfile,
 }
 
-/// How a group comes to be, where no genesis is known.
+/// How a peer creates a group that does not exist yet.
+///
+/// In every mode, a peer that finds an existing group joins it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Bootstrap {
-    /// This peer founds it alone.
+    /// Bootstrap the group with this peer as its only voter.
     Alone,
-    /// The first `n` peers in sight found it together.
+    /// Bootstrap the group once `n` peers are connected, with those peers as its voters.
     Expect(usize),
-    /// Others found it; this peer joins.
+    /// Never bootstrap. Wait for an existing group and join it.
     Join,
-    /// Nobody said: one peer looks around for a moment and founds it alone if there is nothing to
-    /// join, the others join.
+    /// One peer searches briefly for an existing group, and bootstraps alone if it finds none. The
+    /// other peers join it.
     Auto {
-        /// Whether that one is picked by a lock, as [`Input::Founder`] says; otherwise it is the
-        /// lowest peer in sight.
+        /// Whether a lock on the local machine selects that peer ([`Input::Founder`]). Otherwise it
+        /// is the connected peer with the lowest id, and a partition can cause a split brain.
         locked: bool,
     },
 }

@@ -1,14 +1,30 @@
-//! Vocabulary and sans-IO protocols of Quorate.
+//! Quorate's protocols as a sans-IO state machine: Raft consensus, bootstrap and state sync.
 //!
-//! One state machine per peer, [`Peer`], with one per group inside. It owns no socket, no disk, no
-//! clock and no source of randomness: what happens comes in as [`Input`]s with the time, what is
-//! to be done goes out as [`Effect`]s. The same inputs give the same effects, byte for byte, on
-//! every platform; that is what the simulator runs by the thousand and what the real driver runs
-//! over QUIC.
+//! A [`Peer`] is one process and contains one Raft instance per group. It has no socket, disk,
+//! clock or source of randomness. A driver passes it [`Input`]s with the current time and executes
+//! the [`Effect`]s that it returns. The same inputs give the same effects, byte for byte, on every
+//! platform, so the simulator and the QUIC driver run the same code.
 //!
-//! Read in this order: [`id`], [`cursor`], [`entry`], [`configuration`] (the words), [`input`],
-//! [`effect`], [`state_op`], [`disk_op`] (the contract), [`wire`] (what peers say), then the
-//! protocols: `peer` (links, handshake, formation), `raft` (one log), `sync` (state sync).
+//! | Layer | Modules |
+//! |---|---|
+//! | Types | [`id`], [`cursor`], [`entry`], [`configuration`], [`profile`], [`limits`] |
+//! | Driver contract | [`input`], [`effect`], [`state_op`], [`disk_op`], [`client`], [`event`] |
+//! | Wire format | [`wire`] |
+//! | One process: links, handshake, timers | [`peer`] |
+//! | One group: bootstrap, apply, checkpoints | `group` |
+//! | Consensus | `raft` |
+//! | Snapshot transfer | [`sync`] |
+//!
+//! For readers of the Raft paper:
+//!
+//! | In the paper | Messages | Code |
+//! |---|---|---|
+//! | RequestVote | [`wire::Message::Vote`] | `raft/election.rs` |
+//! | AppendEntries | [`wire::Append`], [`wire::Message::Heartbeat`] | `raft/replication/` |
+//! | Commit rule | [`wire::Message::Ack`] | `raft/replication/commit.rs` |
+//! | InstallSnapshot | [`wire::Message::Behind`] | `raft/replication/install_snapshot.rs` |
+//! | Log compaction | none | `raft/compaction.rs`, `group/checkpoints.rs` |
+//! | `currentTerm`, `votedFor` | none | [`HardState`] |
 
 #![forbid(unsafe_code)]
 
@@ -41,7 +57,7 @@ pub mod versions;
 pub mod wire;
 
 pub use boot::{Boot, Lineage};
-pub use canary::{Canary, Planted};
+pub use canary::{Bug, Canary, Planted};
 pub use client::{ClientOp, Freshness, Reply, RequestId};
 pub use configuration::Configuration;
 pub use cursor::{Cursor, Index, Term};

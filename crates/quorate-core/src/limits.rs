@@ -3,7 +3,7 @@
 #[allow(deprecated)]
 pub use crate::compat::limits::*;
 
-/// Voters of one half of a configuration: beyond this, quorums cost more than they protect.
+/// The most voters in one half of a configuration. Larger quorums cost more than they protect.
 pub const VOTERS: usize = 15;
 
 /// Learners of a group: each costs the leader a conversation.
@@ -44,7 +44,7 @@ pub const HELLO_FRAME: usize = 1 << 10;
 /// Proofs in a handshake's first frame; more groups are proven after it.
 pub const HELLO_PROOFS: usize = 16;
 
-/// The largest command a client may send.
+/// The largest command that a client may send, in bytes.
 pub const COMMAND: usize = 1 << 20;
 
 /// Bytes of entries in one frame: large enough for the wire, small enough to keep time slices.

@@ -1,4 +1,5 @@
-//! What one group asks for during a step, before the peer turns it into effects.
+//! The outbox, which collects one group's outputs during a step until the peer makes effects of
+//! them.
 
 use bytes::Bytes;
 

@@ -1,11 +1,12 @@
-//! One peer: what its groups share, and the groups.
+//! One process: its groups, and the links, handshake and timers that they share.
 //!
-//! What is shared: links and which of two dials survives, the handshake, the numbering of disk
-//! operations, and the frames that carry the small messages of all groups together.
+//! The groups also share the numbering of disk operations, and the control frames that batch their
+//! small messages. [`Peer::step`] routes each input to its group, where `raft` handles RequestVote
+//! and AppendEntries and [`crate::sync`] handles snapshots.
 //!
-//! A link carries messages of a group only once the other side has proven the group's key on it,
-//! and every message names the history and the life it is for. Bytes that cannot be read, or that
-//! no correct peer sends, close the link they came over and change nothing else.
+//! A link carries a group's messages only after the other side has proven the group's key on it.
+//! Every message names the history and the incarnation that it is for. Malformed bytes and protocol
+//! violations close their link and change nothing else.
 
 mod boots;
 mod disk_space;
@@ -21,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 use self::{
     boots::Boots,
     keys::{Identity, Keys},
-    link::{Greeting, Links},
+    link::{Greeting, Links, NewLink},
     timers::TimerQueue,
 };
 use crate::{
@@ -30,7 +31,7 @@ use crate::{
     disk_op::{DiskError, DiskId, Recovered, RecoveredGroup},
     effect::{CloseCode, Effect, Effects},
     event::Event,
-    group::Group,
+    group::{Group, Owner},
     id::{GroupId, LinkId, Member, NetworkId, PeerId},
     input::{Bootstrap, Input, OpenGroup},
     limits,
@@ -164,9 +165,13 @@ impl Peer {
                 invited,
                 exporter,
             } => {
-                let session = (exporter, now.time);
-                self.links
-                    .up(link, peer, (dialed, invited), session, &self.keys);
+                let new = NewLink {
+                    peer,
+                    dialed,
+                    invited,
+                    exporter,
+                };
+                self.links.up(now.time, link, new, &self.keys);
                 // At once: what follows on other lanes is for those who have been greeted.
                 self.flush_control(effects);
             }
@@ -189,7 +194,9 @@ impl Peer {
             }
             Input::Open(open) => self.open(now, &open, effects),
             Input::Founder(group) => {
-                self.with_group(now, group, effects, |group, out| group.on_founder(now, out));
+                self.with_group(now, group, effects, |group, out| {
+                    group.on_bootstrap_lock(now, out)
+                });
             }
             Input::Client { group, request, op } => {
                 self.on_client(now, group, request, op, effects);
@@ -295,8 +302,11 @@ impl Peer {
         let mut group = Group::open(
             &open,
             id,
-            self.me,
-            (self.seed, self.planted),
+            Owner {
+                me: self.me,
+                seed: self.seed,
+                planted: self.planted,
+            },
             recovered,
             now.time,
             &mut self.out,

@@ -1,6 +1,8 @@
-//! Operational parameters of a group: local, and free to differ between peers, as long as those
-//! of one group take heartbeats and elections alike. A peer whose election timeouts are shorter
-//! than the heartbeats of its leader follows nobody.
+//! The operational parameters of a group.
+//!
+//! A profile is local, and the peers of a group may use different ones. Their heartbeat intervals
+//! and election timeouts must be compatible: a peer whose election timeout is shorter than its
+//! leader's heartbeat interval cannot follow that leader.
 
 use std::time::Duration;
 
@@ -8,88 +10,93 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 
-/// How a group behaves in time and size.
+/// The timeouts, sizes and limits of a group on one peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GroupProfile {
-    /// How often a leader says that it lives.
+    /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// The shortest time without a leader after which a voter campaigns.
+    /// The minimum election timeout: how long a voter waits for a leader before it campaigns.
     ///
     /// Both election timeouts are lower bounds. A peer lengthens them to between 4 and 8 measured
     /// round trips, and by up to a factor of 8 after failed elections.
     pub election_min: Duration,
-    /// The longest such time.
+    /// The maximum election timeout. Each timeout is random between the two.
     pub election_max: Duration,
-    /// The wanted number of voters; odd, an even number counts as the odd one below it.
+    /// The target number of voters. An even number is rounded down to an odd one.
     pub voters: usize,
-    /// Whether this peer never becomes a voter: as a learner it holds the state and serves it.
+    /// Whether this peer stays a learner, which holds and serves the state but never votes.
     ///
-    /// A seat that it already has it keeps, until it leaves.
+    /// A peer that is already a voter remains one until it leaves.
     #[serde(default)]
     pub reader: bool,
-    /// How long a voter must be gone before a healthy learner replaces it; at least `election_max`.
+    /// How long a voter must be unreachable before a healthy learner replaces it. The effective
+    /// value is at least `election_max`.
     pub replace_after: Duration,
-    /// How many applied entries the log keeps.
+    /// Log retention: the number of applied entries that are kept for lagging followers.
     pub reserve_entries: u64,
-    /// How many bytes of applied entries the log keeps, if that is fewer.
+    /// Log retention in bytes. The smaller of the two retention limits applies.
     pub reserve_bytes: u64,
     /// How long a snapshot is kept after its last valid fetch.
     pub snapshot_ttl: Duration,
-    /// How many bytes snapshots may keep in memory that the state has dropped; beyond, those go
-    /// that nobody fetches from, and no new one is cut.
+    /// The memory, in bytes, that snapshots may pin beyond the live state. Above this limit, unused
+    /// snapshots are dropped and no new one is taken.
     #[serde(default = "pinned_bytes", skip_serializing_if = "pins_as_usual")]
     pub pinned_bytes: u64,
-    /// How many items a session asks for at once.
+    /// The most items that a restore requests in one fetch.
     pub batch_items: u64,
-    /// How many bytes a session asks for at once; a leader has others replay a gap that is larger.
+    /// The most bytes that a restore requests in one fetch. A follower that lacks more log than
+    /// this fetches it from other followers.
     pub batch_bytes: u64,
-    /// How long a session waits for an offer before it asks again.
+    /// How long a catch-up waits for a snapshot offer before it asks again.
     pub request_timeout: Duration,
-    /// How long a session waits for a range before it asks another provider.
+    /// How long a catch-up waits for a range before it asks another provider.
     pub fetch_timeout: Duration,
-    /// How many bytes a second a restore fetches here, from all providers together; as many as come
-    /// if nothing is said.
+    /// The rate limit, in bytes per second, of a restore on this peer, over all providers. `None`
+    /// is unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub catch_up_rate: Option<u64>,
-    /// How many bytes a second of its snapshots this peer sends to each one that restores them.
+    /// The rate limit, in bytes per second, for serving snapshots to each restoring peer. `None` is
+    /// unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serve_rate: Option<u64>,
-    /// Whether equal states may have different digests, because the machine's bytes are not
-    /// canonical: then a session restores from the leader alone, and no digest tells a divergence.
+    /// Whether equal states may have different digests, because their encoding is not canonical. A
+    /// catch-up then restores from the leader alone, and divergence is not detected.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub one_source: bool,
-    /// Whether all applied entries stay in the log because a restart must replay them: all that no
-    /// checkpoint stands for, if there are checkpoints.
+    /// Whether the log keeps every entry that a restart must replay, that is, every entry that no
+    /// checkpoint covers.
     pub keep_log: bool,
-    /// When the state is kept as a checkpoint, from which a restart goes on. Without any, no state
-    /// is kept, not even one that was restored: that is for peers without a disk.
+    /// When to write checkpoints, from which a restart resumes. `None` writes none, not even of a
+    /// restored snapshot, and is meant for peers without a disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoints: Option<CheckpointPolicy>,
 }
 
-/// When a peer keeps its state as a checkpoint: as soon as one of these has passed since the last
-/// one. Without any of them, only when somebody asks for it.
+/// When a peer writes a checkpoint.
+///
+/// A checkpoint is due as soon as one of the limits is reached, counted from the last checkpoint.
+/// Without limits, checkpoints are written only on request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct CheckpointPolicy {
-    /// So many entries were applied.
+    /// The number of applied entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub entries: Option<u64>,
-    /// So many bytes of entries were applied.
+    /// The size of the applied entries, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// So much time has passed, and something was applied.
+    /// The elapsed time. It applies only if an entry was applied meanwhile.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub interval: Option<Duration>,
-    /// None is written but of a state that was restored from others, whoever asks: the log of such
-    /// a state does not go back to the beginning.
+    /// Write a checkpoint only after restoring a snapshot from other peers, and ignore requests.
+    /// That checkpoint is needed because the log then no longer starts at the first entry.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub only_restored: bool,
 }
 
 impl CheckpointPolicy {
-    /// As few checkpoints as can be.
+    /// The fewest checkpoints possible: only after restoring a snapshot.
     pub const ONLY_RESTORED: Self = Self {
         entries: None,
         bytes: None,
@@ -124,7 +131,7 @@ impl GroupProfile {
         }
     }
 
-    /// Returns what no group could live with, if there is something.
+    /// Validates the profile. Returns a description of the first invalid setting, if there is one.
     pub fn flaw(&self) -> Option<&'static str> {
         let shortest = Duration::from_millis(1);
         let is_slow =
@@ -142,7 +149,10 @@ impl GroupProfile {
         } else if self.voters == 0 {
             Some("voters must be at least 1")
         } else if waits.into_iter().any(|wait| wait < shortest) {
-            Some("request_timeout, fetch_timeout, snapshot_ttl and replace_after must be 1 ms or more")
+            Some(
+                "request_timeout, fetch_timeout, snapshot_ttl and replace_after must be \
+                 1 ms or more",
+            )
         } else if self.batch_items == 0 || self.batch_bytes == 0 {
             Some("batch_items and batch_bytes must be at least 1")
         } else if is_slow(self.catch_up_rate, self.snapshot_ttl) {
@@ -154,23 +164,23 @@ impl GroupProfile {
         }
     }
 
-    /// Returns how many bytes a second a catch-up needs at least, so that its largest part comes in
-    /// half of `wait`.
+    /// Returns the lowest rate, in bytes per second, that transfers the largest chunk in half of
+    /// `wait`.
     ///
-    /// The snapshot would be gone before the next part is asked for, or its provider given up, and
-    /// a catch-up with a large value would begin again and again.
+    /// At a lower rate the snapshot would expire, or its provider time out, between two chunks. A
+    /// catch-up with a large value would then restart forever.
     pub fn slowest_rate(wait: Duration) -> u64 {
         let millis = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
         (2_000 * limits::PIECE).div_ceil(millis.max(1))
     }
 
-    /// Tells whether nothing but the whole log makes the state anew.
+    /// Returns true if a restart must replay the whole log, because there are no checkpoints.
     pub fn needs_whole_log(&self) -> bool {
         self.keep_log && self.checkpoints.is_none()
     }
 
-    /// Peers across the Internet: a tenth of the heartbeats, and no election over an outage of up
-    /// to 3 s.
+    /// A profile for peers across the Internet: a tenth of the heartbeats, and no election during
+    /// an outage of up to 3 s.
     pub fn wan() -> Self {
         Self {
             heartbeat: Duration::from_millis(500),

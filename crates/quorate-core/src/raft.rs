@@ -1,52 +1,56 @@
-//! Consensus of one group: Raft as a pure state machine.
+//! Raft consensus for one group, as a pure state machine.
 //!
-//! Follows the paper (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm",
-//! extended version) and the dissertation where it goes further; where we deviate:
+//! The code follows the paper (Ongaro and Ousterhout, "In Search of an Understandable Consensus
+//! Algorithm", extended version) and Ongaro's dissertation. Numbers are sections of the paper, and
+//! D marks a section of the dissertation.
 //!
-//! - A voter is a life of a peer, not a peer: a peer that lost its memory is somebody else, enters
-//!   as a learner and takes the place of its old self by a change of configuration.
-//! - A peer with an empty log never campaigns: it would read old configurations on its way up.
-//! - A follower that needs entries that are gone asks for a snapshot itself and chooses among many
-//!   sources; meanwhile the leader streams what follows the anchor, which is staged, not acked.
-//! - Nothing is promised before it is durable: votes, acks and the leader's own share of a commit
-//!   are built from tokens of finished disk operations.
-//! - A leader that is removed, or whose disk is slow, hands over first; writes and reads that come
-//!   meanwhile wait for the next leader instead of being refused.
-//! - A candidate that is not elected asks for pre-votes again before it raises its term once more.
-//! - A peer without a vote, by its own log, campaigns where it may be the only one that can win: it
-//!   was let go by an entry that others may lack (D 4.2.2 has the leader do so), or others count on
-//!   its vote, and their logs are shorter.
-//!
-//! Where to look for what, in the paper's order (its sections; D is the dissertation):
-//!
-//! | file | what | where it is from |
+//! | Module | Subject | Source |
 //! |---|---|---|
-//! | [`role`] | roles, and all ways between them | 5.1, figure 4 |
-//! | [`election`] | pre-votes and votes | 5.2, 5.4.1; D 9.6 |
-//! | [`timeouts`] | election timeouts by round-trip time, and backoff | 5.6 |
-//! | [`leader`], [`replication`], [`follower`] | the log, from the leader to the others | 5.3 |
-//! | [`progress`] | one stream: modes, losses, late answers | D 10.2.2; run ids ours |
-//! | [`window`] | how much of a stream is on its way | D 10.2.2; its size as TCP Vegas |
-//! | [`delegated`] | committed entries that others send in the leader's place | ours |
-//! | [`heartbeat`] | keeping the lead, and giving it up without a quorum | 5.2; D 6.2 |
-//! | [`commit`] | counting durable replicas | 5.4.2, figure 8 |
-//! | [`log`] | entries, and how much of them is durable | 5.3; D 10.2.1 |
-//! | [`configurations`], [`membership`] | who counts, and how that changes | 6; D 4.2, 4.3 |
-//! | [`leave`] | members that go, the leader too | D 4.2.2 |
-//! | [`transfer`] | handing the lead over | D 3.10 |
-//! | [`reserve`], [`staging`] | what is kept of the log, and what replaces it | 7; staging ours |
-//! | [`proposal`], [`proposals`], [`outcome`] | clients' commands | 8; D 6.3 |
-//! | [`read`] | linearizable reads | 8; D 6.4 |
-//! | [`receive`] | which part takes which message | 5.1 |
-//! | [`disk`] | votes and acks after damage, and without space | ours |
-//! | [`stateless`] | a member whose state is lost, its log whole | ours |
-//! | [`ending`] | poisoned, closed, disbanded | ours |
-//! | [`planted`] | where planted bugs are asked about | - |
-//! | [`upgrade`] | by which version of the machine commands are applied | ours |
+//! | [`dispatch`] | routing of received messages | 5.1 |
+//! | [`role`] | roles and their transitions | 5.1, figure 4 |
+//! | [`election`] | RequestVote and pre-vote | 5.2, 5.4.1; D 9.6 |
+//! | [`timeouts`] | adaptive election timeouts and backoff | 5.6 |
+//! | [`log`] | the log and its durable index | 5.3; D 10.2.1 |
+//! | [`replication::leader`] | the leader's state and periodic work | 5.3 |
+//! | [`replication::append_entries`] | AppendEntries: the leader's side | 5.3 |
+//! | [`replication::follower`] | AppendEntries: the follower's side | 5.3 |
+//! | [`replication::progress`] | `nextIndex`, `matchIndex` and pipelining | D 10.2.2 |
+//! | [`replication::inflights`] | flow control | D 10.2.2; TCP Vegas |
+//! | [`replication::heartbeat`] | heartbeats and check-quorum | 5.2; D 6.2 |
+//! | [`replication::commit`] | the commit rule | 5.4.2, figure 8 |
+//! | [`replication::delegate`] | catch-up from other followers | ours |
+//! | [`replication::install_snapshot`] | InstallSnapshot, and staged entries | 7 |
+//! | [`compaction`] | log compaction and retention | 7 |
+//! | [`membership::configurations`] | the configurations in the log | 6; D 4.1 |
+//! | [`membership::change`] | joint consensus | 6; D 4.3 |
+//! | [`membership::leave`] | removing a member, including the leader | D 4.2.2 |
+//! | [`membership::transfer`] | leadership transfer | D 3.10 |
+//! | [`proposal`] | client commands and their outcomes | 8; D 6.3 |
+//! | [`read`] | linearizable reads with ReadIndex | 8; D 6.4 |
+//! | [`disk`] | votes and acks after corruption or on a full disk | ours |
+//! | [`stateless`] | a member that has its log but lost its state | ours |
+//! | [`upgrade`] | state machine versions | ours |
+//! | [`shutdown`] | failing pending requests when a group stops | ours |
+//! | [`status`] | the leader's report on its followers | ours |
+//! | [`planted`] | planted bugs for the simulator | ours |
 //!
-//! What can go wrong is answered where it is handled: lost and late messages in [`progress`],
-//! writes that finish out of order in [`log`], stale reads in [`read`], lost commands in
-//! [`proposal`], leaders that hand over in [`transfer`], members that go in [`leave`].
+//! Deviations from the paper:
+//!
+//! - A voter is an incarnation of a peer. A peer that has lost its data is a new member: it joins
+//!   as a learner and replaces its old incarnation by a configuration change.
+//! - A peer with an empty log never campaigns, because it reads old configurations while it catches
+//!   up.
+//! - The leader does not push InstallSnapshot. A follower that needs compacted entries requests a
+//!   snapshot and fetches it from many peers. Meanwhile the leader streams the entries after the
+//!   snapshot, and the follower stages them without acknowledging them.
+//! - Votes, acks and the leader's own share of a commit are built from tokens of completed disk
+//!   operations, so no promise leaves before it is durable.
+//! - A leader that is being removed, or whose disk is slow, transfers leadership first. Writes and
+//!   reads wait for the next leader meanwhile and are not refused.
+//! - A candidate that is not elected repeats the pre-vote before it raises its term again.
+//! - A peer that is not a voter by its own log campaigns if it may be the only one that can win.
+//!   Either its removal is in an entry that others may lack (D 4.2.2 has the leader do this), or
+//!   peers with shorter logs count on its vote.
 
 mod compaction;
 mod disk;
@@ -109,7 +113,7 @@ pub(crate) struct RaftStart {
     pub(crate) profile: GroupProfile,
     pub(crate) versions: Versions,
     pub(crate) random: Random,
-    pub(crate) ballot: HardState,
+    pub(crate) hard_state: HardState,
     pub(crate) base: Cursor,
     pub(crate) configuration: Configuration,
     pub(crate) entries: Vec<Entry>,
@@ -126,8 +130,8 @@ pub(crate) struct Raft {
     profile: GroupProfile,
     timeouts: Timeouts,
     random: Random,
-    ballot: HardState,
-    /// The newest ballot known to be durable, and the write that made it so.
+    hard_state: HardState,
+    /// The newest hard state known to be durable, and the write that made it so.
     durable_hard_state: (DiskId, HardState),
     pending_hard_states: BTreeMap<DiskId, HardState>,
     votes_due: Vec<VoteDue>,
@@ -141,14 +145,14 @@ pub(crate) struct Raft {
     election_at: Time,
     /// How long this peer waits for a leader to be heard again before it campaigns, as last drawn.
     election_wait: u64,
-    /// The conversation with the leader of this term, as it named it.
-    run: u64,
-    /// Up to where the log is known to equal the leader's, in this conversation.
+    /// The id of the current leader's replication stream to this peer; 0 if there is none.
+    stream_id: u64,
+    /// Up to where the log is known to equal the leader's, in this stream.
     matched: Index,
-    /// The leader's commit index when this conversation began, or when it said last that this peer
+    /// The leader's commit index when this stream began, or when it said last that this peer
     /// is behind: what there is to catch up with.
     catch_up_target: Option<Index>,
-    /// The highest read sequence seen in this conversation.
+    /// The highest read sequence seen in this stream.
     read_seen: u64,
     ack_due: bool,
     staging: Option<Staging>,
@@ -171,7 +175,7 @@ pub(crate) struct Raft {
     leaving: Vec<Waiting>,
     /// The number of this peer's last wish to leave.
     leave_request: u64,
-    /// Whether this peer has given up its seat, in this life.
+    /// Whether this peer has given up its seat, in this incarnation.
     left: bool,
     /// Whether a candidate counts this peer as a voter, and only this peer can lead; until a leader
     /// is heard from.
@@ -220,11 +224,11 @@ impl Raft {
             me: start.me,
             planted: start.planted,
             genesis: start.genesis,
-            timeouts: Timeouts::new(&start.profile, start.ballot.term),
+            timeouts: Timeouts::new(&start.profile, start.hard_state.term),
             profile: start.profile,
             random: start.random,
-            ballot: start.ballot,
-            durable_hard_state: (DiskId(0), start.ballot),
+            hard_state: start.hard_state,
+            durable_hard_state: (DiskId(0), start.hard_state),
             pending_hard_states: BTreeMap::new(),
             votes_due: Vec::new(),
             commit: start.base.index,
@@ -236,7 +240,7 @@ impl Raft {
             leader_contact: Time(0),
             election_at: Time::NEVER,
             election_wait: 0,
-            run: 0,
+            stream_id: 0,
             matched: Index(0),
             catch_up_target: None,
             read_seen: 0,
@@ -279,11 +283,14 @@ impl Raft {
     /// Takes the completion of a disk operation.
     pub(crate) fn on_disk(&mut self, now: Time, id: DiskId, failed: bool, out: &mut Outbox) {
         if failed {
-            self.poison("a write to the log failed, so its contents are unknown", out);
+            self.poison(
+                "a write to the log failed, so its contents are unknown",
+                out,
+            );
             return;
         }
-        if let Some(ballot) = self.pending_hard_states.remove(&id) {
-            self.on_hard_state_durable(now, id, ballot, out);
+        if let Some(hard_state) = self.pending_hard_states.remove(&id) {
+            self.on_hard_state_durable(now, id, hard_state, out);
         } else {
             let before = self.log.durable();
             self.log.written(id);
@@ -367,7 +374,7 @@ impl Raft {
         self.behind.take()
     }
 
-    /// Takes note of who has a link, and which of those are strangers.
+    /// Takes note of who has a link, and which of those are untrusted.
     pub(crate) fn is_among(&mut self, linked: &[Member], untrusted: &BTreeSet<PeerId>) {
         self.linked = linked.to_vec();
         self.untrusted.clone_from(untrusted);
@@ -377,8 +384,8 @@ impl Raft {
     pub(crate) fn on_link(&mut self, now: Time, member: Member) {
         let next = self.log.last().index.next();
         if let RoleState::Leader(leader) = &mut self.role {
-            let run = self.random.draw(Purpose::Run) | 1;
-            leader.relink(now, member, next, run);
+            let stream_id = self.random.draw(Purpose::Run) | 1;
+            leader.relink(now, member, next, stream_id);
         }
         if self.leader == Some(member) {
             self.proposals.resend();
@@ -415,9 +422,9 @@ impl Raft {
         self.leader
     }
 
-    /// Returns the ballot.
-    pub(crate) fn ballot(&self) -> HardState {
-        self.ballot
+    /// Returns the hard state.
+    pub(crate) fn hard_state(&self) -> HardState {
+        self.hard_state
     }
 
     /// Returns the commit index.
@@ -434,16 +441,17 @@ impl Raft {
         }
     }
 
-    /// Tells whether all is known here to be committed that was when the leader was first heard.
+    /// Returns true once the local commit index has reached the one that the leader reported at
+    /// first contact.
     ///
-    /// The commit index here says nothing of that: a checkpoint raises it, too. Nor does that of a
-    /// leader, before it has reached an entry of its own term.
+    /// An entry of the current term must be committed too. A checkpoint also raises the commit
+    /// index, and a new leader's commit index may be stale.
     pub(crate) fn reached_catch_up_target(&self) -> bool {
         let has = self.is_leader()
             || self
                 .catch_up_target
                 .is_some_and(|catch_up_target| catch_up_target <= self.commit);
-        has && self.log.term_at(self.commit) == Some(self.ballot.term)
+        has && self.log.term_at(self.commit) == Some(self.hard_state.term)
     }
 
     /// Returns the log.
@@ -477,7 +485,7 @@ impl Raft {
             self.proposals.resend();
             self.reads.ask_again();
             out.event(GroupEvent::LeaderChanged {
-                term: self.ballot.term,
+                term: self.hard_state.term,
                 leader,
             });
         }
@@ -487,12 +495,12 @@ impl Raft {
         let id = match out.disk.last_mut() {
             // A new term and the vote in it are one write, not one after the other.
             Some((id, DiskWrite::Ballot(last))) => {
-                *last = self.ballot;
+                *last = self.hard_state;
                 *id
             }
-            _ => out.write(DiskWrite::Ballot(self.ballot)),
+            _ => out.write(DiskWrite::Ballot(self.hard_state)),
         };
-        self.pending_hard_states.insert(id, self.ballot);
+        self.pending_hard_states.insert(id, self.hard_state);
         id
     }
 

@@ -1,4 +1,5 @@
-//! State sync: how a peer that lags gets the state from everybody at once.
+//! State sync: a lagging peer fetches a snapshot from many peers at once. It replaces the paper's
+//! InstallSnapshot RPC (Raft, section 7).
 //!
 //! The peer asks the leader; the leader puts the request through the log as a *marker*; every peer
 //! that applies the marker cuts a snapshot exactly at the marker's index, whatever its batches
@@ -39,8 +40,8 @@
 //! | a fetch is not answered | session | `fetch_timeout` after the provider's last answer |
 //! | other late peers do not bring their stripes | session | as long as alone, or half a TTL |
 //! | a busy provider is left alone | session | 50 ms, doubling to 1 s |
-//! | a silent provider is set aside | session | 1 s, doubling to 30 s |
-//! | a provider that sent a wrong chunk is set aside | session | 30 s, doubling to 5 min |
+//! | a silent provider is in backoff | session | 1 s, doubling to 30 s |
+//! | a provider that sent a wrong chunk is in backoff | session | 30 s, doubling to 5 min |
 //! | the same, when nobody else is left to ask | session | 1 s |
 //!
 //! What can go wrong, and what happens then:
@@ -58,15 +59,15 @@
 //! - A snapshot expires while in use: the fetch is refused; the session asks others, and for a new
 //!   snapshot when nobody is left.
 //! - Most of the snapshot is here already: outlines say what is not, and only that is fetched.
-//! - A provider is slow, silent or gone: others take its ranges over, and it is set aside for a
-//!   time. Its chunk is wrong: it is named and set aside for longer. Nobody is given up for ever.
+//! - A provider is slow, silent or gone: others take its ranges over, and it is in backoff for a
+//!   time. Its chunk is wrong: it is reported, with a longer backoff. Nobody is given up for ever.
 //! - Many are late at once: each fetches a stripe, and the rest from the others.
 //! - An answer is short: the rest is asked for again. Late: verified all the same. Doubled: known.
 //!   Not ours: counted and dropped.
 //! - Two peers state different digests: an alarm, and the majority of voters is believed. The
 //!   leader's word alone is not, against a voter's. For those who differ see [`DivergenceState`].
 //! - The leader changes: fetching goes on, and the new leader is asked whether it still has the
-//!   tail behind the anchor. The tail is gone: the session moves to a newer anchor.
+//!   tail after the anchor. The tail is gone: the session moves to a newer anchor.
 //! - The parts do not make the digest: everybody who stated it is suspect for a while, and all
 //!   begins again.
 //! - A link is lost: what the peer owes goes to others; offers are repeated when it is back.
@@ -100,12 +101,12 @@ use crate::{
     wire::Message,
 };
 
+pub use crate::event::DivergenceState;
 pub use offers::SnapshotMeta;
 pub use progress::{Progress, SourceProgress};
 pub use provider::{FetchRequest, MarkerApplied, Provider};
 pub use requests::{Requests, pass_on};
 pub use session::{Phase, Session, SessionStart};
-pub use tally::DivergenceState;
 pub(crate) use tally::Tally;
 
 #[allow(deprecated)]
@@ -210,7 +211,8 @@ pub fn authorize(
 fn refuse_request(
     to: Member,
     session: SessionId,
-    (reason, retry_after): (Refusal, std::time::Duration),
+    reason: Refusal,
+    retry_after: std::time::Duration,
     out: &mut Vec<SyncOut>,
 ) {
     out.push(SyncOut::Send {

@@ -4,7 +4,7 @@ use std::{fmt, ops::RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
-/// An unbroken range of versions of a state machine: those that one binary can run.
+/// The contiguous range of state machine versions that one binary can run.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "(u32, u32)", into = "(u32, u32)")]
 pub struct Versions {
@@ -13,16 +13,16 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// The version that every history begins at.
+    /// The version at which every group starts.
     pub const BEGINNING: u32 = 1;
 
-    /// The first version, and no other.
+    /// The range that contains only version 1.
     pub const ONLY_THE_FIRST: Self = Self {
         first: Self::BEGINNING,
         last: Self::BEGINNING,
     };
 
-    /// Makes a range; nothing if no version is in it.
+    /// Creates a range. Returns `None` if it is empty or starts at 0.
     pub const fn new(range: RangeInclusive<u32>) -> Option<Self> {
         let (first, last) = (*range.start(), *range.end());
         if first <= last && first >= Self::BEGINNING {
@@ -42,18 +42,18 @@ impl Versions {
         self.last
     }
 
-    /// Tells whether a version is among them.
+    /// Returns true if the range contains `version`.
     pub const fn contains(self, version: u32) -> bool {
         self.first <= version && version <= self.last
     }
 
-    /// Returns those that are in both ranges.
+    /// Returns the intersection of two ranges, or `None` if it is empty.
     pub fn common_with(self, other: Self) -> Option<Self> {
         Self::new(self.first.max(other.first)..=self.last.min(other.last))
     }
 }
 
-/// What was to be a range of versions has none in it.
+/// The error for a version range that is empty or starts at 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid version range {0}..={1}: it must start at 1 or higher and not be empty")]
 pub struct NoVersions(u32, u32);
@@ -72,7 +72,7 @@ impl From<Versions> for (u32, u32) {
     }
 }
 
-/// As people write a range: `1..=2`.
+/// Formats the range as `1..=2`.
 impl fmt::Display for Versions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}..={}", self.first, self.last)

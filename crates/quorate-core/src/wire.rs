@@ -1,15 +1,19 @@
-//! What peers say to each other, byte by byte.
+//! The wire format: the messages between peers and their encoding.
 //!
-//! A frame of the control lane is a run of [`Control`] messages in postcard, each complete, the
-//! frame at most 4 KiB: a step's messages to one peer, of all groups, share frames. A frame of an
-//! entries lane is one [`Replication`] message in a codec of our own, so that entries are slices of
-//! the received frame and nothing is copied. A frame of the bulk lane is one [`BulkChunk`].
+//! | Lane | One frame holds | Encoding |
+//! |---|---|---|
+//! | control | up to 4 KiB of complete [`Control`] messages, of any groups | postcard |
+//! | entries | one [`Replication`] message | our own, so entries are slices of the frame |
+//! | bulk | one [`BulkChunk`] | our own |
+//!
+//! RequestVote is [`Message::Vote`], and AppendEntries is [`Append`]. InstallSnapshot is replaced
+//! by the exchange that starts with [`Message::Behind`].
 //!
 //! A message that was added after wire version 1 is an extension frame on the control lane, and is
 //! sent only to a peer that has announced the matching [`Capabilities`].
 //!
-//! Everything here may come from a stranger: decoding never panics and never allocates more than
-//! the frame brought plus a constant; what cannot be read closes the link it came over.
+//! Any frame may come from an unauthenticated peer. Decoding never panics, and never allocates more
+//! than the frame's size plus a constant. A malformed frame closes its link.
 
 mod capabilities;
 mod codec;

@@ -1,425 +1,404 @@
-//! What each planted bug is called, and its story.
+//! The name, description and source of each planted bug.
 
-use super::Canary;
+use super::{Bug, Canary};
 
-/// What there is to say of each: its name, its story, and where it was published, if it was.
-#[cfg(feature = "canary")]
-pub(super) const ABOUT: [(Canary, &str, &str, &str); 59] = [
-    (
-        Canary::AckBeforeSync,
+/// One row of the catalog.
+pub(super) struct Description {
+    bug: Bug,
+    pub(super) name: &'static str,
+    pub(super) story: &'static str,
+    pub(super) link: Option<&'static str>,
+}
+
+/// Returns the catalog's row for `bug`.
+pub(super) fn describe(bug: Bug) -> &'static Description {
+    let row = CATALOG.iter().find(|row| row.bug == bug);
+    row.expect("the catalog lists every bug")
+}
+
+const fn own(bug: Bug, name: &'static str, story: &'static str) -> Description {
+    Description {
+        bug,
+        name,
+        story,
+        link: None,
+    }
+}
+
+const fn published(
+    bug: Bug,
+    name: &'static str,
+    story: &'static str,
+    link: &'static str,
+) -> Description {
+    Description {
+        link: Some(link),
+        ..own(bug, name, story)
+    }
+}
+
+static CATALOG: [Description; 61] = [
+    own(
+        Bug::Canary(Canary::AckBeforeSync),
         "ack-before-sync",
-        "A follower acknowledges entries, and a leader counts its own, while \
-         they are on their way to the disk.",
-        "",
+        "A follower acknowledges entries, and a leader counts its own copy, before fsync.",
     ),
-    (
-        Canary::VoteBeforeSync,
+    own(
+        Bug::Canary(Canary::VoteBeforeSync),
         "vote-before-sync",
-        "A vote leaves while the ballot that holds it is on its way to the \
-         disk: after a crash the peer votes again.",
-        "",
+        "A peer sends its vote before the hard state is durable. After a crash it can vote \
+         again in that term.",
     ),
-    (
-        Canary::TermNotWritten,
+    own(
+        Bug::Canary(Canary::TermNotWritten),
         "term-not-written",
-        "A peer that hears of a higher term follows it without writing it down: \
-         after a crash it is back in the older one.",
-        "",
+        "A peer adopts a higher term without persisting it. After a crash it is back in the \
+         older term.",
     ),
-    (
-        Canary::SecondVote,
+    own(
+        Bug::Canary(Canary::SecondVote),
         "second-vote",
-        "A peer that has voted in a term votes for whoever else asks in it.",
-        "",
+        "A peer grants its vote to more than one candidate in a term.",
     ),
-    (
-        Canary::VoteByTermAlone,
+    own(
+        Bug::Canary(Canary::VoteByTermAlone),
         "vote-by-term-alone",
-        "A vote is granted by the term alone, to candidates that lack what is \
-         committed.",
-        "",
+        "A peer grants a vote without checking that the candidate's log is up to date.",
     ),
-    (
-        Canary::FigureEight,
+    own(
+        Bug::Canary(Canary::FigureEight),
         "figure-eight",
-        "A leader commits entries of an earlier term by counting copies; \
-         another leader may still replace them (figure 8 of the Raft paper).",
-        "",
+        "A leader commits entries of an earlier term by counting replicas. Another leader can \
+         still overwrite them (figure 8 of the Raft paper).",
     ),
-    (
-        Canary::QuorumOffByOne,
+    own(
+        Bug::Canary(Canary::QuorumOffByOne),
         "quorum-off-by-one",
-        "One voter fewer than a majority is enough for a leader to commit.",
-        "",
+        "A leader commits with one voter fewer than a majority.",
     ),
-    (
-        Canary::VisibleQuorum,
+    own(
+        Bug::Canary(Canary::VisibleQuorum),
         "visible-quorum",
-        "A majority of the voters in sight decides, instead of one of all \
-         voters: in a partition both sides do.",
-        "",
+        "A leader counts a majority of the reachable voters, not of all voters. Both sides of a \
+         partition then commit.",
     ),
-    (
-        Canary::LearnersCount,
+    own(
+        Bug::Canary(Canary::LearnersCount),
         "learners-count",
-        "The copies of learners count toward a commit.",
-        "",
+        "A leader counts learners toward the commit quorum.",
     ),
-    (
-        Canary::JointAsUnion,
+    own(
+        Bug::Canary(Canary::JointAsUnion),
         "joint-as-union",
-        "While a configuration is joint, a majority of both halves together \
-         commits, instead of one of each.",
-        "",
+        "In a joint configuration, a leader commits with one majority of all voters, not with a \
+         majority of each half.",
     ),
-    (
-        Canary::InstallKeepsConfiguration,
+    own(
+        Bug::Canary(Canary::InstallKeepsConfiguration),
         "install-keeps-configuration",
-        "A peer that installs a snapshot goes on with the configuration that it \
-         had, not the snapshot's.",
-        "",
+        "A peer that installs a snapshot keeps its old configuration and ignores the \
+         snapshot's.",
     ),
-    (
-        Canary::ConflictKept,
+    own(
+        Bug::Canary(Canary::ConflictKept),
         "conflict-kept",
-        "A follower whose entries differ from the leader's keeps them and \
-         acknowledges the leader's.",
-        "",
+        "A follower keeps entries that conflict with the leader's, and acknowledges the \
+         leader's.",
     ),
-    (
-        Canary::StaleAppendTruncates,
+    own(
+        Bug::Canary(Canary::StaleAppendTruncates),
         "stale-append-truncates",
-        "A follower cuts its log where an append ends, also when it is a late \
-         one that it has passed long ago.",
-        "",
+        "A follower truncates its log at the end of every AppendEntries, even a delayed one.",
     ),
-    (
-        Canary::CommitPastMatch,
+    own(
+        Bug::Canary(Canary::CommitPastMatch),
         "commit-past-match",
-        "A follower takes the leader's commit index for its own log up to its \
-         end, also where that was never compared with the leader's.",
-        "",
+        "A follower applies the leader's commit index to entries that it has not matched \
+         against the leader's log.",
     ),
-    (
-        Canary::ReadWithoutRound,
+    own(
+        Bug::Canary(Canary::ReadWithoutRound),
         "read-without-round",
-        "A leader answers linearizable reads at once: it may have been deposed \
-         without having heard of it.",
-        "",
+        "A leader answers linearizable reads without confirming with a quorum that it still \
+         leads.",
     ),
-    (
-        Canary::ReadBeforeOwnEntry,
+    own(
+        Bug::Canary(Canary::ReadBeforeOwnEntry),
         "read-before-own-entry",
-        "A new leader answers reads before it has committed an entry of its own \
-         term: it does not know yet what is committed.",
-        "",
+        "A new leader answers reads before it has committed an entry of its own term, so its \
+         commit index may be stale.",
     ),
-    (
-        Canary::DeposedMeansSuperseded,
+    own(
+        Bug::Canary(Canary::DeposedMeansSuperseded),
         "deposed-means-superseded",
-        "A leader that is deposed tells its clients that their writes will \
-         never take effect; the next leader may have them.",
-        "",
+        "A deposed leader tells clients that their writes will never apply, although the next \
+         leader may commit them.",
     ),
-    (
-        Canary::UnnamedResent,
+    own(
+        Bug::Canary(Canary::UnnamedResent),
         "unnamed-resent",
-        "A command without a name is sent again when its answer is missing, and \
+        "A command without an idempotency key is resent when its reply is missing, and is \
          applied twice.",
-        "",
     ),
-    (
-        Canary::StagedIsAcked,
+    own(
+        Bug::Canary(Canary::StagedIsAcked),
         "staged-is-acked",
-        "Entries behind the hole of a restore are acknowledged when they are \
-         staged.",
-        "",
+        "A follower acknowledges entries that it has only staged while it restores a snapshot.",
     ),
-    (
-        Canary::CutPastTheMarker,
+    own(
+        Bug::Canary(Canary::CutPastTheMarker),
         "cut-past-the-marker",
-        "A batch goes on past a marker, so that snapshots under one anchor hold \
+        "An apply batch continues past a marker, so snapshots with the same anchor hold \
          different states.",
-        "",
     ),
-    (
-        Canary::ClientTableDropped,
+    own(
+        Bug::Canary(Canary::ClientTableDropped),
         "client-table-dropped",
-        "A restored snapshot comes without the client table: what was applied \
-         before is applied again.",
-        "",
+        "A restored snapshot lacks the client table, so retried commands are applied again.",
     ),
-    (
-        Canary::MixedAnchors,
+    own(
+        Bug::Canary(Canary::MixedAnchors),
         "mixed-anchors",
-        "A restore that moves to a newer anchor keeps what it has fetched of \
-         the older one by its ranks, unverified.",
-        "",
+        "A restore that moves to a newer anchor keeps ranges of the older snapshot without \
+         verifying them.",
     ),
-    (
-        Canary::FounderBySight,
+    own(
+        Bug::Canary(Canary::FounderBySight),
         "founder-by-sight",
-        "Whoever has seen nobody for a while founds the group, without the lock that \
-         picks one founder: peers that find each other late found it twice.",
-        "",
+        "A peer that has discovered nobody bootstraps the group without holding the bootstrap \
+         lock. Slow discovery then causes a split brain.",
     ),
-    (
-        Canary::FollowedGenesisDropped,
+    own(
+        Bug::Canary(Canary::FollowedGenesisDropped),
         "followed-genesis-dropped",
-        "A genesis is dropped when refusals leave it no quorum, although \
-         entries follow it.",
-        "",
+        "A peer drops a genesis that too many peers have refused, although entries already \
+         follow it.",
     ),
-    (
-        Canary::UsedDissolves,
+    own(
+        Bug::Canary(Canary::UsedDissolves),
         "used-dissolves",
-        "A history is given up for another one although a command precedes the \
-         dissolve: a write that was acknowledged goes with it.",
-        "",
+        "A history is dissolved in favour of another although it contains a command, so an \
+         acknowledged write is lost.",
     ),
-    (
-        Canary::DissolvedWhenProposed,
+    own(
+        Bug::Canary(Canary::DissolvedWhenProposed),
         "dissolved-when-proposed",
-        "A leader buries its history as soon as it has proposed to give it up: \
-         what it has proposed may never be committed.",
-        "",
+        "A leader discards its history when it proposes the dissolve entry, which may never \
+         commit.",
     ),
-    (
-        Canary::TombstoneForgotten,
+    own(
+        Bug::Canary(Canary::TombstoneForgotten),
         "tombstone-forgotten",
-        "A peer that starts again no longer knows that it has buried a history: \
-         it founds another one, or goes back to it.",
-        "",
+        "A restarted peer forgets that its history was dissolved. It returns to that history or \
+         bootstraps another.",
     ),
-    (
-        Canary::KeyIsIdentity,
+    own(
+        Bug::Canary(Canary::KeyIsIdentity),
         "key-is-identity",
-        "A peer is known by its key alone: one that has lost its memory answers \
-         and counts as its former self.",
-        "",
+        "A member is identified by its key without its incarnation, so a peer that has lost its \
+         data still counts as the old member.",
     ),
-    (
-        Canary::FailedSyncSwallowed,
+    own(
+        Bug::Canary(Canary::FailedSyncSwallowed),
         "failed-sync-swallowed",
-        "A sync that fails passes for one that does not: the system has marked \
-         what it should have covered clean, so that no later sync covers it either.",
-        "",
+        "A failed fsync is treated as a success. The kernel has marked the pages clean, so no \
+         later fsync writes them either.",
     ),
-    (
-        Canary::NameNotSynced,
+    own(
+        Bug::Canary(Canary::NameNotSynced),
         "name-not-synced",
-        "A new segment is synced and its directory is not: after a power loss \
-         nobody finds what was acknowledged in it.",
-        "",
+        "A new log segment is synced but its directory is not. A power loss removes the segment \
+         with its acknowledged entries.",
     ),
-    (
-        Canary::OneSuperblockCopy,
+    own(
+        Bug::Canary(Canary::OneSuperblockCopy),
         "one-superblock-copy",
-        "A ballot counts as durable when one copy of the superblock has it, and \
-         the other one is left as it was: one bad copy brings the older ballot back.",
-        "",
+        "The hard state is written to only one of the two superblock copies. If that copy is \
+         corrupted, the older term and vote return.",
     ),
-    (
-        Canary::DamageIsTornTail,
+    own(
+        Bug::Canary(Canary::DamageIsTornTail),
         "damage-is-torn-tail",
-        "Bad bytes below the seal are taken for the pieces that a crash leaves: \
-         the log is cut there, and nobody learns that it once went on.",
-        "",
+        "Corruption in the sealed part of the log is treated as a torn write. The log is \
+         truncated there and the loss goes unnoticed.",
     ),
-    (
-        Canary::LimitedVoteIgnored,
+    own(
+        Bug::Canary(Canary::LimitedVoteIgnored),
         "limited-vote-ignored",
-        "A peer that knows that damage has taken the end of its log votes by \
-         what is left of it.",
-        "",
+        "A peer that has lost the end of its log to corruption compares candidates only with \
+         the remaining entries.",
     ),
-    (
-        Canary::CopyBelieved,
+    own(
+        Bug::Canary(Canary::CopyBelieved),
         "copy-believed",
-        "Nobody remembers how often a peer was started: a copied or restored \
-         directory acknowledges and votes as the peer that it was taken from.",
-        "",
+        "Peers ignore boot numbers, so a copied or restored data directory votes and \
+         acknowledges as the original member.",
     ),
-    (
-        Canary::UpgradeUnheard,
+    own(
+        Bug::Canary(Canary::UpgradeUnheard),
         "upgrade-unheard",
-        "A leader upgrades the group to what its own machine can run, without \
-         having heard that the machines of all other members can.",
-        "",
+        "A leader upgrades the state machine version before every member has reported that it \
+         can run the new version.",
     ),
-    (
-        Canary::RemovedIsSilent,
+    own(
+        Bug::Canary(Canary::RemovedIsSilent),
         "removed-is-silent",
-        "A peer that reads in its own log that it was let go asks for no votes, \
-         although nobody else may have that log: those who lack its end need a \
-         vote that it must not give them.",
-        "",
+        "A peer stops campaigning once its own log contains its uncommitted removal. Peers \
+         without that entry need its vote, which it must refuse them.",
     ),
-    (
-        Canary::AllMustHaveIt,
+    own(
+        Bug::Canary(Canary::AllMustHaveIt),
         "all-must-have-it",
-        "A leader commits what every voter has, instead of a majority: one that \
-         stays down stops the group.",
-        "",
+        "A leader commits only entries that every voter has, so one stopped voter stalls the \
+         group.",
     ),
-    (
-        Canary::PrunedBeforeKept,
+    own(
+        Bug::Canary(Canary::PrunedBeforeKept),
         "pruned-before-kept",
-        "A log is cut back as soon as the state that stands for it is to be kept: if \
-         that comes to nothing, neither is there.",
-        "",
+        "The log is compacted when a checkpoint starts, not when it is durable. If the \
+         checkpoint fails, both are gone.",
     ),
-    (
-        Canary::LatestCheckpointTrusted,
+    own(
+        Bug::Canary(Canary::LatestCheckpointTrusted),
         "latest-checkpoint-trusted",
-        "A log is cut back to the latest checkpoint: if that one turns out to be bad, \
-         the one before it leads nowhere.",
-        "",
+        "The log is compacted up to the latest checkpoint. If that one is corrupt, the previous \
+         one no longer connects to the log.",
     ),
-    (
-        Canary::CheckpointBehindItsState,
+    own(
+        Bug::Canary(Canary::CheckpointBehindItsState),
         "checkpoint-behind-its-state",
-        "A checkpoint is kept under the cursor before its own: after a start its last \
-         entry is applied once more.",
-        "",
+        "A checkpoint is labelled with the cursor before its own, so a restart applies its last \
+         entry twice.",
     ),
-    (
-        Canary::ResumedOverAGap,
+    own(
+        Bug::Canary(Canary::ResumedOverAGap),
         "resumed-over-a-gap",
-        "A peer that starts from a checkpoint behind the end of its log goes on as if \
-         its log had all that led there.",
-        "",
+        "A peer loads a checkpoint that is ahead of its log, and continues as if the log had no \
+         gap.",
     ),
-    (
-        Canary::BusyGroupFrees,
+    own(
+        Bug::Canary(Canary::BusyGroupFrees),
         "busy-group-frees",
-        "A segment of the log is removed as soon as one of the groups in it needs it no \
-         more.",
-        "",
+        "A log segment is deleted as soon as one of the groups that share it no longer needs \
+         it.",
     ),
-    (
-        Canary::UnboundProof,
+    own(
+        Bug::Canary(Canary::UnboundProof),
         "unbound-proof",
-        "What proves a group's key is the same in every session: whoever has \
-         heard it once can repeat it.",
-        "",
+        "The proof of a group key is not bound to the TLS session, so a recorded proof can be \
+         replayed.",
     ),
-    (
-        Canary::ConfigurationCountsLate,
+    own(
+        Bug::Canary(Canary::ConfigurationCountsLate),
         "configuration-counts-late",
-        "A configuration counts from when it is known to be committed, and not \
-         from when it is in the log: two peers count by different ones, whose \
-         majorities need not meet.",
-        "",
+        "A configuration takes effect when it is committed, not when it is appended. Two peers \
+         can then use majorities that do not overlap.",
     ),
-    (
-        Canary::ChunkUnchecked,
+    own(
+        Bug::Canary(Canary::ChunkUnchecked),
         "chunk-unchecked",
-        "A chunk of a snapshot is kept as it came, without being compared with the \
-         digest: what a liar makes of it becomes the state.",
-        "",
+        "A snapshot chunk is not verified against the digest, so a faulty provider can corrupt \
+         the state.",
     ),
-    (
-        Canary::ChecksumIgnored,
+    own(
+        Bug::Canary(Canary::ChecksumIgnored),
         "checksum-ignored",
-        "What is read of the log is believed, whatever its checksums say.",
-        "",
+        "Recovery ignores the checksums of log records.",
     ),
-    (
-        Canary::WindowUnbounded,
+    own(
+        Bug::Canary(Canary::WindowUnbounded),
         "window-unbounded",
-        "A leader sends a follower all that it has, however much of it is on its \
-         way without an answer.",
-        "",
+        "A leader sends entries to a follower with no limit on the unacknowledged bytes.",
     ),
-    (
-        Canary::ReplayUnchecked,
+    own(
+        Bug::Canary(Canary::ReplayUnchecked),
         "replay-unchecked",
-        "Entries that another member replays are appended without being compared \
-         with the leader's hash: what a liar makes of them becomes the log.",
-        "",
+        "Entries fetched from another follower are not verified against the leader's hash, so a \
+         faulty member can corrupt the log.",
     ),
-    (
-        Canary::OneOfferTrusted,
+    own(
+        Bug::Canary(Canary::OneOfferTrusted),
         "one-offer-trusted",
-        "A late peer takes the digest of the first offer for confirmed: one \
-         provider whose state has diverged passes it on.",
-        "",
+        "A restoring peer treats the first offered digest as confirmed, so one diverged \
+         provider can pass on its state.",
     ),
-    (
-        Canary::TtlByWallClock,
+    own(
+        Bug::Canary(Canary::TtlByWallClock),
         "ttl-by-wall-clock",
-        "How long a marker has waited is told by the leader's stamp and the wall \
-         clock here: a peer whose clock is off never serves anybody.",
-        "",
+        "A marker's age is computed from the leader's timestamp and the local wall clock, so a \
+         peer with a skewed clock never serves snapshots.",
     ),
-    (
-        Canary::TailPruned,
+    own(
+        Bug::Canary(Canary::TailPruned),
         "tail-pruned",
-        "The log is cut back past the anchor of a live snapshot: whoever restores \
-         from that finds nothing to go on with.",
-        "",
+        "The log is compacted past the anchor of a live snapshot, so a peer that restores it \
+         cannot get the entries after it.",
     ),
-    (
-        Canary::Openraft1802,
+    published(
+        Bug::Canary(Canary::Openraft1802),
         "openraft-1802",
-        "The match indexes are kept in order, but a voter that was ahead \
-         already is not moved when it advances; a prefix that is no longer \
-         sorted is taken for a quorum, and entries are committed without one.",
+        "The match indexes are kept sorted, but a voter that was already ahead is not moved \
+         when it advances. An unsorted prefix then counts as a quorum.",
         "https://github.com/databendlabs/openraft/issues/1802",
     ),
-    (
-        Canary::Openraft1220,
+    published(
+        Bug::Canary(Canary::Openraft1220),
         "openraft-1220",
-        "A leader that hears of a higher vote adopts it and steps down; that \
-         counts as its vote, although it has not compared the logs. (That \
-         system has no pre-vote by default; nor has this core with the bug.)",
+        "A leader that sees a higher vote adopts it as its own vote without comparing logs. \
+         (That system has no pre-vote by default, so the bug also disables it here.)",
         "https://github.com/databendlabs/openraft/pull/1220",
     ),
-    (
-        Canary::Openraft1960,
+    published(
+        Bug::Canary(Canary::Openraft1960),
         "openraft-1960",
-        "The last write that was reported finished is taken for how far the log \
-         is durable, so that reports that come out of order move it past what \
-         is not and back before what is.",
+        "The last reported write sets the durable index, so out-of-order completions move the \
+         index too far forward or back.",
         "https://github.com/databendlabs/openraft/issues/1960",
     ),
-    (
-        Canary::RaftRs571,
+    published(
+        Bug::Canary(Canary::RaftRs571),
         "raft-rs-571",
-        "Answers carry nothing that names the conversation: one that a peer \
-         sent before it left counts for the conversation after it came back.",
+        "Replies carry no stream id, so a reply sent before a peer was removed counts after the \
+         peer has rejoined.",
         "https://github.com/tikv/raft-rs/issues/571",
     ),
-    (
-        Canary::Etcd20418,
+    published(
+        Bug::Canary(Canary::Etcd20418),
         "etcd-20418",
-        "A question for a read index that is asked again goes under its old \
-         number; answers to the first round that are still on their way, as \
-         after a pause, confirm the second one and all reads that wait with it.",
+        "A retried ReadIndex request reuses its old number. Delayed replies to the first round \
+         then confirm the second round and all reads batched with it.",
         "https://github.com/etcd-io/etcd/issues/20418",
     ),
-    (
-        Canary::Cockroach87581,
+    published(
+        Bug::Canary(Canary::Cockroach87581),
         "cockroach-87581",
-        "A follower restores from another peer's snapshot, and the leader takes \
-         it to have what the leader wanted it to have, although that snapshot \
-         may be an older one.",
+        "A follower restores another peer's snapshot. The leader assumes that it reached the \
+         requested index, although the snapshot may be older.",
         "https://github.com/cockroachdb/cockroach/issues/87581",
     ),
-    (
-        Canary::RaftSingleServer2015,
+    published(
+        Bug::Canary(Canary::RaftSingleServer2015),
         "raft-single-server-2015",
-        "Voters change one at a time without a joint configuration, and a \
-         leader may begin a change before it has committed an entry of its own \
-         term: two changes of two leaders make majorities that do not meet.",
+        "Voters change one at a time without joint consensus, and a leader may start a change \
+         before it commits an entry of its own term. Changes by two leaders then create \
+         majorities that do not overlap.",
         "https://groups.google.com/g/raft-dev/c/t4xj6dJTP6E/m/d2D9LrWRza8J",
     ),
-    (
-        Canary::NatsLazyFsync,
+    published(
+        Bug::Canary(Canary::NatsLazyFsync),
         "nats-lazy-fsync",
-        "Writes are acknowledged when the operating system has them; the disk \
-         has them when the store is next idle.",
+        "Writes are acknowledged once they are in the page cache, and are synced only when the \
+         store is next idle.",
         "https://github.com/nats-io/nats-server/issues/7564",
+    ),
+    own(
+        Bug::StaleVoteCounted,
+        "stale-vote-counted",
+        "A candidate counts a delayed vote that was granted in an earlier term.",
+    ),
+    own(
+        Bug::StaleLeaderAccepted,
+        "stale-leader-accepted",
+        "A follower that knows no leader accepts a leader of an older term.",
     ),
 ];

@@ -1,9 +1,12 @@
-//! Hands committed entries to the state, in order, cut at markers.
+//! The applier, which passes committed entries to the state machine in order and in batches.
 //!
-//! Invariant: a batch never crosses a marker, so that a snapshot is cut exactly at the marker's
-//! index on every peer, however each of them batches; and entries are handed over once, from the
-//! last applied one on. A command that the machine here cannot run is not handed over, nor anything
-//! after it ([`Body::Upgrade`]).
+//! Invariants:
+//!
+//! - A batch never crosses a marker, so every peer takes its snapshot exactly at the marker's
+//!   index.
+//! - Each entry is passed on once, starting after the last applied one.
+//! - The applier stops before a command whose version the local state machine cannot run
+//!   ([`Body::Upgrade`]).
 
 use super::Group;
 use crate::{
@@ -74,7 +77,7 @@ impl Applier {
     /// Hands over the next batch; returns false if there is none, or the state is busy.
     ///
     /// A marker at the end of the batch is returned with its cursor.
-    pub(crate) fn start_transfer(
+    pub(crate) fn submit_committed(
         &mut self,
         raft: &Raft,
         out: &mut Outbox,
@@ -203,7 +206,7 @@ impl Applier {
     }
 
     /// Takes note of a snapshot that replaced the state.
-    pub(crate) fn installed(&mut self, anchor: Cursor, version: u32, (items, bytes): (u64, u64)) {
+    pub(crate) fn installed(&mut self, anchor: Cursor, version: u32, items: u64, bytes: u64) {
         *self = Self {
             applied: anchor,
             handed: anchor,
@@ -248,7 +251,7 @@ impl Group {
             if self.state_sync.is_installing() || self.awaits_checkpoint() || self.is_diverged() {
                 break;
             }
-            let Some(marker) = self.applier.start_transfer(raft, out) else {
+            let Some(marker) = self.applier.submit_committed(raft, out) else {
                 break;
             };
             if let Some((anchor, marker)) = marker {

@@ -1,11 +1,15 @@
-//! The catch-up of one group here: when it starts, how it is told what happens, when it is over.
+//! The catch-up of a lagging peer: the receiving side of InstallSnapshot (Raft, section 7).
 //!
-//! It starts when the leader says that it no longer has what is needed here, or when the log here
-//! starts after what the state has applied, or goes on with commands that cannot be run here and
-//! then with some that can. It ends when the state follows the log again: after an install, or
-//! because entries came after all. Install is one critical section: while the state puts a restored
-//! snapshot in place nothing is applied, and the log, the configuration and the commit index follow
-//! in the step that takes the state's answer.
+//! A catch-up starts in three cases:
+//!
+//! - The leader reports that it has compacted the entries that this peer needs.
+//! - The local log starts after the last applied entry.
+//! - The local log continues with commands that this peer cannot run, followed by ones that it can.
+//!
+//! It ends when the state follows the log again, after an install or because the entries arrived
+//! after all. The install is one critical section. Nothing is applied while the state machine
+//! installs the snapshot. The log, the configuration and the commit index change in the step that
+//! receives its answer.
 
 use std::time::Duration;
 
@@ -68,12 +72,12 @@ impl Group {
                 bytes,
                 digest,
             } => {
-                let terms = SnapshotMeta {
+                let meta = SnapshotMeta {
                     items,
                     bytes,
                     digest,
                 };
-                catch_up.on_offer(now, from, session, (anchor, terms), effects);
+                catch_up.on_offer(now, from, session, (anchor, meta), effects);
             }
             Message::Authorized {
                 term,
@@ -140,9 +144,9 @@ impl Group {
             effects,
             ..
         } = &mut self.state_sync;
-        let (mut terms, mut fellows) = (None, Vec::new());
+        let (mut meta, mut swarm) = (None, Vec::new());
         if let Some(catch_up) = catch_up.as_mut().filter(|c| c.session.id() == session) {
-            (terms, fellows) = (catch_up.session.snapshot_meta(), catch_up.session.fellows());
+            (meta, swarm) = (catch_up.session.snapshot_meta(), catch_up.session.fellows());
             catch_up
                 .session
                 .on_installed(now.time, restored.as_deref(), effects);
@@ -151,14 +155,14 @@ impl Group {
             return;
         };
         raft.install_snapshot(restored.anchor, restored.configuration.clone(), out);
-        self.state_is_kept(now, restored.anchor, out);
-        if let Some(terms) = terms {
-            self.on_restored_digest(restored.anchor, terms.digest, out);
+        self.on_checkpoint_durable(now, restored.anchor, out);
+        if let Some(meta) = meta {
+            self.on_restored_digest(restored.anchor, meta.digest, out);
         }
         let StateSync {
             provider, effects, ..
         } = &mut self.state_sync;
-        provider.keep_for(now.time, restored.anchor, fellows, effects);
+        provider.keep_for(now.time, restored.anchor, swarm, effects);
         self.stand_at(now, *restored, out);
     }
 
@@ -173,7 +177,7 @@ impl Group {
             bytes,
             ..
         } = restored;
-        self.applier.installed(anchor, version, (items, bytes));
+        self.applier.installed(anchor, version, items, bytes);
         raft.note_version(anchor.index, version, out);
         if anchor.index < raft.log().base().index {
             // The log begins later: another state is needed, at a later anchor.
@@ -182,7 +186,7 @@ impl Group {
         }
         raft.passed_over(anchor, out);
         self.markers.retain(|index, _| *index > anchor.index);
-        self.on_fate(now, fate, out);
+        self.on_history_status(now, fate, out);
     }
 
     /// Starts, moves on and ends the catch-up as the consensus asks for it.
@@ -207,7 +211,7 @@ impl Group {
         // Who waits for a checkpoint has no state either, and may wait for good: for one of a newer
         // program, say.
         let lacks = begins_late || awaits_checkpoint || self.state_sync.divergence.contradicted;
-        raft.note_lack(now.time, (lacks, begins_late && !awaits_checkpoint));
+        raft.note_lack(now.time, lacks, begins_late && !awaits_checkpoint);
         if let Some(behind) = raft.take_behind() {
             self.on_behind(now, behind.first, out);
         } else if begins_late && !awaits_checkpoint && !leads {
@@ -272,7 +276,7 @@ impl Group {
             me: self.me,
             have,
             leader: raft.leader(),
-            term: raft.ballot().term,
+            term: raft.hard_state().term,
         };
         let effects = &mut self.state_sync.effects;
         let mut session = Session::new(now.time, start, raft.profile(), effects);
@@ -298,7 +302,7 @@ impl Group {
         session.on_leader(
             now.time,
             raft.leader(),
-            raft.ballot().term,
+            raft.hard_state().term,
             &mut self.state_sync.effects,
         );
         let followed =

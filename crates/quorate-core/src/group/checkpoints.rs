@@ -1,25 +1,26 @@
-//! Checkpoints of one group: when the state is kept, and what that makes needless of the log.
+//! Checkpoint scheduling, which decides how far the log can be compacted (Raft, section 7).
 //!
-//! A peer with a disk makes its state anew at each start: from the latest checkpoint, and from the
-//! log behind it. So its log goes back to a checkpoint, or to the beginning, and what a policy asks
-//! for is in the end that the log, and with it a start, stays short.
+//! A peer with a disk rebuilds its state at each start, from the latest checkpoint and the log
+//! after it. Checkpoints therefore keep both the log and the start short.
 //!
-//! One checkpoint is written at a time: the state is forked at a cursor, goes on, and says later
-//! whether the fork is kept. Rules:
+//! One checkpoint is written at a time. The state is forked at a cursor and keeps applying entries
+//! while the fork is written. The rules:
 //!
-//! - The log stays from the older of the two latest checkpoints on. If the latest turns out to be
-//!   damaged, the one before it and the log make the same state.
-//! - A checkpoint counts once the state has said that it is durable, and not before.
-//! - An install ends the one under way: what it is of is no longer the state here. The state that
-//!   is installed is kept itself, before the install is answered; for the log begins behind it.
+//! - The log is retained from the older of the two latest checkpoints. If the latest is corrupt,
+//!   the older one and the log give the same state.
+//! - A checkpoint counts only once it is reported durable.
+//! - An install cancels the checkpoint in progress. The installed state is itself checkpointed
+//!   before the install is answered, because the log now starts after it.
+//! - If a start skipped a corrupt checkpoint, a new one is written as soon as the state reaches its
+//!   cursor, even in an idle group. Until then one of the two checkpoints is missing.
 //!
-//! - A start that had to step over a damaged one has it replaced as soon as the state is as far as
-//!   that was, in a group without writes too: until then one checkpoint less is good than is said.
+//! Failure cases:
 //!
-//! What can go wrong: it cannot be written, for lack of space mostly. Then the log grows on, and it
-//! is tried again after a while. A crash while one is written leaves the ones before it. One that
-//! is further than the log of a peer that starts (the state applies what others hold durably,
-//! before it is durable here) stands for a committed part of it: the log begins behind it then.
+//! - A write fails, usually for lack of space. The log keeps growing, and the write is retried
+//!   later.
+//! - A crash during a write leaves the earlier checkpoints intact.
+//! - A checkpoint is ahead of the log at a start, because the state may apply committed entries
+//!   before they are durable locally. The log then starts after that checkpoint.
 
 use std::time::Duration;
 
@@ -112,12 +113,18 @@ impl Checkpoints {
         }
     }
 
-    fn is_due(&self, policy: CheckpointPolicy, now: Time, handed: (Index, u64)) -> bool {
+    fn is_due(
+        &self,
+        policy: CheckpointPolicy,
+        now: Time,
+        handed: Index,
+        handed_bytes: u64,
+    ) -> bool {
         let reached = |limit: Option<u64>, has: u64| limit.is_some_and(|limit| has >= limit);
-        let entries = handed.0.since(self.kept[1].index);
-        let bytes = handed.1.saturating_sub(self.since.1);
+        let entries = handed.since(self.kept[1].index);
+        let bytes = handed_bytes.saturating_sub(self.since.1);
         let late = |interval| now >= self.since.0.after(interval);
-        let reaches = self.wanted.is_some_and(|from| handed.0 >= from);
+        let reaches = self.wanted.is_some_and(|from| handed >= from);
         let wanted = reaches && !policy.only_restored;
         !self.asked.is_empty()
             || wanted
@@ -197,17 +204,18 @@ impl Group {
     }
 
     /// Has the state kept if that is due.
-    pub(super) fn keep_state(&mut self, now: Now, out: &mut Outbox) {
+    pub(super) fn maybe_checkpoint(&mut self, now: Now, out: &mut Outbox) {
         let Some(policy) = self.profile.checkpoints else {
             return;
         };
         let (anchor, bytes) = (self.applier.handed(), self.applier.bytes_handed());
-        let handed = (anchor.index, bytes);
-        if !self.may_keep_state() {
+        if !self.may_checkpoint() {
             return;
         }
         let over_budget = bytes.saturating_sub(self.checkpoints.since.1) >= self.log_budget();
-        let due = self.checkpoints.is_due(policy, now.time, handed)
+        let due = self
+            .checkpoints
+            .is_due(policy, now.time, anchor.index, bytes)
             || self.is_compacting()
             || (over_budget && self.checkpoints_automatically());
         if !due {
@@ -223,7 +231,7 @@ impl Group {
     }
 
     /// Tells whether there is a state that is not kept, and nothing against keeping it now.
-    fn may_keep_state(&self) -> bool {
+    fn may_checkpoint(&self) -> bool {
         let Checkpoints {
             kept,
             writing,
@@ -246,7 +254,7 @@ impl Group {
             return Time::NEVER;
         };
         let checkpoints = &self.checkpoints;
-        let interval = policy.interval.filter(|_| self.may_keep_state());
+        let interval = policy.interval.filter(|_| self.may_checkpoint());
         let due = interval.map(|interval| checkpoints.since.0.after(interval));
         let deadlines = checkpoints.asked.iter().map(|asked| asked.deadline);
         let timers = [due, checkpoints.retry_at, checkpoints.compaction.shrink_at];
@@ -308,7 +316,7 @@ impl Group {
     }
 
     /// Takes note that the state is one that is kept itself, where checkpoints are.
-    pub(super) fn state_is_kept(&mut self, now: Now, anchor: Cursor, out: &mut Outbox) {
+    pub(super) fn on_checkpoint_durable(&mut self, now: Now, anchor: Cursor, out: &mut Outbox) {
         if self.profile.checkpoints.is_some() {
             let checkpoints = &mut self.checkpoints;
             checkpoints.writing = None;
@@ -336,7 +344,7 @@ impl Group {
         // Markers up to there are nobody's any more.
         let commit = raft.commit();
         self.state_sync.started_at(commit);
-        self.state_is_kept(now, anchor, out);
+        self.on_checkpoint_durable(now, anchor, out);
         self.stand_at(now, *restored, out);
     }
 

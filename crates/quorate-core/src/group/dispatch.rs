@@ -31,7 +31,7 @@ impl Group {
             }
             Message::Met { genesis, used } => self.on_met(now.time, from, genesis, used),
             Message::Dissolved { genesis, into } => {
-                self.on_dissolved(now.time, from, (genesis, into), out);
+                self.on_dissolved(now.time, from, genesis, into, out);
             }
             Message::Propose(genesis) if self.tell_of_tombstone(from, genesis.id(), out) => {}
             Message::Propose(genesis) => {
@@ -140,12 +140,15 @@ impl Group {
             genesis,
             keep: false,
         });
-        let ballot = if self.formation.has_refused(genesis) {
+        let hard_state = if self.formation.has_refused(genesis) {
             self.given_up
         } else {
             HardState::default()
         };
-        self.start(now, genesis, out, |start| RaftStart { ballot, ..start });
+        self.start(now, genesis, out, |start| RaftStart {
+            hard_state,
+            ..start
+        });
         true
     }
 }

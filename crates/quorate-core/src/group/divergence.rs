@@ -1,41 +1,49 @@
-//! Divergence: states that differ although their logs do not.
+//! Divergence detection: states that differ although their logs agree.
 //!
-//! **The problem.** A machine that reads a clock, or a bit that flips in memory, makes a state that
-//! is not what the log gives. Consensus cannot see that. At a marker, though, every peer hashes its
-//! state at one cursor, so that comparing costs one small message.
+//! A state machine that reads a clock, or a bit flip in memory, produces a state that does not
+//! follow from the log. Consensus cannot detect that. At a marker, however, every peer hashes its
+//! state at the same cursor, so a comparison costs one small message.
 //!
-//! **Messages.** Whoever has its digest at an anchor sends [`Message::Digests`], a voter to all and
-//! a learner to the voters, and is answered by voters that know more. Voters pass on what they have
-//! heard of voters; that may stop a peer or let it go on, and never costs it its state.
+//! **Messages.** A peer that has its digest at an anchor sends [`Message::Digests`]. A voter sends
+//! it to all members, and a learner to the voters. Voters that know more digests reply. Voters also
+//! relay the digests of other voters. A relayed digest may stop or resume a peer, but never makes
+//! it discard its state.
 //!
-//! | the voters at the anchor | this peer |
+//! | The voters at the anchor | This peer |
 //! |---|---|
-//! | agree with it, as far as they have spoken | goes on |
-//! | have a majority for its digest | goes on, and names those who differ |
-//! | have a majority for another | is *outvoted*: leads, serves and applies no more, and restores |
-//! | have one by hearsay only | is *disputed*, and lets another lead as one without a state does |
-//! | differ, from it or each other, without a majority | applies nothing: it is *disputed* |
+//! | agree with it so far | continues |
+//! | have a majority for its digest | continues, and reports the peers that differ |
+//! | have a majority for another | is *outvoted*: stops leading and applying, and restores |
+//! | have one by relayed digests only | is *disputed*, and yields leadership |
+//! | differ without a majority | is *disputed*: applies nothing |
 //!
-//! Log, ballot and votes are never touched: they are not in doubt. A state that is outvoted stays
-//! until the restored one takes its place, so only what differs is fetched.
+//! An outvoted peer also stops serving.
+//! The log, the hard state and votes are unaffected. An outvoted state stays until the restored one
+//! replaces it, so only the differences are fetched.
 //!
-//! **The end of a dispute.** More voters speak. Or one that was started again has made its state
-//! anew from the log, and states another digest. Or one side is no more: its members have left,
-//! were replaced, or are back as other incarnations. Or a majority agrees at a later anchor: who
-//! has its digest there is borne out, and who has stopped before it restores. No time ends it.
+//! **A dispute has no timeout.** It ends when one of these happens:
 //!
-//! **Recount.** A peer may be alone in its dispute, for want of a word that others have heard. So
-//! while the voters that it reaches could decide without it, it asks for a marker now and then.
-//! Where all dispute none is applied, and a leader proposes no second one behind it.
+//! - More voters state their digests.
+//! - A restarted voter has rebuilt its state from the log and states another digest.
+//! - The members of one side have left, were replaced, or have returned as new incarnations.
+//! - A majority agrees at a later anchor. Peers with that digest continue, and peers that stopped
+//!   before that anchor restore.
 //!
-//! **What can go wrong.** A message is lost: who is in a dispute asks again every election timeout.
-//! A peer is started again and has forgotten: it is told over each new link, its own digest too if
-//! it votes. All are started again at once, from checkpoints behind the anchor: the difference
-//! shows at the next marker. A voter's digest is forgotten by all who knew it: it is missing for
-//! good, and a dispute that it would have decided is left to an operator.
+//! **Recount.** A peer may be alone in its dispute because it missed a message. While the voters
+//! that it reaches have a quorum without it, it periodically requests a new marker. If all peers
+//! dispute, no marker is applied, and the leader proposes no second one.
 //!
-//! *Alternative, rejected:* digests as entries of the log. They would outlive every process, and
-//! could not be committed in the very case in which the late peer is needed for a quorum.
+//! **Failure cases.**
+//!
+//! - A message is lost. A disputed peer asks again every election timeout.
+//! - A peer restarts and forgets the digests. Each new link repeats them, including its own if it
+//!   is a voter.
+//! - All peers restart at once from checkpoints after the anchor. The next marker shows the
+//!   difference.
+//! - All peers forget a voter's digest. An operator must resolve a dispute that depended on it.
+//!
+//! Rejected alternative: digests as log entries. They would survive restarts, but could not be
+//! committed when the lagging peer is needed for the quorum.
 
 use std::collections::BTreeMap;
 
@@ -114,7 +122,8 @@ impl Group {
         &mut self,
         from: Member,
         anchor: Cursor,
-        (mut stated, asks): (Vec<(Member, Digest)>, bool),
+        mut stated: Vec<(Member, Digest)>,
+        asks: bool,
         out: &mut Outbox,
     ) {
         let (me, raft) = (self.me, self.raft.as_ref());
@@ -184,7 +193,7 @@ impl Group {
                 out.event(GroupEvent::Diverged { anchor, peer });
             }
             tally.note_gone(is_gone);
-            let mut doubt = tally.doubt().map(|doubt| (doubt, anchor));
+            let mut doubt = tally.divergence().map(|doubt| (doubt, anchor));
             divergence.suspect |= doubt.is_some();
             if tally.bears_out() {
                 (gravest, divergence.borne_out) = (None, anchor.max(divergence.borne_out));
@@ -274,7 +283,7 @@ impl Group {
             let configuration = raft.configuration_at(anchor)?.clone();
             if tallies.len() >= limits::TALLIES {
                 let may_go = |(at, tally): &(&Cursor, &Tally)| {
-                    **at < *borne_out || (**at > *borne_out && tally.doubt().is_none())
+                    **at < *borne_out || (**at > *borne_out && tally.divergence().is_none())
                 };
                 let oldest = *tallies.iter().find(may_go)?.0;
                 tallies.remove(&oldest);

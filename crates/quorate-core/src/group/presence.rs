@@ -1,8 +1,8 @@
-//! Who has proven the group's key and is reachable.
+//! The set of reachable peers that have proven the group's key.
 //!
-//! Where the key follows from a public name, proof of it says little: anybody who reaches this peer
-//! over a network can make it. So those who come from beyond the machine, and whom nobody here has
-//! named, are *strangers*. They learn, and the leader never makes them voters.
+//! A key that is derived from a public name proves little, because any peer on the network can
+//! derive it. In such a group, a peer from another machine is *untrusted* unless the application
+//! has named it. An untrusted peer can be a learner, but the leader never promotes it.
 
 use std::time::Duration;
 

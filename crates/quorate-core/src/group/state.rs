@@ -1,27 +1,27 @@
-//! What the state answers; and what becomes of a group whose own durable state contradicts itself.
+//! Handling of the state machine's answers, and of failures of the log or the state machine.
 //!
-//! | what fails | what is still whole | what happens here, and nowhere else |
+//! | Failure | Still intact | Result, on this peer only |
 //! |---|---|---|
-//! | the durable log, or the ballot | nothing is proven | poisoned |
-//! | the machine, at an entry | log and ballot | the state begins anew |
-//! | the machine, again before it is beyond that entry | log and ballot | poisoned |
+//! | a write of the log or the hard state | nothing for certain | poisoned |
+//! | the state machine panics at an entry | log and hard state | the state is rebuilt |
+//! | it panics again before it has passed that entry | log and hard state | poisoned |
 //!
-//! **Poisoned**: the group stops voting, acknowledging and serving here, keeps its files and says
-//! why, until the process starts again. Then recovery proves log and ballot whole, or ends the
-//! incarnation: the peer comes back as a new one, a learner.
+//! **Poisoned.** The group stops voting, acknowledging and serving on this peer until the process
+//! restarts. It keeps its files and reports the reason. Recovery then either verifies the log and
+//! the hard state, or ends the incarnation, and the peer rejoins as a learner.
 //!
-//! **The state begins anew.** A machine that panics leaves a state that nobody may see. It is gone
-//! at once; the log that made it is not, nor what this peer has promised, so it goes on voting and
-//! acknowledging and only leads no more. From the empty state the log is applied once more, if it
-//! goes back that far; else the state is fetched from the others like that of any peer that is
-//! behind. What this peer served to others is forgotten; they ask elsewhere.
+//! **Rebuilding.** The state that a panic leaves is discarded at once. The peer keeps voting and
+//! acknowledging, because its log and its promises are intact, but it stops leading. It replays the
+//! log from the empty state if the log reaches back that far, and otherwise restores a snapshot. It
+//! drops the snapshots that it was serving, and their receivers ask other peers.
 //!
-//! **What can go wrong.** The entry stops the machine each time: a bug, which all members meet at
-//! the same entry. Trying on would be a loop, and skipping the entry would make states differ, so
-//! the second failure before the state is beyond that entry poisons the group, and whoever runs it
-//! must bring another binary. A crash
-//! meanwhile: the next start begins with no state anyhow. The others lost their states too, and
-//! their logs do not go back far enough: nobody has it, and nothing brings it back.
+//! **Failure cases.**
+//!
+//! - The entry panics every time. That is a bug, which all members hit at the same entry. Retrying
+//!   would loop and skipping would make states diverge, so the second failure poisons the group,
+//!   and the operator must deploy a fixed binary.
+//! - The peer crashes while it rebuilds. The next start rebuilds the state anyway.
+//! - All peers lose their states, and no log reaches back far enough. The state is lost.
 
 use super::Group;
 use crate::{
@@ -66,7 +66,7 @@ impl Group {
                     raft.note_state(bytes);
                     raft.applied(last, outcomes, out);
                 }
-                self.on_fate(now, fate, out);
+                self.on_history_status(now, fate, out);
                 self.compact_log(out);
             }
             StateDone::Checkpointed { anchor, kept } => {

@@ -1,7 +1,7 @@
-//! State sync of one group, put together with its consensus and its state.
+//! The glue between state sync ([`crate::sync`]), Raft and the state machine of one group.
 //!
-//! The parts (requests, provider, session) know nothing of each other; here what they want is
-//! turned into messages, operations and proposals, and what happens is told to them.
+//! The request queue, the provider and the session know nothing of each other. This module passes
+//! events to them, and turns their outputs into messages, state operations and proposals.
 
 use super::{Group, catch_up::CatchUp, divergence::Divergence};
 use crate::{
@@ -146,7 +146,7 @@ impl Group {
                 anchor,
                 stated,
                 asks,
-            } => self.on_digests(from, anchor, (stated, asks), out),
+            } => self.on_digests(from, anchor, stated, asks, out),
             Message::Holds {
                 anchor,
                 digest,
@@ -203,7 +203,7 @@ impl Group {
         };
         let voters = raft.configuration().1.all_voters();
         let leading = Leading {
-            term: raft.ballot().term,
+            term: raft.hard_state().term,
             voters: &voters,
         };
         authorize(
@@ -287,7 +287,7 @@ impl Group {
 
     fn leading_voters(&self) -> Option<(crate::cursor::Term, Vec<Member>)> {
         let raft = self.raft.as_ref().filter(|raft| raft.is_leader())?;
-        Some((raft.ballot().term, raft.configuration().1.all_voters()))
+        Some((raft.hard_state().term, raft.configuration().1.all_voters()))
     }
 
     /// Takes note of a peer that has a new route.
@@ -401,8 +401,8 @@ impl Group {
     }
 
     fn carry_out_effects(&mut self, out: &mut Outbox) {
-        for wish in std::mem::take(&mut self.state_sync.effects) {
-            match wish {
+        for output in std::mem::take(&mut self.state_sync.effects) {
+            match output {
                 SyncOut::State(StateOp::Install { session }) => self.install(session, out),
                 SyncOut::State(op) => out.state.push(op),
                 SyncOut::Send { to, message } => out.send(to, message),

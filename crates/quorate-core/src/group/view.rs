@@ -1,4 +1,4 @@
-//! A read-only look into a group, for checkers, status and tests.
+//! A read-only view of a group, for checkers, status and tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,22 +17,21 @@ use crate::{
     versions::Versions,
 };
 
-/// What a group looks like from one of its peers; borrowed, and cheap to make.
+/// One peer's view of a group. The view borrows the group and is cheap to create.
 ///
-/// What is looked at after every step of a simulation is a field; the rest is looked up when asked
-/// for.
+/// The values that a simulation checks after every step are fields. Methods compute the rest.
 #[derive(Clone, Debug)]
 pub struct GroupView<'a> {
     group: &'a Group,
-    /// The history, if there is one here.
+    /// The id of this peer's history, if it has one.
     pub genesis: Option<GenesisId>,
-    /// This peer's life.
+    /// This peer and its incarnation.
     pub me: Member,
-    /// Its role.
+    /// This peer's role.
     pub role: Role,
-    /// Its ballot.
+    /// The hard state: the current term and vote.
     pub ballot: HardState,
-    /// Whom it follows, or itself.
+    /// The known leader, which may be this peer.
     pub leader: Option<Member>,
     /// The cursor before the first entry of the log.
     pub base: Cursor,
@@ -54,11 +53,11 @@ pub struct GroupView<'a> {
     pub uncommitted_bytes: usize,
     /// Bytes of entries that are staged while the state is restored.
     pub staged_bytes: usize,
-    /// Requests that wait here.
+    /// The number of pending client requests.
     pub waiting: usize,
-    /// Why this peer takes no part any more, if so.
+    /// The reason why the group is poisoned on this peer, if it is.
     pub poisoned: Option<&'static str>,
-    /// After which entry the machine failed, until the state is there again.
+    /// The last entry applied before a state machine failure, until the state is rebuilt.
     pub state_lost: Option<Cursor>,
 }
 
@@ -72,55 +71,54 @@ impl<'a> GroupView<'a> {
         Some(self.entries.get(usize::try_from(offset).ok()?)?.term)
     }
 
-    /// Tells whether the log here is known to be the leader's, as far as that was committed when
-    /// the two came to talk.
+    /// Returns true once the local log matches the leader's up to the commit index that the leader
+    /// reported at first contact.
     ///
-    /// A peer that has just started hears a leader before it hears what it lacks.
+    /// A restarted peer hears from a leader before it learns which entries it lacks.
     pub fn is_log_caught_up(&self) -> bool {
         let level = |raft: &Raft| raft.matched() >= raft.commit() && raft.reached_catch_up_target();
         self.raft().is_some_and(level)
     }
 
-    /// Tells whether this peer has seen an established history of the group, and so founds none in
-    /// this life.
+    /// Returns true if this peer has seen an established history, and so will not bootstrap in this
+    /// incarnation.
     pub fn has_met(&self) -> bool {
         self.group.formation.has_met()
     }
 
-    /// Returns the other members of the latest configuration, and what is known of each here.
+    /// Returns this peer's view of each other member of the latest configuration.
     pub fn members(&self) -> Vec<MemberView> {
         let views = |raft| self.group.member_views(raft);
         self.raft().map(views).unwrap_or_default()
     }
 
-    /// Returns the version of the state machine that the next command here is applied by.
+    /// Returns the state machine version that applies the next command.
     pub fn version(&self) -> u32 {
         self.group.applier.version()
     }
 
-    /// Returns the versions that the state machine here reads. If the one in effect is not among
-    /// them, this peer keeps its log and votes, and applies no command.
+    /// Returns the versions that the local state machine can run. If they exclude the active
+    /// version, this peer replicates and votes but applies no command.
     pub fn versions(&self) -> Versions {
         self.group.applier.versions()
     }
 
-    /// Returns, on a leader, to whom it is handing over.
+    /// Returns the target of this leader's leadership transfer, if one is in progress.
     pub fn leader_transfer(&self) -> Option<Member> {
         self.raft().and_then(Raft::transferee)
     }
 
-    /// Tells whether a client waits until this peer has left the group.
+    /// Returns true if a request to leave the group is pending.
     pub fn is_leaving(&self) -> bool {
         self.raft().is_some_and(Raft::is_leaving)
     }
 
-    /// Tells whether this peer has given up its seat, in this life.
+    /// Returns true if this incarnation has left the group.
     pub fn has_left(&self) -> bool {
         self.group.left || self.raft().is_some_and(Raft::has_left)
     }
 
-    /// Returns the most appends, and the most bytes of entries, that are on their way to one member
-    /// without an answer.
+    /// Returns the most unacknowledged appends, and bytes of entries, in flight to any one member.
     pub fn in_flight(&self) -> (usize, usize) {
         self.raft().map_or((0, 0), Raft::in_flight)
     }
@@ -130,35 +128,35 @@ impl<'a> GroupView<'a> {
         self.raft().map_or(0, |raft| raft.log().bytes())
     }
 
-    /// Returns the catch-up under way here.
+    /// Returns the catch-up in progress, if any.
     pub fn session(&self) -> Option<SessionView> {
         self.group.session_view()
     }
 
-    /// Returns where live snapshots were cut, in order.
+    /// Returns the anchors of the live snapshots, in order.
     pub fn snapshots(&self) -> impl ExactSizeIterator<Item = Cursor> + 'a {
         self.group.state_sync.anchors()
     }
 
-    /// Returns how many bytes they keep in memory that the state does not, as last weighed.
+    /// Returns the bytes that snapshots pin beyond the live state, as last measured.
     pub fn pinned_bytes(&self) -> u64 {
         self.group.state_sync.provider.pinned_bytes()
     }
 
-    /// Returns what speaks against the state here, and at which anchor: nothing is applied to it.
+    /// Returns the divergence that stops this peer from applying entries, and its anchor.
     pub fn divergence(&self) -> Option<(DivergenceState, Cursor)> {
         self.group.state_sync.divergence.doubt
     }
 
-    /// Returns where the two latest checkpoints were cut, the older one first; zero where there is
-    /// none.
+    /// Returns the cursors of the two latest checkpoints, the older one first. A missing checkpoint
+    /// is [`Cursor::ZERO`].
     pub fn checkpoints(&self) -> [Cursor; 2] {
         self.group.checkpoints.kept()
     }
 
-    /// Returns what has become of the history here.
+    /// Returns whether the local history is empty, used or dissolved.
     pub fn history_status(&self) -> HistoryStatus {
-        self.group.fate
+        self.group.history_status
     }
 
     /// Returns other histories of the group that this one is in conflict with: both have user
@@ -167,24 +165,24 @@ impl<'a> GroupView<'a> {
         self.group.split_brain.conflicts()
     }
 
-    /// Returns the history that this peer waits for since its own was given up for that one.
+    /// Returns the history that this peer waits to join after its own was dissolved.
     pub fn awaits(&self) -> Option<GenesisId> {
         let went_to = self.group.split_brain.went_to();
         went_to.filter(|_| self.genesis.is_none())
     }
 
-    /// Returns histories that are no more, and what each dissolved into.
+    /// Returns each dissolved history, and the history that it dissolved into.
     pub fn tombstones(&self) -> &'a BTreeMap<GenesisId, GenesisId> {
         self.group.split_brain.tombstones()
     }
 
-    /// Returns where the log once ended, if damage has taken that part: until it ends there again,
-    /// this peer votes as if it did, and does not campaign.
+    /// Returns the vote floor: the last cursor of the log before corruption removed its end. Until
+    /// the log reaches that cursor again, this peer votes as if it had, and does not campaign.
     pub fn floor(&self) -> Option<Cursor> {
         self.raft().and_then(Raft::vote_floor)
     }
 
-    /// Tells whether there is no space for what is to be written.
+    /// Returns true if the disk has no space for pending writes.
     pub fn lacks_space(&self) -> bool {
         self.raft().is_some_and(Raft::is_short_of_space)
     }
@@ -194,33 +192,33 @@ impl<'a> GroupView<'a> {
     }
 }
 
-/// What is known of another member here.
+/// This peer's view of another member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemberView {
-    /// Who.
+    /// The member.
     pub member: Member,
-    /// Whether there is a link to it.
+    /// Whether this peer has a link to the member.
     pub linked: bool,
-    /// Since when that is so; nothing if there never was a link to it in this life.
+    /// When `linked` last changed, or `None` if this process never had a link to the member.
     pub since: Option<Time>,
-    /// When the consensus last heard from it: on the leader any member, elsewhere the leader only.
+    /// The time of the member's last Raft message. A follower tracks only its leader.
     pub heard: Option<Time>,
-    /// On the leader, how far it follows.
+    /// The member's replication progress, known only on the leader.
     pub followed: Option<FollowerView>,
 }
 
-/// A catch-up under way.
+/// The progress of a catch-up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SessionView {
-    /// Which.
+    /// The id of the catch-up.
     pub session: SessionId,
-    /// Where the snapshot was cut, once one is chosen.
+    /// The last entry that the snapshot covers, once a snapshot is chosen.
     pub anchor: Option<Cursor>,
-    /// Items verified.
+    /// The number of items verified so far.
     pub verified: u64,
-    /// Items the snapshot has.
+    /// The number of items in the snapshot.
     pub total: u64,
-    /// Entries staged behind the anchor.
+    /// The number of entries after the anchor that wait for the snapshot to be installed.
     pub staged: u64,
 }
 
@@ -238,7 +236,7 @@ impl Group {
             genesis: self.genesis,
             me: self.me,
             role: raft.role(),
-            ballot: raft.ballot(),
+            ballot: raft.hard_state(),
             leader: raft.leader(),
             base: log.base(),
             entries: log.entries(),

@@ -1,8 +1,8 @@
-//! Logs of cold groups that the durable log wants once more; see [`Input::Cold`].
+//! Relocation of idle groups' logs, so that old segments can be freed; see [`Input::Cold`].
 //!
-//! One that has grown too long for that is cut back instead: the state is kept, and what is before
-//! the older of two checkpoints goes. A group that is not open here has a log all the same, for the
-//! time when it is opened again; if that log is too long, it stays where it is until then.
+//! A log that is too long to rewrite is compacted instead: the group writes a checkpoint, and drops
+//! the entries before the older of its two checkpoints. A group that is not open also has a log. If
+//! that log is too long, it stays in place until the group is opened again.
 //!
 //! [`Input::Cold`]: crate::Input::Cold
 

@@ -109,8 +109,8 @@ impl Peer {
 
 /// Moves wishes to the effects; most calls into a group have none of most kinds.
 #[inline]
-fn move_all<T>(wishes: &mut Vec<T>, effects: &mut Effects, effect: impl FnMut(T) -> Effect) {
-    if !wishes.is_empty() {
-        effects.extend(wishes.drain(..).map(effect));
+fn move_all<T>(pending: &mut Vec<T>, effects: &mut Effects, effect: impl FnMut(T) -> Effect) {
+    if !pending.is_empty() {
+        effects.extend(pending.drain(..).map(effect));
     }
 }

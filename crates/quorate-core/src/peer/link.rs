@@ -185,6 +185,15 @@ pub(crate) struct Rerouted {
     pub(crate) restarted: bool,
 }
 
+/// A connection that has just come up; the fields are those of [`crate::Input::LinkUp`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NewLink {
+    pub(crate) peer: PeerId,
+    pub(crate) dialed: bool,
+    pub(crate) invited: bool,
+    pub(crate) exporter: [u8; 32],
+}
+
 impl Links {
     pub(crate) fn new(identity: Identity) -> Self {
         Self {
@@ -213,14 +222,13 @@ impl Links {
     }
 
     /// Takes note of a new connection and greets.
-    pub(crate) fn up(
-        &mut self,
-        id: LinkId,
-        peer: PeerId,
-        (dialed, invited): (bool, bool),
-        (exporter, now): ([u8; 32], Time),
-        keys: &Keys,
-    ) {
+    pub(crate) fn up(&mut self, now: Time, id: LinkId, new: NewLink, keys: &Keys) {
+        let NewLink {
+            peer,
+            dialed,
+            invited,
+            exporter,
+        } = new;
         if let Some(known) = self.known.get_mut(&peer).filter(|_| dialed) {
             known.dialing = false;
         }
@@ -349,15 +357,15 @@ impl Links {
             .get(&member.peer)
             .copied()
             .filter(|before| *before != id);
-        let mut same_life = false;
+        let mut same_incarnation = false;
         let survivor = match before.and_then(|before| Some((before, self.links.get(&before)?))) {
             None => id,
             Some((old_id, old)) => {
                 let boot = |link: &Link| link.lineage.as_ref().map(Lineage::present);
-                same_life = old.incarnation == link.incarnation && boot(old) == boot(link);
+                same_incarnation = old.incarnation == link.incarnation && boot(old) == boot(link);
                 let lower_dials = self.identity.me.peer < member.peer;
                 let differ = old.tls.dialed != link.tls.dialed;
-                if same_life && differ && old.tls.dialed == lower_dials {
+                if same_incarnation && differ && old.tls.dialed == lower_dials {
                     old_id
                 } else {
                     id
@@ -366,7 +374,7 @@ impl Links {
         };
         let loser = before.map(|before| if survivor == id { before } else { id });
         let close = match loser {
-            Some(loser) if same_life => self.supersede(loser, now),
+            Some(loser) if same_incarnation => self.supersede(loser, now),
             loser => loser,
         };
         self.routes.insert(member.peer, survivor);
@@ -378,7 +386,7 @@ impl Links {
             close,
             new: before.is_none(),
             changed: survivor == id,
-            restarted: before.is_some() && !same_life,
+            restarted: before.is_some() && !same_incarnation,
         })
     }
 

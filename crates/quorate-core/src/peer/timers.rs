@@ -1,7 +1,8 @@
-//! When which group is due next.
+//! The timer queue, which orders a peer's groups by their next deadline.
 //!
-//! The first one is kept apart from the others: it is asked for after every step, and a busy group
-//! puts its own time off with every message. While it stays the first, nobody else is looked at.
+//! The earliest deadline is stored apart from the others. It is read after every step, and a busy
+//! group postpones its own deadline with every message. While that group stays first, the other
+//! entries are not touched.
 
 use std::collections::BTreeSet;
 

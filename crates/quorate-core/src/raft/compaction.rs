@@ -1,8 +1,8 @@
-//! How much of the log is kept (Raft, section 7).
+//! Log compaction and retention (Raft, section 7).
 //!
-//! Applied entries stay as a reserve, so that a peer that lags a little is sent entries and not
-//! the state; beyond it, whatever live snapshots and followers that keep up still need, up to a
-//! cap on bytes. A follower that needs what is gone restores.
+//! The log retains some applied entries, so that a slightly lagging follower gets entries and not a
+//! snapshot. It also retains the entries that live snapshots and healthy followers still need, up
+//! to a limit in bytes. A follower that needs compacted entries restores a snapshot.
 
 use super::{Raft, role::RoleState};
 use crate::{
@@ -61,11 +61,11 @@ impl Raft {
             return;
         }
         // A slice at a time: to free a million entries takes longer than anybody should wait.
-        let reserve = self.profile.reserve_entries;
+        let retained = self.profile.reserve_entries;
         let most = most.min(Index(
-            base.0.saturating_add(limits::PRUNED_ENTRIES.max(reserve)),
+            base.0.saturating_add(limits::PRUNED_ENTRIES.max(retained)),
         ));
-        let over_entries = applied.index.since(base) > reserve.saturating_add(reserve / 4);
+        let over_entries = applied.index.since(base) > retained.saturating_add(retained / 4);
         let retention = self.disk.retention;
         let reserve_bytes = self.profile.reserve_bytes.min(retention.retained_bytes);
         let slack = reserve_bytes / 4;
@@ -79,7 +79,7 @@ impl Raft {
         // again before the log has grown by as much as would be worth dropping.
         self.compact_above = self.log.bytes().saturating_add(slack);
         let mut keep_after =
-            Index(applied.index.0.saturating_sub(reserve)).max(retention.drop_upto);
+            Index(applied.index.0.saturating_sub(retained)).max(retention.drop_upto);
         if over_bytes {
             keep_after = keep_after.max(self.within_bytes(reserve_bytes, most));
         }
@@ -100,7 +100,7 @@ impl Raft {
         let Some(term) = self.log.term_at(keep_after) else {
             return;
         };
-        let too_few = keep_after.since(base) < (reserve / 4).max(1) && !over_bytes && !forced;
+        let too_few = keep_after.since(base) < (retained / 4).max(1) && !over_bytes && !forced;
         if too_few || keep_after <= base {
             return;
         }

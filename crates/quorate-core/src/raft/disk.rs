@@ -14,7 +14,7 @@
 //! without it: with its vote, the entry might be on no log that counts. So it compares candidates
 //! with where its log once ended, the latest that it can have acknowledged (section 5.4.1 compares
 //! with the log, which here cannot be shown). It acknowledges only what it has, so a leader refills
-//! the hole by what it does anyway: with every new link its conversation begins anew, so that what
+//! the hole by what it does anyway: with every new link its stream begins anew, so that what
 //! was acknowledged before is counted no more. The store keeps the floor across starts.
 //!
 //! **No space.** Nothing of what is under way is in doubt, so nothing is taken back: acks and votes
@@ -52,7 +52,7 @@ pub(super) struct Disk {
     lacks: Option<(Index, Time)>,
     /// Until when it does not hand over again: those who took over may be no faster.
     stays_until: Time,
-    /// Since when the ballot of a campaign is on its way to the disk.
+    /// Since when the hard state of a campaign is on its way to the disk.
     campaigns_since: Time,
 }
 
@@ -149,11 +149,11 @@ impl Raft {
             out.mark("disk.no_space_leader_steps_down");
         }
         if !matches!(self.role, RoleState::Follower) {
-            self.become_follower(now, (Cause::NoSpace, self.ballot.term), None, out);
+            self.become_follower(now, Cause::NoSpace, self.hard_state.term, None, out);
         }
     }
 
-    /// A ballot with which this peer campaigns goes to the disk.
+    /// A hard state with which this peer campaigns goes to the disk.
     pub(super) fn note_campaign(&mut self, now: Time) {
         self.disk.campaigns_since = now;
     }
@@ -173,8 +173,7 @@ impl Raft {
         if !self.is_established_leader() {
             if took >= self.profile.election_max * STAYS {
                 out.mark("disk.hung_leader_gives_up");
-                let cause = (Cause::NoQuorum, self.ballot.term);
-                self.become_follower(now, cause, None, out);
+                self.become_follower(now, Cause::NoQuorum, self.hard_state.term, None, out);
             }
         } else if now >= self.disk.stays_until {
             self.transfer_before_leave(now, out);
@@ -217,7 +216,7 @@ impl Raft {
     /// Ends a limit on votes that is above everything, once this peer has what its leader has
     /// committed.
     ///
-    /// Such a floor stands where it is not known how far the log went. The leader's conversation is
+    /// Such a floor stands where it is not known how far the log went. The leader's stream is
     /// younger than this start, so it counts nothing any more that this peer acknowledged before.
     /// And a leader that has committed an entry of its own term knows of everything that ever was
     /// committed: what this peer helped to commit is at or below that index, and is here again.
@@ -227,8 +226,8 @@ impl Raft {
             .vote_floor
             .is_some_and(|vote_floor| vote_floor.index == Index(u64::MAX));
         let here = self.matched.min(self.log.durable().index());
-        let own = self.log.term_at(commit) == Some(self.ballot.term);
-        if doubtful && self.run != 0 && own && here >= commit {
+        let own = self.log.term_at(commit) == Some(self.hard_state.term);
+        if doubtful && self.stream_id != 0 && own && here >= commit {
             out.mark("disk.doubt_lifted");
             self.disk.vote_floor = None;
             // Nothing waits for it: after a crash before that is durable, this is found out anew.

@@ -1,10 +1,14 @@
-//! What comes from other peers, and which part of the consensus it goes to.
+//! Dispatch of received Raft messages to their handlers.
 //!
-//! Nothing is decided here but one thing: a term that no election can have reached is not believed.
-//! Each part takes a newer term by itself, where the paper has one rule for all servers (figure 2):
-//! a pre-vote carries a term that nobody has reached yet.
+//! The only check made here rejects a term that no election can have reached. The paper has one
+//! rule for adopting a higher term (figure 2). Here each handler does so itself, because a pre-vote
+//! carries a term that no peer has reached yet.
 
-use super::Raft;
+use super::{
+    Raft,
+    membership::leave::Removal,
+    replication::{Stream, append_entries::Ack},
+};
 use crate::{
     cursor::Term,
     id::Member,
@@ -37,16 +41,32 @@ impl Raft {
             }
             Message::Vote { term, last } => self.on_request_vote(now, from, term, last, out),
             Message::Voted { term, granted } => self.on_voted(now, from, term, granted, out),
+            Message::TimeoutNow { term } => self.on_timeout_now(now, from, term, out),
+            Message::ReadIndex { id } => self.on_read_index(from, id, out),
+            Message::ReadAt { id, index } => self.on_read_at(id, index),
+            other => self.on_replication_message(now, from, other, out),
+        }
+    }
+
+    /// Handles a control message about log replication. The wire field `run` is the stream id.
+    fn on_replication_message(
+        &mut self,
+        now: Time,
+        from: Member,
+        message: Message,
+        out: &mut Outbox,
+    ) {
+        match message {
             Message::Heartbeat {
                 term,
                 run,
                 commit,
                 read,
             } => {
-                self.on_heartbeat(now, from, (term, run), (commit, read), out);
+                self.on_heartbeat(now, from, Stream::new(term, run), commit, read, out);
             }
             Message::Committed { term, run, commit } => {
-                self.on_committed(now, from, (term, run), commit, out);
+                self.on_committed(now, from, Stream::new(term, run), commit, out);
             }
             Message::Ack {
                 term,
@@ -57,8 +77,14 @@ impl Raft {
                 stateless,
                 versions,
             } => {
-                let says = (reader, stateless, versions);
-                self.on_ack(now, from, (term, run), (matched, read), says, out);
+                let ack = Ack {
+                    matched,
+                    read,
+                    reader,
+                    stateless,
+                    versions,
+                };
+                self.on_ack(now, from, Stream::new(term, run), ack, out);
             }
             Message::Reject {
                 term,
@@ -66,7 +92,7 @@ impl Raft {
                 previous,
                 hint,
             } => {
-                self.on_reject(now, from, (term, run), (previous, hint), out);
+                self.on_reject(now, from, Stream::new(term, run), previous, hint, out);
             }
             Message::Behind {
                 term,
@@ -74,24 +100,23 @@ impl Raft {
                 first,
                 commit,
             } => {
-                self.on_behind(now, from, (term, run), (first, commit), out);
+                self.on_behind(now, from, Stream::new(term, run), first, commit, out);
             }
             Message::StageFrom { term, run, anchor } => {
-                self.on_stage_from(now, from, term, run, anchor, out);
+                self.on_stage_from(now, from, Stream::new(term, run), anchor, out);
             }
-            Message::Staged { term, run, upto } => self.on_staged(now, from, term, run, upto, out),
-            Message::Refer(delegated) => self.on_refer(now, from, *delegated, out),
+            Message::Staged { term, run, upto } => {
+                self.on_staged(now, from, Stream::new(term, run), upto, out)
+            }
+            Message::Refer(delegated) => self.on_delegated_append(now, from, *delegated, out),
             Message::FetchEntries { previous, last } => {
-                self.on_fetch_entries(now, from, (previous, last), out);
+                self.on_fetch_entries(now, from, previous, last, out);
             }
-            Message::TimeoutNow { term } => self.on_timeout_now(now, from, term, out),
-            Message::ReadIndex { id } => self.on_read_index(from, id, out),
-            Message::ReadAt { id, index } => self.on_read_at(id, index),
             other => self.on_membership_message(now, from, other, out),
         }
     }
 
-    /// Takes a message about who has which seat, and who leads.
+    /// Handles a message about membership or leadership transfer.
     fn on_membership_message(
         &mut self,
         now: Time,
@@ -101,13 +126,24 @@ impl Raft {
     ) {
         match message {
             Message::Join { member } => self.on_join(from, member, out),
-            Message::Leave { member, wish } => self.on_leave(now, from, (member, wish), out),
+            Message::Leave {
+                member,
+                wish: number,
+            } => self.on_leave(now, from, member, number, out),
             Message::Left {
                 member,
-                wish,
+                wish: number,
                 term,
                 index,
-            } => self.on_left(now, from, (member, wish), (term, index), out),
+            } => {
+                let removal = Removal {
+                    member,
+                    number,
+                    term,
+                    index,
+                };
+                self.on_left(now, from, removal, out);
+            }
             Message::Transfer { term, to } => self.on_transfer(now, from, term, to, out),
             Message::TransferRefused { to, last_voter } => {
                 self.on_transfer_refused(from, to, last_voter, out);
@@ -147,7 +183,7 @@ impl Raft {
     /// Terms grow by elections. One that is out of reach of elections would leave no term to
     /// campaign in; whoever names it costs itself its link, not the group its elections.
     fn is_plausible_term(&mut self, from: Member, term: Term, out: &mut Outbox) -> bool {
-        let believed = term.0.saturating_sub(self.ballot.term.0) <= limits::TERM_JUMP;
+        let believed = term.0.saturating_sub(self.hard_state.term.0) <= limits::TERM_JUMP;
         if !believed {
             out.mark("raft.unbelievable_term");
             out.misbehaved.push(from.peer);

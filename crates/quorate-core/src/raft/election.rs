@@ -1,24 +1,27 @@
-//! Elections (Raft, section 5.2) with pre-vote (dissertation, section 9.6).
+//! Leader election: RequestVote (Raft, section 5.2) with pre-vote (dissertation, section 9.6).
 //!
-//! Who grants a vote: whoever is asked, by term and last cursor only. Who counts: the latest
-//! configuration in the candidate's own log, both halves while it is joint. A vote leaves only
-//! after the ballot that holds it is durable.
+//! Any peer may grant a vote, judging only by the term and the last cursor. The candidate counts
+//! votes by the latest configuration in its own log, in both halves if that is joint. A vote is
+//! sent only after the hard state that records it is durable.
 //!
-//! The wait for a winner begins when that is so. On disks whose syncs take as long as an election
-//! timeout, candidates would otherwise give up their terms before a vote could have left anybody,
-//! and there would never be a leader.
+//! The election timer starts only then. Otherwise, on disks whose fsync takes as long as an
+//! election timeout, candidates would abandon their terms before any vote was sent.
 //!
-//! Who campaigns: a voter, as far as its own log says; whoever is let go by the last configuration
-//! in its log, as long as it does not know that this is committed (dissertation, section 4.2.2);
-//! and whoever is counted as a voter by a candidate that it has to refuse, for that one's log is
-//! shorter. The two may well have different configurations: one peer has the joint one that lets a
-//! learner vote, the learner has a newer log without it. The candidate then needs a vote that it
-//! does not get, and nobody can lead but whoever refuses. That one does not count itself: it is
-//! elected by those that its own log names, commits an entry of its term, and hands over to one of
-//! them.
+//! Three kinds of peer campaign:
 //!
-//! That every peer with a log campaigns would do as well, but learners, of which there may be many,
-//! would ask for votes whenever a group has lost its quorum.
+//! - a voter, by its own log;
+//! - a peer that the last configuration in its log removes, until it knows that configuration to be
+//!   committed (dissertation, section 4.2.2);
+//! - a peer that must refuse a candidate with a shorter log, although the candidate counts it as a
+//!   voter.
+//!
+//! The last case arises when the candidate has a joint configuration that promotes a learner, and
+//! the learner has a newer log without it. Only the learner can then lead. It does not count its
+//! own vote: the voters in its log elect it, and it commits an entry of its term and transfers
+//! leadership to one of them.
+//!
+//! Rejected alternative: every peer with a log campaigns. That is also safe, but all learners would
+//! request votes whenever a group has lost its quorum.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +30,7 @@ use super::{
     role::{Cause, RoleState},
 };
 use crate::{
-    canary::Canary,
+    canary::{Bug, Canary},
     cursor::{Cursor, Term},
     disk_op::{DiskId, HardState},
     event::GroupEvent,
@@ -43,7 +46,7 @@ use crate::{
 pub(crate) struct Campaign {
     /// The term that is campaigned for.
     pub(crate) term: Term,
-    /// Who grants, this peer included once its own ballot is durable.
+    /// Who grants, this peer included once its own hard state is durable.
     granted: BTreeSet<Member>,
     /// Who has answered.
     answered: BTreeSet<Member>,
@@ -51,7 +54,7 @@ pub(crate) struct Campaign {
     pub(crate) ask_again_at: Time,
 }
 
-/// A vote that waits for its ballot to be durable.
+/// A vote that waits for its hard state to be durable.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct VoteDue {
     write: DiskId,
@@ -59,11 +62,11 @@ pub(crate) struct VoteDue {
     term: Term,
 }
 
-/// A ballot that a finished disk operation made durable; nothing else makes one.
+/// A hard state that a finished disk operation made durable; nothing else makes one.
 struct DurableHardState(HardState);
 
 impl DurableHardState {
-    /// Builds the answer that grants the vote the ballot holds.
+    /// Builds the answer that grants the vote the hard state holds.
     fn grant(&self) -> Message {
         Message::Voted {
             term: self.0.term,
@@ -127,8 +130,8 @@ impl Raft {
 
     /// Campaigns in the next term; the vote for oneself counts once it is durable.
     fn campaign(&mut self, now: Time, cause: Cause, out: &mut Outbox) {
-        let term = self.ballot.term.next();
-        self.ballot = HardState {
+        let term = self.hard_state.term.next();
+        self.hard_state = HardState {
             term,
             voted_for: Some(self.me),
         };
@@ -141,7 +144,7 @@ impl Raft {
 
     /// Campaigns at once: the leader hands over.
     pub(super) fn on_timeout_now(&mut self, now: Time, from: Member, term: Term, out: &mut Outbox) {
-        if term == self.ballot.term && self.leader == Some(from) && self.may_campaign() {
+        if term == self.hard_state.term && self.leader == Some(from) && self.may_campaign() {
             out.mark("raft.told_to_campaign");
             self.campaign(now, Cause::ToldTo, out);
         }
@@ -187,7 +190,7 @@ impl Raft {
         // A vote would wait behind what the disk has no space for, and the candidate for the vote:
         // it would raise its term again and again.
         let writes = !self.disk.is_full();
-        let granted = term > self.ballot.term && whole && !leader_active && writes;
+        let granted = term > self.hard_state.term && whole && !leader_active && writes;
         if !writes {
             out.mark("disk.no_space_no_pre_vote");
         } else if leader_active {
@@ -200,7 +203,7 @@ impl Raft {
             from,
             Message::PreVoted {
                 asked: term,
-                term: self.ballot.term,
+                term: self.hard_state.term,
                 granted,
             },
         );
@@ -225,9 +228,9 @@ impl Raft {
         granted: bool,
         out: &mut Outbox,
     ) {
-        if term > self.ballot.term {
+        if term > self.hard_state.term {
             out.mark("raft.term_learned_from_a_refusal");
-            self.become_follower(now, (Cause::HigherTerm, term), None, out);
+            self.become_follower(now, Cause::HigherTerm, term, None, out);
             return;
         }
         let from = self.answer_of(from);
@@ -246,7 +249,8 @@ impl Raft {
         }
     }
 
-    /// Votes, if this term's vote is free and the candidate's log is not behind (section 5.4.1).
+    /// Handles RequestVote: grants the vote if it is free in this term and the candidate's log is
+    /// up to date (section 5.4.1).
     pub(super) fn on_request_vote(
         &mut self,
         now: Time,
@@ -257,25 +261,25 @@ impl Raft {
     ) {
         let unread = (self.is_leader() && self.planted.has(Canary::Openraft1220))
             || self.planted.has(Canary::VoteByTermAlone);
-        if term > self.ballot.term {
-            self.become_follower(now, (Cause::HigherTerm, term), None, out);
+        if term > self.hard_state.term {
+            self.become_follower(now, Cause::HigherTerm, term, None, out);
         }
-        let free = self.ballot.voted_for.is_none_or(|voted| voted == from)
+        let free = self.hard_state.voted_for.is_none_or(|voted| voted == from)
             || self.planted.has(Canary::SecondVote);
-        let granted = term == self.ballot.term
+        let granted = term == self.hard_state.term
             && free
             && matches!(self.role, RoleState::Follower | RoleState::PreCandidate(_))
             && (unread || self.is_up_to_date(last, out));
         if !granted {
-            if term == self.ballot.term && !free {
+            if term == self.hard_state.term && !free {
                 out.mark("raft.vote_was_given_away");
-            } else if term == self.ballot.term && last < self.log.last() {
+            } else if term == self.hard_state.term && last < self.log.last() {
                 out.mark("raft.vote_refused_to_a_shorter_log");
             }
             out.send(
                 from,
                 Message::Voted {
-                    term: self.ballot.term,
+                    term: self.hard_state.term,
                     granted: false,
                 },
             );
@@ -285,12 +289,12 @@ impl Raft {
             out.mark("raft.vote_of_a_non_voter");
         }
         self.change_role(Cause::VoteGiven, out);
-        let write = if self.ballot.voted_for != Some(from) {
+        let write = if self.hard_state.voted_for != Some(from) {
             self.reset_election(now);
-            self.ballot.voted_for = Some(from);
+            self.hard_state.voted_for = Some(from);
             self.write_hard_state(out)
         } else {
-            // The vote was given before; its ballot may still be on its way.
+            // The vote was given before; its hard state may still be on its way.
             out.mark("raft.vote_asked_for_again");
             self.pending_hard_states
                 .keys()
@@ -305,51 +309,55 @@ impl Raft {
         });
     }
 
-    /// Sends the votes whose ballots are durable.
+    /// Sends the votes whose hard states are durable.
     pub(super) fn flush_votes(&mut self, out: &mut Outbox) {
         if self.votes_due.is_empty() {
             return;
         }
         let (durable_id, durable) = self.durable_hard_state;
-        let ballot = self.ballot;
+        let hard_state = self.hard_state;
         self.votes_due.retain(|due| {
             if self.planted.has(Canary::VoteBeforeSync) {
-                out.send(due.to, DurableHardState(ballot).grant());
+                out.send(due.to, DurableHardState(hard_state).grant());
                 return false;
             }
             if due.write > durable_id {
                 return true;
             }
             let token = DurableHardState(durable);
-            if durable == ballot && due.term == durable.term && durable.voted_for == Some(due.to) {
+            if durable == hard_state
+                && due.term == durable.term
+                && durable.voted_for == Some(due.to)
+            {
                 out.send(due.to, token.grant());
             }
             false
         });
     }
 
-    /// Takes note of a durable ballot; a candidate now counts its own vote and asks for others'.
+    /// Takes note of a durable hard state; a candidate now counts its own vote and asks for
+    /// others'.
     pub(super) fn on_hard_state_durable(
         &mut self,
         now: Time,
         id: DiskId,
-        ballot: HardState,
+        hard_state: HardState,
         out: &mut Outbox,
     ) {
         if id < self.durable_hard_state.0 {
             return;
         }
-        self.durable_hard_state = (id, ballot);
+        self.durable_hard_state = (id, hard_state);
         // Who was voted for gets its time, from when it can have the vote. A term alone is no
         // reason: a candidate that cannot win would keep the one that can from ever asking.
-        let voted = ballot.voted_for.is_some();
+        let voted = hard_state.voted_for.is_some();
         if voted && self.pending_hard_states.is_empty() && !self.is_leader() {
             self.put_off_election(now);
         }
         let me = self.me;
         if let RoleState::Candidate(campaign) = &mut self.role
-            && campaign.term == ballot.term
-            && ballot.voted_for == Some(me)
+            && campaign.term == hard_state.term
+            && hard_state.voted_for == Some(me)
             && campaign.granted.insert(me)
         {
             campaign.answered.insert(me);
@@ -362,7 +370,7 @@ impl Raft {
         }
     }
 
-    /// Counts a vote.
+    /// Handles a RequestVote response.
     pub(super) fn on_voted(
         &mut self,
         now: Time,
@@ -371,15 +379,15 @@ impl Raft {
         granted: bool,
         out: &mut Outbox,
     ) {
-        if term > self.ballot.term {
-            self.become_follower(now, (Cause::HigherTerm, term), None, out);
+        if term > self.hard_state.term {
+            self.become_follower(now, Cause::HigherTerm, term, None, out);
             return;
         }
         let from = self.answer_of(from);
         let RoleState::Candidate(campaign) = &mut self.role else {
             return;
         };
-        if campaign.term != term {
+        if campaign.term != term && !self.planted.has_bug(Bug::StaleVoteCounted) {
             return;
         }
         campaign.answered.insert(from);
@@ -436,7 +444,7 @@ impl Raft {
 
     /// Starts to lead: an entry of the new term first, whose commit commits all before it.
     fn lead(&mut self, now: Time, out: &mut Outbox) {
-        let term = self.ballot.term;
+        let term = self.hard_state.term;
         self.election_at = Time::NEVER;
         if self.configurations.latest().1.is_joint() {
             out.mark("raft.elected_while_joint");

@@ -129,16 +129,16 @@ impl Raft {
 
     /// Returns the voters that were heard within an election timeout, this peer among them.
     pub(super) fn visible(&self, now: Time) -> Vec<Member> {
-        let last_contact = |voter: Member| {
+        let is_recent = |voter: Member| {
             voter == self.me
                 || self
                     .last_contact(voter)
-                    .is_some_and(|last_contact| now.since(last_contact) < self.profile.election_max)
+                    .is_some_and(|at| now.since(at) < self.profile.election_max)
         };
         let voters = self.configurations.latest().1.all_voters();
         voters
             .into_iter()
-            .filter(|voter| last_contact(*voter))
+            .filter(|voter| is_recent(*voter))
             .collect()
     }
 
@@ -201,7 +201,7 @@ impl Raft {
     /// Makes a term durable that was heard of; with the bug, takes it for durable at once.
     pub(super) fn write_term(&mut self, out: &mut Outbox) {
         if self.planted.has(Canary::TermNotWritten) {
-            self.durable_hard_state.1 = self.ballot;
+            self.durable_hard_state.1 = self.hard_state;
         } else {
             self.write_hard_state(out);
         }

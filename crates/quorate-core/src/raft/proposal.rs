@@ -102,7 +102,7 @@ impl Raft {
             out.mark("proposal.waits_for_room");
             return;
         }
-        let (term, at) = (self.ballot.term, self.wall);
+        let (term, at) = (self.hard_state.term, self.wall);
         let first = Cursor::new(term, self.log.last().index.next());
         let entries = self
             .proposals
@@ -123,7 +123,7 @@ impl Raft {
     /// On the leader: takes proposals that a follower passes on.
     pub(super) fn on_forward(&mut self, from: Member, mut forward: Forward, out: &mut Outbox) {
         self.proposals.skip_taken(from, &mut forward);
-        let refusal = if !self.is_leader() || forward.term != self.ballot.term {
+        let refusal = if !self.is_leader() || forward.term != self.hard_state.term {
             Some(ForwardOutcome::NotLeader)
         } else if self.is_full() || self.proposals.appended_len() >= limits::ORDERED {
             Some(ForwardOutcome::Busy)
@@ -148,7 +148,7 @@ impl Raft {
             }
         }
         if !self.is_leader() {
-            self.proposals.flush_outcomes(self.ballot.term, out);
+            self.proposals.flush_outcomes(self.hard_state.term, out);
         }
     }
 
@@ -160,7 +160,7 @@ impl Raft {
     pub(super) fn on_outcomes(&mut self, from: Member, outcomes: Outcomes, out: &mut Outbox) {
         let refuses = |(_, outcome): &(u64, ForwardOutcome)| *outcome == ForwardOutcome::NotLeader;
         let leads_no_more = self.leader == Some(from)
-            && outcomes.term >= self.ballot.term
+            && outcomes.term >= self.hard_state.term
             && outcomes.outcomes.iter().any(refuses);
         let again = outcomes
             .outcomes
@@ -207,7 +207,7 @@ impl Raft {
         if !self.is_established_leader() || self.is_transferring() {
             return None;
         }
-        let term = self.ballot.term;
+        let term = self.hard_state.term;
         let index = self.append_own(vec![Entry { term, body }], out);
         Some(Cursor::new(term, index))
     }

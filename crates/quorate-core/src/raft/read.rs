@@ -130,7 +130,7 @@ impl Reads {
 
     /// Asks the leader on behalf of the reads that wait, one question for all of them; a question
     /// without an answer is put again, as the same.
-    pub(super) fn ask(&mut self, now: Time, leader: Member, patience: Duration, out: &mut Outbox) {
+    pub(super) fn ask(&mut self, now: Time, leader: Member, timeout: Duration, out: &mut Outbox) {
         if self.asked.is_empty() && self.unasked.is_empty() {
             return;
         }
@@ -138,7 +138,7 @@ impl Reads {
         // put for the first time: whichever answer comes is good for them, and where the way is
         // long the first one may come after the second question.
         if let Some(mut last) = self.asked.last_entry()
-            && now.since(last.get().sent) > patience
+            && now.since(last.get().sent) > timeout
         {
             last.get_mut().sent = now;
             out.send(leader, Message::ReadIndex { id: *last.key() });

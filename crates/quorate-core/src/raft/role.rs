@@ -179,9 +179,9 @@ impl Raft {
         self.role = match to {
             Role::Follower => RoleState::Follower,
             Role::PreCandidate => {
-                RoleState::PreCandidate(Campaign::asking(self.ballot.term.next(), self.me))
+                RoleState::PreCandidate(Campaign::asking(self.hard_state.term.next(), self.me))
             }
-            Role::Candidate => RoleState::Candidate(Campaign::for_votes(self.ballot.term)),
+            Role::Candidate => RoleState::Candidate(Campaign::for_votes(self.hard_state.term)),
             Role::Leader => RoleState::Leader(Box::new(Leader::new(self.log.last().index.next()))),
         };
         if was == Role::Leader {
@@ -192,7 +192,7 @@ impl Raft {
         }
         if was != to {
             out.event(GroupEvent::RoleChanged {
-                term: self.ballot.term,
+                term: self.hard_state.term,
                 role: to,
             });
         }
@@ -203,16 +203,17 @@ impl Raft {
     pub(super) fn become_follower(
         &mut self,
         now: Time,
-        (cause, term): (Cause, Term),
+        cause: Cause,
+        term: Term,
         leader: Option<Member>,
         out: &mut Outbox,
     ) {
-        // Who only asked whether it would be elected goes on with the conversation that it was in:
+        // Who only asked whether it would be elected goes on with the stream that it was in:
         // its leader knows how far it has got, and says nothing of it again until the next write.
-        let goes_on = term == self.ballot.term && self.role() == Role::PreCandidate;
-        if term > self.ballot.term {
+        let goes_on = term == self.hard_state.term && self.role() == Role::PreCandidate;
+        if term > self.hard_state.term {
             let voted_for = None;
-            self.ballot = HardState { term, voted_for };
+            self.hard_state = HardState { term, voted_for };
             self.write_term(out);
         }
         let led = self.is_leader();
@@ -226,7 +227,7 @@ impl Raft {
             self.reset_election(now);
         }
         if !goes_on {
-            self.run = 0;
+            self.stream_id = 0;
             self.matched = Index(0);
             self.read_seen = 0;
         }

@@ -1,8 +1,10 @@
-//! How the consensus of a group ends on a peer: poisoned, disbanded, dissolved.
+//! Shutdown of a group's Raft instance, which answers every pending request.
 //!
-//! Whoever waits is answered, for the last time. What it may be told differs: of a poisoned group
-//! nobody knows what becomes of what was sent; in a genesis that came to nothing no entry was ever
-//! ordered; in a history that was given up nothing takes effect any more, whoever has it in a log.
+//! | Cause | Reply to a write that was sent |
+//! |---|---|
+//! | the group is closed or poisoned | unknown: the write may still commit |
+//! | the genesis was dropped | unknown, although no entry was ever appended |
+//! | the history was dissolved | superseded: no entry of that history takes effect any more |
 
 use super::{Raft, role::Cause};
 use crate::{client::Reply, event::GroupEvent, outbox::Outbox, time::Time};

@@ -30,7 +30,7 @@ impl Raft {
     /// Leads no more: the state here is lost and begins anew.
     pub(crate) fn lose_state(&mut self, now: Time, out: &mut Outbox) {
         if !matches!(self.role, RoleState::Follower) {
-            self.become_follower(now, (Cause::StateLost, self.ballot.term), None, out);
+            self.become_follower(now, Cause::StateLost, self.hard_state.term, None, out);
         }
         if self.staging.take().is_some() {
             // What restored it is gone as well, and the leader goes on to stage: restore once more.
@@ -43,7 +43,7 @@ impl Raft {
 
     /// Takes note of whether there is a state here that the log can bring on, and if not, whether
     /// there will be none: nothing that was kept is being read either.
-    pub(crate) fn note_lack(&mut self, now: Time, (lacks_state, for_good): (bool, bool)) {
+    pub(crate) fn note_lack(&mut self, now: Time, lacks_state: bool, for_good: bool) {
         if self.lacks_state && !lacks_state && self.election_at != Time::NEVER {
             // It need not be the last to campaign any more.
             let soon = Time(now.0.saturating_add(self.election_wait));
@@ -67,12 +67,11 @@ impl Raft {
         if self.lacks_state && !self.is_transferring() {
             out.mark("raft.leader_without_a_state_hands_over");
             self.transfer_before_leave(now, out);
-            let stuck = !self.is_established_leader() && self.has_tried_to_step_aside(now);
+            let stuck = !self.is_established_leader() && self.has_transfer_timed_out(now);
             if stuck && self.another_serves(now) {
                 out.mark("raft.leader_without_a_state_gives_up");
                 self.transfer_since = None;
-                let cause = (Cause::StateLost, self.ballot.term);
-                self.become_follower(now, cause, None, out);
+                self.become_follower(now, Cause::StateLost, self.hard_state.term, None, out);
             }
         }
     }

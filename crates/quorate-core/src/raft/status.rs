@@ -2,36 +2,37 @@
 
 use crate::cursor::Index;
 
-/// What a leader knows of a member that follows it.
+/// The leader's view of one follower.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerView {
-    /// Up to where its log is known to equal the leader's, durably.
+    /// The last index that the follower has durably and that matches the leader's log.
     pub matched: Index,
-    /// Whether it restores from a snapshot.
+    /// Whether the follower is restoring a snapshot.
     pub restoring: bool,
-    /// If it is a learner, why it does not vote.
+    /// The reason why a learner has not been promoted; `None` for a voter.
     pub learner: Option<LearnerReason>,
 }
 
-/// Why a learner does not vote.
+/// The reason why a learner has not been promoted to voter.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum LearnerReason {
-    /// It has not caught up with the log.
+    /// The learner has not caught up with the log.
     NotCaughtUp,
-    /// It was silent just now, or not long ago.
+    /// The learner is not responding, or was not until recently.
     NotSteady,
-    /// There are as many voters as the profile wants.
+    /// The group already has the configured number of voters.
     Enough,
-    /// One more would make an even number of voters: it waits for another one.
+    /// Promotion would make the number of voters even, so the learner waits for a second one.
     Odd,
-    /// It is leaving the group.
+    /// The learner is leaving the group.
     Leaving,
-    /// It never wants to vote.
+    /// The learner is configured as a reader, which never votes.
     Reader,
-    /// It came from beyond the machine, nobody here has named it, and the group's key is public.
+    /// The learner is untrusted: it is on another machine, the application has not named it, and
+    /// the group's key is derived from a public name.
     Stranger,
-    /// It cannot run the version of the state machine that is in effect.
+    /// The learner cannot run the group's active state machine version.
     OtherVersion,
-    /// Nothing speaks against it: it becomes a voter by the next change.
+    /// The next membership change promotes the learner.
     Next,
 }

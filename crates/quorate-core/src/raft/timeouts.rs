@@ -97,7 +97,7 @@ impl Raft {
 
     /// Recomputes the election timeouts, and moves a running election timer by the difference.
     pub(super) fn adapt_timeouts(&mut self, out: &mut Outbox) {
-        let term = self.ballot.term;
+        let term = self.hard_state.term;
         if term != self.timeouts.stable_term && self.log.term_at(self.commit) == Some(term) {
             self.timeouts.stable_term = term;
         }

@@ -10,8 +10,8 @@
 //! that nobody be shut out, and that is what the leader's care is for.
 //!
 //! **Who says what.** Each peer states the range of versions that its machine reads in every ack,
-//! and a leader keeps it with the conversation: a follower that was started anew has a new link,
-//! which begins a new conversation, in which it has said nothing yet. Nothing of it is durable.
+//! and a leader keeps it with the stream: a follower that was started anew has a new link,
+//! which begins a new stream, in which it has said nothing yet. Nothing of it is durable.
 //!
 //! **When the leader proposes.** At a heartbeat, once it has committed an entry of its term and its
 //! state has been given that entry and every upgrade before it, so that it knows the version in

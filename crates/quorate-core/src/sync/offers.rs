@@ -39,7 +39,7 @@ pub struct SnapshotMeta {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Choice {
     pub(super) anchor: Cursor,
-    pub(super) terms: SnapshotMeta,
+    pub(super) meta: SnapshotMeta,
     /// Whether enough voters state the digest.
     pub(super) confirmed: bool,
     /// How many may serve it now.
@@ -103,7 +103,8 @@ impl Offers {
         &mut self,
         now: Time,
         from: Member,
-        (anchor, terms): (Cursor, SnapshotMeta),
+        anchor: Cursor,
+        meta: SnapshotMeta,
         chosen: Option<Cursor>,
     ) -> bool {
         if !self.is_of_use(anchor) {
@@ -121,9 +122,9 @@ impl Offers {
             self.withdraw(oldest, from);
         }
         let entry = self.entry(anchor, chosen);
-        let stated = entry.stated.entry(from).or_insert((terms, now));
-        if stated.0 != terms {
-            *stated = (terms, now);
+        let stated = entry.stated.entry(from).or_insert((meta, now));
+        if stated.0 != meta {
+            *stated = (meta, now);
         }
         true
     }
@@ -144,7 +145,9 @@ impl Offers {
         &mut self,
         now: Time,
         anchor: Cursor,
-        (term, good, voters): (Term, bool, &[Member]),
+        term: Term,
+        good: bool,
+        voters: &[Member],
         chosen: Option<Cursor>,
     ) {
         if !self.is_of_use(anchor) {
@@ -246,27 +249,27 @@ impl Offers {
     ) -> Option<Choice> {
         let entry = self.anchors.get(&anchor).filter(|entry| !entry.refused)?;
         let authority = entry.authority.as_ref()?;
-        let any = entry.stated.values().next().map(|(terms, _)| *terms);
+        let any = entry.stated.values().next().map(|(meta, _)| *meta);
         let any = any.filter(|_| self.planted.has(Canary::OneOfferTrusted));
-        let accepted = entry.majority(authority).or(any).map(|terms| (terms, true));
-        let (terms, confirmed) = accepted.or_else(|| {
-            let (terms, since) = entry.leaders_word(leader, authority)?;
+        let accepted = entry.majority(authority).or(any).map(|meta| (meta, true));
+        let (meta, confirmed) = accepted.or_else(|| {
+            let (meta, since) = entry.leaders_word(leader, authority)?;
             // Its own former life is no second witness: that had the same memory and program.
             let second = authority.voters.iter().any(|voter| {
                 Some(voter.peer) != leader.map(|it| it.peer)
                     && entry
                         .stated
                         .get(voter)
-                        .is_some_and(|(other, _)| *other == terms)
+                        .is_some_and(|(other, _)| *other == meta)
             });
-            let differs = |voter| entry.stated.get(voter).is_some_and(|it| it.0 != terms);
+            let differs = |voter| entry.stated.get(voter).is_some_and(|it| it.0 != meta);
             let contested = self.canonical && authority.voters.iter().any(differs);
-            (second || (!contested && since.after(self.timeout) <= now)).then_some((terms, second))
+            (second || (!contested && since.after(self.timeout) <= now)).then_some((meta, second))
         })?;
-        let providers = self.who_state(anchor, terms).filter(|m| usable(*m)).count();
+        let providers = self.who_state(anchor, meta).filter(|m| usable(*m)).count();
         Some(Choice {
             anchor,
-            terms,
+            meta,
             confirmed,
             providers,
         })
@@ -276,10 +279,10 @@ impl Offers {
     pub(super) fn who_state(
         &self,
         anchor: Cursor,
-        terms: SnapshotMeta,
+        meta: SnapshotMeta,
     ) -> impl Iterator<Item = Member> + '_ {
         self.who_spoke(anchor)
-            .filter(move |(_, other)| *other == terms)
+            .filter(move |(_, other)| *other == meta)
             .map(|(member, _)| member)
     }
 
@@ -292,7 +295,7 @@ impl Offers {
             .get(&anchor)
             .into_iter()
             .flat_map(|entry| &entry.stated)
-            .map(|(member, (terms, _))| (*member, *terms))
+            .map(|(member, (meta, _))| (*member, *meta))
     }
 
     /// Tells whether anything was offered that may still be chosen.
@@ -306,7 +309,8 @@ impl Offers {
     pub(super) fn deadline(
         &self,
         now: Time,
-        (leader, term): (Option<Member>, Term),
+        leader: Option<Member>,
+        term: Term,
         retry: Duration,
         chosen: Option<Cursor>,
     ) -> Option<Time> {
@@ -363,10 +367,10 @@ impl Anchor {
 
     /// Returns what a majority of the voters states.
     fn majority(&self, authority: &Authority) -> Option<SnapshotMeta> {
-        let stated = |voter: &Member| self.stated.get(voter).map(|(terms, _)| *terms);
-        authority.voters.iter().filter_map(stated).find(|terms| {
+        let stated = |voter: &Member| self.stated.get(voter).map(|(meta, _)| *meta);
+        authority.voters.iter().filter_map(stated).find(|meta| {
             let votes = authority.voters.iter().filter_map(stated);
-            votes.filter(|other| other == terms).count() > authority.voters.len() / 2
+            votes.filter(|other| other == meta).count() > authority.voters.len() / 2
         })
     }
 
@@ -376,7 +380,7 @@ impl Anchor {
         leader: Option<Member>,
         authority: &Authority,
     ) -> Option<(SnapshotMeta, Time)> {
-        let (terms, since) = self.stated.get(&leader?)?;
-        Some((*terms, (*since).max(authority.since)))
+        let (meta, since) = self.stated.get(&leader?)?;
+        Some((*meta, (*since).max(authority.since)))
     }
 }

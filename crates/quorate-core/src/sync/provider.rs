@@ -97,7 +97,7 @@ struct Snapshot {
     /// When it was last of use.
     used: Time,
     /// Who restores it as this peer did, and waits to hear that all of it is here.
-    fellows: Vec<Member>,
+    swarm: Vec<Member>,
     /// Bytes that it alone keeps in memory, when it was last weighed.
     pinned: u64,
 }
@@ -190,14 +190,14 @@ impl Provider {
         &mut self,
         now: Time,
         anchor: Cursor,
-        fellows: Vec<Member>,
+        swarm: Vec<Member>,
         out: &mut Vec<SyncOut>,
     ) {
-        if !fellows.is_empty()
+        if !swarm.is_empty()
             && self.cut(now, anchor, &[], out)
             && let Some(snapshot) = self.kept.get_mut(&anchor)
         {
-            snapshot.fellows = fellows;
+            snapshot.swarm = swarm;
         }
     }
 
@@ -255,7 +255,7 @@ impl Provider {
         for (anchor, snapshot) in &self.kept {
             if let Some(session) = snapshot.offered.get(&member) {
                 out.push(SyncOut::Mark("provider.offered_again"));
-                snapshot.offer(*anchor, (member, *session), leading, out);
+                snapshot.offer(*anchor, member, *session, leading, out);
             }
         }
     }
@@ -352,7 +352,7 @@ impl Provider {
                 size: None,
                 digest: None,
                 used: now,
-                fellows: Vec::new(),
+                swarm: Vec::new(),
                 pinned: 0,
             },
         );
@@ -417,7 +417,7 @@ impl Provider {
         let (Some((items, _)), Some(digest)) = (snapshot.size, snapshot.digest) else {
             return;
         };
-        for to in std::mem::take(&mut snapshot.fellows) {
+        for to in std::mem::take(&mut snapshot.swarm) {
             let ranks = vec![(0, items)];
             let message = Message::Holds {
                 anchor,
@@ -432,7 +432,7 @@ impl Provider {
             if snapshot.offered.contains_key(&to) || snapshot.offered.len() < limits::PEERS {
                 snapshot.offered.insert(to, session);
             }
-            snapshot.offer(anchor, (to, session), leading, out);
+            snapshot.offer(anchor, to, session, leading, out);
         }
     }
 
@@ -451,7 +451,8 @@ impl Snapshot {
     fn offer(
         &self,
         anchor: Cursor,
-        (to, session): (Member, SessionId),
+        to: Member,
+        session: SessionId,
         leading: Option<Leading<'_>>,
         out: &mut Vec<SyncOut>,
     ) {

@@ -1,8 +1,8 @@
-//! So many bytes a second, and not all of them at once.
+//! A rate limiter in bytes per second that allows no bursts.
 //!
-//! A catch-up takes what the links give, and that is what writers and other programs want, too.
-//! Whoever sets a limit wants it kept over any part of a second: what is sent puts off the moment
-//! at which something may be sent again, so that nothing is saved up and spent in one burst.
+//! An unlimited catch-up takes all the bandwidth of a link, which writers and other programs also
+//! need. A limit must hold over any fraction of a second. Each transfer therefore postpones the
+//! next one, and unused time is not saved up.
 
 use std::{collections::BTreeMap, time::Duration};
 

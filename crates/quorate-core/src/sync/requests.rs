@@ -97,8 +97,13 @@ impl Requests {
         }
         if self.waiting.len() + self.own.len() >= limits::SNAPSHOT_REQUESTS {
             out.push(SyncOut::Mark("requests.full"));
-            let wait = (Refusal::Busy, self.interval);
-            return refuse_request(requester.member, requester.session, wait, out);
+            return refuse_request(
+                requester.member,
+                requester.session,
+                Refusal::Busy,
+                self.interval,
+                out,
+            );
         }
         self.waiting.push(requester);
     }
@@ -118,8 +123,13 @@ impl Requests {
     /// on any peer alike.
     pub fn refuse(&self, marker: &Marker, out: &mut Vec<SyncOut>) {
         for requester in &marker.requesters {
-            let wait = (Refusal::Busy, self.timeout);
-            refuse_request(requester.member, requester.session, wait, out);
+            refuse_request(
+                requester.member,
+                requester.session,
+                Refusal::Busy,
+                self.timeout,
+                out,
+            );
         }
     }
 
@@ -259,8 +269,13 @@ impl Requests {
                     after: requester.have,
                 });
             }
-            let wait = (Refusal::Busy, self.timeout);
-            refuse_request(requester.member, requester.session, wait, out);
+            refuse_request(
+                requester.member,
+                requester.session,
+                Refusal::Busy,
+                self.timeout,
+                out,
+            );
         }
     }
 
@@ -298,8 +313,13 @@ pub fn pass_on(
             },
         }),
         None => {
-            let wait = (Refusal::NotLeader, profile.heartbeat);
-            refuse_request(requester.member, requester.session, wait, out);
+            refuse_request(
+                requester.member,
+                requester.session,
+                Refusal::NotLeader,
+                profile.heartbeat,
+                out,
+            );
         }
     }
 }

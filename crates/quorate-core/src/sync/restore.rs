@@ -42,14 +42,24 @@ const OUTLINED: u64 = 40;
 /// How long an answer may take, in fetch timeouts, as long as others of the same provider come.
 const PATIENCE: u32 = 4;
 
+/// A fetch that is about to be sent.
+struct Request {
+    to: Member,
+    part: Part,
+    /// The most items in the answer.
+    items: u64,
+    /// The most bytes in the answer.
+    bytes: u64,
+}
+
 /// One chosen snapshot and what is still missing of it.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Restore {
     pub(super) anchor: Cursor,
-    pub(super) terms: SnapshotMeta,
+    pub(super) meta: SnapshotMeta,
     /// Whether enough voters state the digest.
     pub(super) confirmed: bool,
-    pub(super) fellows: SwarmPeers,
+    pub(super) swarm: SwarmPeers,
     missing: Missing,
     under_way: BTreeMap<u64, Fetch>,
     late: BTreeMap<u64, Fetch>,
@@ -82,13 +92,13 @@ pub(super) struct ScheduleContext<'a> {
 }
 
 impl Restore {
-    pub(super) fn new(now: Time, anchor: Cursor, terms: SnapshotMeta, confirmed: bool) -> Self {
+    pub(super) fn new(now: Time, anchor: Cursor, meta: SnapshotMeta, confirmed: bool) -> Self {
         Self {
             anchor,
-            terms,
+            meta,
             confirmed,
-            fellows: SwarmPeers::new(now),
-            missing: Missing::new(terms.items),
+            swarm: SwarmPeers::new(now),
+            missing: Missing::new(meta.items),
             under_way: BTreeMap::new(),
             late: BTreeMap::new(),
             steal_at: None,
@@ -142,14 +152,12 @@ impl Restore {
         self.steal_at = None;
         let unspent = std::mem::take(&mut self.unspent);
         sources.limiter.settle(now, unspent, 0);
-        let stripe = self
-            .fellows
-            .stripe(now, (around.me, self.terms.items), sources);
+        let stripe = self.swarm.stripe(now, around.me, self.meta.items, sources);
         while self.missing.has_work() && self.may_ask(now, sources) {
             let Some(work) = self.next_work(now, around, sources, stripe.as_ref()) else {
-                let of_swarm = |fetch: &Fetch| self.fellows.holds(fetch.from).is_some();
+                let of_swarm = |fetch: &Fetch| self.swarm.holds(fetch.from).is_some();
                 if stripe.is_some() && self.under_way.values().all(of_swarm) {
-                    self.fellows.stripe_is_here(now, around.snapshot_ttl / 2);
+                    self.swarm.stripe_is_here(now, around.snapshot_ttl / 2);
                 }
                 return;
             };
@@ -157,11 +165,11 @@ impl Restore {
             sources.limiter.spend(now, asked);
         }
         while self.may_ask(now, sources) {
-            let Some((member, part, batch)) = self.steal(now, around, sources) else {
+            let Some(request) = self.steal(now, around, sources) else {
                 return;
             };
             out.push(SyncOut::Mark("session.stole_work"));
-            let asked = self.ask(now, (member, part, batch), around, next, out);
+            let asked = self.ask(now, request, around, next, out);
             sources.limiter.spend(now, asked);
         }
     }
@@ -173,29 +181,40 @@ impl Restore {
         around: &ScheduleContext<'_>,
         sources: &Sources,
         stripe: Option<&Ranges>,
-    ) -> Option<(Member, Part, (u64, u64))> {
+    ) -> Option<Request> {
         let mut free = self.free(now, around, sources).into_iter();
         free.find_map(|(member, source)| {
-            let holds = self.fellows.holds(member);
+            let holds = self.swarm.holds(member);
             if holds.is_none()
                 && let Some((part, nodes)) = self.missing.take_outline()
             {
-                return Some((member, part, (nodes, limits::OUTLINE_BYTES)));
+                return Some(Request {
+                    to: member,
+                    part,
+                    items: nodes,
+                    bytes: limits::OUTLINE_BYTES,
+                });
             }
             let share = self.share(now, around, sources, source);
             let part = match holds.or(stripe) {
                 Some(ranks) => self.missing.take_within(ranks, share),
                 None => self.missing.take(share),
             };
-            Some((member, part?, source.batch))
+            let (items, bytes) = source.batch;
+            Some(Request {
+                to: member,
+                part: part?,
+                items,
+                bytes,
+            })
         })
     }
 
-    /// Returns what tells fellows what is here.
+    /// Returns the message that announces the verified ranges to the swarm.
     pub(super) fn holds(&self) -> Message {
         Message::Holds {
             anchor: self.anchor,
-            digest: self.terms.digest,
+            digest: self.meta.digest,
             ranks: self.missing.held(),
         }
     }
@@ -325,7 +344,7 @@ impl Restore {
             .filter(|f| !f.verifying)
             .map(|f| f.due(sources, fetch_timeout))
             .chain(self.steal_at)
-            .chain(self.fellows.deadline(now))
+            .chain(self.swarm.deadline(now))
             .chain(Some(sources.limiter.opens()).filter(|at| *at > now))
             .min()
     }
@@ -339,13 +358,18 @@ impl Restore {
     fn ask(
         &mut self,
         now: Time,
-        (to, part, batch): (Member, Part, (u64, u64)),
+        request: Request,
         around: &ScheduleContext<'_>,
         next: &mut u64,
         out: &mut Vec<SyncOut>,
     ) -> u64 {
         *next += 1;
-        let (items, bytes) = batch;
+        let Request {
+            to,
+            part,
+            items,
+            bytes,
+        } = request;
         let (max_items, each) = match part {
             Part::Items { start, end, .. } => {
                 (items.min(end.saturating_sub(start)), self.average())
@@ -393,7 +417,7 @@ impl Restore {
         let others = around
             .providers
             .iter()
-            .any(|m| !leads(m) && self.fellows.holds(*m).is_none() && open(m).is_some());
+            .any(|m| !leads(m) && self.swarm.holds(*m).is_none() && open(m).is_some());
         let first = around.session.0;
         let mut free: Vec<_> = around
             .providers
@@ -438,7 +462,7 @@ impl Restore {
 
     /// Returns how many bytes an item has on average.
     fn average(&self) -> u64 {
-        (self.terms.bytes / self.terms.items.max(1)).max(1)
+        (self.meta.bytes / self.meta.items.max(1)).max(1)
     }
 
     /// Finds work for somebody idle: the oldest fetch of somebody slower.
@@ -447,10 +471,10 @@ impl Restore {
         now: Time,
         around: &ScheduleContext<'_>,
         sources: &Sources,
-    ) -> Option<(Member, Part, (u64, u64))> {
+    ) -> Option<Request> {
         let mut soonest: Option<Time> = None;
         for (thief, source) in self.free(now, around, sources) {
-            if self.busy(thief) > 0 || self.fellows.holds(thief).is_some() {
+            if self.busy(thief) > 0 || self.swarm.holds(thief).is_some() {
                 continue;
             }
             for owed in self.under_way.values() {
@@ -467,7 +491,13 @@ impl Restore {
                         Part::Outline { .. } => (limits::OUTLINE_NODES, limits::OUTLINE_BYTES),
                         _ => source.batch,
                     };
-                    return Some((thief, rest, batch));
+                    let (items, bytes) = batch;
+                    return Some(Request {
+                        to: thief,
+                        part: rest,
+                        items,
+                        bytes,
+                    });
                 }
                 soonest = Some(soonest.map_or(at, |other| other.min(at)));
             }

@@ -172,7 +172,7 @@ impl Session {
 
     /// Returns what it restores, once that is chosen.
     pub fn snapshot_meta(&self) -> Option<SnapshotMeta> {
-        self.restore.as_ref().map(|restore| restore.terms)
+        self.restore.as_ref().map(|restore| restore.meta)
     }
 
     /// Plants a bug, for simulations.
@@ -220,7 +220,7 @@ impl Session {
         now: Time,
         from: Member,
         session: SessionId,
-        (anchor, terms): (Cursor, SnapshotMeta),
+        (anchor, meta): (Cursor, SnapshotMeta),
         out: &mut Vec<SyncOut>,
     ) {
         self.now = now;
@@ -232,12 +232,12 @@ impl Session {
             return out.push(SyncOut::Mark("session.too_many_providers"));
         }
         let chosen = self.anchor();
-        if !self.offers.state(now, from, (anchor, terms), chosen) {
+        if !self.offers.state(now, from, anchor, meta, chosen) {
             return out.push(SyncOut::Mark("session.offer_too_old"));
         }
         if let Some(restore) = self.restore.as_mut().filter(|r| r.anchor == anchor) {
-            if restore.terms == terms {
-                restore.fellows.forget(from);
+            if restore.meta == meta {
+                restore.swarm.forget(from);
                 out.push(SyncOut::Mark("session.provider_joined"));
             } else if !self.profile.one_source {
                 out.push(SyncOut::Event(GroupEvent::Diverged {
@@ -262,10 +262,9 @@ impl Session {
         let Some(restore) = self.restore.as_mut() else {
             return;
         };
-        if snapshot != (restore.anchor, restore.terms.digest) {
-            restore.fellows.forget(from);
-        } else if self.sources.admit(from, false, &self.profile)
-            && restore.fellows.note(from, ranks)
+        if snapshot != (restore.anchor, restore.meta.digest) {
+            restore.swarm.forget(from);
+        } else if self.sources.admit(from, false, &self.profile) && restore.swarm.note(from, ranks)
         {
             let message = restore.holds();
             out.push(SyncOut::Send { to: from, message });
@@ -276,7 +275,7 @@ impl Session {
     /// Returns those who restore the same snapshot, as far as is known.
     pub fn fellows(&self) -> Vec<Member> {
         let restore = self.restore.iter();
-        restore.flat_map(|it| it.fellows.members()).collect()
+        restore.flat_map(|it| it.swarm.members()).collect()
     }
 
     /// Takes the leader's word on an anchor.
@@ -295,7 +294,7 @@ impl Session {
         }
         let chosen = self.anchor();
         self.offers
-            .authorize(now, anchor, (term, good, voters), chosen);
+            .authorize(now, anchor, term, good, voters, chosen);
         if !good && chosen == Some(anchor) {
             return self.on_staging_lost(now, out);
         }
@@ -355,7 +354,7 @@ impl Session {
         self.now = now;
         if let Some(restore) = self.restore.as_mut() {
             restore.release(member);
-            restore.fellows.forget(member);
+            restore.swarm.forget(member);
         }
         back_off(now, member, Refusal::TimedOut, &mut self.sources, out);
         self.advance(out);
@@ -368,7 +367,7 @@ impl Session {
             source.revive();
         }
         if let Some(restore) = self.restore.as_ref()
-            && self.is_worth_sharing(restore.terms)
+            && self.is_worth_sharing(restore.meta)
         {
             let (to, message) = (member, restore.holds());
             out.push(SyncOut::Send { to, message });
@@ -409,7 +408,7 @@ impl Session {
         }
         out.push(SyncOut::Mark("session.install_failed"));
         if let Some(restore) = self.restore.take() {
-            let suspects = self.offers.who_state(restore.anchor, restore.terms);
+            let suspects = self.offers.who_state(restore.anchor, restore.meta);
             for member in suspects.collect::<Vec<_>>() {
                 back_off(now, member, Refusal::WrongChunk, &mut self.sources, out);
             }
@@ -423,7 +422,7 @@ impl Session {
     ///
     /// What it wished for in this step is taken back, or the peer would stage entries for nobody.
     pub fn abandon(self, out: &mut Vec<SyncOut>) {
-        out.retain(|wish| !matches!(wish, SyncOut::StageFrom(_)));
+        out.retain(|output| !matches!(output, SyncOut::StageFrom(_)));
         if self.phase != Phase::Following {
             out.push(SyncOut::State(StateOp::Abandon {
                 session: self.start.session,
@@ -460,8 +459,9 @@ impl Session {
             return None;
         }
         let retry = self.profile.election_max;
-        let leader = (self.leader, self.term);
-        let offers = self.offers.deadline(self.now, leader, retry, self.anchor());
+        let offers = self
+            .offers
+            .deadline(self.now, self.leader, self.term, retry, self.anchor());
         let timeout = self.profile.fetch_timeout;
         let restore = self.restore.as_ref();
         let fetches = restore.and_then(|it| it.deadline(self.now, &self.sources, timeout));
@@ -481,16 +481,16 @@ impl Session {
             bytes: source.brought.1,
             rate: source.rate,
             busy: restore.map_or(0, |restore| restore.busy(member)),
-            aside_until: source.aside_until(self.now),
+            aside_until: source.backoff_until(self.now),
         };
         Progress {
             phase: self.phase,
             anchor: self.anchor(),
             confirmed: restore.is_some_and(|restore| restore.confirmed),
             verified: restore.map_or(0, Restore::verified),
-            total: restore.map_or(0, |restore| restore.terms.items),
+            total: restore.map_or(0, |restore| restore.meta.items),
             bytes: self.sources.iter().map(|(_, s)| s.brought.1).sum(),
-            total_bytes: restore.map_or(0, |restore| restore.terms.bytes),
+            total_bytes: restore.map_or(0, |restore| restore.meta.bytes),
             strays: self.strays,
             sources: self.sources.iter().map(source).collect(),
         }

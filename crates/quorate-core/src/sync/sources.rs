@@ -40,7 +40,7 @@ pub(super) struct Source {
     /// Bytes per second of one fetch, smoothed; 0 before the first answer.
     pub(super) rate: u64,
     /// Until when it is not asked, and why.
-    aside: Option<(Time, Refusal)>,
+    backoff: Option<(Time, Refusal)>,
     /// How often it has not answered in time since it last brought anything.
     missed: u32,
     /// How often in a row it was set aside, for each kind of reason.
@@ -90,7 +90,7 @@ impl Sources {
             ),
             typical: 0,
             rate: 0,
-            aside: None,
+            backoff: None,
             missed: 0,
             strikes: Strikes::default(),
             answered: Time(0),
@@ -114,14 +114,18 @@ impl Sources {
     /// Has everybody who is set aside return soon, because nobody else is left.
     pub(super) fn pardon(&mut self, now: Time) {
         let soon = now.after(PAROLE);
-        for (until, _) in self.known.values_mut().filter_map(|one| one.aside.as_mut()) {
+        for (until, _) in self
+            .known
+            .values_mut()
+            .filter_map(|one| one.backoff.as_mut())
+        {
             *until = soon.min(*until);
         }
     }
 
     /// Returns when the next provider set aside may be asked again.
     pub(super) fn next_return(&self, now: Time) -> Option<Time> {
-        let until = |source: &Source| source.aside.map(|(until, _)| until);
+        let until = |source: &Source| source.backoff.map(|(until, _)| until);
         self.known
             .values()
             .filter_map(until)
@@ -133,12 +137,12 @@ impl Sources {
 impl Source {
     /// Tells whether it may be asked now.
     pub(super) fn is_open(&self, now: Time) -> bool {
-        self.aside.is_none_or(|(until, _)| until <= now)
+        self.backoff.is_none_or(|(until, _)| until <= now)
     }
 
     /// Tells whether it is to be counted on: open, or only busy for the moment.
     pub(super) fn is_usable(&self, now: Time) -> bool {
-        self.is_open(now) || matches!(self.aside, Some((_, Refusal::Busy)))
+        self.is_open(now) || matches!(self.backoff, Some((_, Refusal::Busy)))
     }
 
     /// Returns how often it has not answered in time since it last brought anything.
@@ -147,8 +151,8 @@ impl Source {
     }
 
     /// Returns until when it is set aside.
-    pub(super) fn aside_until(&self, now: Time) -> Option<Time> {
-        self.aside
+    pub(super) fn backoff_until(&self, now: Time) -> Option<Time> {
+        self.backoff
             .map(|(until, _)| until)
             .filter(|until| *until > now)
     }
@@ -166,16 +170,16 @@ impl Source {
         *strikes = strikes.saturating_add(1);
         let until = now.after(time);
         // A lesser reason never shortens a greater one.
-        if self.aside.is_none_or(|(other, _)| other < until) {
-            self.aside = Some((until, reason));
+        if self.backoff.is_none_or(|(other, _)| other < until) {
+            self.backoff = Some((until, reason));
         }
         self.halve();
     }
 
     /// Ends the time aside unless it lied: it shows signs of life.
     pub(super) fn revive(&mut self) {
-        if !matches!(self.aside, Some((_, Refusal::WrongChunk))) {
-            self.aside = None;
+        if !matches!(self.backoff, Some((_, Refusal::WrongChunk))) {
+            self.backoff = None;
         }
     }
 
@@ -238,7 +242,7 @@ mod tests {
         let mut last = Duration::ZERO;
         for _ in 0..40 {
             source.back_off(now, Refusal::WrongChunk);
-            let until = source.aside_until(now).unwrap();
+            let until = source.backoff_until(now).unwrap();
             let time = until.since(now);
             assert!(time >= last && time <= WRONG.1);
             assert!(!source.is_open(now) && source.is_open(until));

@@ -1,21 +1,21 @@
-//! Late peers that restore the same snapshot serve each other what they have verified.
+//! Swarm restore: peers that restore the same snapshot serve each other their verified ranges.
 //!
-//! **The problem.** Ten joiners that each fetch everything cost the members ten states.
+//! Without it, ten joining peers cost the members ten copies of the state.
 //!
-//! **The rule.** A session says to all in sight which snapshot it restores; those that restore the
-//! same are its *fellows*, and tell each other which ranks they hold ([`Message::Holds`]). Each
-//! takes one *stripe* of the ranks, by its place among them, from those that offer the whole, and
-//! all else from fellows as they get it. What a fellow sends is verified like any chunk, and its
-//! word confirms no digest.
+//! A session announces its snapshot to all connected peers. The peers that restore the same
+//! snapshot form a *swarm*, and tell each other which ranks they hold ([`Message::Holds`]). Each
+//! fetches one *stripe* of the ranks from the full providers, chosen by its position in the swarm,
+//! and the rest from the swarm. A swarm peer's chunks are verified like any other, and its
+//! announcement does not confirm a digest.
 //!
-//! **What can go wrong.** A fellow is slow, sees other fellows, or says what is not so. Nothing is
-//! agreed, so nothing needs mending: the others' stripes are left to them only until this session
-//! could have fetched all by itself, judged by its own stripe, and never until the snapshots
-//! expire. So fellows make a catch-up about twice as long at worst. One that is set aside or has
-//! lost its link has no stripe.
+//! A swarm peer may be slow, see a different swarm, or lie. The peers agree on nothing, so nothing
+//! needs repair. A session waits for the other stripes only as long as it would have needed to
+//! fetch everything itself, judging by its own stripe, and never until the snapshots expire. A
+//! swarm therefore doubles the time of a catch-up at worst. A peer that is in backoff or has lost
+//! its link has no stripe.
 //!
-//! *Alternative, rejected:* rarest first, as in BitTorrent. It needs a bit for each part of each
-//! peer; stripes keep what anybody holds a few ranges, which fit one small message.
+//! Rejected alternative: rarest first, as in BitTorrent. That needs one bit per part and peer. With
+//! stripes each peer holds a few ranges, which fit in one small message.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -85,7 +85,8 @@ impl SwarmPeers {
     pub(super) fn stripe(
         &self,
         now: Time,
-        (me, total): (Member, u64),
+        me: Member,
+        total: u64,
         sources: &Sources,
     ) -> Option<Ranges> {
         let usable = |member: &Member| sources.get(*member).is_some_and(|it| it.is_usable(now));

@@ -8,18 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     configuration::Configuration,
+    event::DivergenceState,
     id::{Digest, Member},
 };
-
-/// What a peer makes of digests that differ at one anchor; each is graver than the one before.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum DivergenceState {
-    /// No majority of the voters has told this peer of one digest: it applies nothing until one
-    /// has, or until those who differ are gone.
-    Disputed,
-    /// A majority of the voters has another state: this peer fetches that.
-    Outvoted,
-}
 
 /// The digests at one anchor.
 #[derive(Clone, Hash, Debug)]
@@ -110,7 +101,7 @@ impl Tally {
 
     /// Tells whether a majority has another digest than this peer, be it by hearsay.
     pub(crate) fn contradicts(&self) -> bool {
-        self.majority().is_some() && self.doubt().is_some()
+        self.majority().is_some() && self.divergence().is_some()
     }
 
     /// Tells whether two states that still are differ.
@@ -139,7 +130,7 @@ impl Tally {
     }
 
     /// Returns what speaks against the state here, if anything does.
-    pub(crate) fn doubt(&self) -> Option<DivergenceState> {
+    pub(crate) fn divergence(&self) -> Option<DivergenceState> {
         match self.majority() {
             Some(most) if self.mine()? == most => None,
             // No state is given up on hearsay.
@@ -222,7 +213,7 @@ mod tests {
                 None if kinds.len() > 1 => Some(DivergenceState::Disputed),
                 _ => None,
             };
-            prop_assert_eq!(tally.doubt(), expected);
+            prop_assert_eq!(tally.divergence(), expected);
         }
     }
 
@@ -232,9 +223,9 @@ mod tests {
         tally.note_own(digest(1), false);
         tally.hear(member(1), &[1, 2, 3].map(|it| (member(it), digest(2))));
         says(&mut tally, 2, 2);
-        assert_eq!(tally.doubt(), Some(DivergenceState::Disputed));
+        assert_eq!(tally.divergence(), Some(DivergenceState::Disputed));
         says(&mut tally, 3, 2);
-        assert_eq!(tally.doubt(), Some(DivergenceState::Outvoted));
+        assert_eq!(tally.divergence(), Some(DivergenceState::Outvoted));
     }
 
     #[test]
@@ -247,7 +238,7 @@ mod tests {
         for (restarted, doubt) in [(1, Some(DivergenceState::Disputed)), (2, None)] {
             let mut theirs = tally(restarted);
             theirs.hear(member(0), &ours.stated_for(member(restarted)));
-            assert_eq!(theirs.doubt(), doubt);
+            assert_eq!(theirs.divergence(), doubt);
         }
     }
 
@@ -261,9 +252,9 @@ mod tests {
             says(&mut tally, from, hash);
         }
         tally.hear(member(7), &[(member(4), digest(1))]);
-        assert_eq!(tally.doubt(), Some(DivergenceState::Disputed));
+        assert_eq!(tally.divergence(), Some(DivergenceState::Disputed));
         tally.hear(member(1), &[(member(4), digest(1))]);
-        assert_eq!(tally.doubt(), None);
+        assert_eq!(tally.divergence(), None);
         assert_eq!((tally.name(), tally.name()), (vec![member(3)], vec![]));
     }
 }

@@ -24,10 +24,10 @@ pub enum Control {
     Prove(Proof),
     /// A message of one group.
     Group(Envelope),
-    /// The sender knows this boot of the receiver's incarnation, which the stated one does not
-    /// continue: one of the two is a boot of a copy.
+    /// The receiver's data directory is stale or a copy: its stated boot does not continue this
+    /// one, which the sender knows.
     Disowned(Boot),
-    /// The boot that the sender has stated is taken from now on: it may be remembered.
+    /// The boot that the sender stated is confirmed, and the receiver may remember it.
     Taken,
 }
 
@@ -41,16 +41,16 @@ impl Control {
     }
 }
 
-/// Says who speaks; the first message in each direction of a link.
+/// The handshake: the first message in each direction of a link.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Hello {
     /// The version of the protocol.
     pub version: u16,
     /// The network.
     pub network: NetworkId,
-    /// Which life of the peer speaks.
+    /// The sender's incarnation.
     pub incarnation: Incarnation,
-    /// The latest starts of that life.
+    /// The latest boots of that incarnation.
     pub lineage: Lineage,
     /// Proofs of the first few groups, and the announcement of the sender's capabilities.
     pub proofs: Vec<Proof>,
@@ -75,22 +75,22 @@ pub struct Envelope {
     pub message: Message,
 }
 
-/// The history and the life that a message is for; anybody else drops it.
+/// The history and the incarnation that a message is for. Any other receiver drops it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Address {
     /// The group.
     pub group: GroupId,
     /// The history; zeros where the message is about which history there is.
     pub genesis: GenesisId,
-    /// The life of the receiver.
+    /// The receiver's incarnation.
     pub to: Incarnation,
 }
 
-/// What a group's peers say to each other in small.
+/// A control message of one group. AppendEntries with entries is [`super::Append`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
     // Formation and membership.
-    /// Where the sender stands; sent when a group is proven on a link and when it changes.
+    /// The sender's status, sent when the group's key is proven on a link and on every change.
     Standing(GroupAnnouncement),
     /// Asks to accept this genesis and no other.
     Propose(Genesis),
@@ -105,7 +105,7 @@ pub enum Message {
         /// Whether it has applied user commands.
         used: bool,
     },
-    /// That history, which the receiver takes for its own, is no more.
+    /// The receiver's history was dissolved.
     Dissolved {
         /// Which.
         genesis: GenesisId,
@@ -118,18 +118,18 @@ pub enum Message {
         member: Member,
     },
 
-    /// Asks for `member` to be let go, or whether it was; passed on to the leader.
+    /// Requests the removal of `member`, or its confirmation. Forwarded to the leader.
     Leave {
         /// Who wants out: the sender, or somebody it vouches for.
         member: Member,
-        /// Which wish of that member it is; its process uses no number twice.
+        /// The request number, which the member's process never reuses.
         wish: u64,
     },
     /// Answers [`Message::Leave`]: `member` is not in the committed configuration at `index`.
     Left {
         /// Who is out: the receiver, or somebody whose question it passed on.
         member: Member,
-        /// The wish that it answers.
+        /// The number of the request that this message answers.
         wish: u64,
         /// The term of the leader that says so.
         term: Term,
@@ -138,14 +138,14 @@ pub enum Message {
     },
 
     // Elections (Raft, section 5.2; pre-vote: dissertation, section 9.6).
-    /// Asks whether the sender would get a vote in `term`.
+    /// PreVote request: asks whether the sender would get a vote in `term`.
     PreVote {
         /// The term it would campaign in.
         term: Term,
         /// Its last cursor.
         last: Cursor,
     },
-    /// Answers [`Message::PreVote`].
+    /// PreVote response.
     PreVoted {
         /// The term that was asked about.
         asked: Term,
@@ -154,14 +154,14 @@ pub enum Message {
         /// Whether it would vote for the sender.
         granted: bool,
     },
-    /// Asks for a vote in `term`.
+    /// RequestVote request (Raft, figure 2).
     Vote {
-        /// The term.
+        /// The candidate's term.
         term: Term,
-        /// The candidate's last cursor.
+        /// The candidate's `lastLogTerm` and `lastLogIndex`.
         last: Cursor,
     },
-    /// Answers [`Message::Vote`].
+    /// RequestVote response.
     Voted {
         /// The voter's term; the vote is in it if granted.
         term: Term,
@@ -169,23 +169,24 @@ pub enum Message {
         granted: bool,
     },
 
-    // Replication. `run` names the leader's conversation with this follower.
-    /// The leader lives.
+    // Replication. `run` is the id of the leader's replication stream to this follower.
+    /// A heartbeat, which replaces the paper's empty AppendEntries. Answered by [`Message::Ack`].
     Heartbeat {
         /// The leader's term.
         term: Term,
-        /// The conversation.
+        /// The stream id.
         run: u64,
         /// The leader's commit index.
         commit: Index,
         /// The read sequence to confirm.
         read: u64,
     },
-    /// Everything up to `matched` is durable here and equal to the leader's log.
+    /// Successful AppendEntries response: the log is durable and matches the leader's up to
+    /// `matched`.
     Ack {
         /// The follower's term.
         term: Term,
-        /// The conversation.
+        /// The stream id.
         run: u64,
         /// The last such index; 0 if none is known to match.
         matched: Index,
@@ -193,36 +194,37 @@ pub enum Message {
         read: u64,
         /// Whether the follower never wants to vote.
         reader: bool,
-        /// Whether only a snapshot can bring its state on.
+        /// Whether the follower needs a snapshot to advance its state.
         stateless: bool,
         /// Which versions of the state machine it can run.
         versions: Versions,
     },
-    /// Everything up to `commit` is committed; needs no answer.
+    /// Announces the commit index (`leaderCommit`). It needs no response.
     Committed {
         /// The leader's term.
         term: Term,
-        /// The conversation.
+        /// The stream id.
         run: u64,
         /// The leader's commit index.
         commit: Index,
     },
-    /// The entry before those sent is not here.
+    /// Failed AppendEntries response: the term is stale, or the previous entry does not match.
     Reject {
         /// The follower's term.
         term: Term,
-        /// The conversation.
+        /// The stream id.
         run: u64,
         /// The cursor that was looked for.
         previous: Cursor,
         /// Where to look next: the last cursor here, or the one before the conflicting term's.
         hint: Cursor,
     },
-    /// The leader no longer has the entries that the follower needs.
+    /// The follower must restore a snapshot. Sent where the paper sends InstallSnapshot. The
+    /// follower continues with [`Message::SnapshotRequest`].
     Behind {
         /// The leader's term.
         term: Term,
-        /// The conversation.
+        /// The stream id.
         run: u64,
         /// The leader's first log index.
         first: Index,
@@ -233,7 +235,7 @@ pub enum Message {
     StageFrom {
         /// The follower's term.
         term: Term,
-        /// The conversation.
+        /// The stream id.
         run: u64,
         /// The anchor.
         anchor: Cursor,
@@ -242,29 +244,29 @@ pub enum Message {
     Staged {
         /// The follower's term.
         term: Term,
-        /// The conversation.
+        /// The stream id.
         run: u64,
         /// The last staged index.
         upto: Index,
     },
-    /// The receiver should campaign at once: the leader hands over.
+    /// Leadership transfer: the receiver should campaign at once (dissertation, section 3.10).
     TimeoutNow {
         /// The leader's term.
         term: Term,
     },
 
-    /// Asks the leader of `term` to hand over.
+    /// Asks the leader of `term` to transfer leadership.
     Transfer {
         /// The term.
         term: Term,
-        /// To whom; nothing if any voter will do.
+        /// The target, or `None` for any voter.
         to: Option<PeerId>,
     },
     /// Answers [`Message::Transfer`]: the leader cannot do that.
     TransferRefused {
-        /// To whom it was asked to hand over.
+        /// The requested target.
         to: Option<PeerId>,
-        /// Whether there is no other voter; else whoever was named is none.
+        /// True if there is no other voter, and false if the target is not a voter.
         last_voter: bool,
     },
 
@@ -334,7 +336,7 @@ pub enum Message {
         /// The voters whose digests weigh.
         voters: Vec<Member>,
     },
-    /// Asks a provider for a part of its snapshot.
+    /// Requests a part of a provider's snapshot. The answer is a [`super::BulkChunk`].
     Fetch {
         /// The session.
         session: SessionId,
@@ -360,7 +362,7 @@ pub enum Message {
     },
 
     // Replay from others than the leader.
-    /// The receiver is to ask somebody else for committed entries.
+    /// AppendEntries by delegation: the receiver fetches committed entries from another member.
     Refer(Box<DelegatedAppend>),
     /// Asks for committed entries; answered on the entries lane.
     FetchEntries {
@@ -398,7 +400,7 @@ pub enum Message {
 pub struct DelegatedAppend {
     /// The leader's term.
     pub term: Term,
-    /// The conversation.
+    /// The stream id.
     pub run: u64,
     /// The cursor before the first entry.
     pub previous: Cursor,
@@ -410,7 +412,7 @@ pub struct DelegatedAppend {
     pub provider: Member,
 }
 
-/// Where a peer stands in a group.
+/// A peer's status in a group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct GroupAnnouncement {
     /// The history it takes part in, or has accepted.
@@ -421,11 +423,11 @@ pub struct GroupAnnouncement {
     pub used: bool,
     /// Whom it follows, or itself if it leads.
     pub leader: Option<Member>,
-    /// Whether it may found the group, where it takes part in no history.
+    /// Whether and how it would bootstrap the group while it has no history.
     pub founding: BootstrapIntent,
 }
 
-/// Whether and how a peer founds the group, if it sees nothing to join.
+/// Whether and how a peer bootstraps the group if it finds none to join.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum BootstrapIntent {
     /// It waits for others.
@@ -434,6 +436,6 @@ pub enum BootstrapIntent {
     Alone,
     /// Together with others, this many in all.
     Together(u16),
-    /// Alone, if it is the lowest of its kind in sight, or holds the lock.
+    /// Alone, if it holds the lock or is the lowest connected peer with this intent.
     Perhaps,
 }

@@ -21,13 +21,13 @@ use crate::{
 /// One message of an entries lane, with whom it is for.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Replication {
-    /// Entries, from the leader.
+    /// AppendEntries, from the leader.
     Append(Append),
     /// Commands of a follower's clients, to the leader.
     Forward(Forward),
     /// What became of forwarded commands, from the leader.
     Outcomes(Outcomes),
-    /// Committed entries, from a member that the leader has referred to.
+    /// Committed entries, from a member to which the leader has delegated an append.
     Replayed(Replayed),
 }
 
@@ -42,14 +42,15 @@ pub struct Replayed {
     pub entries: Entries,
 }
 
-/// Entries for a follower (Raft, section 5.3).
+/// AppendEntries request (Raft, section 5.3). The response is [`super::Message::Ack`] or
+/// [`super::Message::Reject`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Append {
     /// The leader's term.
     pub term: Term,
-    /// The conversation.
+    /// The stream id.
     pub run: u64,
-    /// The cursor of the entry before the first one.
+    /// The paper's `prevLogTerm` and `prevLogIndex`.
     pub previous: Cursor,
     /// The leader's commit index.
     pub commit: Index,
@@ -131,7 +132,7 @@ pub enum ForwardOutcome {
     Dropped,
 }
 
-/// A chunk of a snapshot, for a session.
+/// A chunk of a snapshot: the counterpart of the data in the paper's InstallSnapshot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct BulkChunk {
     /// For whom.

@@ -1,4 +1,4 @@
-//! Where this peer stands in the group, as it tells everybody who has proven the key.
+//! The announcement of this peer's status in a group, sent to every peer that has proven the key.
 
 use crate::{
     group::Group,
@@ -15,9 +15,9 @@ impl Group {
         GroupAnnouncement {
             genesis: self.lasting_genesis(),
             established: self.is_established(),
-            used: self.fate.is_used(),
+            used: self.history_status.is_used(),
             leader: self.raft.as_ref().and_then(Raft::leader),
-            founding: self.founding(),
+            founding: self.bootstrap_intent(),
         }
     }
 
@@ -31,11 +31,11 @@ impl Group {
     }
 
     /// Returns whether and how this peer founds; never again after a group that it has ended.
-    fn founding(&self) -> BootstrapIntent {
+    fn bootstrap_intent(&self) -> BootstrapIntent {
         if self.has_ended() {
             BootstrapIntent::Never
         } else {
-            self.formation.founding()
+            self.formation.bootstrap_intent()
         }
     }
 
@@ -53,9 +53,9 @@ impl Group {
     /// that it is compared where it is kept and not put together for that.
     fn is_told(&self) -> bool {
         self.told.as_ref().is_some_and(|told| {
-            told.used == self.fate.is_used()
+            told.used == self.history_status.is_used()
                 && told.established == self.is_established()
-                && told.founding == self.founding()
+                && told.founding == self.bootstrap_intent()
                 && told.genesis == self.lasting_genesis()
                 && told.leader == self.raft.as_ref().and_then(Raft::leader)
         })
@@ -93,7 +93,7 @@ impl Group {
         if let Some(other) = other.filter(|_| announcement.genesis != self.genesis) {
             self.formation.on_met(other, out);
         }
-        self.meet(now, from, announcement, out);
+        self.on_foreign_genesis(now, from, announcement, out);
         let mine = self.announcement();
         // Only to whoever knows less: two that know the same would answer each other for ever.
         let news =

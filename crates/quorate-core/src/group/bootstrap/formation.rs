@@ -1,66 +1,68 @@
-//! How a group comes to be: one genesis, durably accepted, by a quorum of its members.
+//! The bootstrap protocol: a quorum of the initial voters durably accepts one genesis.
 //!
-//! | form | here nothing is known | a history is seen |
-//! |---|---|---|
-//! | alone | founds with itself as the only voter | joins it |
-//! | expect n | the lowest of n peers in sight proposes a genesis of those n | joins it |
-//! | join | waits | joins it |
-//! | auto | one of them looks around for a moment, then founds alone; the others wait | joins it |
+//! A peer that sees an established history, one with entries after its genesis, always joins it.
+//! Otherwise its [`Bootstrap`] mode decides:
 //!
-//! Nobody is asked before a genesis is proposed: everybody says unasked where it stands, and again
-//! whenever that changes, so the last word of each of the n is the answer.
+//! | Mode | Action |
+//! |---|---|
+//! | alone | bootstraps with itself as the only voter |
+//! | expect n | the lowest of n connected peers proposes a genesis of those n |
+//! | join | waits |
+//! | auto | one peer waits briefly and then bootstraps alone; the others wait |
 //!
-//! Messages: `GroupAnnouncement` says where a peer stands, to everybody who has proven the key;
-//! `Propose`, `Accept`, `Refuse`. A peer accepts at most one genesis, durably, before it says so;
-//! its log starts with it, and elections do the rest: the group exists once a quorum of the
-//! genesis' members holds it, because only then can a leader be elected. Whoever holds a genesis
-//! proposes it to the members that have not answered, so the proposer may die at any moment.
+//! **Messages.** Every peer sends a [`GroupAnnouncement`] to all that have proven the key, and
+//! again whenever it changes, so a proposer needs no query round. The proposer sends `Propose`,
+//! which is answered by `Accept` or `Refuse`. A peer accepts at most one genesis, and makes that
+//! durable before it answers. Its log starts with the genesis, and an election does the rest: the
+//! group exists once a quorum of the initial voters holds the genesis. Every holder repeats the
+//! proposal to the voters that have not answered, so the proposer may die at any moment.
 //!
-//! What can go wrong: two proposers with different peers in sight. Each peer holds at most one of
-//! the two; those that hold the other one refuse, and a refusal is durable. Once refusals (or newer
-//! lives of members) leave a genesis without a quorum, and nothing follows it in the log, its
-//! holders drop it, durably, and are free again. Two that hold nothing after their genesis do not
-//! drop it so easily: one whose log lost its end to damage never does, for it may have held
-//! everything; and one that has voted may have made a leader, with whom those who refused took part
-//! after all. It drops only while each of those is in sight and says that it takes no part. And
-//! whoever comes back to a genesis that it dropped does so with the ballot it had.
+//! **Competing proposals.** Two proposers may see different peers. Each peer holds at most one
+//! genesis and durably refuses the other. The holders drop a genesis durably once refusals or newer
+//! incarnations leave it without a quorum, provided that no entry follows it. Two exceptions apply:
 //!
-//! A peer that sees an established history, one with entries after its genesis, never founds and
-//! accepts nothing else from then on, in this life, also when that peer is out of sight again:
-//! founders in memory that come back one after the other, and are cut off together, would found the
-//! group a second time beside the one that goes on. It says so, or those who expect it would go on
-//! proposing.
+//! - A peer that has lost the end of its log to corruption never drops its genesis, because entries
+//!   may have followed it.
+//! - A peer that has voted may have elected a leader, whom the refusing peers joined after all. It
+//!   drops the genesis only while each of them is connected and announces that it takes no part.
 //!
-//! Not everybody sees everybody: the lowest may be the one that never has n in sight. So whoever
-//! has, is among the lowest n, and sees lower ones that found nothing, proposes after a *turn* of
-//! some seconds for each of them. *Alternative, rejected:* to say how many one sees, and to pass
-//! over who sees too few. It would be one more thing that may be wrong by the time it is read, and
-//! the proposals that it saves cost nothing but a refusal.
+//! A peer that returns to a dropped genesis resumes with the hard state that it had.
 //!
-//! A founder may come back after the others have founded without it, and some of its own genesis'
-//! members may be gone for good, so that they never refuse. If those who did leave it no quorum
-//! *without this peer*, nobody can have led there: it held no vote, and has nothing after the
-//! genesis. Then it gives the genesis up as soon as it sees an established history to join, which
-//! has a leader: one that decides nothing is no refuge.
+//! **After an established history was seen,** the peer neither bootstraps nor accepts a genesis in
+//! this incarnation, even if that history becomes unreachable. Otherwise in-memory peers that
+//! restart one by one and are then partitioned together would cause a split brain. The peer
+//! announces this, so that peers that expect it stop proposing.
 //!
-//! What no rule here prevents: founders in memory who come back so many at once that they are
-//! complete before any of them sees a member of the history that they have forgotten. They found
-//! once more, and the two histories meet like those of a network that was split.
+//! **Partial connectivity.** The lowest peer may never see n peers. So any of the lowest n that
+//! sees n peers proposes, after a delay of some seconds for each lower peer that it sees. Rejected
+//! alternative: announce the number of visible peers, and skip a peer that sees too few. The number
+//! may be stale when it is read, and a needless proposal costs only a refusal.
 //!
-//! **Nobody said how** (auto). Peers that are started without a word must not each found a group.
-//! On one machine a lock picks the one that may: its holder, told so by [`crate::Input::Founder`],
-//! *looks around*: for half a second without a break there must be nothing in its way, and then it
-//! founds alone. In the way is an established history, a genesis that somebody holds, somebody who
-//! founds by another form, and any peer whose address is known and that has neither answered nor
-//! failed to; on a slow machine that may take longer than half a second. If the holder dies, the
-//! lock passes on and the next one looks around anew, so at most one peer founds at a time. Without
-//! a lock the lowest of those in sight that could found does so after the same look; that is a
-//! guess, as good as what is in sight: a network that is split may found twice.
+//! **A late initial voter** may return after the others have bootstrapped without it, while some
+//! voters of its own genesis are gone for good and never refuse. If the refusals leave that genesis
+//! without a quorum *apart from this peer*, it never had a leader, because this peer has not voted
+//! and holds no entry. The peer then drops it as soon as it sees an established history with a
+//! leader.
 //!
-//! What the lock does not cover: peers that are stopped and come back with their history, such as a
-//! founder that died before anybody had seen its genesis. In memory they come back without it. Who
-//! has a durable log leaves a reminder beside the lock before a history is written there, and as
-//! long as another's log is there, whoever gets the lock is not told here that it may found.
+//! **Not prevented:** enough in-memory peers restart at once to bootstrap again before any of them
+//! sees a member of the old history. [`super::split_brain`] handles the result.
+//!
+//! **Auto mode.** On one machine a lock selects the peer that may bootstrap
+//! ([`crate::Input::Founder`]). The holder bootstraps alone after half a second without any of
+//! these obstacles:
+//!
+//! - an established history, or a genesis that some peer holds;
+//! - a peer that bootstraps in another mode;
+//! - a peer with a known address whose dial has neither succeeded nor failed, which may take longer
+//!   on a slow machine.
+//!
+//! If the holder dies, the next holder starts the wait again, so at most one peer bootstraps at a
+//! time. Without a lock, the lowest connected peer in auto mode bootstraps after the same wait. A
+//! partitioned network can then cause a split brain.
+//!
+//! The lock does not cover a stopped peer that returns with its history. A peer with a durable log
+//! therefore leaves a bootstrap guard beside the lock before it writes a history. While that log
+//! exists, the driver does not report the lock to any other peer's core.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -86,7 +88,7 @@ const REPEAT: Duration = Duration::from_millis(200);
 /// For how long nothing may be in the way of a founder that nobody named.
 const LOOK_AROUND: Duration = Duration::from_millis(500);
 
-/// For how long each lower founder in sight has its turn before this peer proposes.
+/// For how long each lower founder connected has its turn before this peer proposes.
 ///
 /// Founders that are started together see each other within a second or two, also on a machine
 /// with much to do.
@@ -98,8 +100,8 @@ pub(crate) struct Formation {
     group: GroupId,
     me: Member,
     form: Bootstrap,
-    /// Where the peers in sight stand, and which life each is in.
-    sight: BTreeMap<PeerId, (Member, GroupAnnouncement)>,
+    /// Where the peers connected stand, and which life each is in.
+    announcements: BTreeMap<PeerId, (Member, GroupAnnouncement)>,
     /// Histories that this peer never takes part in, the oldest refusal first.
     refused: VecDeque<GenesisId>,
     /// The first established history that was seen.
@@ -109,7 +111,7 @@ pub(crate) struct Formation {
     refusals: Vec<(DiskId, Option<Member>, GenesisId)>,
     repeat_at: Time,
     /// Whether this peer holds the lock that picks the founder.
-    founder: bool,
+    holds_lock: bool,
     /// Whether a peer with a known address has neither answered nor failed to.
     unanswered: bool,
     /// Since when nothing is in the way of founding, and for how long that has to last.
@@ -148,24 +150,34 @@ pub(crate) enum Step {
     Drop(GenesisId),
 }
 
+/// The facts about the local log that decide whether its genesis may be dropped.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LogStatus {
+    /// The log holds nothing after its genesis.
+    pub(crate) bare: bool,
+    /// This peer has voted in the history, or may have.
+    pub(crate) voted: bool,
+}
+
 impl Formation {
     pub(crate) fn new(
         group: GroupId,
         me: Member,
-        (form, planted): (Bootstrap, Planted),
+        form: Bootstrap,
+        planted: Planted,
         refused: impl IntoIterator<Item = GenesisId>,
     ) -> Self {
         Self {
             group,
             me,
             form,
-            sight: BTreeMap::new(),
+            announcements: BTreeMap::new(),
             refused: refused.into_iter().collect(),
             met: None,
             held: None,
             refusals: Vec::new(),
             repeat_at: Time(0),
-            founder: false,
+            holds_lock: false,
             unanswered: false,
             clear: None,
             planted,
@@ -173,15 +185,15 @@ impl Formation {
     }
 
     /// Returns whether and how this peer founds, if it sees nothing to join.
-    pub(crate) fn founding(&self) -> BootstrapIntent {
-        let by_sight = self.planted.has(Canary::FounderBySight);
+    pub(crate) fn bootstrap_intent(&self) -> BootstrapIntent {
+        let ignores_lock = self.planted.has(Canary::FounderBySight);
         match self.form {
             _ if self.met.is_some() => BootstrapIntent::Never,
             Bootstrap::Alone => BootstrapIntent::Alone,
             Bootstrap::Expect(count) => {
                 BootstrapIntent::Together(u16::try_from(count).unwrap_or(u16::MAX))
             }
-            Bootstrap::Auto { locked } if self.founder || !locked || by_sight => {
+            Bootstrap::Auto { locked } if self.holds_lock || !locked || ignores_lock => {
                 BootstrapIntent::Perhaps
             }
             Bootstrap::Auto { .. } | Bootstrap::Join => BootstrapIntent::Never,
@@ -194,8 +206,8 @@ impl Formation {
     }
 
     /// Takes note that this peer holds the lock that picks the founder.
-    pub(crate) fn on_founder(&mut self) {
-        self.founder = true;
+    pub(crate) fn on_bootstrap_lock(&mut self) {
+        self.holds_lock = true;
     }
 
     /// Never founds from now on: this peer has left, or its history was given up for another one.
@@ -241,7 +253,7 @@ impl Formation {
 
     /// Takes note of where a peer stands.
     pub(crate) fn on_announcement(&mut self, from: Member, announcement: GroupAnnouncement) {
-        self.sight.insert(from.peer, (from, announcement));
+        self.announcements.insert(from.peer, (from, announcement));
         let Some(held) = &mut self.held else {
             return;
         };
@@ -275,14 +287,14 @@ impl Formation {
 
     /// Takes note that a peer is out of sight.
     pub(crate) fn on_gone(&mut self, peer: PeerId) {
-        self.sight.remove(&peer);
+        self.announcements.remove(&peer);
     }
 
-    /// Returns a peer in sight that takes part in an established history.
+    /// Returns a peer connected that takes part in an established history.
     pub(crate) fn established_peers(
         &self,
     ) -> impl Iterator<Item = (Member, GroupAnnouncement)> + '_ {
-        self.sight
+        self.announcements
             .values()
             .filter(|(_, announcement)| announcement.established)
             .copied()
@@ -407,20 +419,20 @@ impl Formation {
         })
     }
 
-    /// Does what is due: founds, proposes again, drops a genesis that can have no quorum.
+    /// Bootstraps, repeats a proposal, or drops a genesis that cannot reach a quorum.
     ///
-    /// `holds` is what the log here holds, `bare` whether it holds nothing after its genesis, and
-    /// `voted` whether a vote was given, or may have been, to whoever was to lead it.
+    /// `holds` is the genesis of the local log.
     pub(crate) fn tick(
         &mut self,
         now: Time,
         holds: Option<GenesisId>,
-        (bare, voted): (bool, bool),
+        log: LogStatus,
         random: &mut Random,
         out: &mut Outbox,
     ) -> Option<Step> {
+        let LogStatus { bare, voted } = log;
         if holds.is_none() && self.held.is_none() && self.met.is_none() {
-            self.found(now, random, out);
+            self.bootstrap(now, random, out);
         } else {
             self.clear = None;
         }
@@ -469,9 +481,9 @@ impl Formation {
             && !held.genesis.configuration().quorum(without_me)
     }
 
-    /// Tells whether a member's peer is in sight and says that it takes no part in a history.
+    /// Tells whether a member's peer is connected and says that it takes no part in a history.
     fn is_seen_outside(&self, member: Member, id: GenesisId) -> bool {
-        let seen = self.sight.get(&member.peer);
+        let seen = self.announcements.get(&member.peer);
         seen.is_some_and(|(_, announcement)| announcement.genesis != Some(id))
     }
 
@@ -501,15 +513,15 @@ impl Formation {
     /// Tells whether nothing has been in the way for long enough.
     fn has_looked_around(&mut self, now: Time) -> bool {
         let in_the_way = |(member, announcement): &(Member, GroupAnnouncement)| {
-            let founds = match announcement.founding {
+            let bootstraps = match announcement.founding {
                 BootstrapIntent::Never => false,
                 BootstrapIntent::Alone | BootstrapIntent::Together(_) => true,
                 BootstrapIntent::Perhaps => member.peer < self.me.peer,
             };
-            announcement.genesis.is_some() || founds
+            announcement.genesis.is_some() || bootstraps
         };
-        let may = self.founding() == BootstrapIntent::Perhaps && !self.unanswered;
-        if !may || self.sight.values().any(in_the_way) {
+        let may = self.bootstrap_intent() == BootstrapIntent::Perhaps && !self.unanswered;
+        if !may || self.announcements.values().any(in_the_way) {
             self.clear = None;
             return false;
         }
@@ -525,11 +537,11 @@ impl Formation {
 
     /// Returns the founders that expect each other, if they are enough and it is this peer's turn.
     fn expected(&mut self, now: Time, count: usize) -> Option<Vec<Member>> {
-        let founders = self.sight.values().filter(|(_, announcement)| {
+        let candidates = self.announcements.values().filter(|(_, announcement)| {
             announcement.genesis.is_none()
                 && matches!(announcement.founding, BootstrapIntent::Together(_))
         });
-        let mut voters: Vec<Member> = founders
+        let mut voters: Vec<Member> = candidates
             .map(|(member, _)| *member)
             .chain([self.me])
             .collect();
@@ -549,7 +561,7 @@ impl Formation {
     }
 
     /// Accepts a genesis of its own, if it is this peer's turn to found.
-    fn found(&mut self, now: Time, random: &mut Random, out: &mut Outbox) {
+    fn bootstrap(&mut self, now: Time, random: &mut Random, out: &mut Outbox) {
         let voters = match self.form {
             Bootstrap::Join => return,
             Bootstrap::Alone => vec![self.me],

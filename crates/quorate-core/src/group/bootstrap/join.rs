@@ -1,8 +1,8 @@
-//! Asking the group for a seat, or to be let go.
+//! Requests to join or leave the group.
 //!
-//! Both are questions that are put again until somebody replicates to this peer, or says that it is
-//! out: to the leader if one is known, else to peers that are seen to be in the group, who pass
-//! them on. What the leader makes of them is the consensus' business.
+//! The peer repeats a request until a leader replicates to it or confirms its removal. The request
+//! goes to the leader if one is known, and otherwise to members, which forward it.
+//! [`crate::raft::membership`] handles it on the leader.
 
 use std::time::Duration;
 
@@ -43,9 +43,15 @@ impl Group {
         // Said again until somebody leads here: what was lost on the way is not missed for ever.
         self.told = None;
         let member = self.me;
-        let wish = self.raft.as_ref().map_or(0, Raft::leave_request);
+        let number = self.raft.as_ref().map_or(0, Raft::leave_request);
         if let Some(leader) = self.raft.as_ref().and_then(Raft::leader) {
-            out.send(leader, Message::Leave { member, wish });
+            out.send(
+                leader,
+                Message::Leave {
+                    member,
+                    wish: number,
+                },
+            );
             return;
         }
         let genesis = self.genesis;
@@ -73,7 +79,10 @@ impl Group {
         if let Some((host, announcement)) = hosts.get(place) {
             let history = announcement.genesis.unwrap_or(GenesisId([0; 16]));
             let message = if wants_out {
-                Message::Leave { member, wish }
+                Message::Leave {
+                    member,
+                    wish: number,
+                }
             } else {
                 self.has_asked = true;
                 Message::Join { member }

@@ -1,4 +1,4 @@
-//! Requests of clients that came before the group has a history here.
+//! Client requests that arrived before this peer had a history of the group.
 
 use crate::{
     client::{ClientOp, Reply, RequestId},

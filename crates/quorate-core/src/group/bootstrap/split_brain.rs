@@ -1,60 +1,60 @@
-//! Two histories of one group meet: one is given up for the other, or they refuse to mix.
+//! Split-brain resolution between two histories of one group.
 //!
-//! A group that nobody set up may be founded twice, by peers that did not see each other. When they
-//! do, writes that were acknowledged in either history must stay, so two histories are never
-//! merged; but one in which nobody has written anything yet may be given up.
+//! Peers that cannot reach each other may bootstrap the same group twice. Acknowledged writes in
+//! either history must survive, so histories are never merged. An *empty* history, one without user
+//! commands, may be dissolved in favour of the other.
 //!
-//! | here | the other one | what happens |
+//! | Local history | Other history | Result |
 //! |---|---|---|
-//! | empty | used | the history here is dissolved into the other one |
+//! | empty | used | the local history dissolves into the other |
 //! | empty | empty, lower genesis id | the same |
-//! | empty | empty, higher genesis id | nothing: it is up to the other one |
-//! | used | empty | nothing: it is up to the other one |
-//! | used | used | a conflict: both go on, and both say so |
+//! | empty | empty, higher genesis id | nothing: the other history dissolves |
+//! | used | empty | nothing: the other history dissolves |
+//! | used | used | a conflict: both continue, and both report it |
 //!
-//! **Who decides.** The log of the history that is given up, and nothing else. Its leader proposes
-//! a dissolve entry; that takes effect when it is applied, if no user command precedes it there
-//! ([`HistoryStatus`]). So a command that is acknowledged has made its history stay, whoever had
-//! proposed what; and a command behind the dissolve is answered *superseded*. Who is reachable
-//! decides only whether a leader proposes. It does so on the word of any member of the other
-//! history, or of its own that has met one, that the other history is established and has a leader
-//! just now: one that decides nothing is no refuge. *Alternative, rejected:* proof that the other
-//! history exists, signed by a quorum of it. Its membership is in its own log, which nobody here
-//! can judge; what is given up on a lie is empty.
+//! **Decision.** Only the log of the dissolving history decides. Its leader proposes a dissolve
+//! entry, which takes effect when it is applied unless a user command precedes it
+//! ([`HistoryStatus`]). An acknowledged command therefore always preserves its history, and a
+//! command after the dissolve entry is answered with *superseded*. The leader proposes the entry
+//! when a member of either history reports that the other one is established and currently has a
+//! leader. Rejected alternative: a proof signed by a quorum of the other history. This peer cannot
+//! verify that history's membership, and a lie can destroy only an empty history.
 //!
-//! **Both at once.** Call a history *lower* than another if it is used and the other one is not, or
-//! else by its genesis id. A history dissolves only into one that was lower when it was looked at;
-//! used ones never dissolve, and a history that becomes used only gets lower. So a chain of
-//! dissolved histories (A into B, while B goes into C) descends strictly, is never a circle, and
-//! ends at one that lives. That a command makes B used, or that B dissolves, after A was sent there
-//! changes nothing for A: its members look for any established history of the group.
+//! **No cycles.** Order histories by "used before empty", then by genesis id. A history dissolves
+//! only into one that was lower when it was observed. A used history never dissolves, and becoming
+//! used only lowers a history. So a chain of dissolved histories descends strictly and ends at a
+//! live one. It does not matter if the target becomes used or dissolves later, because the members
+//! of a dissolved history join any established history of the group.
 //!
-//! **Afterwards.** Whoever applies the dissolve buries its history: the log goes, and a *tombstone*
-//! (what dissolved into what) becomes durable in the same write. From then on it takes no part in
-//! that history, founds none (it knows that one exists), and joins the other one as a learner, in
-//! the life it is in. A new life is not needed: what it promised, votes and acks, it promised in
-//! one history; every message names the history it is for, and of the buried one it drops them all.
-//! In the other one it has promised nothing but, perhaps, to refuse the genesis while that was
-//! proposed; a leader there proves that its founders did without it. The ballot on its disk is the
-//! buried history's until it votes in the next one: that can make it only more careful.
+//! **After dissolving.** A peer that applies the dissolve entry deletes its log and stores a
+//! *tombstone*, which names both histories, in the same write. It takes no further part in the old
+//! history, never bootstraps another, and joins the other one as a learner. It keeps its
+//! incarnation, because its votes and acks belong to the old history, whose messages it now drops.
+//! In the other history it can at most have refused the genesis, and a leader there proves that the
+//! refusal did not matter. The old hard state stays on disk until the peer votes again, which can
+//! only make it more cautious.
 //!
-//! **Late members.** A dissolve entry is committed once a quorum holds it, and some of these may
-//! leave before others know that. Those that are left elect only one who has the entry too, since
-//! any quorum of theirs has a holder in it: it is applied after all. Or there is no quorum left
-//! to elect anybody. So whoever has buried a history answers everything that is said in it,
-//! campaigns included, with [`Message::Dissolved`], and says so unasked to those in sight. A member
-//! believes a voter of its own configuration (voters are trusted to tell the truth about the log),
-//! and nobody if it has itself applied a command; one without any entry believes anybody, since it
-//! has nothing to lose.
+//! **Late members.** Some peers may leave after the dissolve entry commits and before the others
+//! know it. The remaining peers either elect a leader that has the entry, or have no quorum. For
+//! the second case, a peer with a tombstone answers every message of the old history with
+//! [`Message::Dissolved`], and sends that unasked to connected peers. The receiver believes:
 //!
-//! **What can go wrong.** A crash at any point: the entry is committed or it is not, as any other;
-//! the tombstone and the end of the log are one write, in front of whatever the peer writes for the
-//! next history. A partition: the side that is left campaigns in vain until it hears of it. The
-//! other history is lost for ever after this one went there: nobody founds again by itself, because
-//! writes may have been acknowledged there; its members wait and say for what. A liar with the
-//! right key can send an *empty* group to a history that does not exist, and can keep a joiner out
-//! of a history for the rest of its life; it cannot touch one that is used. Members whose fellows
-//! all come back without memory stay behind: nobody is left whose word they take.
+//! - nobody, if it has applied a user command;
+//! - anybody, if it has no entry and so nothing to lose;
+//! - otherwise a voter of its own configuration, since voters are trusted about the log.
+//!
+//! **Failure cases.**
+//!
+//! - A crash: the entry commits or not, like any other. The tombstone and the deletion of the log
+//!   are one write, which precedes all writes for the next history.
+//! - A partition: the cut-off side campaigns without success until it hears of the tombstone.
+//! - The other history is lost for good: no peer bootstraps again by itself, because that history
+//!   may have acknowledged writes. The peers wait and report the history that they wait for.
+//! - A lying peer with the key can dissolve an empty history into one that does not exist, and can
+//!   keep a joining peer out of a history for the rest of its incarnation. It cannot affect a used
+//!   history.
+//! - All other members restart without their data: the remaining member stays in the old history,
+//!   because it believes none of them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -91,7 +91,7 @@ pub(crate) struct SplitBrainResolver {
     /// What the last of them dissolved into.
     went_to: Option<GenesisId>,
     /// Tombstones that are on their way to the disk.
-    burying: Vec<(DiskId, GenesisId)>,
+    pending_tombstones: Vec<(DiskId, GenesisId)>,
     /// Other histories that were heard of lately.
     others: BTreeMap<GenesisId, Other>,
     /// Those among them with which this one is in conflict, and that were reported.
@@ -124,7 +124,7 @@ impl SplitBrainResolver {
     }
 
     /// Tells whether a history was buried here: then this peer founds none.
-    pub(crate) fn has_buried(&self) -> bool {
+    pub(crate) fn has_tombstone(&self) -> bool {
         !self.tombstones.is_empty()
     }
 
@@ -205,9 +205,9 @@ impl SplitBrainResolver {
 }
 
 impl Group {
-    /// Takes note of another history in which somebody in sight takes part; members of one that is
+    /// Takes note of another history in which somebody connected takes part; members of one that is
     /// no more are told.
-    pub(in crate::group) fn meet(
+    pub(in crate::group) fn on_foreign_genesis(
         &mut self,
         now: Time,
         from: Member,
@@ -256,7 +256,7 @@ impl Group {
         };
         let durable = self
             .split_brain
-            .burying
+            .pending_tombstones
             .iter()
             .all(|(_, one)| *one != genesis);
         if durable {
@@ -265,7 +265,7 @@ impl Group {
         true
     }
 
-    /// Looks at the other histories in sight, when that is due.
+    /// Looks at the other histories connected, when that is due.
     pub(in crate::group) fn tick_split_brain(&mut self, now: Time, out: &mut Outbox) {
         if self.split_brain.look_at.is_none_or(|at| now < at) {
             return;
@@ -280,7 +280,7 @@ impl Group {
                 out.send(member, Message::Standing(announcement));
             }
         }
-        if self.fate.is_used() {
+        if self.history_status.is_used() {
             for (genesis, other) in &self.split_brain.others {
                 if other.used && self.split_brain.conflicts.insert(*genesis) {
                     out.mark("meeting.conflict");
@@ -289,7 +289,7 @@ impl Group {
             }
             return;
         }
-        if self.fate != HistoryStatus::Empty {
+        if self.history_status != HistoryStatus::Empty {
             return;
         }
         let Some(into) = self.split_brain.better_than(mine) else {
@@ -313,7 +313,7 @@ impl Group {
         let Some(raft) = &mut self.raft else { return };
         let under_way = self.split_brain.proposed.is_some_and(|cursor| {
             // One of an earlier term may have been lost with its leader.
-            cursor.term == raft.ballot().term
+            cursor.term == raft.hard_state().term
         });
         if under_way {
             return;
@@ -332,16 +332,21 @@ impl Group {
     }
 
     /// Takes note of what has become of the history here, as its state says.
-    pub(in crate::group) fn on_fate(&mut self, now: Now, fate: HistoryStatus, out: &mut Outbox) {
+    pub(in crate::group) fn on_history_status(
+        &mut self,
+        now: Now,
+        fate: HistoryStatus,
+        out: &mut Outbox,
+    ) {
         let applied = self.applier.applied.index;
         let through = |cursor: &mut Cursor| cursor.index <= applied;
         if self.split_brain.proposed.take_if(through).is_some() && fate.is_used() {
             out.mark("meeting.dissolve_void");
         }
-        if self.fate == fate {
+        if self.history_status == fate {
             return;
         }
-        self.fate = fate;
+        self.history_status = fate;
         if let Some(into) = fate.dissolved_into() {
             out.mark("meeting.dissolved");
             self.dissolve(now.time, into, out);
@@ -355,14 +360,15 @@ impl Group {
         &mut self,
         now: Time,
         from: Member,
-        (genesis, into): (GenesisId, GenesisId),
+        genesis: GenesisId,
+        into: GenesisId,
         out: &mut Outbox,
     ) {
         let Some(raft) = self.raft.as_ref().filter(|_| self.genesis == Some(genesis)) else {
             return;
         };
         let voter = raft.configuration().1.is_voter(from) || raft.leader() == Some(from);
-        if self.fate.is_used() || !(voter || raft.log().is_empty()) || into == genesis {
+        if self.history_status.is_used() || !(voter || raft.log().is_empty()) || into == genesis {
             out.mark("meeting.tombstone_not_believed");
             return;
         }
@@ -382,11 +388,11 @@ impl Group {
             }
         }
         raft.dissolve(now, out);
-        self.bury(genesis, into, out);
+        self.write_tombstone(genesis, into, out);
     }
 
     /// Writes a tombstone and forgets all there was of the history.
-    fn bury(&mut self, genesis: GenesisId, into: GenesisId, out: &mut Outbox) {
+    fn write_tombstone(&mut self, genesis: GenesisId, into: GenesisId, out: &mut Outbox) {
         // What was on its way out was said in that history.
         out.belongs_to(genesis);
         self.forget_history();
@@ -394,10 +400,10 @@ impl Group {
         self.formation.retire();
         self.has_asked = false;
         let tombstones = std::mem::take(&mut self.split_brain.tombstones);
-        let burying = std::mem::take(&mut self.split_brain.burying);
+        let pending_tombstones = std::mem::take(&mut self.split_brain.pending_tombstones);
         self.split_brain = SplitBrainResolver {
             tombstones,
-            burying,
+            pending_tombstones,
             went_to: Some(into),
             ..SplitBrainResolver::default()
         };
@@ -413,7 +419,7 @@ impl Group {
             }
         }
         let write = out.write(DiskWrite::Dissolve { genesis, into });
-        self.split_brain.burying.push((write, genesis));
+        self.split_brain.pending_tombstones.push((write, genesis));
         out.event(GroupEvent::Dissolved { genesis, into });
     }
 
@@ -423,21 +429,21 @@ impl Group {
         self.state_sync = StateSync::new(profile);
         self.applier = Applier::new(self.applier.versions(), self.planted);
         self.checkpoints.forget();
-        self.fate = HistoryStatus::Empty;
+        self.history_status = HistoryStatus::Empty;
         self.begun = false;
         self.state_lost = None;
         self.markers.clear();
     }
 
-    /// Takes the completion of a write; members in sight are told of a tombstone that is durable.
-    pub(in crate::group) fn on_buried(&mut self, id: DiskId, out: &mut Outbox) {
+    /// Takes the completion of a write; members connected are told of a tombstone that is durable.
+    pub(in crate::group) fn on_tombstone_durable(&mut self, id: DiskId, out: &mut Outbox) {
         let place = self
             .split_brain
-            .burying
+            .pending_tombstones
             .iter()
             .position(|(one, _)| *one == id);
         let Some(place) = place else { return };
-        let (_, genesis) = self.split_brain.burying.remove(place);
+        let (_, genesis) = self.split_brain.pending_tombstones.remove(place);
         for peer in self.peers.clone() {
             self.tell_of_tombstone(peer, genesis, out);
         }
@@ -506,7 +512,7 @@ mod tests {
         let mut split_brain = SplitBrainResolver::new([(id(1), id(2))]);
         split_brain.note(Time(1), id(1), true, true);
         assert_eq!(split_brain.better_than(id(5)), None);
-        assert!(split_brain.has_buried() && split_brain.is_dissolved(id(1)));
+        assert!(split_brain.has_tombstone() && split_brain.is_dissolved(id(1)));
     }
 
     #[test]

@@ -63,8 +63,13 @@ impl Side {
 
     fn up_as(&mut self, id: LinkId, other: u8, dialed: bool) {
         let peer = PeerId([other; 32]);
-        let session = ([7; 32], Time(1));
-        self.links.up(id, peer, (dialed, true), session, &self.keys);
+        let new = NewLink {
+            peer,
+            dialed,
+            invited: true,
+            exporter: [7; 32],
+        };
+        self.links.up(Time(1), id, new, &self.keys);
     }
 
     /// Has a link to `other` prove the group that both have, and routes by it.

@@ -1,22 +1,27 @@
-//! Changes of the configuration (Raft, section 6, joint consensus).
+//! Membership changes by joint consensus (Raft, section 6).
 //!
-//! One change is in flight at a time, and none before the leader has committed an entry of its own
-//! term (<https://groups.google.com/g/raft-dev/c/t4xj6dJTP6E/m/d2D9LrWRza8J>). Learners come and go
-//! by one entry; voters change by a joint configuration and then the one it leads to. Who is
-//! reachable never decides who counts; it only decides whom the leader proposes.
+//! One change is in flight at a time, and none starts before the leader has committed an entry of
+//! its own term (<https://groups.google.com/g/raft-dev/c/t4xj6dJTP6E/m/d2D9LrWRza8J>). One entry
+//! adds or removes learners. Voters change through a joint configuration. Reachability decides only
+//! what the leader proposes, never whose vote counts.
 //!
-//! What the leader proposes, in this order: whoever wants to go goes ([`super::leave`]); a joiner
-//! becomes a learner; a voter's new life takes the place of its old one; a voter gone for long is
-//! replaced by a healthy learner and asks to join when it is back; the number of voters grows to
-//! the next odd one, two at a time, up to the wanted number. Never fewer voters, unless one wants
-//! to go. A *reader* is a learner that says in every ack that it never wants to vote: it is its own
-//! wish, local like a timeout, so it is stated to each leader anew and stands in no configuration;
-//! and since a learner is promoted only after acks, no leader can miss it.
-//! Learners that are gone for very long are let go with the next change of learners.
+//! The leader proposes changes in this order:
 //!
-//! A leader that is not in the half being entered hands over to one that is, and completes the
-//! change itself if that does not succeed ([`super::leave`]). Nothing is proposed while the lead is
-//! being handed over.
+//! 1. Remove a member that asked to leave ([`super::leave`]).
+//! 2. Add a joining peer as a learner.
+//! 3. Replace a voter's old incarnation with its new one.
+//! 4. Replace a long-absent voter with a healthy learner. The voter asks to join when it returns.
+//! 5. Promote two learners at a time, up to the configured number of voters.
+//!
+//! The number of voters shrinks only when a voter asks to leave. Learners that have been absent for
+//! very long are removed with the next change of learners.
+//!
+//! A *reader* is a learner that never wants to vote. That is a local setting, so the reader states
+//! it in every ack and no configuration records it. A learner is promoted only after acks, so no
+//! leader can miss it.
+//!
+//! A leader that is not in the new half transfers leadership to a voter that is, and completes the
+//! change itself if the transfer fails ([`super::leave`]). Nothing is proposed during a transfer.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -57,7 +62,7 @@ impl Raft {
             let vouched = first_hand || self.configurations.latest().1.contains(from);
             let stays = !self.leaves.contains_key(&member.peer);
             let room = self.joins.len() < limits::LEARNERS
-                || has_a_seat(self.configurations.latest().1, member);
+                || has_old_incarnation(self.configurations.latest().1, member);
             if vouched && stays && room {
                 let before = self.joins.insert(member.peer, member);
                 if let RoleState::Leader(leader) = &mut self.role {
@@ -88,7 +93,7 @@ impl Raft {
             self.next_change(now, out)
         } else if configuration.voters.contains(&self.me) {
             Some(leave_joint(configuration))
-        } else if self.has_tried_to_step_aside(now) {
+        } else if self.has_transfer_timed_out(now) {
             out.mark("raft.leader_completes_its_removal");
             Some(leave_joint(configuration))
         } else {
@@ -106,7 +111,7 @@ impl Raft {
         if let Some(next) = next.filter(Configuration::is_valid) {
             out.mark(self.kind_of_change(&next));
             let body = Body::Configuration(Box::new(next));
-            let term = self.ballot.term;
+            let term = self.hard_state.term;
             self.append_own(vec![Entry { term, body }], out);
             self.refresh_followers(now);
         }
@@ -120,7 +125,7 @@ impl Raft {
             now.voters.iter().any(same)
         };
         let (before, after) = (now.voters.len(), next.voters.len());
-        if now.is_joint() && self.log.term_at(index) != Some(self.ballot.term) {
+        if now.is_joint() && self.log.term_at(index) != Some(self.hard_state.term) {
             "membership.successor_completes_joint"
         } else if now.is_joint() {
             "membership.joint_completed"
@@ -169,11 +174,11 @@ impl Raft {
         let RoleState::Leader(leader) = &self.role else {
             return None;
         };
-        let patience = self.voter_timeout().saturating_mul(FORGET_AFTER);
+        let timeout = self.voter_timeout().saturating_mul(FORGET_AFTER);
         let mut next = self.configurations.latest().1.clone();
         next.learners.retain(|learner| {
             let progress = leader.followers.get(learner);
-            progress.is_none_or(|learner| now.since(learner.last_contact) < patience)
+            progress.is_none_or(|learner| now.since(learner.last_contact) < timeout)
         });
         (next != *self.configurations.latest().1).then_some(next)
     }
@@ -279,11 +284,11 @@ impl Raft {
             let progress = leader.followers.get(member)?;
             Some(now.since(progress.last_contact))
         };
-        let patience = self.voter_timeout();
+        let timeout = self.voter_timeout();
         let voters = &self.configurations.latest().1.voters;
         voters
             .iter()
-            .filter(|voter| gone_for(voter).is_some_and(|gone| gone >= patience))
+            .filter(|voter| gone_for(voter).is_some_and(|gone| gone >= timeout))
             .copied()
             .collect()
     }
@@ -307,8 +312,8 @@ fn leave_joint(configuration: &Configuration) -> Configuration {
     }
 }
 
-/// Tells whether another life of a peer is a voter, whose seat this one is to take.
-fn has_a_seat(configuration: &Configuration, member: Member) -> bool {
+/// Returns true if another incarnation of the same peer is a voter.
+fn has_old_incarnation(configuration: &Configuration, member: Member) -> bool {
     let voters = &configuration.voters;
     voters.iter().any(|voter| voter.peer == member.peer)
 }
@@ -323,17 +328,18 @@ fn admit(
 ) -> Option<Configuration> {
     let mut next = configuration.clone();
     let new = joins.filter(|member| !configuration.contains(*member));
-    let (first, others): (Vec<_>, Vec<_>) = new.partition(|it| has_a_seat(configuration, *it));
-    for (member, has_seat) in first
+    let (first, others): (Vec<_>, Vec<_>) =
+        new.partition(|it| has_old_incarnation(configuration, *it));
+    for (member, replaces_member) in first
         .into_iter()
         .map(|member| (member, true))
         .chain(others.into_iter().map(|member| (member, false)))
     {
         next.learners.retain(|learner| learner.peer != member.peer);
         if next.learners.len() >= limits::LEARNERS {
-            let without = |learner: &Member| !has_a_seat(configuration, *learner);
+            let without = |learner: &Member| !has_old_incarnation(configuration, *learner);
             let place = next.learners.iter().rposition(without);
-            let Some(place) = place.filter(|_| has_seat) else {
+            let Some(place) = place.filter(|_| replaces_member) else {
                 continue;
             };
             next.learners.remove(place);
@@ -416,12 +422,12 @@ mod tests {
     use super::*;
     use crate::id::{Incarnation, PeerId};
 
-    fn member(peer: usize, life: u64) -> Member {
+    fn member(peer: usize, incarnation: u64) -> Member {
         let mut id = [0; 32];
         id[..8].copy_from_slice(&(peer as u64).to_le_bytes());
         Member {
             peer: PeerId(id),
-            incarnation: Incarnation(life),
+            incarnation: Incarnation(incarnation),
         }
     }
 

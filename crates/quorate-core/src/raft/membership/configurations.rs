@@ -1,5 +1,6 @@
-//! The configurations in the log: effective when appended, gone when truncated (Raft, section 6;
-//! dissertation, section 4.1).
+//! The configurations in the log (Raft, section 6; dissertation, section 4.1).
+//!
+//! A configuration takes effect when it is appended, and is rolled back when it is truncated.
 
 use crate::{
     configuration::Configuration,

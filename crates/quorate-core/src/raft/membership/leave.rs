@@ -1,71 +1,70 @@
-//! Giving up a seat: one peer leaves the group on purpose.
+//! Removal of a member at its own request (dissertation, section 4.2.2).
 //!
-//! A seat is given up by a committed configuration and by nothing else. Whoever leaves asks the
-//! leader, again and again (through any peer of the group if it knows no leader), until it is told
-//! that it is out, or its deadline comes. Two questions, one message each:
+//! Only a committed configuration removes a member. The leaving peer repeats its request until it
+//! learns that it is removed or its deadline passes. If it knows no leader, it asks through any
+//! peer of the group.
 //!
-//! | message | from | says |
+//! | Message | From | Meaning |
 //! |---|---|---|
-//! | `Leave` | the leaver, or a voter that passes it on | take me out; or, later: am I out? |
-//! | `Left` | the leader, back the same way | you are not in the committed configuration at i |
+//! | `Leave` | the leaving peer, or a voter that forwards it | remove me, or confirm my removal |
+//! | `Left` | the leader, by the same route | you are not in the committed configuration at i |
 //!
-//! Both name the wish that they are about: a client may give up waiting, its peer be let in again
-//! and wish to leave once more, while the answer to the first wish is still on a slow way. A peer
-//! that lags may not have seen either configuration, so the place in the log does not tell.
+//! Both messages carry a request number. A peer may time out, rejoin and ask to leave again while
+//! the first reply is still in flight. The log index cannot tell the two apart, because a lagging
+//! peer may have seen neither configuration.
 //!
-//! The leader notes the wish and proposes, before any other change: a learner goes by one entry; a
-//! voter by a joint change, in which a learner that is ready takes its seat if there is one. Once
-//! the configuration without the leaver is committed it says so unasked, once; if that is lost, or
-//! that leader dies, the leaver's next question gets the same answer from whoever leads then. So
-//! nobody needs to replicate to a peer that is no member, and no leader needs to remember who has
-//! left. A leader answers only when it has committed an entry of its own term: before that it may
-//! not know the latest committed configuration.
+//! The leader proposes a removal before any other change. One entry removes a learner. A joint
+//! change removes a voter, and promotes a ready learner in its place if there is one. The leader
+//! sends `Left` once when the configuration commits. If that message is lost or the leader dies,
+//! the next `Leave` gets the same answer from the current leader. So no leader replicates to a
+//! non-member or remembers who has left. A leader answers only after it has committed an entry of
+//! its own term, because until then it may not know the latest committed configuration.
 //!
-//! **A leader that leaves** hands over first and then asks the next leader like anybody else. The
-//! dissertation (section 4.2.2) has it propose its own removal and lead on until that is committed,
-//! counting others only, and then step down. Handing over first is better where it succeeds: the
-//! group is led all the time by somebody that stays, no election timeout passes, and the removal is
-//! the change of an ordinary member, asked for again if its leader dies. It does not always
-//! succeed: there may be nobody that may be handed to, or whoever is cannot campaign. So after
-//! [`TRANSFER_TIMEOUTS`] election timeouts the leader does as the dissertation says:
+//! **A leaving leader** transfers leadership first, and then asks the new leader like any member.
+//! The group then always has a leader that stays, no election timeout passes, and the removal is an
+//! ordinary one that survives a leader failure. The transfer can fail, because there may be no
+//! eligible target or the target cannot campaign. After [`TRANSFER_TIMEOUTS`] election timeouts the
+//! leader therefore follows the dissertation:
 //!
-//! | the leader | counts itself | goes on when |
+//! | The leader | Counts itself | Continues when |
 //! |---|---|---|
-//! | proposes the joint configuration that lets it go | in the old half | both halves have it |
-//! | proposes the configuration without it | no more | a quorum of the others has it |
-//! | says what is committed, calls the one that has most, and is a follower of nobody | | |
+//! | proposes the joint configuration that removes it | in the old half | both halves have it |
+//! | proposes the configuration without it | no | a quorum of the others has it |
+//! | announces the commit, sends `TimeoutNow` to the most advanced voter, steps down | | |
 //!
-//! Nothing else changes for such a leader: its log counts in no half that it is not in, a read or
-//! its lead is confirmed by those who are, so it can decide nothing alone. The same happens to a
-//! voter of the old half that is elected while somebody else's joint change lets it go, and to the
-//! only voter whose seat a learner takes.
+//! Such a leader counts only in the half that contains it, for commits, reads and check-quorum, so
+//! it can decide nothing alone. The same applies to a voter of the old half that is elected during
+//! a joint change that removes it, and to a sole voter that a learner replaces.
 //!
-//! **A leader that can answer nobody** goes the same way, though nobody asked it to: its state is
-//! gone, or its machine does not run what is in effect. If that is so of every voter, there is
-//! nobody to hand over to, and a learner that could answer would wait for ever. So one takes the
-//! leader's seat, and that comes back as a learner, and restores.
+//! **A leader that cannot serve** takes the same path unasked: its state is lost, or it cannot run
+//! the active state machine version. If that holds for every voter, no transfer is possible, and a
+//! learner that could serve would wait forever. So that learner replaces the leader, which rejoins
+//! as a learner and restores a snapshot.
 //!
-//! **What can go wrong.** The leaver dies in the middle: its wish lapses on the leader, unless it
-//! is in the log already; then it was removed, as it wanted. The leader dies: the next one is
-//! asked; if it has the joint configuration in its log, it completes it. If only the one that goes
-//! has the configuration without it, it is elected once more to commit that. No quorum: nothing
-//! commits, the client is told `Unavailable` at its deadline, and what is in the log may still
-//! take effect; a peer that is removed after all notices that nobody leads it and asks to join, as
-//! anybody would that was let go. A learner that dies while it takes the only voter's seat: the
-//! change cannot be completed until it is back. A leader proposes to shrink only if a majority of
-//! the voters that remain was heard just now, so that a leave does not stop a group whose other
-//! voters are gone already; and only if one of those has the state, or it would be gone for good
-//! with the last one that had, and runs what is in effect, if the one that goes does.
+//! **Failure cases.**
 //!
-//! **Without a history** there is no seat to give up, and the client is told so at once; a peer
-//! that has asked to join, or is among founders that expect each other, may have a seat that it
-//! does not know of: it waits until it does, and then leaves.
+//! - The leaving peer dies. Its request expires on the leader, unless the change is already in the
+//!   log.
+//! - The leader dies. The next leader is asked, and completes a joint change that is in its log. If
+//!   only the leaving peer has the final configuration, that peer is elected once more to commit
+//!   it.
+//! - There is no quorum. The client gets `Unavailable` at its deadline, and the change may still
+//!   commit later. The removed peer then notices that it has no leader and asks to join.
+//! - A learner dies while it replaces the sole voter. The change waits until the learner is back.
+//! - The remaining voters are unfit. The leader shrinks the group only if it has just heard from a
+//!   majority of them, one of them has the state, and one can run the active version if the leaving
+//!   peer can. Otherwise the removal could stall the group or lose its state.
 //!
-//! **The last voter** is refused, for the group would end with it; unless it is asked to dissolve
-//! the group, and then it stops at once: there is nobody left with whom anything could be
-//! committed. A peer that has left campaigns no more and asks for no seat in this life, and gives
-//! up any seat that it is given by a late wish of its own. Whoever wishes that it left while it has
-//! such a seat waits until that is given up, too.
+//! **Without a history** the peer is no member, and the client is told so at once. A peer that has
+//! asked to join, or expects to bootstrap with others, may be a member without knowing it. It waits
+//! until it knows, and then leaves.
+//!
+//! **The last voter** is refused, because the group would end with it. If it is asked to dissolve
+//! the group, it stops at once, since no other voter is left to commit anything.
+//!
+//! A peer that has left neither campaigns nor asks to join in this incarnation. If a delayed join
+//! request of its own makes it a member again, it leaves again, and a client that asks it to leave
+//! waits for that removal too.
 
 use crate::{
     client::{Reply, RequestId},
@@ -83,7 +82,7 @@ use crate::{
     wire::Message,
 };
 
-/// For how many election timeouts a leader that has to go tries to hand over: one handover, the
+/// For how many election timeouts a leader that has to go tries to hand over: one transfer, the
 /// pause after it, and a second one.
 const TRANSFER_TIMEOUTS: u32 = 3;
 
@@ -99,9 +98,18 @@ pub(in crate::raft) struct Waiting {
 #[derive(Clone, Copy, Hash, Debug)]
 pub(in crate::raft) struct Leaver {
     member: Member,
-    wish: u64,
+    number: u64,
     /// When it last said so.
     asked: Time,
+}
+
+/// A leader's confirmation that a member is removed; the fields are those of [`Message::Left`].
+#[derive(Clone, Copy, Debug)]
+pub(in crate::raft) struct Removal {
+    pub(in crate::raft) member: Member,
+    pub(in crate::raft) number: u64,
+    pub(in crate::raft) term: Term,
+    pub(in crate::raft) index: Index,
 }
 
 impl Raft {
@@ -109,8 +117,14 @@ impl Raft {
     /// over, and get it back before either was asked, over and over.
     pub(in crate::raft) fn tell_leader_of_leave(&self, leader: Member, out: &mut Outbox) {
         if self.is_leaving() {
-            let (member, wish) = (self.me, self.leave_request);
-            out.send(leader, Message::Leave { member, wish });
+            let (member, number) = (self.me, self.leave_request);
+            out.send(
+                leader,
+                Message::Leave {
+                    member,
+                    wish: number,
+                },
+            );
         }
     }
 
@@ -129,7 +143,7 @@ impl Raft {
     ) {
         if self.poisoned.is_some() {
             out.reply(request, Reply::Closed);
-        } else if self.left && !self.is_seated_again() {
+        } else if self.left && !self.is_member_again() {
             out.reply(request, Reply::Done);
         } else if self.leaving.len() >= limits::ADMIN_REQUESTS {
             out.reply(request, Reply::Busy);
@@ -150,7 +164,7 @@ impl Raft {
         !self.leaving.is_empty()
     }
 
-    /// Tells whether this peer has left, in this life.
+    /// Tells whether this peer has left, in this incarnation.
     pub(crate) fn has_left(&self) -> bool {
         self.left
     }
@@ -161,7 +175,7 @@ impl Raft {
     }
 
     /// Tells whether this peer has left and was let in again, as far as it knows.
-    fn is_seated_again(&self) -> bool {
+    fn is_member_again(&self) -> bool {
         let (index, configuration) = self.configurations.latest();
         self.left && index > self.out_upto && configuration.contains(self.me)
     }
@@ -183,7 +197,7 @@ impl Raft {
         }
         if configuration.voters != [self.me] {
             let by_itself =
-                self.has_tried_to_step_aside(now) && self.without(now, self.me, out).is_some();
+                self.has_transfer_timed_out(now) && self.without(now, self.me, out).is_some();
             if !by_itself {
                 self.transfer_before_leave(now, out);
             }
@@ -227,7 +241,7 @@ impl Raft {
         self.out_upto = self.out_upto.max(upto);
         let first = !std::mem::replace(&mut self.left, true);
         if self.role() != crate::event::Role::Follower {
-            self.become_follower(now, (Cause::Left, self.ballot.term), None, out);
+            self.become_follower(now, Cause::Left, self.hard_state.term, None, out);
         }
         self.set_leader(None, out);
         for leaver in std::mem::take(&mut self.leaving) {
@@ -262,13 +276,20 @@ impl Raft {
         &mut self,
         now: Time,
         from: Member,
-        (member, wish): (Member, u64),
+        member: Member,
+        number: u64,
         out: &mut Outbox,
     ) {
         let first_hand = from == member;
         if !self.is_leader() {
             if let Some(leader) = self.leader.filter(|leader| first_hand && *leader != from) {
-                out.send(leader, Message::Leave { member, wish });
+                out.send(
+                    leader,
+                    Message::Leave {
+                        member,
+                        wish: number,
+                    },
+                );
             }
             return;
         }
@@ -282,14 +303,24 @@ impl Raft {
                 let asked = now;
                 let leaver = Leaver {
                     member,
-                    wish,
+                    number,
                     asked,
                 };
                 self.leaves.insert(member.peer, leaver);
             }
         } else if index <= self.commit && self.is_established_leader() {
             self.leaves.remove(&member.peer);
-            say_left(from, (member, wish), (self.ballot.term, index), out);
+            let term = self.hard_state.term;
+            say_left(
+                from,
+                Removal {
+                    member,
+                    number,
+                    term,
+                    index,
+                },
+                out,
+            );
         }
     }
 
@@ -299,12 +330,21 @@ impl Raft {
         if index > self.commit || self.leaves.is_empty() {
             return;
         }
-        let term = self.ballot.term;
+        let term = self.hard_state.term;
         self.leaves.retain(|_, leaver| {
             let stays = configuration.contains(leaver.member);
             if !stays {
-                let Leaver { member, wish, .. } = *leaver;
-                say_left(member, (member, wish), (term, index), out);
+                let Leaver { member, number, .. } = *leaver;
+                say_left(
+                    member,
+                    Removal {
+                        member,
+                        number,
+                        term,
+                        index,
+                    },
+                    out,
+                );
             }
             stays
         });
@@ -322,13 +362,18 @@ impl Raft {
         &mut self,
         now: Time,
         from: Member,
-        (member, wish): (Member, u64),
-        (term, index): (Term, Index),
+        removal: Removal,
         out: &mut Outbox,
     ) {
+        let Removal {
+            member,
+            number,
+            term,
+            index,
+        } = removal;
         if member != self.me {
             if self.leader == Some(from) {
-                say_left(member, (member, wish), (term, index), out);
+                say_left(member, removal, out);
             }
             return;
         }
@@ -337,8 +382,8 @@ impl Raft {
             self.leader == Some(from) || configuration.is_voter(from) || self.log.is_empty();
         let alone = self.log.term_at(own).is_some_and(|own| own < term);
         let newer = index > own || (!configuration.contains(self.me) && (index == own || alone));
-        let asked = wish == self.leave_request;
-        if !asked || !believed || !newer || term < self.ballot.term {
+        let asked = number == self.leave_request;
+        if !asked || !believed || !newer || term < self.hard_state.term {
             out.mark("leave.late_word");
             return;
         }
@@ -382,7 +427,7 @@ impl Raft {
         }
         let heirs = !self.replacements(now).is_empty();
         let alone = configuration.voters == [self.me] && heirs;
-        let tried = self.has_tried_to_step_aside(now);
+        let tried = self.has_transfer_timed_out(now);
         let useless = heirs && tried && self.cannot_serve() && !self.another_serves(now);
         let own = useless || (self.is_leaving() && (alone || tried));
         let next = own.then(|| self.without(now, self.me, out)).flatten();
@@ -430,10 +475,10 @@ impl Raft {
     }
 
     /// Tells whether this leader has tried for long enough to hand over before it goes.
-    pub(in crate::raft) fn has_tried_to_step_aside(&self, now: Time) -> bool {
-        let patience = self.profile.election_max * TRANSFER_TIMEOUTS;
+    pub(in crate::raft) fn has_transfer_timed_out(&self, now: Time) -> bool {
+        let timeout = self.profile.election_max * TRANSFER_TIMEOUTS;
         self.transfer_since
-            .is_some_and(|since| now.since(since) >= patience)
+            .is_some_and(|since| now.since(since) >= timeout)
     }
 
     /// On the leader: steps down once a configuration is committed in which it does not vote.
@@ -454,12 +499,12 @@ impl Raft {
         let next = configuration.voters.iter().filter_map(matched).max();
         let learns = configuration.contains(self.me);
         self.tell_commit(out);
-        let term = self.ballot.term;
+        let term = self.hard_state.term;
         if let Some((_, next)) = next {
             out.send(next, Message::TimeoutNow { term });
         }
         out.mark("raft.removed_leader_steps_down");
-        self.become_follower(now, (Cause::Removed, term), None, out);
+        self.become_follower(now, Cause::Removed, term, None, out);
         // A learner that had to be elected is a member still, and goes on asking to be let go.
         if self.is_leaving() && !learns {
             self.finish_leave(now, index, out);
@@ -526,17 +571,12 @@ impl Raft {
     }
 }
 
-fn say_left(
-    to: Member,
-    (member, wish): (Member, u64),
-    (term, index): (Term, Index),
-    out: &mut Outbox,
-) {
-    let word = Message::Left {
-        member,
-        wish,
-        term,
-        index,
+fn say_left(to: Member, removal: Removal, out: &mut Outbox) {
+    let message = Message::Left {
+        member: removal.member,
+        wish: removal.number,
+        term: removal.term,
+        index: removal.index,
     };
-    out.send(to, word);
+    out.send(to, message);
 }

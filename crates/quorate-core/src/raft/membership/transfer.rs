@@ -1,35 +1,32 @@
-//! Handing the lead over (Raft dissertation, section 3.10).
+//! Leadership transfer (Raft dissertation, section 3.10).
 //!
-//! A client of any peer may wish that another voter led, a certain one or any. Its peer keeps the
-//! wish and tells the leader of it, again and again, until it sees the wish fulfilled (the peer
-//! that was named leads; or, if none was named, another one than at first), is told that it cannot
-//! be, or its deadline comes. The leader keeps nothing of it, so nothing is lost with a leader.
+//! A client of any peer may request a transfer, to a named voter or to any. That peer repeats the
+//! request to the leader until the transfer has happened, the leader refuses, or the deadline
+//! passes. The leader stores no requests, so a leader failure loses none.
 //!
-//! The leader, told of a wish, begins a *handover*, one at a time:
+//! The leader runs one transfer at a time:
 //!
-//! | step | the leader | goes on when |
+//! | Step | The leader | Continues when |
 //! |---|---|---|
-//! | stop | appends nothing any more: what clients write waits in the queue | at once |
-//! | level | replicates as always | the target has all of the log, durably |
-//! | call | sends `TimeoutNow`, again with every heartbeat | a higher term is seen: it is over |
+//! | stop | stops appending; writes wait in the queue | at once |
+//! | catch up | replicates as usual | the target has the whole log durably |
+//! | call | sends `TimeoutNow` with every heartbeat | it sees a higher term |
 //!
-//! The target campaigns at once and without a pre-vote, which those that hear the leader would
-//! refuse. If an election timeout passes first, the handover is called off, what waited goes on,
-//! and for as long again no other one begins, so that a target that is dead costs a pause and not
-//! the group. A target must be a voter of the configuration that is being entered, streaming, heard
-//! from and not without a state; a leader that nobody can follow just goes on.
+//! The target campaigns at once and skips the pre-vote, which peers that hear the leader would
+//! refuse. After an election timeout the leader cancels the transfer and resumes. It starts no
+//! other transfer for as long again, so a dead target causes only a pause. A target must be a voter
+//! of the new configuration that is replicating, was heard recently and has a state. Without such a
+//! voter the leader continues to lead.
 //!
-//! **Reads.** There are no leases: a read is confirmed by voters that answer in this leader's term
-//! after the read arrived. Had another leader been elected by then, one of its voters would be
-//! among any quorum that answers, in a higher term, which is no confirmation. So even a deposed
-//! leader never confirms a stale read. All the same it confirms none during a handover, whose
-//! purpose is that somebody else is about to be right: a round under way is put back and issued
-//! anew, with a new sequence, here if the handover is called off, else by the next leader. Nothing
-//! rests on it; it keeps the argument short should leases ever come, where others went wrong
-//! (<https://github.com/databendlabs/openraft/pull/1747>).
+//! **Reads.** There are no leases. Voters confirm a read by answering in the leader's term after
+//! the read arrived. If another leader had been elected by then, every quorum would contain a voter
+//! with a higher term, so a deposed leader never confirms a stale read. The leader still confirms
+//! no reads during a transfer. A round in progress is reissued with a new sequence number, by the
+//! same leader after a cancellation and otherwise by the next. Safety does not depend on this rule,
+//! but leases would (<https://github.com/databendlabs/openraft/pull/1747>).
 //!
-//! Rejected: the leader refuses writes meanwhile. A handover takes a round or two; clients would
-//! only come back later, at the wrong peer.
+//! Rejected alternative: refuse writes during a transfer. A transfer takes one or two round trips,
+//! and clients would only retry later at the wrong peer.
 
 use crate::{
     client::{Reply, RequestId},
@@ -42,7 +39,7 @@ use crate::{
     wire::Message,
 };
 
-/// A handover under way, on the leader.
+/// A transfer under way, on the leader.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct LeaderTransfer {
     target: Member,
@@ -103,29 +100,29 @@ impl Raft {
         };
         let every = self.append_timeout();
         let mut transfer_requests = std::mem::take(&mut self.transfer_requests);
-        transfer_requests.retain_mut(|wish| {
-            let from = *wish.from.get_or_insert(leader);
-            let fulfilled = match wish.to {
+        transfer_requests.retain_mut(|pending| {
+            let from = *pending.from.get_or_insert(leader);
+            let fulfilled = match pending.to {
                 Some(to) => leader.peer == to,
                 None => leader != from,
             };
             if fulfilled {
                 out.mark("transfer.fulfilled");
-                out.reply(wish.request, Reply::Done);
+                out.reply(pending.request, Reply::Done);
                 return false;
             }
             if leader == self.me {
-                return match self.start_transfer(now, wish.to, out) {
+                return match self.start_transfer(now, pending.to, out) {
                     Ok(()) => true,
                     Err(why) => {
-                        out.reply(wish.request, why.reply());
+                        out.reply(pending.request, why.reply());
                         false
                     }
                 };
             }
-            if now >= wish.ask_at {
-                wish.ask_at = now.after(every);
-                let (term, to) = (self.ballot.term, wish.to);
+            if now >= pending.ask_at {
+                pending.ask_at = now.after(every);
+                let (term, to) = (self.hard_state.term, pending.to);
                 out.send(leader, Message::Transfer { term, to });
             }
             true
@@ -135,18 +132,18 @@ impl Raft {
 
     /// Answers those whose deadline has passed.
     pub(in crate::raft) fn expire_transfer_requests(&mut self, now: Time, out: &mut Outbox) {
-        self.transfer_requests.retain(|wish| {
-            if wish.deadline <= now {
-                out.reply(wish.request, Reply::Unavailable);
+        self.transfer_requests.retain(|pending| {
+            if pending.deadline <= now {
+                out.reply(pending.request, Reply::Unavailable);
             }
-            wish.deadline > now
+            pending.deadline > now
         });
     }
 
     /// Answers everybody who wishes, for the last time.
     pub(in crate::raft) fn close_transfer_requests(&mut self, reply: &Reply, out: &mut Outbox) {
-        for wish in std::mem::take(&mut self.transfer_requests) {
-            out.reply(wish.request, reply.clone());
+        for pending in std::mem::take(&mut self.transfer_requests) {
+            out.reply(pending.request, reply.clone());
         }
     }
 
@@ -160,7 +157,7 @@ impl Raft {
         out: &mut Outbox,
     ) {
         // A wish that was about the leader of another term is not about this one.
-        let current = self.is_leader() && term == self.ballot.term && to != Some(self.me.peer);
+        let current = self.is_leader() && term == self.hard_state.term && to != Some(self.me.peer);
         if !current || !self.configurations.latest().1.contains(from) {
             return;
         }
@@ -186,11 +183,11 @@ impl Raft {
         } else {
             Impossible::NotVoter
         };
-        self.transfer_requests.retain(|wish| {
-            if wish.to == to {
-                out.reply(wish.request, why.reply());
+        self.transfer_requests.retain(|pending| {
+            if pending.to == to {
+                out.reply(pending.request, why.reply());
             }
-            wish.to != to
+            pending.to != to
         });
     }
 
@@ -221,10 +218,10 @@ impl Raft {
             // Who wants to go itself is of use only to whoever names it, or can answer nobody.
             let needed = to.is_some() || self.lacks_state || self.cannot_serve();
             let stays = needed || !self.leaves.contains_key(&voter.peer);
-            let last_contact = now.since(progress.last_contact) < self.profile.election_min;
+            let is_recent = now.since(progress.last_contact) < self.profile.election_min;
             let runs = to.is_some() || self.runs_what_is_in_effect(progress);
             let able = runs && !progress.stateless;
-            let fit = stays && last_contact && able && progress.mode == Mode::Replicate;
+            let fit = stays && is_recent && able && progress.mode == Mode::Replicate;
             // Who could not take over the last time may have a reason that nobody else has.
             let fresh = leader.failed_transferee != Some(*voter);
             fit.then_some((fresh, progress.matched, std::cmp::Reverse(*voter)))
@@ -254,9 +251,9 @@ impl Raft {
         Ok(())
     }
 
-    /// On the leader: moves a handover on; tells whether one is under way.
+    /// On the leader: moves a transfer on; tells whether one is under way.
     pub(in crate::raft) fn drive_transfer(&mut self, now: Time, out: &mut Outbox) -> bool {
-        let term = self.ballot.term;
+        let term = self.hard_state.term;
         let last = self.log.last().index;
         let pause = self.profile.election_max;
         let every = self.profile.heartbeat;

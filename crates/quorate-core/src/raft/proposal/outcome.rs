@@ -1,7 +1,7 @@
-//! What is said of a proposal: from what became of its entry, to what its client is told.
+//! Translation of a proposal's outcome into the reply to its client.
 //!
-//! The words are those of [`crate::raft::proposal`]; that file says when each of them is said. For
-//! a command that was applied before, the client table answers (dissertation, section 6.3).
+//! [`crate::raft::proposal`] defines when each outcome occurs. The client table answers for a
+//! command that was applied before (dissertation, section 6.3).
 
 use super::queue::Proposals;
 use crate::{

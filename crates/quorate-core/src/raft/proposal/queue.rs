@@ -1,11 +1,11 @@
-//! Where proposals of clients wait: in the queue, for their entry, for another peer's answer (the
-//! paper, section 8, has a client ask again; here the peer that it asked does).
+//! The queue of pending client proposals.
 //!
-//! Invariant: every request that was taken is in exactly one of the three places, and is answered
-//! once, when it leaves the last of them. What was on its way when a leader changed or a link was
-//! lost may go back to the queue, to its front, only if it may be sent again; it then remembers
-//! that a copy of it may stand in a log somewhere, because from then on nobody can say that it
-//! surely was not applied.
+//! In the paper (section 8) the client retries. Here the peer that took the request does.
+//!
+//! Invariant: each accepted request is in exactly one place, and is answered once. It waits in the
+//! queue, for its entry to be applied, or for another peer's reply. After a leader change or a lost
+//! link, a request in flight returns to the front of the queue only if it is safe to resend. It
+//! then remembers that some log may hold a copy, so it can never be reported as not applied.
 
 use std::collections::{BTreeMap, VecDeque};
 

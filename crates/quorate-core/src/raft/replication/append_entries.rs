@@ -1,17 +1,19 @@
-//! The leader's side of replication: what is sent, and what the answers mean (Raft, section 5.3).
+//! AppendEntries on the leader: sending entries and handling responses (Raft, section 5.3).
 //!
-//! Flow control is per follower, in frames and in bytes: a window of appends is under way at once,
-//! and a follower that does not answer costs its window and nothing else. Entries are sent again
-//! only after the follower has reported a gap, or on a new link. An answer counts only in its own
-//! conversation, by the run id, and never beyond what this leader has.
+//! Flow control is per follower, in frames and in bytes, so a silent follower costs only its
+//! window. Entries are resent only after the follower has reported a gap, or on a new link. A
+//! response counts only in its own [`Stream`], and never beyond the end of the leader's log.
 //!
-//! A follower whose entries are gone here is told so and restores from a snapshot; so is one for
-//! which the committed entries would cost more than the whole state. What is not committed yet is
-//! in nobody's state and may wait for just this follower: it is sent in any case.
+//! A follower is told to restore a snapshot if the entries that it needs are compacted, or if the
+//! committed ones are larger than the whole state. Uncommitted entries are always sent, because no
+//! state contains them and their commit may depend on this follower.
 
 use std::time::Duration;
 
-use super::progress::{Mode, Progress};
+use super::{
+    Stream,
+    progress::{Mode, Progress},
+};
 use crate::{
     canary::Canary,
     cursor::{Cursor, Index, Term},
@@ -28,6 +30,16 @@ use crate::{
     versions::Versions,
     wire::{Append, Message, Replication, entry_size},
 };
+
+/// A successful AppendEntries response; the fields are those of [`Message::Ack`].
+#[derive(Clone, Copy, Debug)]
+pub(in crate::raft) struct Ack {
+    pub(in crate::raft) matched: Index,
+    pub(in crate::raft) read: u64,
+    pub(in crate::raft) reader: bool,
+    pub(in crate::raft) stateless: bool,
+    pub(in crate::raft) versions: Versions,
+}
 
 impl Raft {
     /// Returns how long an answer to entries may take before the leader checks for loss.
@@ -61,7 +73,7 @@ impl Raft {
     pub(in crate::raft) fn send_appends(&mut self, now: Time, out: &mut Outbox) {
         let send_appends = AppendSender {
             now,
-            term: self.ballot.term,
+            term: self.hard_state.term,
             commit: self.commit,
             read: self.reads.sequence(),
             append_timeout: self.append_timeout(),
@@ -76,17 +88,21 @@ impl Raft {
         }
     }
 
-    /// Takes note of a follower's message; returns its conversation, if it belongs to that.
-    pub(in crate::raft) fn hear_follower(
+    /// Checks a follower's reply. Returns the follower's progress if the reply belongs to its
+    /// current stream.
+    pub(in crate::raft) fn accept_reply(
         &mut self,
         now: Time,
         from: Member,
-        term: Term,
-        run: u64,
+        stream: Stream,
         out: &mut Outbox,
     ) -> Option<&mut Progress> {
-        if term > self.ballot.term {
-            self.become_follower(now, (Cause::HigherTerm, term), None, out);
+        let Stream {
+            term,
+            id: stream_id,
+        } = stream;
+        if term > self.hard_state.term {
+            self.become_follower(now, Cause::HigherTerm, term, None, out);
             return None;
         }
         let pause = self.profile.election_min;
@@ -94,30 +110,30 @@ impl Raft {
             return None;
         };
         let progress = leader.followers.get_mut(&from)?;
-        let known = progress.run == run || self.planted.has(Canary::RaftRs571);
-        if term != self.ballot.term || !known {
+        let known = progress.stream_id == stream_id || self.planted.has(Canary::RaftRs571);
+        if term != self.hard_state.term || !known {
             out.mark("raft.late_answer");
             return None;
         }
-        progress.last_contact(now, pause);
+        progress.note_contact(now, pause);
         Some(progress)
     }
 
-    /// Takes an ack.
+    /// Handles a successful AppendEntries response.
     pub(in crate::raft) fn on_ack(
         &mut self,
         now: Time,
         from: Member,
-        (term, run): (Term, u64),
-        (matched, read): (Index, u64),
-        (reader, stateless, versions): (bool, bool, Versions),
+        stream: Stream,
+        ack: Ack,
         out: &mut Outbox,
     ) {
+        let Ack { matched, read, .. } = ack;
         let from = self.answer_of(from);
         let (last, base) = (self.log.last().index, self.log.base().index);
         let (sequence, append_timeout) = (self.reads.sequence(), self.append_timeout());
-        let is_plausible_term = self.planted.has(Canary::Cockroach87581);
-        let Some(progress) = self.hear_follower(now, from, term, run, out) else {
+        let assumes_requested = self.planted.has(Canary::Cockroach87581);
+        let Some(progress) = self.accept_reply(now, from, stream, out) else {
             return;
         };
         if matched > last || read > sequence {
@@ -126,12 +142,12 @@ impl Raft {
             return;
         }
         progress.read = progress.read.max(read);
-        progress.reader = reader;
-        progress.stateless = stateless;
-        progress.versions = Some(versions);
+        progress.reader = ack.reader;
+        progress.stateless = ack.stateless;
+        progress.versions = Some(ack.versions);
         let probed = progress.mode == Mode::Probe;
         let restored = progress.acked(matched, base, now, append_timeout);
-        if restored && is_plausible_term {
+        if restored && assumes_requested {
             let believed = progress.matched.max(progress.requested);
             progress.matched = believed;
             progress.restart(Mode::Replicate, believed.next());
@@ -186,8 +202,8 @@ impl Raft {
         };
         out.mark("raft.restore_is_cheaper");
         progress.fall_behind(last);
-        let run = progress.run;
-        self.say_behind(member, run, out);
+        let stream_id = progress.stream_id;
+        self.say_behind(member, stream_id, out);
     }
 
     /// Sends entries again to a follower that was to restore and has all that the state here has.
@@ -207,30 +223,31 @@ impl Raft {
     }
 
     /// Tells a follower again that it is behind.
-    pub(in crate::raft) fn say_behind(&self, to: Member, run: u64, out: &mut Outbox) {
-        let (term, first, commit) = (self.ballot.term, self.log.first(), self.commit);
+    pub(in crate::raft) fn say_behind(&self, to: Member, stream_id: u64, out: &mut Outbox) {
+        let (term, first, commit) = (self.hard_state.term, self.log.first(), self.commit);
         out.send(
             to,
             Message::Behind {
                 term,
-                run,
+                run: stream_id,
                 first,
                 commit,
             },
         );
     }
 
-    /// Takes a reject: looks further back, or finds the follower behind the log's start.
+    /// Handles a failed AppendEntries response by probing further back.
     pub(in crate::raft) fn on_reject(
         &mut self,
         now: Time,
         from: Member,
-        (term, run): (Term, u64),
-        (previous, hint): (Cursor, Cursor),
+        stream: Stream,
+        previous: Cursor,
+        hint: Cursor,
         out: &mut Outbox,
     ) {
         let from = self.answer_of(from);
-        if self.hear_follower(now, from, term, run, out).is_none() {
+        if self.accept_reply(now, from, stream, out).is_none() {
             return;
         }
         let common = self.common_with(hint, previous);
@@ -243,12 +260,12 @@ impl Raft {
         };
         let expected = match progress.mode {
             Mode::Probe => progress.probed == previous && !progress.is_idle(),
-            Mode::Replicate | Mode::Refer(_) => previous.index > progress.matched,
+            Mode::Replicate | Mode::Delegate(_) => previous.index > progress.matched,
             // It stages nothing any more: a late append made it take its restore for needless.
             Mode::Stage(anchor) if previous.index >= anchor.index => {
                 progress.fall_behind(last);
                 out.mark("staging.given_up");
-                return self.say_behind(from, run, out);
+                return self.say_behind(from, stream.id, out);
             }
             Mode::Behind | Mode::Stage(_) => false,
         };
@@ -297,13 +314,13 @@ impl AppendSender<'_> {
             let before = progress.next.previous().min(last);
             let Some(before_term) = self.log.term_at(before) else {
                 progress.fall_behind(last);
-                let (run, first) = (progress.run, self.log.first());
+                let (stream_id, first) = (progress.stream_id, self.log.first());
                 out.mark("raft.follower_behind");
                 out.send(
                     member,
                     Message::Behind {
                         term,
-                        run,
+                        run: stream_id,
                         first,
                         commit,
                     },
@@ -321,12 +338,12 @@ impl AppendSender<'_> {
             progress.probed = previous;
             progress.sent(upto, bytes, self.now, self.append_timeout);
             progress.told_commit = commit;
-            let run = progress.run;
+            let stream_id = progress.stream_id;
             out.frame(
                 member,
                 Replication::Append(Append {
                     term,
-                    run,
+                    run: stream_id,
                     previous,
                     commit,
                     read,

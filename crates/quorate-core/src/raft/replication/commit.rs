@@ -1,8 +1,8 @@
-//! What is committed: durable replicas, counted by the leader (Raft, sections 5.3 and 5.4.2).
+//! The commit rule: the leader counts durable replicas (Raft, sections 5.3 and 5.4.2).
 //!
-//! Only entries of the leader's own term are committed by counting; all before them follow. The
-//! leader's own replica counts when it is durable like anybody else's, and only as far as it is a
-//! voter of the half that is counted.
+//! Only an entry of the leader's own term is committed by counting, and it commits all entries
+//! before it. The leader's own copy counts once it is durable, and only in a half of the
+//! configuration in which the leader is a voter.
 
 use crate::{
     canary::Canary,
@@ -48,7 +48,7 @@ impl Raft {
         if reached <= self.commit {
             return;
         }
-        let own_term = self.log.term_at(reached) == Some(self.ballot.term)
+        let own_term = self.log.term_at(reached) == Some(self.hard_state.term)
             || self.planted.has(Canary::FigureEight);
         if !own_term {
             // Figure 8: a quorum has it, and it may still be overwritten.

@@ -1,13 +1,11 @@
-//! Replay from any peer: the leader says which entries, and others send them.
+//! Delegated appends: a lagging follower fetches committed entries from other followers.
 //!
-//! **The problem.** A follower that was away needs megabytes that every other member has, and the
-//! leader's link is the one that all writes wait for.
-//!
-//! **The rule.** Where more than a batch of *committed* entries is missing, the leader sends
-//! *referrals* in the place of appends: two cursors, the hash of the first one and of all entries
-//! up to the second, and a member that has them, each member in turn. The follower asks that
-//! member, and takes what has the hash as if the leader had appended it. So the provider is trusted
-//! with nothing, and says nothing that puts off an election.
+//! A follower that was away needs megabytes that every member has, and all writes wait for the
+//! leader's link. So if more than one batch of committed entries is missing, the leader sends a
+//! [`DelegatedAppend`] in place of AppendEntries. The message holds two cursors, a hash of the
+//! first cursor and the entries, and a provider, which rotates among the members. The follower
+//! fetches the entries and appends them if the hash matches. The provider is not trusted, and its
+//! messages do not reset the election timer.
 //!
 //! ```text
 //! leader                        follower                        provider
@@ -16,26 +14,29 @@
 //!   <---------------------- Ack --  appends them, in order
 //! ```
 //!
-//! A referral takes the place of its entries in the conversation's window, and has no timer but
-//! that one's. What follows the gap is appended as ever, once the gap is acknowledged.
+//! A delegated append occupies the stream's window as its entries would, and has no timer of its
+//! own. Normal appends resume once the gap is acknowledged.
 //!
-//! | what goes wrong | what follows |
+//! | Failure | Result |
 //! |---|---|
-//! | the provider has no link, has dropped the entries, or is busy | the follower rejects |
-//! | it sends others | the same, and it is named |
-//! | it is silent, or a message is lost | the window's time runs out |
-//! | another leader, or another link to this one | what was referred to is forgotten |
+//! | the provider is unreachable or busy, or has compacted the entries | the follower rejects |
+//! | the provider sends wrong entries | the follower rejects and reports the provider |
+//! | the provider is silent, or a message is lost | the window times out |
+//! | the leader or the link to it changes | pending delegations are dropped |
 //!
-//! After a reject or a timeout the leader sends all the rest of the gap itself: a bad provider
-//! costs one timeout.
+//! After a reject or a timeout the leader sends the rest of the gap itself, so a bad provider costs
+//! one timeout.
 //!
-//! *Alternative, rejected:* one hash that runs through the whole log. With it a leader could vouch
-//! for entries that it has dropped, and every write would pay for a hash on every peer. What the
-//! leader has dropped is restored, which costs what has changed.
+//! Rejected alternative: a hash chain through the whole log. A leader could then vouch for
+//! compacted entries, but every write would cost a hash on every peer. A snapshot restore covers
+//! compacted entries, at a cost proportional to what has changed.
 
 use std::collections::BTreeMap;
 
-use super::progress::{Mode, Progress};
+use super::{
+    Stream,
+    progress::{Mode, Progress},
+};
 use crate::{
     canary::Canary,
     cursor::{Cursor, Index},
@@ -80,29 +81,29 @@ impl Raft {
         };
         let gap = self.log.bytes_between(progress.matched, self.commit);
         if gap as u64 > self.profile.batch_bytes {
-            leader.refers |= progress.refer(self.commit);
+            leader.delegates |= progress.delegate(self.commit);
         }
     }
 
-    /// On the leader: sends the referrals that the windows have room for.
-    pub(in crate::raft) fn refer_all(&mut self, now: Time, out: &mut Outbox) {
+    /// On the leader: sends the delegated appends that the windows have room for.
+    pub(in crate::raft) fn delegate_all(&mut self, now: Time, out: &mut Outbox) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        if !leader.refers {
+        if !leader.delegates {
             return;
         }
         let (mut late, mut providers) = (Vec::new(), Vec::new());
         for (member, one) in &leader.followers {
             match one.mode {
-                Mode::Refer(_) => late.push(*member),
+                Mode::Delegate(_) => late.push(*member),
                 Mode::Replicate if now.since(one.last_contact) < self.profile.election_min => {
                     providers.push((*member, one.matched.min(one.told_commit)));
                 }
                 _ => {}
             }
         }
-        leader.refers = !late.is_empty();
+        leader.delegates = !late.is_empty();
         for member in late {
             while let Some(delegated) = self.next_delegation(now, member, &providers) {
                 out.mark("referral.sent");
@@ -111,7 +112,7 @@ impl Raft {
         }
     }
 
-    /// Returns the next referral for `member`, to one of those who have committed so much.
+    /// Returns the next delegated append for `member`, to one of those who have committed so much.
     fn next_delegation(
         &mut self,
         now: Time,
@@ -124,13 +125,13 @@ impl Raft {
             return None;
         };
         let progress: &mut Progress = leader.followers.get_mut(&member)?;
-        let (before, upto) = (progress.next.previous(), progress.to_refer()?);
+        let (before, upto) = (progress.next.previous(), progress.to_delegate()?);
         let able = providers.iter().filter(|(_, has)| *has > before);
         let turn = progress.provider;
         let next = able.clone().find(|(other, _)| Some(*other) > turn);
         let found = next.or(able.clone().next()).zip(self.log.term_at(before));
         let Some((&(provider, has), term)) = found else {
-            progress.refer_no_more();
+            progress.stop_delegating();
             return None;
         };
         let count = upto.min(has).since(before);
@@ -143,8 +144,8 @@ impl Raft {
         progress.provider = Some(provider);
         progress.sent(last.index, entries.bytes(), now, append_timeout);
         Some(DelegatedAppend {
-            term: self.ballot.term,
-            run: progress.run,
+            term: self.hard_state.term,
+            run: progress.stream_id,
             previous,
             last,
             hash: hash(previous, &entries),
@@ -152,15 +153,15 @@ impl Raft {
         })
     }
 
-    /// Takes a referral: asks for its entries.
-    pub(in crate::raft) fn on_refer(
+    /// Takes a delegated append: asks for its entries.
+    pub(in crate::raft) fn on_delegated_append(
         &mut self,
         now: Time,
         from: Member,
         delegated: DelegatedAppend,
         out: &mut Outbox,
     ) {
-        if !self.hear_leader(now, from, delegated.term, delegated.run, out) {
+        if !self.accept_leader(now, from, Stream::new(delegated.term, delegated.run), out) {
             return;
         }
         let DelegatedAppend { previous, last, .. } = delegated;
@@ -184,7 +185,8 @@ impl Raft {
         &mut self,
         now: Time,
         from: Member,
-        (previous, last): (Cursor, Cursor),
+        previous: Cursor,
+        last: Cursor,
         out: &mut Outbox,
     ) {
         let served = &mut self.delegations.served;
@@ -222,7 +224,7 @@ impl Raft {
             entries,
         } = replayed;
         let open = self.delegations.open.get_mut(&previous.index);
-        let asked = (self.ballot.term, from, last);
+        let asked = (self.hard_state.term, from, last);
         let open = open.filter(|(it, _)| (it.term, it.provider, it.last) == asked);
         let (Some((delegated, place @ None)), Some(leader)) = (open, self.leader) else {
             return out.mark("referral.late_answer");

@@ -1,13 +1,19 @@
-//! The follower's side of replication (Raft, section 5.3).
+//! AppendEntries and heartbeats on the follower (Raft, section 5.3).
 //!
-//! Invariants: an ack covers only what is durable here and known to equal the leader's log in this
-//! conversation; the commit index never passes what is known to equal it; nothing committed is ever
-//! dropped, whoever asks for it.
+//! Invariants:
+//!
+//! - An ack covers only entries that are durable and known to match the leader's log in the current
+//!   [`Stream`].
+//! - The commit index never passes the entries known to match.
+//! - A committed entry is never truncated, whichever peer asks.
 
-use super::install_snapshot::{Stage, Staging};
+use super::{
+    Stream,
+    install_snapshot::{Stage, Staging},
+};
 use crate::{
-    canary::Canary,
-    cursor::{Cursor, Index, Term},
+    canary::{Bug, Canary},
+    cursor::{Cursor, Index},
     entries::Entries,
     event::{GroupEvent, Role},
     id::Member,
@@ -18,53 +24,59 @@ use crate::{
 };
 
 impl Raft {
-    /// Takes a message of a leader; returns whether it is the leader of this term.
+    /// Checks the term of a leader's message. Returns true if the sender leads the current term.
     ///
     /// Only the current leader's messages put off a campaign, and a vote that is given does.
-    pub(in crate::raft) fn hear_leader(
+    pub(in crate::raft) fn accept_leader(
         &mut self,
         now: Time,
         from: Member,
-        term: Term,
-        run: u64,
+        stream: Stream,
         out: &mut Outbox,
     ) -> bool {
-        if term < self.ballot.term {
+        let Stream {
+            term,
+            id: stream_id,
+        } = stream;
+        let unchecked = self.planted.has_bug(Bug::StaleLeaderAccepted)
+            && self.role() == Role::Follower
+            && self.leader.is_none();
+        if term < self.hard_state.term && !unchecked {
             // Tells a leader that was deposed so, by the term alone.
             out.mark("raft.deposed_leader_told");
             let last = self.log.last();
-            let term = self.ballot.term;
+            let term = self.hard_state.term;
             out.send(
                 from,
                 Message::Reject {
                     term,
-                    run,
+                    run: stream_id,
                     previous: last,
                     hint: last,
                 },
             );
             return false;
         }
-        if self.is_leader() && term == self.ballot.term {
+        if self.is_leader() && term == self.hard_state.term {
             // Two leaders of one term cannot be; whoever says so is not to be followed.
             out.mark("raft.second_leader_of_a_term");
             return false;
         }
-        if self.leader.is_some_and(|leader| leader != from) && term == self.ballot.term {
+        if self.leader.is_some_and(|leader| leader != from) && term == self.hard_state.term {
             out.mark("raft.second_leader_of_a_term");
             return false;
         }
-        if term > self.ballot.term {
-            self.become_follower(now, (Cause::HigherTerm, term), Some(from), out);
+        if term > self.hard_state.term {
+            self.become_follower(now, Cause::HigherTerm, term, Some(from), out);
         } else if self.role() != Role::Follower {
-            self.become_follower(now, (Cause::LeaderHeard, term), Some(from), out);
+            self.become_follower(now, Cause::LeaderHeard, term, Some(from), out);
         }
         self.set_leader(Some(from), out);
         self.leader_contact = now;
         self.counted = false;
         self.put_off_election(now);
-        if run != self.run {
-            self.run = run;
+        if stream_id != self.stream_id {
+            self.stream_id = stream_id;
             self.matched = Index(0);
             self.catch_up_target = None;
             self.read_seen = 0;
@@ -79,11 +91,12 @@ impl Raft {
         &mut self,
         now: Time,
         from: Member,
-        (term, run): (Term, u64),
-        (commit, read): (Index, u64),
+        stream: Stream,
+        commit: Index,
+        read: u64,
         out: &mut Outbox,
     ) {
-        if self.hear_leader(now, from, term, run, out) {
+        if self.accept_leader(now, from, stream, out) {
             self.read_seen = self.read_seen.max(read);
             self.raise_commit(commit);
             self.clear_divergence(commit, out);
@@ -96,11 +109,11 @@ impl Raft {
         &mut self,
         now: Time,
         from: Member,
-        (term, run): (Term, u64),
+        stream: Stream,
         commit: Index,
         out: &mut Outbox,
     ) {
-        if self.hear_leader(now, from, term, run, out) {
+        if self.accept_leader(now, from, stream, out) {
             self.raise_commit(commit);
             self.clear_divergence(commit, out);
         }
@@ -111,18 +124,19 @@ impl Raft {
         &mut self,
         now: Time,
         from: Member,
-        (term, run): (Term, u64),
-        (first, commit): (Index, Index),
+        stream: Stream,
+        first: Index,
+        commit: Index,
         out: &mut Outbox,
     ) {
-        if self.hear_leader(now, from, term, run, out) {
+        if self.accept_leader(now, from, stream, out) {
             self.raise_commit(commit);
             self.catch_up_target = Some(commit);
             self.behind = Some(crate::raft::Behind { first });
         }
     }
 
-    /// Takes entries that the leader sends itself.
+    /// Handles AppendEntries.
     pub(in crate::raft) fn on_append_entries(
         &mut self,
         now: Time,
@@ -130,7 +144,7 @@ impl Raft {
         append: Append,
         out: &mut Outbox,
     ) {
-        if !self.hear_leader(now, from, append.term, append.run, out) {
+        if !self.accept_leader(now, from, Stream::new(append.term, append.run), out) {
             return;
         }
         self.read_seen = self.read_seen.max(append.read);
@@ -275,8 +289,8 @@ impl Raft {
         out.send(
             to,
             Message::Reject {
-                term: self.ballot.term,
-                run: self.run,
+                term: self.hard_state.term,
+                run: self.stream_id,
                 previous,
                 hint,
             },
@@ -292,7 +306,7 @@ impl Raft {
         out: &mut Outbox,
     ) {
         if let Some(leader) = self.leader.filter(|leader| reachable(*leader)) {
-            if self.ack_due && self.durable_hard_state.1.term == self.ballot.term {
+            if self.ack_due && self.durable_hard_state.1.term == self.hard_state.term {
                 self.ack_due = false;
                 let mut matched = self.log.durable().upto(self.matched).index();
                 if self.planted.has(Canary::StagedIsAcked) {
@@ -301,14 +315,15 @@ impl Raft {
                         .as_ref()
                         .map_or(matched, |staging| staging.last().index);
                 }
-                let (term, run, read) = (self.ballot.term, self.run, self.read_seen);
+                let (term, stream_id, read) =
+                    (self.hard_state.term, self.stream_id, self.read_seen);
                 let (reader, versions) = (self.profile.reader, self.active_version.versions);
                 let stateless = self.lacks_state;
                 out.send(
                     leader,
                     Message::Ack {
                         term,
-                        run,
+                        run: stream_id,
                         matched,
                         read,
                         reader,
@@ -320,10 +335,17 @@ impl Raft {
             if let Some(staging) = &mut self.staging
                 && let Some(upto) = staging.take_due()
             {
-                let (term, run) = (self.ballot.term, self.run);
-                out.send(leader, Message::Staged { term, run, upto });
+                let (term, stream_id) = (self.hard_state.term, self.stream_id);
+                out.send(
+                    leader,
+                    Message::Staged {
+                        term,
+                        run: stream_id,
+                        upto,
+                    },
+                );
             }
-            self.proposals.forward(leader, self.ballot.term, out);
+            self.proposals.forward(leader, self.hard_state.term, out);
             self.reads.ask(now, leader, self.profile.election_min, out);
         }
     }

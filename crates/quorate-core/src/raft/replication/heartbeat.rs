@@ -1,12 +1,12 @@
-//! What a leader says to keep the lead, and when it gives it up (Raft, section 5.2).
+//! Heartbeats and check-quorum (Raft, section 5.2; dissertation, section 6.2).
 //!
-//! A heartbeat is a message of its own and not an append without entries: it carries the term, the
-//! run, the commit index and the read sequence, never a place in the log, so it needs no match and
-//! is always answered. All groups of a peer beat at the same multiples of their period, so that
-//! what they say to one other peer shares frames.
+//! A heartbeat is a message of its own, not an empty AppendEntries. It carries the term, the stream
+//! id, the commit index and the read sequence. It has no log position, so it needs no match and is
+//! always answered. All groups of a peer send heartbeats at the same multiples of their interval,
+//! so that their messages to one peer share frames.
 //!
-//! *Check-quorum* (dissertation, section 6.2): a leader that has not heard a quorum for an election
-//! timeout steps down. It could not commit, and says so rather than letting its clients wait.
+//! Check-quorum: a leader that has not heard from a quorum for an election timeout steps down. It
+//! cannot commit, and its clients should not wait for it.
 
 use std::time::Duration;
 
@@ -37,22 +37,29 @@ impl Raft {
 
     /// Tells those of the latest commit that do not know of it.
     pub(in crate::raft) fn tell_commit(&mut self, out: &mut Outbox) {
-        let (term, commit) = (self.ballot.term, self.commit);
+        let (term, commit) = (self.hard_state.term, self.commit);
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
         for (member, progress) in &mut leader.followers {
             if progress.told_commit < commit {
                 progress.told_commit = commit;
-                let run = progress.run;
-                out.send(*member, Message::Committed { term, run, commit });
+                let stream_id = progress.stream_id;
+                out.send(
+                    *member,
+                    Message::Committed {
+                        term,
+                        run: stream_id,
+                        commit,
+                    },
+                );
             }
         }
     }
 
     /// Sends heartbeats to all.
     pub(in crate::raft) fn broadcast_heartbeat(&mut self, now: Time, out: &mut Outbox) {
-        let (term, commit, read) = (self.ballot.term, self.commit, self.reads.sequence());
+        let (term, commit, read) = (self.hard_state.term, self.commit, self.reads.sequence());
         let behind_every = self.profile.heartbeat * 4;
         let (first, last) = (self.log.first(), self.log.last().index);
         let RoleState::Leader(leader) = &mut self.role else {
@@ -60,12 +67,12 @@ impl Raft {
         };
         for (member, progress) in &mut leader.followers {
             progress.told_commit = commit;
-            let run = progress.run;
+            let stream_id = progress.stream_id;
             out.send(
                 *member,
                 Message::Heartbeat {
                     term,
-                    run,
+                    run: stream_id,
                     commit,
                     read,
                 },
@@ -81,7 +88,7 @@ impl Raft {
                     *member,
                     Replication::Append(Append {
                         term,
-                        run,
+                        run: stream_id,
                         previous,
                         commit,
                         read,
@@ -95,7 +102,7 @@ impl Raft {
                     *member,
                     Message::Behind {
                         term,
-                        run,
+                        run: stream_id,
                         first,
                         commit,
                     },

@@ -1,25 +1,24 @@
-//! The window of one replication stream: what is on its way, how much may be, and for how long.
+//! Flow control for one replication stream: the window of unacknowledged appends and its timeout.
 //!
-//! Appends are sent without waiting for the answers to those before (dissertation, section 10.2.2);
-//! how many, is left open there.
+//! Appends are pipelined (dissertation, section 10.2.2). The dissertation leaves the depth open.
 //!
-//! **Size.** QUIC bounds what is on the wire, not what waits in front of it, and a queue in front
-//! of a slow link serves nobody: heartbeats, and so the reads that they confirm, and whatever is
-//! sent once more wait behind it. So the window follows the delay, as TCP Vegas does
-//! (Brakmo, O'Malley and Peterson, SIGCOMM 1994): the quickest answer of late is what the way takes
-//! with nothing in front of it. An answer that took longer by more than half the patience stood in
-//! a queue: the window is halved, once for what was on its way then. Any other answer makes it
-//! larger if it was used, by what the answer covers up to where it was halved, and by a part of
-//! that from there on. As the quickest answer of long ago may belong to a better path, it is learnt
-//! anew every few seconds, with a window so small that no queue of its own hides it; and with such
-//! a window, an answer that takes long says what the way takes.
+//! **Window size.** QUIC bounds the bytes on the wire, but not the queue in front of a slow link.
+//! That queue delays heartbeats, the reads that they confirm, and retransmissions. The window
+//! therefore follows the delay, as in TCP Vegas (Brakmo, O'Malley and Peterson, SIGCOMM 1994):
 //!
-//! An answer to what was sent twice says nothing of the delay: nobody knows to which of the two it
-//! is (Karn and Partridge, SIGCOMM 1987).
+//! - The fastest recent response is the base delay of the path.
+//! - A response that exceeds the base delay by more than half the append timeout was queued. The
+//!   window is halved, once for all appends that were then in flight.
+//! - Any other response grows a window that was in use. It grows by the acknowledged bytes up to
+//!   the size at which it was halved, and by a fraction of them above that.
+//! - The base delay is measured again every few seconds, because the path may have changed. The
+//!   window is then so small that it causes no queue, so a slow response shows the true delay.
+//! - A response to an append that was sent twice gives no sample, because it may answer either copy
+//!   (Karn and Partridge, SIGCOMM 1987).
 //!
-//! **Patience.** How long an answer may take is learnt: twice the longest pause between two answers
-//! of late, and twice as long after each timeout. A link that carries a window in seconds would
-//! otherwise be given every window again, several times over, in front of anything new.
+//! **Timeout.** The timeout is twice the longest recent pause between two responses, and doubles
+//! each time it expires. A fixed timeout would queue every window several times on a link that
+//! needs seconds to carry one.
 
 use std::{collections::VecDeque, time::Duration};
 

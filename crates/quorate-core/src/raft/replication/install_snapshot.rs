@@ -1,12 +1,15 @@
-//! Entries after an anchor, kept aside while the state at the anchor is being fetched.
+//! InstallSnapshot (Raft, section 7): installing a restored snapshot, and staging the entries after
+//! it.
 //!
-//! Staged entries above the hole are not the log: they are never acked, never counted, and play no
-//! part in votes. They become log when the snapshot is installed, in the same critical section.
+//! [`crate::sync`] fetches the snapshot. Meanwhile the leader streams the entries after the
+//! snapshot's anchor, and the follower *stages* them. Staged entries are not part of the log: they
+//! are never acknowledged or counted, and do not affect votes. They join the log in the same
+//! critical section that installs the snapshot.
 //!
-//! In the paper (section 7) a follower discards its log when it takes a snapshot, and is sent what
-//! follows afterwards: a state that takes longer to send than the leader keeps entries is never
-//! caught up with.
+//! In the paper, the follower receives these entries only after the snapshot. It then never catches
+//! up if sending the state takes longer than the leader retains entries.
 
+use super::Stream;
 use crate::{
     canary::Canary,
     configuration::Configuration,
@@ -25,11 +28,11 @@ use crate::{
     wire::{Message, entry_size},
 };
 
-/// The entries after one anchor, from one conversation.
+/// The entries after one anchor, from one stream.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Staging {
     anchor: Cursor,
-    run: u64,
+    stream_id: u64,
     entries: Vec<Entry>,
     bytes: usize,
     due: bool,
@@ -46,10 +49,10 @@ pub(crate) enum Stage {
 }
 
 impl Staging {
-    fn new(anchor: Cursor, run: u64) -> Self {
+    fn new(anchor: Cursor, stream_id: u64) -> Self {
         Self {
             anchor,
-            run,
+            stream_id,
             entries: Vec::new(),
             bytes: 0,
             due: false,
@@ -118,16 +121,16 @@ impl Raft {
         if self
             .staging
             .as_ref()
-            .is_none_or(|staging| staging.anchor != anchor || staging.run != self.run)
+            .is_none_or(|staging| staging.anchor != anchor || staging.stream_id != self.stream_id)
         {
-            self.staging = Some(Staging::new(anchor, self.run));
+            self.staging = Some(Staging::new(anchor, self.stream_id));
         }
         if let Some(leader) = self.leader.filter(|leader| *leader != self.me) {
             out.send(
                 leader,
                 Message::StageFrom {
-                    term: self.ballot.term,
-                    run: self.run,
+                    term: self.hard_state.term,
+                    run: self.stream_id,
                     anchor,
                 },
             );
@@ -146,7 +149,7 @@ impl Raft {
             .map(|staging| (staging.anchor, staging.entries.len() as u64))
     }
 
-    /// Starts staging anew: another conversation may order other entries after the anchor.
+    /// Starts staging anew: another stream may order other entries after the anchor.
     pub(in crate::raft) fn restage(&mut self, out: &mut Outbox) {
         if let Some(anchor) = self.staging.as_ref().map(|staging| staging.anchor) {
             self.staging = None;
@@ -192,12 +195,14 @@ impl Raft {
             }
             self.matched = self.matched.min(anchor.index);
         }
-        if self.run != 0 {
+        if self.stream_id != 0 {
             self.matched = self.matched.max(anchor.index);
         }
         self.commit = self.commit.max(anchor.index);
         self.count_uncommitted();
-        if let Some(staging) = staging.filter(|staging| !keep && staging.run == self.run) {
+        if let Some(staging) =
+            staging.filter(|staging| !keep && staging.stream_id == self.stream_id)
+        {
             out.mark("install.staged_entries");
             let last = staging.last().index;
             let entries = Entries::from(staging.entries);
@@ -216,8 +221,8 @@ impl Raft {
     /// replaced as by a restored snapshot. Returns false, and changes nothing, if this peer leads
     /// with such a log: a leader's has all that was ever committed.
     ///
-    /// A checkpoint may have got to the disk before the ballot of its term did: whoever has applied
-    /// entries of a term has heard of the term.
+    /// A checkpoint may have got to the disk before the hard state of its term did: whoever has
+    /// applied entries of a term has heard of the term.
     pub(crate) fn resume(
         &mut self,
         now: Time,
@@ -225,9 +230,9 @@ impl Raft {
         configuration: &Configuration,
         out: &mut Outbox,
     ) -> bool {
-        if anchor.term > self.ballot.term {
+        if anchor.term > self.hard_state.term {
             out.mark("checkpoint.ahead_of_the_ballot");
-            self.become_follower(now, (Cause::HigherTerm, anchor.term), None, out);
+            self.become_follower(now, Cause::HigherTerm, anchor.term, None, out);
         }
         let held = anchor.index <= self.log.base().index || self.log.matches(anchor);
         if !held && !self.planted.has(Canary::ResumedOverAGap) {
@@ -237,7 +242,7 @@ impl Raft {
         self.commit = self.commit.max(anchor.index);
         // A leader counted what it took for uncommitted when it was elected.
         self.count_uncommitted();
-        if self.run != 0 {
+        if self.stream_id != 0 {
             self.matched = self.matched.max(anchor.index);
         }
         true
@@ -248,12 +253,11 @@ impl Raft {
         &mut self,
         now: Time,
         from: Member,
-        term: Term,
-        run: u64,
+        stream: Stream,
         anchor: Cursor,
         out: &mut Outbox,
     ) {
-        if self.hear_follower(now, from, term, run, out).is_none() {
+        if self.accept_reply(now, from, stream, out).is_none() {
             return;
         }
         // Whether the anchor is committed is not known to every leader at once; whoever restores
@@ -270,7 +274,7 @@ impl Raft {
         } else {
             out.mark("staging.tail_gone");
             progress.fall_behind(self.log.last().index);
-            self.say_behind(from, run, out);
+            self.say_behind(from, stream.id, out);
         }
     }
 
@@ -279,12 +283,11 @@ impl Raft {
         &mut self,
         now: Time,
         from: Member,
-        term: Term,
-        run: u64,
+        stream: Stream,
         upto: Index,
         out: &mut Outbox,
     ) {
-        if self.hear_follower(now, from, term, run, out).is_none() {
+        if self.accept_reply(now, from, stream, out).is_none() {
             return;
         }
         let last = self.log.last().index;
@@ -344,7 +347,7 @@ mod tests {
             profile: GroupProfile::default(),
             versions: Versions::ONLY_THE_FIRST,
             random: Random::new(7, PeerId([1; 32])),
-            ballot: HardState::default(),
+            hard_state: HardState::default(),
             base: Cursor::ZERO,
             configuration: Configuration::default(),
             entries: vec![first],

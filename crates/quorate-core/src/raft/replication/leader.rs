@@ -1,9 +1,8 @@
-//! The leader: what it keeps, what it does in turn (Raft, section 5.3; figure 2, "leaders").
+//! The leader's state and its periodic work (Raft, section 5.3; figure 2, "Leaders").
 //!
-//! It appends, and never overwrites or drops an entry of its own. The rest is in the files named
-//! after it: [`super::append_entries`], [`super::heartbeat`], [`super::commit`],
-//! [`crate::raft::read`], [`crate::raft::membership::change`],
-//! [`crate::raft::membership::transfer`].
+//! A leader only appends to its log, and never overwrites or truncates it. Its other duties are in
+//! [`super::append_entries`], [`super::heartbeat`], [`super::commit`], [`crate::raft::read`],
+//! [`crate::raft::membership::change`] and [`crate::raft::membership::transfer`].
 
 use std::collections::BTreeMap;
 
@@ -38,10 +37,10 @@ pub(crate) struct Leader {
     pub(crate) followers: BTreeMap<Member, Progress>,
     /// No other member is known to match beyond this.
     pub(in crate::raft) furthest: Index,
-    /// Of which configuration, by its index, the conversations are.
+    /// Of which configuration, by its index, the streams are.
     tracked_configuration: Option<Index>,
     /// Whether any follower may be being referred to others.
-    pub(in crate::raft) refers: bool,
+    pub(in crate::raft) delegates: bool,
     heartbeat_at: Time,
     /// Whether somebody has asked to join since the membership was looked at.
     pub(in crate::raft) asked_to_join: bool,
@@ -51,7 +50,7 @@ pub(crate) struct Leader {
     pub(in crate::raft) notice_at: Time,
     /// Bytes of entries that are not committed.
     pub(crate) uncommitted: usize,
-    /// The handover under way.
+    /// The transfer under way.
     pub(in crate::raft) leader_transfer: Option<LeaderTransfer>,
     /// When the next one may begin.
     pub(in crate::raft) transfer_after: Time,
@@ -70,7 +69,7 @@ impl Leader {
             followers: BTreeMap::new(),
             furthest: Index(0),
             tracked_configuration: None,
-            refers: false,
+            delegates: false,
             heartbeat_at: Time(0),
             asked_to_join: false,
             admits_at: Time(0),
@@ -93,14 +92,20 @@ impl Leader {
 
     /// Probes anew: what was on its way over an older link may be lost.
     ///
-    /// The conversation begins anew, as `run`: the follower may have been started anew, from a disk
+    /// The stream begins anew, as `run`: the follower may have been started anew, from a disk
     /// that lost what it had acknowledged.
-    pub(in crate::raft) fn relink(&mut self, now: Time, member: Member, next: Index, run: u64) {
+    pub(in crate::raft) fn relink(
+        &mut self,
+        now: Time,
+        member: Member,
+        next: Index,
+        stream_id: u64,
+    ) {
         let Some(progress) = self.followers.get_mut(&member) else {
             return;
         };
         let matched = std::mem::take(&mut progress.matched);
-        progress.relink(run, now);
+        progress.relink(stream_id, now);
         if !matches!(progress.mode, Mode::Stage(_)) {
             let next = if matched == Index(0) {
                 next
@@ -124,7 +129,7 @@ impl Raft {
 
     /// Appends the first entry of this term.
     pub(in crate::raft) fn append_noop(&mut self, out: &mut Outbox) {
-        let term = self.ballot.term;
+        let term = self.hard_state.term;
         let body = Body::Noop;
         self.append_own(vec![Entry { term, body }], out);
     }
@@ -144,7 +149,7 @@ impl Raft {
         first
     }
 
-    /// Starts conversations with new members and ends those with former ones.
+    /// Starts streams with new members and ends those with former ones.
     pub(in crate::raft) fn refresh_followers(&mut self, now: Time) {
         let (index, configuration) = self.configurations.latest();
         let next = self.log.last().index.next();
@@ -162,11 +167,11 @@ impl Raft {
             .retain(|member, _| members.binary_search(member).is_ok());
         for member in members {
             if member != me && !leader.followers.contains_key(&member) {
-                let run = self.random.draw(Purpose::Run) | 1;
+                let stream_id = self.random.draw(Purpose::Run) | 1;
                 let first = next.min(leader.first);
                 leader
                     .followers
-                    .insert(member, Progress::new(run, first, now));
+                    .insert(member, Progress::new(stream_id, first, now));
             }
         }
     }
@@ -189,7 +194,7 @@ impl Raft {
         leader.heartbeat_at = aligned(now, self.profile.heartbeat);
         if !self.quorum_active(now) {
             out.mark("raft.leader_without_quorum");
-            self.become_follower(now, (Cause::NoQuorum, self.ballot.term), None, out);
+            self.become_follower(now, Cause::NoQuorum, self.hard_state.term, None, out);
             return;
         }
         self.judge_disk(now, out);
@@ -239,9 +244,9 @@ impl Raft {
         // A quorum that has become smaller may have confirmed a round already.
         self.confirm_reads(out);
         self.refresh_followers(now);
-        self.refer_all(now, out);
+        self.delegate_all(now, out);
         self.send_appends(now, out);
-        self.proposals.flush_outcomes(self.ballot.term, out);
+        self.proposals.flush_outcomes(self.hard_state.term, out);
         self.retire(now, out);
     }
 

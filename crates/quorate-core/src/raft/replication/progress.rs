@@ -1,28 +1,26 @@
-//! The leader's side of one replication stream: what a follower has, and what is on its way (Raft,
+//! The leader's replication state for one follower: `nextIndex`, `matchIndex` and the mode (Raft,
 //! section 5.3; pipelined as in the dissertation, section 10.2.2).
 //!
-//! Modes and what moves between them:
-//!
-//! | mode | sends | leaves it |
+//! | Mode | Sends | Transitions |
 //! |---|---|---|
-//! | probe | one append at a time, again after a timeout | ack: replicate or refer; reject: probe |
-//! | replicate | appends as long as the window allows | reject or timeout: probe |
-//! | refer | who else has what is missing | all is acked: replicate; reject or timeout: probe |
-//! | behind | only "you are behind" | stage-from: stage; ack of a restore: replicate |
+//! | probe | one append, repeated on timeout | ack: replicate or delegate; reject: probe |
+//! | replicate | appends, while the window allows | reject or timeout: probe |
+//! | delegate | delegated appends | all acked: replicate; reject or timeout: probe |
+//! | behind | only `Behind` | `StageFrom`: stage; ack of a restore: replicate |
 //! | stage | appends after the anchor, not acked | ack: replicate; long silence or reject: behind |
 //!
-//! Whoever needs what the log no longer has, or more than a restore costs, is behind. Whoever turns
-//! out to need no snapshot is probed again.
+//! A follower is *behind* if it needs compacted entries, or more entries than a snapshot costs. A
+//! follower that turns out to need no snapshot is probed again.
 //!
 //! A timeout does not resend entries. A link is reliable and ordered, so unanswered entries are
 //! almost always still queued in front of a slow link. The leader sends an empty append after them
 //! instead, and resends only if the answer to that append shows a gap.
 //!
-//! Each conversation has a run id that comes back in whatever the follower answers; a follower that
-//! lost its memory or a conversation that started anew never has a late answer of an older one
-//! counted (<https://github.com/tikv/raft-rs/issues/571>).
+//! Every response repeats the stream id. A delayed response is therefore never counted after the
+//! follower has lost its data or the stream has restarted
+//! (<https://github.com/tikv/raft-rs/issues/571>).
 //!
-//! How much is on its way, and for how long, is the [`Inflights`]'s.
+//! [`Inflights`] holds the window and its timeout.
 
 use std::time::Duration;
 
@@ -38,8 +36,8 @@ use crate::{
 /// What a leader knows of one follower.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Progress {
-    /// Names this conversation in answers.
-    pub(crate) run: u64,
+    /// Names this stream in answers.
+    pub(crate) stream_id: u64,
     /// How entries are sent.
     pub(crate) mode: Mode,
     /// The next index to send.
@@ -52,9 +50,9 @@ pub(crate) struct Progress {
     pub(crate) reader: bool,
     /// Whether it said last that only a snapshot can bring its state on.
     pub(crate) stateless: bool,
-    /// Which versions of the state machine it runs, once it has said so in this conversation.
+    /// Which versions of the state machine it runs, once it has said so in this stream.
     pub(crate) versions: Option<Versions>,
-    /// When the follower was last heard; at first, when the conversation began.
+    /// When the follower was last heard; at first, when the stream began.
     pub(crate) last_contact: Time,
     /// Whether it was ever heard: a new leader has heard nobody yet.
     pub(crate) spoke: bool,
@@ -77,7 +75,7 @@ pub(crate) struct Progress {
     /// The leader's last index when it was last told that it is behind; for a planted bug.
     pub(crate) requested: Index,
     /// Up to where it was last to be referred to others.
-    referred: Index,
+    delegated_upto: Index,
     /// To whom it was referred last.
     pub(crate) provider: Option<Member>,
     /// What is on its way.
@@ -95,7 +93,7 @@ pub(crate) enum Mode {
     /// Streaming.
     Replicate,
     /// Others send it the committed entries up to this one.
-    Refer(Index),
+    Delegate(Index),
     /// The entries it needs are gone here; it must restore.
     Behind,
     /// It restores from the anchor; what follows is streamed to be staged.
@@ -103,10 +101,10 @@ pub(crate) enum Mode {
 }
 
 impl Progress {
-    /// Starts a conversation that probes before `next`.
-    pub(crate) fn new(run: u64, next: Index, now: Time) -> Self {
+    /// Starts a stream that probes before `next`.
+    pub(crate) fn new(stream_id: u64, next: Index, now: Time) -> Self {
         Self {
-            run,
+            stream_id,
             mode: Mode::Probe,
             next,
             matched: Index(0),
@@ -125,7 +123,7 @@ impl Progress {
             told_behind: Time(0),
             behind_at: Index(0),
             requested: Index(0),
-            referred: Index(0),
+            delegated_upto: Index(0),
             provider: None,
             inflights: Inflights::new(now),
         }
@@ -141,7 +139,7 @@ impl Progress {
         match self.mode {
             Mode::Probe => self.inflights.is_empty(),
             Mode::Replicate | Mode::Stage(_) => self.inflights.has_room(),
-            Mode::Behind | Mode::Refer(_) => false,
+            Mode::Behind | Mode::Delegate(_) => false,
         }
     }
 
@@ -180,8 +178,8 @@ impl Progress {
     }
 
     /// Begins anew, as `run`, on another link.
-    pub(crate) fn relink(&mut self, run: u64, now: Time) {
-        self.run = run;
+    pub(crate) fn relink(&mut self, stream_id: u64, now: Time) {
+        self.stream_id = stream_id;
         self.read = 0;
         self.versions = None;
         self.inflights.relink(now);
@@ -202,7 +200,7 @@ impl Progress {
     }
 
     /// Notes that the follower was heard; a pause longer than `pause` ends its stability.
-    pub(crate) fn last_contact(&mut self, now: Time, pause: Duration) {
+    pub(crate) fn note_contact(&mut self, now: Time, pause: Duration) {
         if now.since(self.last_contact) > pause {
             self.stable_since = now;
         }
@@ -224,13 +222,13 @@ impl Progress {
             Mode::Replicate => {
                 self.inflights.answered(matched, now, append_timeout);
                 if matched < self.matched && self.is_idle() {
-                    // It has begun this conversation anew, for it heard an older one in between.
+                    // It has begun this stream anew, for it heard an older one in between.
                     // What it matched before it counts no more, and so takes no commit.
                     self.restart(Mode::Probe, self.matched.next());
                 }
                 return false;
             }
-            Mode::Refer(upto) => {
+            Mode::Delegate(upto) => {
                 self.inflights.answered(matched, now, append_timeout * 2);
                 self.next = self.next.max(self.matched.next());
                 if self.matched >= upto {
@@ -252,29 +250,29 @@ impl Progress {
     }
 
     /// Has others send what is missing up to `upto`; false if that was tried for this gap.
-    pub(crate) fn refer(&mut self, upto: Index) -> bool {
-        let untried = self.matched >= self.referred;
+    pub(crate) fn delegate(&mut self, upto: Index) -> bool {
+        let untried = self.matched >= self.delegated_upto;
         if untried {
-            (self.mode, self.referred) = (Mode::Refer(upto), upto);
+            (self.mode, self.delegated_upto) = (Mode::Delegate(upto), upto);
             self.inflights.unlearn();
         }
         untried
     }
 
-    /// Returns up to where it is referred to others, if another referral may be sent now.
-    pub(crate) fn to_refer(&self) -> Option<Index> {
+    /// Returns up to where it is referred to others, if another delegated append may be sent now.
+    pub(crate) fn to_delegate(&self) -> Option<Index> {
         let room = self.inflights.has_room() && self.in_flight().0 < limits::DELEGATED_APPENDS;
         match self.mode {
-            Mode::Refer(upto) if room && self.next <= upto => Some(upto),
+            Mode::Delegate(upto) if room && self.next <= upto => Some(upto),
             _ => None,
         }
     }
 
     /// Goes on with appends, once what it was referred to is acknowledged.
-    pub(crate) fn refer_no_more(&mut self) {
+    pub(crate) fn stop_delegating(&mut self) {
         self.mode = match self.is_idle() {
             true => Mode::Replicate,
-            false => Mode::Refer(self.next.previous()),
+            false => Mode::Delegate(self.next.previous()),
         };
     }
 
@@ -317,7 +315,7 @@ impl Progress {
             Mode::Probe => self.restart(Mode::Probe, self.probed.index.next()),
             Mode::Replicate => self.restart(Mode::Probe, self.next),
             // The missing entries come from another member, on a link that the check cannot test.
-            Mode::Refer(_) => self.restart(Mode::Probe, self.matched.next()),
+            Mode::Delegate(_) => self.restart(Mode::Probe, self.matched.next()),
             Mode::Stage(_) => {}
             Mode::Behind => return,
         }
@@ -333,10 +331,10 @@ impl Progress {
         due
     }
 
-    /// Returns the first index that this conversation still needs from the log.
+    /// Returns the first index that this stream still needs from the log.
     pub(crate) fn needs(&self) -> Option<Index> {
         match self.mode {
-            Mode::Replicate | Mode::Refer(_) => Some(self.matched.next()),
+            Mode::Replicate | Mode::Delegate(_) => Some(self.matched.next()),
             Mode::Stage(_) => Some(self.staged.next()),
             Mode::Probe | Mode::Behind => None,
         }

@@ -1,4 +1,4 @@
-//! What becomes of a fetch: a chunk and the state's verdict on it, or a refusal.
+//! Handling of the responses to a fetch: a chunk and its verification, or a refusal.
 
 use bytes::Bytes;
 
@@ -80,7 +80,7 @@ impl Session {
                 };
                 let (new, answers) = restore.keep(part, &kept);
                 if answers || new > 0 {
-                    self.on_progress((from, asked), (new, bytes), out);
+                    self.on_progress(from, asked, new, bytes, out);
                 }
                 answers
             }
@@ -97,7 +97,7 @@ impl Session {
                 let (here, answers) = restore.keep_outline(part, &outline);
                 if answers {
                     out.push(SyncOut::Mark("session.outline"));
-                    self.on_progress((from, asked), (here, 0), out);
+                    self.on_progress(from, asked, here, 0, out);
                 }
                 answers
             }
@@ -140,7 +140,7 @@ impl Session {
         match reason {
             Refusal::UnknownAnchor => {
                 self.offers.withdraw(restore.anchor, from);
-                restore.fellows.pause(from);
+                restore.swarm.pause(from);
                 restore.release(from);
                 out.push(SyncOut::Mark("session.provider_lost_anchor"));
             }

@@ -1,4 +1,4 @@
-//! What a session does with what it knows: choose, begin, reconsider, hand out work, ask again.
+//! The session's scheduler, which chooses a snapshot, assigns fetches and repeats requests.
 
 use super::{Own, Phase, STEPS, Session};
 use crate::{
@@ -66,19 +66,19 @@ impl Session {
     pub(super) fn begin(&mut self, choice: Choice, out: &mut Vec<SyncOut>) {
         let Choice {
             anchor,
-            terms,
+            meta,
             confirmed,
             providers,
         } = choice;
         for (member, other) in self.offers.who_spoke(anchor) {
-            if other != terms && !self.profile.one_source {
+            if other != meta && !self.profile.one_source {
                 let peer = member.peer;
                 out.push(SyncOut::Event(GroupEvent::Diverged { anchor, peer }));
             }
         }
         self.ask_at = None;
-        let mut restore = Restore::new(self.now, anchor, terms, confirmed);
-        if self.is_worth_sharing(terms) {
+        let mut restore = Restore::new(self.now, anchor, meta, confirmed);
+        if self.is_worth_sharing(meta) {
             out.push(SyncOut::Announce(restore.holds()));
         }
         if self.own == Own::Familiar {
@@ -90,8 +90,8 @@ impl Session {
         out.push(SyncOut::State(StateOp::Restore {
             session,
             anchor,
-            items: terms.items,
-            digest: terms.digest,
+            items: meta.items,
+            digest: meta.digest,
             genesis: self.start.genesis,
         }));
         if self.brought {
@@ -102,8 +102,8 @@ impl Session {
         out.push(SyncOut::Event(GroupEvent::RestoreStarted {
             session,
             anchor,
-            items: terms.items,
-            bytes: terms.bytes,
+            items: meta.items,
+            bytes: meta.bytes,
             providers,
             confirmed,
         }));
@@ -111,9 +111,9 @@ impl Session {
     }
 
     /// Tells whether a snapshot is more than one fetch brings, and the same for everybody.
-    pub(super) fn is_worth_sharing(&self, terms: SnapshotMeta) -> bool {
+    pub(super) fn is_worth_sharing(&self, meta: SnapshotMeta) -> bool {
         let profile = &self.profile;
-        let large = terms.items > profile.batch_items || terms.bytes > profile.batch_bytes;
+        let large = meta.items > profile.batch_items || meta.bytes > profile.batch_bytes;
         large && !profile.one_source
     }
 
@@ -125,7 +125,7 @@ impl Session {
         let anchor = restore.anchor;
         let judged = self.offers.judge(self.now, self.leader, anchor, |_| true);
         if let Some(choice) = judged.filter(|choice| choice.confirmed && !restore.confirmed) {
-            if choice.terms != restore.terms {
+            if choice.meta != restore.meta {
                 out.push(SyncOut::Mark("session.unconfirmed_digest_was_wrong"));
                 return self.begin(choice, out);
             }
@@ -149,7 +149,7 @@ impl Session {
                 .is_some_and(|s| s.is_usable(self.now))
         };
         self.restore.as_ref().is_some_and(|restore| {
-            let mut providers = self.offers.who_state(restore.anchor, restore.terms);
+            let mut providers = self.offers.who_state(restore.anchor, restore.meta);
             restore.is_complete() || restore.is_waiting() || providers.any(usable)
         })
     }
@@ -170,9 +170,9 @@ impl Session {
         }
         let providers: Vec<Member> = self
             .offers
-            .who_state(restore.anchor, restore.terms)
-            .filter(|member| restore.fellows.holds(*member).is_none())
-            .chain(restore.fellows.members())
+            .who_state(restore.anchor, restore.meta)
+            .filter(|member| restore.swarm.holds(*member).is_none())
+            .chain(restore.swarm.members())
             .collect();
         let around = ScheduleContext {
             session: self.start.session,
@@ -213,8 +213,10 @@ impl Session {
 
     pub(super) fn on_progress(
         &mut self,
-        (from, asked): (Member, Time),
-        (items, bytes): (u64, u64),
+        from: Member,
+        asked: Time,
+        items: u64,
+        bytes: u64,
         out: &mut Vec<SyncOut>,
     ) {
         self.brought |= bytes > 0;
@@ -225,9 +227,9 @@ impl Session {
             source.on_answer(took, bytes, self.profile.fetch_timeout);
         }
         if let Some(restore) = &self.restore {
-            match restore.fellows.holds(from) {
+            match restore.swarm.holds(from) {
                 Some(_) => out.push(SyncOut::Mark("session.served_by_a_fellow")),
-                None => restore.fellows.tell(|| restore.holds(), out),
+                None => restore.swarm.tell(|| restore.holds(), out),
             }
             out.push(SyncOut::Event(GroupEvent::RestoreProgress {
                 session: self.start.session,
@@ -235,7 +237,7 @@ impl Session {
                 items,
                 bytes,
                 verified: restore.verified(),
-                total: restore.terms.items,
+                total: restore.meta.items,
             }));
         }
     }

@@ -15,10 +15,10 @@ use crate::{
     wire::Address,
 };
 
-fn member(peer: u8, life: u64) -> Member {
+fn member(peer: u8, incarnation: u64) -> Member {
     Member {
         peer: PeerId([peer; 32]),
-        incarnation: Incarnation(life),
+        incarnation: Incarnation(incarnation),
     }
 }
 
@@ -36,8 +36,7 @@ fn announcement(genesis: Option<GenesisId>, founding: BootstrapIntent) -> GroupA
 struct Holder {
     formation: Formation,
     genesis: Genesis,
-    /// Whether nothing follows the genesis in the log, and whether it has voted.
-    log: (bool, bool),
+    log: LogStatus,
 }
 
 impl Holder {
@@ -48,21 +47,26 @@ impl Holder {
             nonce: 7,
             voters: vec![member(1, 1), member(2, 1), me],
         };
-        let form = (Bootstrap::Expect(3), Planted::default());
-        let mut formation = Formation::new(genesis.group, me, form, []);
+        let mut formation = Formation::new(
+            genesis.group,
+            me,
+            Bootstrap::Expect(3),
+            Planted::default(),
+            [],
+        );
         formation.resume(genesis.clone());
         Self {
             formation,
             genesis,
-            log: (true, voted),
+            log: LogStatus { bare: true, voted },
         }
     }
 
-    fn sees(&mut self, peer: u8, life: u64, takes_part: bool) {
+    fn sees(&mut self, peer: u8, incarnation: u64, takes_part: bool) {
         let genesis = takes_part.then(|| self.genesis.id());
         let announcement = announcement(genesis, BootstrapIntent::Never);
         self.formation
-            .on_announcement(member(peer, life), announcement);
+            .on_announcement(member(peer, incarnation), announcement);
     }
 
     /// Sees a peer of another history that is established.
@@ -97,7 +101,7 @@ fn it_is_dropped_once_refusals_and_newer_lives_leave_no_quorum() {
     assert!(!holder.drops(), "two of three may still take part");
     holder.sees(2, 8, false);
     assert!(holder.drops());
-    holder.log.0 = false;
+    holder.log.bare = false;
     assert!(!holder.drops(), "something follows it");
 }
 
@@ -176,8 +180,13 @@ fn who_has_dropped_what_it_accepted_is_asked_once_more() {
 
 /// When peer `me` of those that expect three founders proposes, if it sees these; in seconds.
 fn proposes(me: u8, others: &[u8]) -> Option<u64> {
-    let form = (Bootstrap::Expect(3), Planted::default());
-    let mut formation = Formation::new(GroupId([9; 16]), member(me, 1), form, []);
+    let mut formation = Formation::new(
+        GroupId([9; 16]),
+        member(me, 1),
+        Bootstrap::Expect(3),
+        Planted::default(),
+        [],
+    );
     for peer in others {
         let expects = announcement(None, BootstrapIntent::Together(3));
         formation.on_announcement(member(*peer, 1), expects);
@@ -185,7 +194,7 @@ fn proposes(me: u8, others: &[u8]) -> Option<u64> {
     let (mut out, mut random) = (Outbox::default(), Random::new(1, PeerId([me; 32])));
     let mut now = Time(1);
     loop {
-        formation.tick(now, None, (false, false), &mut random, &mut out);
+        formation.tick(now, None, LogStatus::default(), &mut random, &mut out);
         if let Some(held) = &formation.held {
             assert_eq!(held.genesis.voters.len(), 3);
             assert!(held.genesis.voters.contains(&formation.me));
@@ -229,16 +238,12 @@ fn opened(holder: &Holder, floor: Option<Cursor>, out: &mut Outbox) -> Group {
         }],
         floor,
     };
-    let (me, random) = (member(3, 1), (1, Planted::default()));
-    Group::open(
-        &open,
-        genesis.group,
-        me,
-        random,
-        Some(recovered),
-        Time(1),
-        out,
-    )
+    let owner = crate::group::Owner {
+        me: member(3, 1),
+        seed: 1,
+        planted: Planted::default(),
+    };
+    Group::open(&open, genesis.group, owner, Some(recovered), Time(1), out)
 }
 
 #[test]

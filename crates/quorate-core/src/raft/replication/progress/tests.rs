@@ -5,7 +5,7 @@ use crate::cursor::Term;
 
 const MAX_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// A conversation that streams, with nothing on its way.
+/// A stream that streams, with nothing on its way.
 fn streaming() -> Progress {
     let mut one = Progress::new(7, Index(5), Time(1));
     one.restart(Mode::Replicate, Index(5));
@@ -92,9 +92,9 @@ fn a_pause_ends_what_counts_as_steady() {
     let pause = Duration::from_millis(250);
     let mut one = Progress::new(7, Index(5), Time(1));
     let soon = Time(1).after(Duration::from_millis(100));
-    one.last_contact(soon, pause);
+    one.note_contact(soon, pause);
     assert_eq!(one.stable_since, Time(1));
     let late = soon.after(Duration::from_millis(300));
-    one.last_contact(late, pause);
+    one.note_contact(late, pause);
     assert_eq!((one.stable_since, one.last_contact), (late, late));
 }

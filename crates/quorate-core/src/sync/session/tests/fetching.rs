@@ -135,7 +135,7 @@ fn a_late_answer_is_verified_all_the_same() {
     let mut rig = Rig::fetching(1);
     let asked = rig.asked();
     rig.pass(5_000);
-    assert_eq!(rig.back_off(), vec![(member(0), Refusal::TimedOut)]);
+    assert_eq!(rig.backoffs(), vec![(member(0), Refusal::TimedOut)]);
     rig.out.clear();
     rig.answer(asked[0], asked[0].end);
     assert!(marked(&rig.out, "session.late_answer"));
@@ -160,11 +160,11 @@ fn a_silent_provider_is_set_aside_its_ranges_move_and_it_comes_back() {
         rig.pass(900);
         let next = asked.remove(0);
         rig.answer(next, next.start + 1);
-        let aside = rig.back_off();
+        let backoff = rig.backoffs();
         let new = rig.asked();
         asked.extend(new.into_iter().filter(|a| a.to == member(2)));
-        if !aside.is_empty() {
-            assert!(aside.contains(&(member(1), Refusal::TimedOut)));
+        if !backoff.is_empty() {
+            assert!(backoff.contains(&(member(1), Refusal::TimedOut)));
         }
     }
     let waits = |rig: &Rig| {
@@ -198,7 +198,7 @@ fn a_provider_whose_chunk_is_wrong_is_named_and_set_aside_but_not_for_ever() {
             reason: "no leaf of it",
         },
     );
-    assert_eq!(rig.back_off(), vec![(member(3), Refusal::WrongChunk)]);
+    assert_eq!(rig.backoffs(), vec![(member(3), Refusal::WrongChunk)]);
     // A new offer does not wash it clean.
     rig.offer(3, 20, 1);
     let others: Vec<Asked> = asked.into_iter().filter(|a| a.to != member(3)).collect();
@@ -315,7 +315,7 @@ fn who_ends_in_the_step_in_which_a_leader_is_heard_has_nothing_staged() {
     let mut rig = Rig::fetching(4);
     rig.out.clear();
     rig.lead(1, 3);
-    let stages = |wish: &SyncOut| matches!(wish, SyncOut::StageFrom(_));
+    let stages = |output: &SyncOut| matches!(output, SyncOut::StageFrom(_));
     assert!(rig.out.iter().any(stages));
     rig.session.abandon(&mut rig.out);
     assert!(!rig.out.iter().any(stages));
@@ -330,7 +330,7 @@ fn parts_that_do_not_make_the_digest_begin_all_again_without_those_who_stated_it
     rig.session.on_installed(rig.now, None, &mut rig.out);
     assert_eq!(rig.requests(), vec![member(0)]);
     let suspects = [0, 1, 2].map(|n| (member(n), Refusal::WrongChunk));
-    assert_eq!(rig.back_off(), suspects);
+    assert_eq!(rig.backoffs(), suspects);
     rig.authorize(30);
     for n in [0, 1, 2] {
         rig.offer(n, 30, 3);
@@ -389,7 +389,7 @@ fn who_sends_true_chunks_that_nobody_asked_for_is_set_aside_too() {
         let first = rig.asked()[0];
         rig.chunk(first, 20);
         rig.verdict(first, verdict);
-        assert_eq!(rig.back_off(), vec![(first.to, Refusal::WrongChunk)]);
+        assert_eq!(rig.backoffs(), vec![(first.to, Refusal::WrongChunk)]);
         assert_eq!(
             rig.session.progress().verified,
             verified,

@@ -54,7 +54,7 @@ impl Rig {
         let mut session = Session::new(ms(0), start, profile, &mut out);
         let now = ms(0);
         session.on_gathered(now, false, false, &mut out);
-        out.retain(|wish| !matches!(wish, SyncOut::State(crate::StateOp::Gather { .. })));
+        out.retain(|output| !matches!(output, SyncOut::State(crate::StateOp::Gather { .. })));
         Self { session, out, now }
     }
 
@@ -78,12 +78,12 @@ impl Rig {
     }
 
     pub(super) fn offer_items(&mut self, from: u8, anchor: u64, hash: u8, items: u64) {
-        let terms = SnapshotMeta {
+        let meta = SnapshotMeta {
             items,
             bytes: items * 100,
             digest: digest(hash),
         };
-        let (now, id, offer) = (self.now, SessionId(7), (at(anchor), terms));
+        let (now, id, offer) = (self.now, SessionId(7), (at(anchor), meta));
         self.session
             .on_offer(now, member(from), id, offer, &mut self.out);
     }
@@ -217,11 +217,11 @@ impl Rig {
         events(&self.out).iter().filter_map(started).collect()
     }
 
-    pub(super) fn back_off(&self) -> Vec<(Member, Refusal)> {
-        let aside = |event: &&GroupEvent| match event {
+    pub(super) fn backoffs(&self) -> Vec<(Member, Refusal)> {
+        let backoff = |event: &&GroupEvent| match event {
             GroupEvent::ProviderSetAside { peer, reason } => Some((member(peer.0[0]), *reason)),
             _ => None,
         };
-        events(&self.out).iter().filter_map(aside).collect()
+        events(&self.out).iter().filter_map(backoff).collect()
     }
 }

@@ -359,12 +359,12 @@ impl World {
                 digest,
             } => {
                 self.offered.insert((from, anchor));
-                let terms = SnapshotMeta {
+                let meta = SnapshotMeta {
                     items,
                     bytes,
                     digest,
                 };
-                self.own(|s, now, out| s.on_offer(now, from, session, (anchor, terms), out));
+                self.own(|s, now, out| s.on_offer(now, from, session, (anchor, meta), out));
             }
             Message::Authorized {
                 term,
