@@ -16,6 +16,7 @@
 pub(crate) mod checkpoint;
 mod discovery;
 pub(crate) mod group;
+mod inbound;
 mod link_reports;
 pub(crate) mod log;
 mod trace;

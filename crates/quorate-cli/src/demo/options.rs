@@ -71,7 +71,7 @@ impl DemoArgs {
 }
 
 fn peers(text: &str) -> Result<usize, String> {
-    let most = quorate::limits::FOUNDERS;
+    let most = quorate::limits::VOTERS;
     match text.parse() {
         Ok(0) => Err("the demo needs a peer: use --peers 1 or more".to_owned()),
         Ok(n) if n > most => Err(format!(

@@ -222,7 +222,7 @@ fn ticket(text: &str) -> Result<Ticket, String> {
 }
 
 fn expected_peers(text: &str) -> Result<usize, String> {
-    let most = quorate::limits::FOUNDERS;
+    let most = quorate::limits::VOTERS;
     match text.parse() {
         Ok(0) => Err("a group needs at least one peer: use --expect 1 or more".to_owned()),
         Ok(n) if n > most => Err(format!(

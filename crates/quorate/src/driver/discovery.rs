@@ -3,8 +3,6 @@
 
 pub(crate) mod bootstrap_guard;
 pub(crate) mod bootstrap_lock;
-#[path = "inbound.rs"]
-mod inbound;
 pub(crate) mod peer_exchange;
 
 use std::{collections::BTreeMap, sync::Arc};

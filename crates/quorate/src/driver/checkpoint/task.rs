@@ -404,7 +404,7 @@ impl Worker {
             };
             for damaged in opened.damaged_catalogs {
                 self.failed(format!(
-                    "{damaged}; the list is restored, and all on it are pinned: `quorate \
+                    "{damaged}; the catalog is restored, and all on it are pinned: `quorate \
                      checkpoint unpin` releases the ones that you do not need"
                 ));
             }
