@@ -1,27 +1,28 @@
-//! Hunts planted bugs and prints a table of what it cost, in Markdown; fails if one stays hidden.
+//! Searches for each planted bug and prints the cost as a Markdown table. Fails if a bug stays
+//! hidden.
 //!
 //! ```text
 //! canaries [OPTION=VALUE...] [NAME...]
-//!   budget=2000   seeds that a hunt may take
-//!   starts=1      hunts per canary, each from seeds of its own; the median is told
-//!   blind=0       seeds of the general draw to try as well, where a family leads to a canary
-//!   shrink=0      trials to cut down what shows a bug; what is left of it is told
-//!   table=FILE    begins each hunt with the seed that this table, printed before, says finds it,
-//!                 and takes the seeds before it only if none from there on does
-//!   part=0/1      which share of the canaries, so that several processes may share the work
-//!   clean=0       instead, runs so many seeds of each family with nothing planted
+//!   budget=2000   seeds that one search may use
+//!   starts=1      searches per bug, each on its own seeds; the table shows the median
+//!   blind=0       seeds of the general family to try too, for bugs that have their own family
+//!   shrink=0      trials for shrinking the failing scenario; the table shows what remains
+//!   table=FILE    starts each search at the seed in this earlier table, and tries the seeds
+//!                 before it only if no later one finds the bug
+//!   part=0/1      the share of the bugs to search, so that processes can split the work
+//!   clean=0       instead, runs this many seeds of each family with no bug planted
 //! ```
 //!
-//! A hunt runs short seeds (5 peers, 20 simulated seconds, all faults) until one shows the bug.
+//! A search runs short seeds (5 peers, 20 simulated seconds) until one exposes the bug.
 #![allow(clippy::print_stdout, reason = "an example is for people")]
 use std::{collections::BTreeMap, process::ExitCode};
 
 use quorate_sim::{
-    BUDGET, Canary, Family, Hunt, Keep, SHORT, Scenario, family_of, hunt, planted, run_scenario,
-    shrink,
+    AnyFamily, BUDGET, Bug, Family, Keep, Report, SHORT, Scenario, Violation, find_bug,
+    run_scenario, run_with_bug, shrink,
 };
 
-/// How far apart the seeds of different hunts begin.
+/// How far apart the seeds of different searches begin.
 const APART: u64 = 1_000_000;
 
 /// A run allocates and frees all the time, in one thread.
@@ -45,14 +46,14 @@ fn main() -> ExitCode {
         number("clean", 0_u64),
         part.filter(|(_, of): &(usize, usize)| *of > 0),
     ) else {
-        println!("canaries: an option has a value that is no number; see the file's header");
+        println!("canaries: an option has a value that is not a number; see the file's header");
         return ExitCode::from(2);
     };
     let names: Vec<&String> = words.iter().filter(|word| !word.contains('=')).collect();
     if clean > 0 {
         return run_clean(clean, &names);
     }
-    if let Some(unknown) = names.iter().find(|name| Canary::named(name).is_none()) {
+    if let Some(unknown) = names.iter().find(|name| Bug::named(name).is_none()) {
         println!("canaries: no bug is called {unknown}");
         return ExitCode::from(2);
     }
@@ -67,15 +68,16 @@ fn main() -> ExitCode {
     println!("| canary | what goes wrong | family | seeds | blind | found by | shrunk to |");
     println!("|---|---|---|---|---|---|---|");
     let mut hidden = 0;
-    for canary in Canary::ALL.into_iter().skip(part).step_by(of) {
-        if names.is_empty() || names.iter().any(|name| *name == canary.name()) {
-            let from = known.get(canary.name()).copied().unwrap_or(0);
-            hidden += u32::from(!tell(
-                canary,
-                budget,
-                (from, starts.max(1)),
-                (blind, trials),
-            ));
+    let effort = Effort {
+        budget,
+        starts,
+        blind,
+        trials,
+    };
+    for bug in Bug::all().skip(part).step_by(of) {
+        if names.is_empty() || names.iter().any(|name| *name == bug.name()) {
+            let from = known.get(bug.name()).copied().unwrap_or(0);
+            hidden += u32::from(!print_row(bug, from, &effort));
         }
     }
     if hidden == 0 {
@@ -86,54 +88,80 @@ fn main() -> ExitCode {
     }
 }
 
-/// Hunts one canary and prints its row; tells whether it was found each time.
-fn tell(
-    canary: Canary,
+/// The effort to spend on each bug; the file's header describes the fields.
+struct Effort {
     budget: u64,
-    (first, starts): (u64, u64),
-    (blind, trials): (u64, u64),
-) -> bool {
-    let family = family_of(canary);
-    let mut hunts: Vec<(u64, Hunt)> = (0..starts)
-        .map(|start| first + start * APART)
-        .map(|from| {
-            // All in all the same seeds, wherever the hunt begins.
-            let there = hunt(canary, family, from, budget.saturating_sub(first), SHORT);
-            if there.caught.is_some() || first == 0 {
-                return (from, there);
-            }
-            (
-                from - first,
-                hunt(canary, family, from - first, first, SHORT),
-            )
-        })
-        .collect();
-    hunts.sort_by_key(|(_, hunt)| (hunt.caught.is_none(), hunt.seeds));
-    let (from, middle) = &hunts[hunts.len() / 2];
-    let blind = match family {
-        Family::General => "the same".to_owned(),
-        _ if blind == 0 => "not tried".to_owned(),
-        _ => {
-            let hunt = hunt(canary, Family::General, 0, blind, SHORT);
-            seeds(&hunt)
-        }
-    };
-    let by = middle
-        .caught
-        .as_ref()
-        .and_then(|report| report.violations.first());
-    let by = by.map_or("nothing", |violation| violation.invariant);
-    let name = match canary.link() {
-        Some(link) => format!("[`{}`]({link})", canary.name()),
-        None => format!("`{}`", canary.name()),
-    };
-    let (story, family, seeds) = (canary.story(), family.name(), seeds(middle));
-    let left = left(middle, *from, trials);
-    println!("| {name} | {story} | {family} | {seeds} | {blind} | {by} | {left} |");
-    hunts.iter().all(|(_, hunt)| hunt.caught.is_some())
+    starts: u64,
+    blind: u64,
+    trials: u64,
 }
 
-/// Reads from a table that was printed before which seed showed each bug.
+/// The result of one search.
+struct Search {
+    /// The number of seeds that were run.
+    seeds: u64,
+    found: Option<Report>,
+}
+
+impl Search {
+    fn run(bug: Bug, family: AnyFamily, from: u64, budget: u64) -> Self {
+        let found = find_bug(bug, family, from..from.saturating_add(budget), SHORT);
+        let seeds = found.as_ref().map_or(budget, |run| run.seed - from + 1);
+        Self { seeds, found }
+    }
+
+    fn cost(&self) -> String {
+        match self.found {
+            Some(_) => self.seeds.to_string(),
+            None => format!("over {}", self.seeds),
+        }
+    }
+}
+
+/// Searches for one bug from seed `first` and prints its row. Returns true if every search found
+/// it.
+fn print_row(bug: Bug, first: u64, effort: &Effort) -> bool {
+    let family = AnyFamily::exposing(bug);
+    let search = |start| {
+        // The search covers the same seeds wherever it starts.
+        let base = start * APART;
+        let later = Search::run(
+            bug,
+            family,
+            base + first,
+            effort.budget.saturating_sub(first),
+        );
+        if later.found.is_some() || first == 0 {
+            return later;
+        }
+        Search::run(bug, family, base, first)
+    };
+    let mut searches: Vec<Search> = (0..effort.starts.max(1)).map(search).collect();
+    searches.sort_by_key(|search| (search.found.is_none(), search.seeds));
+    let median = &searches[searches.len() / 2];
+    let general = AnyFamily::Family(Family::General);
+    let blind = match effort.blind {
+        _ if family == general => "the same".to_owned(),
+        0 => "not tried".to_owned(),
+        budget => Search::run(bug, general, 0, budget).cost(),
+    };
+    let found = median.found.as_ref();
+    let failure = found.and_then(|run| Some((run.seed, run.violations.first()?)));
+    let by = failure.map_or("nothing", |(_, violation)| violation.invariant);
+    let shrunk = match failure.filter(|_| effort.trials > 0) {
+        Some((seed, violation)) => shrunk_size(bug, seed, violation, effort.trials),
+        None => "not tried".to_owned(),
+    };
+    let name = match bug.link() {
+        Some(link) => format!("[`{}`]({link})", bug.name()),
+        None => format!("`{}`", bug.name()),
+    };
+    let (story, family, seeds) = (bug.story(), family.name(), median.cost());
+    println!("| {name} | {story} | {family} | {seeds} | {blind} | {by} | {shrunk} |");
+    searches.iter().all(|search| search.found.is_some())
+}
+
+/// Reads the seed that exposed each bug from an earlier table.
 fn seeds_of(table: &str) -> BTreeMap<String, u64> {
     let row = |line: &str| {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
@@ -144,16 +172,11 @@ fn seeds_of(table: &str) -> BTreeMap<String, u64> {
     table.lines().filter_map(row).collect()
 }
 
-/// Cuts down the scenario that showed a bug; says how much is left of it.
-fn left(hunt: &Hunt, from: u64, trials: u64) -> String {
-    let violation = hunt.caught.as_ref().and_then(|it| it.violations.first());
-    let Some(violation) = violation.filter(|_| trials > 0) else {
-        return "not tried".to_owned();
-    };
-    let seed = from + hunt.seeds - 1;
-    let scenario = planted(hunt.canary, hunt.family, seed, SHORT);
+/// Shrinks the scenario that exposed a bug, and describes what remains of it.
+fn shrunk_size(bug: Bug, seed: u64, violation: &Violation, trials: u64) -> String {
+    let scenario = AnyFamily::exposing(bug).draw(seed, SHORT.0, SHORT.1);
     let run = |scenario: &Scenario| {
-        let report = run_scenario(scenario.clone(), 0, Keep::Nothing);
+        let report = run_with_bug(scenario.clone(), bug, Keep::Nothing);
         report.violations.into_iter().next()
     };
     let shrunk = shrink(scenario, violation.clone(), run, |done| done < trials).scenario;
@@ -165,17 +188,10 @@ fn left(hunt: &Hunt, from: u64, trials: u64) -> String {
     )
 }
 
-fn seeds(hunt: &Hunt) -> String {
-    match hunt.caught {
-        Some(_) => hunt.seeds.to_string(),
-        None => format!("over {}", hunt.seeds),
-    }
-}
-
 /// Runs seeds of the families named, or of all, with nothing planted: nothing may be found.
 fn run_clean(seeds: u64, names: &[&String]) -> ExitCode {
     let mut found = 0;
-    for family in Family::ALL {
+    for family in AnyFamily::all() {
         if !names.is_empty() && names.iter().all(|name| *name != family.name()) {
             continue;
         }

@@ -424,6 +424,13 @@ impl Checkers {
                 return Ok(());
             }
             self.snapshots.sent(from.peer, message);
+            if let wire::Control::Group(wire::Envelope { address, message }) = message
+                && let wire::Message::Voted { term, granted } = message
+                && *granted
+                && let Some(history) = self.histories.get_mut(&address.genesis)
+            {
+                history.elections.vote_sent(*term, from, to);
+            }
             dissolved::judge_promise(from, message, log)?;
             promises::judge(from, to, message, log)
         };

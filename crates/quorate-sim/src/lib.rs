@@ -38,7 +38,7 @@ pub use explorer::{
     Bounds, Counterexample, Explored, Planting, bounds, explorations, explore, other_bounds,
     plantings,
 };
-pub use runner::canaries::{BUDGET, Hunt, SHORT, hunt};
+pub use runner::canaries::{BUDGET, Hunt, SHORT, find_bug, hunt, run_with_bug};
 pub use runner::findings::{Finding, Findings};
 pub use runner::run::{
     Batch, Operations, Report, run_batch, run_drawn, run_once, run_scenario, run_seed, run_told,
@@ -49,7 +49,7 @@ pub use runner::simulation::{Simulation, SimulationError};
 pub use scenario::extra_groups::ExtraGroup;
 pub use scenario::fault::{Fault, FaultKind};
 pub use scenario::file::{ScenarioError, ScenarioFile};
-pub use scenario::generate::families::Family;
+pub use scenario::generate::families::{AnyFamily, Family};
 pub use scenario::generate::planted::{family_of, planted};
 pub use scenario::generate::swarm::{GenOptions, Kinds};
 pub use scenario::network_plan::NetworkPlan;
@@ -64,7 +64,7 @@ pub use workload::subject::{Subject, Transition};
 pub use world::World;
 pub use world::events::ObservedEvent;
 
-pub use quorate_core::Canary;
+pub use quorate_core::{Bug, Canary};
 pub use workload::history;
 
 #[allow(deprecated)]

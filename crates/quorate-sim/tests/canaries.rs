@@ -1,7 +1,7 @@
-//! Planted bugs: the simulator finds them, and the book tells all of them.
+//! Planted bugs: the simulator finds them, and the book lists all of them.
 #![allow(clippy::unwrap_used)] // All of it is tests.
 
-use quorate_sim::{Canary, Family, family_of, hunt, planted};
+use quorate_sim::{AnyFamily, Bug, Canary, Family, family_of, find_bug, hunt, planted};
 
 /// Peers and simulated seconds of a short seed.
 const SHORT: (usize, u64) = (5, 20);
@@ -29,6 +29,19 @@ fn a_planted_bug_is_found_by_the_invariant_that_it_breaks() {
     }
 }
 
+/// `find_bug` also runs the seed without the bug, and counts it only if that run is clean.
+#[test]
+fn a_missing_term_check_is_found_within_a_few_dozen_seeds() {
+    for (bug, invariant) in [
+        (Bug::StaleVoteCounted, "elected-by-a-quorum"),
+        (Bug::StaleLeaderAccepted, "follows-the-terms-leader"),
+    ] {
+        let report = find_bug(bug, AnyFamily::exposing(bug), 0..36, SHORT).unwrap();
+        assert_eq!(report.violations[0].invariant, invariant, "{}", bug.name());
+        assert!(report.replay.ends_with(bug.name()));
+    }
+}
+
 #[test]
 fn a_scenario_differs_from_one_without_the_bug_only_by_the_bug() {
     let with = planted(Canary::Etcd20418, Family::PauseReads, 7, SHORT);
@@ -42,7 +55,7 @@ fn a_scenario_differs_from_one_without_the_bug_only_by_the_bug() {
 fn the_book_tells_each_story_once() {
     let book = include_str!("../../../book/src/canaries.md");
     let flat = book.split_whitespace().collect::<Vec<_>>().join(" ");
-    for canary in Canary::ALL {
+    for canary in Bug::all() {
         let name = match canary.link() {
             Some(link) => format!("[`{}`]({link})", canary.name()),
             None => format!("`{}`", canary.name()),

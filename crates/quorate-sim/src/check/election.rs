@@ -1,12 +1,13 @@
-//! Checks Election Safety and Leader Completeness (Raft, figure 3).
+//! Checks Election Safety and Leader Completeness (Raft, figure 3), that a quorum has voted for
+//! each leader, and that followers follow only the leader of their term.
 //!
 //! Which term an entry was committed in is what its leader's commit index says: so each term's
 //! leader is asked how far it has committed, and whoever is first seen to lead a later term must
 //! have that in its log. Whether it is the same entry is for the checker of logs to say.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::{GroupView, Index, Member, Role, Term};
+use quorate_core::{GroupView, Index, Member, PeerId, Role, Term};
 
 use crate::util::{text::text, violation::Found};
 
@@ -16,13 +17,21 @@ pub(crate) struct Elections {
     leaders: BTreeMap<Term, Member>,
     /// How far each term's leader has committed.
     committed: BTreeMap<Term, Index>,
+    /// The voters that have sent a granted vote, by term and candidate.
+    votes: BTreeMap<(Term, PeerId), BTreeSet<Member>>,
 }
 
 impl Elections {
+    /// Records that `voter` has sent `candidate` a granted vote.
+    pub(crate) fn vote_sent(&mut self, term: Term, voter: Member, candidate: PeerId) {
+        let voters = self.votes.entry((term, candidate)).or_default();
+        voters.insert(voter);
+    }
+
     /// Looks at one peer.
     pub(crate) fn observe(&mut self, view: &GroupView<'_>) -> Result<(), Found> {
         if view.role != Role::Leader {
-            return Ok(());
+            return self.check_followed(view);
         }
         let term = view.ballot.term;
         let first = match self.leaders.get(&term) {
@@ -30,6 +39,7 @@ impl Elections {
             None => {
                 self.leaders.insert(term, view.me);
                 self.is_complete(term, view.last.index, view.me)?;
+                self.check_elected(view)?;
                 view.me
             }
         };
@@ -42,6 +52,44 @@ impl Elections {
         let committed = self.committed.entry(term).or_default();
         *committed = view.commit.max(*committed);
         Ok(())
+    }
+
+    /// Checks that a quorum has voted for a new leader in its own term.
+    ///
+    /// A vote from another term seldom gives a term two leaders, so that check alone would miss it.
+    fn check_elected(&self, view: &GroupView<'_>) -> Result<(), Found> {
+        let term = view.ballot.term;
+        // A sole voter can replace the configuration that elected it before it is first observed.
+        if view.term_at(view.configuration_index) == Some(term) {
+            return Ok(());
+        }
+        let voters = self.votes.get(&(term, view.me.peer));
+        let voted = |voter| voter == view.me || voters.is_some_and(|all| all.contains(&voter));
+        if view.configuration.quorum(voted) {
+            return Ok(());
+        }
+        Err(Found::new(
+            "elected-by-a-quorum",
+            format!(
+                "{:?} leads term {} without a quorum of votes from that term",
+                view.me.peer, term.0
+            ),
+        ))
+    }
+
+    /// Checks that a follower follows no other peer than the leader of its term.
+    fn check_followed(&self, view: &GroupView<'_>) -> Result<(), Found> {
+        let term = view.ballot.term;
+        match (view.leader, self.leaders.get(&term)) {
+            (Some(followed), Some(leader)) if followed != *leader => Err(Found::new(
+                "follows-the-terms-leader",
+                format!(
+                    "{:?} follows {:?} in term {}, whose leader is {:?}",
+                    view.me.peer, followed.peer, term.0, leader.peer
+                ),
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Compares where the log of a new leader ends with what was committed in earlier terms.

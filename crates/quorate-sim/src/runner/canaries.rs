@@ -1,68 +1,102 @@
-//! The hunt for planted bugs: which family of scenarios leads to each, and what it cost to find.
+//! The search for planted bugs, and the number of seeds that it takes.
 //!
-//! This measures the simulator, not the code under test. A canary that is not caught within its
-//! budget says that a checker, a fault or a draw is missing; the bug is never made cruder for it.
-//! A seed in which something is wrong without the bug too shows nothing of it, and does not count.
+//! The search measures the simulator, not the code under test. A bug that is not found within the
+//! budget shows that a checker, a fault or a scenario family is missing. The bug is never made
+//! cruder to compensate. A seed that also fails without the bug does not count.
 
-use quorate_core::Canary;
+use std::ops::Range;
 
-use super::run::{Report, run_scenario};
+use quorate_core::{Bug, Canary};
+
+use super::run::{Report, run_scenario, run_world};
 use crate::{
-    scenario::generate::{families::Family, planted::planted},
+    scenario::{
+        Scenario,
+        generate::families::{AnyFamily, Family},
+    },
     trace::Keep,
+    world::World,
 };
 
-/// What became of the hunt for one canary from one starting seed.
+/// The result of [`hunt`].
 #[derive(Clone, Debug)]
 pub struct Hunt {
-    /// The canary.
+    /// The planted bug.
     pub canary: Canary,
-    /// How the scenarios were drawn.
+    /// The family that generated the scenarios.
     pub family: Family,
-    /// How many seeds were run.
+    /// The number of seeds that were run.
     pub seeds: u64,
-    /// The run that found it; nothing if the budget was spent.
+    /// The run that found the bug, or `None` if the budget ran out.
     pub caught: Option<Report>,
 }
 
-/// Peers and simulated seconds of a short seed.
+/// The peers and simulated seconds of a short seed.
 pub const SHORT: (usize, u64) = (5, 20);
 
-/// Short seeds that a hunt may take.
+/// The number of short seeds that a search may use.
 pub const BUDGET: u64 = 2_000;
 
-/// Runs seeds from `from` on with `canary` planted, at most `budget`, until one finds it.
+/// Runs up to `budget` seeds, starting at `from`, until one exposes `canary`.
 ///
-/// `size` is the number of peers, and of simulated seconds of each seed.
+/// `size` is the number of peers and the simulated seconds of each seed.
 pub fn hunt(canary: Canary, family: Family, from: u64, budget: u64, size: (usize, u64)) -> Hunt {
-    let mut hunt = Hunt {
+    let seeds = from..from.saturating_add(budget);
+    let caught = find_bug(Bug::Canary(canary), AnyFamily::Family(family), seeds, size);
+    Hunt {
         canary,
         family,
-        seeds: 0,
-        caught: None,
-    };
-    while hunt.seeds < budget && hunt.caught.is_none() {
-        let seed = from + hunt.seeds;
-        let report = run_scenario(planted(canary, family, seed, size), size.1, Keep::Nothing);
-        hunt.seeds += 1;
-        let first = report.violations.first();
-        let shown = first.is_some_and(|violation| is_of(canary, violation.invariant));
-        let shows = shown && is_clean(family, seed, size);
-        hunt.caught = Some(report).filter(|_| shows);
+        seeds: caught.as_ref().map_or(budget, |run| run.seed - from + 1),
+        caught,
     }
-    hunt
 }
 
-/// Tells whether a violation shows what the story of a canary tells.
+/// Runs `seeds` in order with `bug` planted, and returns the first run that exposes the bug.
 ///
-/// One change at a time costs a group its progress long before two majorities of it miss each
-/// other, and the story is about these.
-fn is_of(canary: Canary, invariant: &str) -> bool {
-    canary != Canary::RaftSingleServer2015 || invariant != "liveness"
+/// `size` is the number of peers and the simulated seconds of each seed. A failing seed is run a
+/// second time without the bug, and counts only if that run is clean.
+pub fn find_bug(
+    bug: Bug,
+    family: AnyFamily,
+    mut seeds: Range<u64>,
+    size: (usize, u64),
+) -> Option<Report> {
+    let (nodes, seconds) = size;
+    seeds.find_map(|seed| {
+        let draw = || family.draw(seed, nodes, seconds);
+        let report = run_with_bug(draw(), bug, Keep::Nothing);
+        let exposed = is_symptom(bug, report.violations.first()?.invariant)
+            && run_scenario(draw(), seconds, Keep::Nothing)
+                .violations
+                .is_empty();
+        exposed.then_some(report)
+    })
 }
 
-/// Tells whether nothing is wrong in a scenario with nothing planted.
-fn is_clean(family: Family, seed: u64, (nodes, seconds): (usize, u64)) -> bool {
-    let report = run_scenario(family.draw(seed, nodes, seconds), seconds, Keep::Nothing);
-    report.violations.is_empty()
+/// Runs `scenario` once with `bug` planted in every peer, in place of [`Scenario::bug`].
+///
+/// For a bug that is not a [`Canary`], [`Report::bug`] is `None`, and [`Report::replay`] is the
+/// command that searches for the bug.
+pub fn run_with_bug(mut scenario: Scenario, bug: Bug, keep: Keep) -> Report {
+    let seconds = scenario.safety.as_secs();
+    if let Bug::Canary(canary) = bug {
+        scenario.bug = Some(canary);
+        return run_scenario(scenario, seconds, keep);
+    }
+    scenario.bug = None;
+    let mut world = World::new(scenario, keep);
+    world.planted = bug.into();
+    run_world(&mut world);
+    Report {
+        replay: format!("just canaries {}", bug.name()),
+        ..world.report(seconds)
+    }
+}
+
+/// Returns true if a violation of `invariant` is the failure that the bug's story describes.
+///
+/// Single-server changes stall a group long before two of its majorities fail to overlap, and that
+/// story is about the majorities.
+fn is_symptom(bug: Bug, invariant: &str) -> bool {
+    bug != Bug::Canary(Canary::RaftSingleServer2015) || invariant != "liveness"
 }

@@ -1,9 +1,11 @@
-//! Families: named ways of drawing a scenario from a seed.
+//! Scenario families: named generators that turn a seed into a scenario.
 //!
-//! Most bugs are found by the wide draw of [`Scenario::draw`]. A few need a course of events that
-//! it reaches once in many thousand seeds; for those a family narrows the draw to what leads there
-//! and leaves the rest to the seed. A family knows nothing of the bug: it is a kind of weather, and
-//! every invariant holds in it.
+//! The general generator, [`Scenario::draw`], finds most bugs. A few bugs need a sequence of events
+//! that it produces once in many thousand seeds. A family narrows the generator to such conditions
+//! and leaves the rest to the seed. A family knows nothing about any bug, and every invariant holds
+//! in it.
+//!
+//! A family's name seeds its random numbers, so renaming a family changes its scenarios.
 
 use std::time::Duration;
 
@@ -21,32 +23,32 @@ use crate::{
     util::rng::{DurationRange, Rng},
 };
 
-/// A way of drawing scenarios.
+/// A scenario generator. [`AnyFamily`] also covers newer ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Family {
-    /// Everything, as [`Scenario::draw`] does.
+    /// All faults, as [`Scenario::draw`] generates them.
     General,
-    /// Peers without memory die and are back at once, as others, while what their former selves
-    /// sent is still held up on cut ways.
+    /// In-memory peers crash and restart at once as new incarnations, while partitions still hold
+    /// frames of the old ones.
     Rejoin,
-    /// Leaders stand still for about an election timeout while many read, and answers are late.
+    /// Peers pause for about an election timeout, under many reads and delayed replies.
     PauseReads,
-    /// Voters come and go while ways are cut: the membership changes under changing leaders.
+    /// Voters leave and rejoin during partitions, so the membership changes under changing leaders.
     Churn,
-    /// One voter alone, and its seat goes on and on to somebody else, while ways are cut.
+    /// A single voter, which is replaced repeatedly during partitions.
     OneSeat,
-    /// Followers fall behind a short log again and again, and restore while leaders change.
+    /// Followers repeatedly lag beyond a short log retention, and restore while leaders change.
     Lagging,
-    /// Disks that report what is done out of order and late, and crashes.
+    /// Crashes, and disks that report completions late and out of order.
     LossyDisk,
-    /// Two parts that found apart, and meet about when clients begin.
+    /// Two sets of peers bootstrap separately and connect about when clients start.
     Meeting,
-    /// Followers fall behind within a long log, while those who replay it to them lie.
+    /// Followers lag within a long log retention, and other members serve them wrong entries.
     Replaying,
 }
 
 impl Family {
-    /// All of them.
+    /// Every variant.
     pub const ALL: [Self; 9] = [
         Self::General,
         Self::Rejoin,
@@ -59,7 +61,7 @@ impl Family {
         Self::Replaying,
     ];
 
-    /// Returns its name.
+    /// Returns the family's name.
     pub fn name(self) -> &'static str {
         match self {
             Self::General => "general",
@@ -93,14 +95,59 @@ impl Family {
             Self::Replaying => replaying(&mut scenario, &mut rng),
             Self::Meeting => meeting(&mut scenario, &mut rng),
         }
-        for plan in &mut scenario.peers {
-            // Whoever founds by now votes.
-            plan.reader &= (plan.form, plan.again) == (Bootstrap::Join, Bootstrap::Join);
-        }
-        scenario.faults.sort_by_key(|fault| fault.at);
-        survivable::spare(&mut scenario);
-        scenario
+        finish(scenario)
     }
+}
+
+/// Any scenario family.
+///
+/// [`Family`] is exhaustive and cannot gain variants, so newer families are listed here.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum AnyFamily {
+    /// One of the families in [`Family`].
+    Family(Family),
+    /// Frequent contested elections, and frames that are duplicated and delayed by several terms.
+    LateTerms,
+}
+
+impl AnyFamily {
+    /// Returns every family, starting with [`Family::ALL`].
+    pub fn all() -> impl Iterator<Item = Self> {
+        let families = Family::ALL.into_iter().map(Self::Family);
+        families.chain([Self::LateTerms])
+    }
+
+    /// Returns the family's name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Family(family) => family.name(),
+            Self::LateTerms => "late-terms",
+        }
+    }
+
+    /// Draws the scenario of `seed` for `nodes` peers and `seconds` simulated seconds.
+    pub fn draw(self, seed: u64, nodes: usize, seconds: u64) -> Scenario {
+        match self {
+            Self::Family(family) => family.draw(seed, nodes, seconds),
+            Self::LateTerms => {
+                let mut scenario = Scenario::draw(seed, nodes, seconds);
+                late_terms(&mut scenario, &mut Rng::new(seed, self.name(), 0));
+                finish(scenario)
+            }
+        }
+    }
+}
+
+/// Makes a narrowed scenario valid again.
+fn finish(mut scenario: Scenario) -> Scenario {
+    for plan in &mut scenario.peers {
+        // A peer that bootstraps the group is a voter.
+        plan.reader &= (plan.form, plan.again) == (Bootstrap::Join, Bootstrap::Join);
+    }
+    scenario.faults.sort_by_key(|fault| fault.at);
+    survivable::spare(&mut scenario);
+    scenario
 }
 
 fn millis(rng: &mut Rng, low: u64, high: u64) -> Duration {
@@ -152,18 +199,18 @@ fn late_frames(scenario: &mut Scenario, rng: &mut Rng) {
     };
 }
 
-/// The first `founders` peers found together, the others join, all at once.
-fn found_together(scenario: &mut Scenario, founders: usize) {
-    let founders = founders.min(scenario.peers.len());
+/// Starts all peers at once. The first `initial` bootstrap the group, and the others join.
+fn bootstrap_together(scenario: &mut Scenario, initial: usize) {
+    let initial = initial.min(scenario.peers.len());
     for (number, peer) in scenario.peers.iter_mut().enumerate() {
         let form = match number {
-            number if number < founders => Bootstrap::Expect(founders),
+            number if number < initial => Bootstrap::Expect(initial),
             _ => Bootstrap::Join,
         };
         (peer.form, peer.again) = (form, form);
         peer.start = Duration::from_millis(number as u64);
     }
-    scenario.profile.voters = scenario.profile.voters.max(founders);
+    scenario.profile.voters = scenario.profile.voters.max(initial);
 }
 
 fn rejoin(scenario: &mut Scenario, rng: &mut Rng) {
@@ -171,7 +218,7 @@ fn rejoin(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.profile.keep_log = false;
     scenario.faults.clear();
     brisk(scenario, rng);
-    found_together(scenario, 3);
+    bootstrap_together(scenario, 3);
     scenario.profile.voters = 3;
     late_frames(scenario, rng);
     let peers = scenario.peers.len();
@@ -192,8 +239,8 @@ fn rejoin(scenario: &mut Scenario, rng: &mut Rng) {
 fn pause_reads(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.faults.clear();
     brisk(scenario, rng);
-    let founders = if rng.coin() { 3 } else { 5 };
-    found_together(scenario, founders);
+    let initial = if rng.coin() { 3 } else { 5 };
+    bootstrap_together(scenario, initial);
     late_frames(scenario, rng);
     let peers = scenario.peers.len();
     scenario.operations =
@@ -213,8 +260,8 @@ fn pause_reads(scenario: &mut Scenario, rng: &mut Rng) {
 fn churn(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.faults.clear();
     brisk(scenario, rng);
-    let founders = [3, 4, 5][rng.index(3)];
-    found_together(scenario, founders);
+    let initial = [3, 4, 5][rng.index(3)];
+    bootstrap_together(scenario, initial);
     scenario.profile.voters = 5;
     scenario.profile.replace_after = millis(rng, 300, 2_000);
     let peers = scenario.peers.len();
@@ -256,7 +303,7 @@ fn churn(scenario: &mut Scenario, rng: &mut Rng) {
 fn one_seat(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.faults.clear();
     brisk(scenario, rng);
-    found_together(scenario, 1);
+    bootstrap_together(scenario, 1);
     scenario.profile.voters = 1;
     let peers = scenario.peers.len();
     let every = millis(rng, 1_000, 3_000);
@@ -287,7 +334,7 @@ fn lagging(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.storage = Storage::Memory;
     scenario.faults.clear();
     brisk(scenario, rng);
-    found_together(scenario, 3);
+    bootstrap_together(scenario, 3);
     let profile = &mut scenario.profile;
     profile.keep_log = false;
     profile.reserve_entries = rng.scaled(4, 32);
@@ -360,13 +407,48 @@ fn meeting(scenario: &mut Scenario, rng: &mut Rng) {
     }
 }
 
+fn late_terms(scenario: &mut Scenario, rng: &mut Rng) {
+    scenario.faults.clear();
+    scenario.beside.clear();
+    brisk(scenario, rng);
+    bootstrap_together(scenario, 3);
+    let lan = GroupProfile::lan();
+    let profile = &mut scenario.profile;
+    // With three fixed voters, one stale vote completes a quorum.
+    (profile.voters, profile.replace_after) = (3, lan.replace_after);
+    // A narrow range of timeouts makes candidates compete.
+    (profile.heartbeat, profile.election_min) = (lan.heartbeat, lan.election_min);
+    profile.election_max = lan.election_min + millis(rng, 10, 50);
+    scenario.network.delay = DurationRange::micros(10_000, 40_000);
+    // The first copy of a frame keeps the group working, and the second arrives terms later.
+    scenario.network.weather = PacketFaults {
+        duplication: rng.between(500_000, 1_000_000) as u32,
+        lateness: DurationRange::micros(100_000, 2_000_000),
+        ..PacketFaults::FAIR
+    };
+    let peers = scenario.peers.len();
+    let every = millis(rng, 400, 800);
+    add(scenario, rng, every, |rng, at| {
+        // Isolating two of the voters leaves no quorum, so all three start an election.
+        let lasts = millis(rng, 300, 400);
+        let isolate = |peer| {
+            let side = vec![peer];
+            (at, FaultKind::Partition { side, lasts })
+        };
+        (0..2)
+            .filter(|peer| peer + 1 < peers)
+            .map(isolate)
+            .collect()
+    });
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn whatever_a_family_draws_for_any_number_of_peers_may_stand_in_a_file() {
-        for family in Family::ALL {
+        for family in AnyFamily::all() {
             for seed in 0..70 {
                 let scenario = family.draw(seed, 1 + seed as usize % 7, 2);
                 let checked = crate::scenario::file::check(&scenario);
@@ -377,7 +459,7 @@ mod tests {
 
     #[test]
     fn a_family_draws_one_scenario_of_a_seed_and_faults_within_it_in_order() {
-        for family in Family::ALL {
+        for family in AnyFamily::all() {
             for seed in 0..20 {
                 let scenario = family.draw(seed, 5, 20);
                 assert_eq!(scenario, family.draw(seed, 5, 20));

@@ -1,10 +1,21 @@
 //! Scenarios for planted bugs, each drawn from the family that exposes the bug.
 
-use super::families::Family;
+use super::families::{AnyFamily, Family};
 use crate::scenario::Scenario;
-use quorate_core::Canary;
+use quorate_core::{Bug, Canary};
 
-/// Returns the family of scenarios that leads to a canary.
+impl AnyFamily {
+    /// Returns the family that exposes `bug`.
+    pub fn exposing(bug: Bug) -> Self {
+        match bug {
+            Bug::Canary(canary) => Self::Family(family_of(canary)),
+            Bug::StaleVoteCounted | Bug::StaleLeaderAccepted => Self::LateTerms,
+            _ => Self::Family(Family::General),
+        }
+    }
+}
+
+/// Returns the family that exposes `canary`.
 pub fn family_of(canary: Canary) -> Family {
     match canary {
         Canary::RaftRs571 => Family::Rejoin,
