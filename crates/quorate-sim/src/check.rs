@@ -173,7 +173,8 @@ impl Checkers {
     pub(crate) fn started(
         &mut self,
         spot: Spot,
-        (member, versions): (Member, Versions),
+        member: Member,
+        versions: Versions,
         recovered: &Recovered,
     ) {
         self.upgrades.started(member, versions);

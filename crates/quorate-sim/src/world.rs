@@ -260,7 +260,7 @@ impl World {
         }
         self.schedule_fault(0);
         self.schedule_operation(0);
-        self.schedule_beside();
+        self.schedule_extra_groups();
         self.check_subject();
     }
 
@@ -445,7 +445,7 @@ impl World {
             SimEvent::State(host) => self.run_state_op(host),
             SimEvent::Checkpoint(host) => self.finish_checkpoint(host),
             SimEvent::Job(host, job) => self.finish_job(host, *job),
-            SimEvent::ExtraGroupState { which, number } => self.operate_beside(which, number),
+            SimEvent::ExtraGroupState { which, number } => self.operate_extra_group(which, number),
             SimEvent::Tell { peer, life, input } => self.give(peer, life, *input),
             SimEvent::Start(peer) => self.end_fault(FaultEnd::Start(peer)),
             SimEvent::Fault(number) => {
@@ -623,7 +623,8 @@ impl World {
         let here = self.tested.as_ref().map(Tested::name);
         let wanted = self.scenario.subject.as_deref();
         if here != wanted {
-            let detail = format!("the scenario is of {wanted:?}, and the peers run {here:?}");
+            let [wanted, here] = [wanted, here].map(|name| name.unwrap_or("the built-in map"));
+            let detail = format!("the scenario is for {wanted}, but the peers run {here}");
             self.found("subject-is-there", detail);
         }
     }

@@ -138,7 +138,8 @@ impl Clients {
     /// and what it asks for.
     pub(crate) fn begin(
         &mut self,
-        (peer, genesis): (usize, Option<GenesisId>),
+        peer: usize,
+        genesis: Option<GenesisId>,
         action: Action,
         named: bool,
     ) -> (usize, Asked) {

@@ -263,7 +263,7 @@ impl Network {
             let held = std::mem::take(&mut link.ways[side].held);
             link.ways[side].held_bytes = 0;
             for (lane, sent) in held {
-                self.send(now, number, side, (lane, sent), later);
+                self.send(now, number, side, lane, sent, later);
             }
         }
     }
@@ -386,7 +386,8 @@ impl Network {
         now: u64,
         number: u64,
         side: usize,
-        (lane, sent): (Lane, Sent),
+        lane: Lane,
+        sent: Sent,
         later: &mut Later,
     ) {
         let Some(link) = self.links.get_mut(&number) else {

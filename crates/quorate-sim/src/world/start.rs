@@ -52,9 +52,9 @@ impl World {
         };
         let spot = self.spot(number);
         let versions = self.scenario.versions(number, lives, self.calm);
-        self.checkers.started(spot, (member, versions), &recovered);
-        self.each_beside(|checkers| {
-            checkers.started(spot, (member, Versions::ONLY_THE_FIRST), &recovered);
+        self.checkers.started(spot, member, versions, &recovered);
+        self.each_extra_group(|checkers| {
+            checkers.started(spot, member, Versions::ONLY_THE_FIRST, &recovered);
         });
         self.trace.note(at, number, "starts");
         let node = &mut self.nodes[number];
@@ -92,7 +92,7 @@ impl World {
             store_timer_at: u64::MAX,
         });
         self.open(number, lives, form);
-        self.open_beside(number, lives);
+        self.open_extra_groups(number, lives);
         self.find(number, lives);
         self.want_lock(number, form);
     }

@@ -75,7 +75,10 @@ impl World {
             _ => 0,
         };
         if let Some(due) = late.filter(|_| living.idle_turns > IDLE_TURNS) {
-            let detail = format!("woken at {now:?} again, it still wants to be woken at {due:?}");
+            let detail = format!(
+                "the peer was woken at {} ns, but its deadline is still {} ns",
+                now.0, due.0
+            );
             return self.found_at(number, "a-wake-is-used", detail);
         }
         if !living.inbox.is_empty() {
@@ -95,7 +98,7 @@ impl World {
     pub fn set_volume(&mut self, peer: usize, bytes: u64) {
         self.nodes[peer].disk.set_volume(bytes);
         self.checkers.limited_volumes.insert(peer);
-        self.each_beside(|checkers| {
+        self.each_extra_group(|checkers| {
             checkers.limited_volumes.insert(peer);
         });
     }
@@ -242,7 +245,7 @@ impl World {
             self.checkers.observe(spot, &{ view });
         }
         if !self.beside.is_empty() {
-            self.observe_beside(spot);
+            self.observe_extra_groups(spot);
         }
         let wanted = effects.len();
         if wanted > 0 {
@@ -275,7 +278,7 @@ impl World {
             Effect::Disk(op) => {
                 let spot = self.spot(number);
                 self.checkers.submitted(spot, &op);
-                self.each_beside(|checkers| checkers.submitted(spot, &op));
+                self.each_extra_group(|checkers| checkers.submitted(spot, &op));
                 self.check_compaction(number, life, &op);
                 let mut done = Vec::new();
                 self.nodes[number].disk.submit(op, &mut done);
@@ -296,7 +299,7 @@ impl World {
                 self.push_state_op(HostId { peer, life, place }, op);
             }
             Effect::Reply { request, reply } if request.0 >= BESIDE => {
-                self.answered_beside(number, request, &reply);
+                self.answered_extra_group(number, request, &reply);
             }
             Effect::Reply { request, reply } if request.0 >= ADMIN_OPS => {
                 self.admin_op_done(number, request.0, reply);
@@ -351,12 +354,12 @@ impl World {
         if let Some(end) = self.network.far_end(link, side) {
             let to = self.nodes[end].peer;
             self.checkers.sent(spot, to, lane, &frame);
-            self.each_beside(|checkers| checkers.sent(spot, to, lane, &frame));
+            self.each_extra_group(|checkers| checkers.sent(spot, to, lane, &frame));
         }
-        if let Some(sent) = self.as_sent(number, (link, side), (lane, frame)) {
+        if let Some(sent) = self.as_sent(number, link, side, lane, frame) {
             let at = self.at;
-            let sent = (lane, sent);
-            self.network.send(at, link, side, sent, &mut self.later);
+            self.network
+                .send(at, link, side, lane, sent, &mut self.later);
             self.schedule_network();
         }
     }
@@ -442,7 +445,7 @@ impl World {
     fn finish_disk(&mut self, number: usize, life: u64, done: Vec<DiskCompletion>) {
         // Also where no operation of the peer waits for what failed: the process sees to its disk.
         if self.nodes[number].disk.has_failed() && self.checkers.disk_failed(number) {
-            self.each_beside(|checkers| {
+            self.each_extra_group(|checkers| {
                 checkers.disk_failed(number);
             });
             self.mark("disk: failed under a peer");
@@ -451,7 +454,7 @@ impl World {
         for DiskCompletion { id, result } in done {
             if result.is_ok() {
                 self.checkers.finished(number, id);
-                self.each_beside(|checkers| checkers.finished(number, id));
+                self.each_extra_group(|checkers| checkers.finished(number, id));
             }
             let input = Input::Disk { id, result };
             let node = &mut self.nodes[number];
@@ -479,8 +482,8 @@ impl World {
 
     /// Begins a client's operation at a peer that runs.
     pub(crate) fn begin(&mut self, number: usize, action: Action, patience: Duration) -> usize {
-        let here = (number, self.checkers.genesis(number));
-        let (operation, asked) = self.checkers.clients.begin(here, action, false);
+        let genesis = self.checkers.genesis(number);
+        let (operation, asked) = self.checkers.clients.begin(number, genesis, action, false);
         let Some(living) = self.nodes[number].life.as_ref() else {
             return operation;
         };

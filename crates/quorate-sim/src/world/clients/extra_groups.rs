@@ -79,14 +79,14 @@ impl World {
     }
 
     /// Tells the checkers of these groups what those of the first one are told.
-    pub(crate) fn each_beside(&mut self, mut tell: impl FnMut(&mut Checkers)) {
+    pub(crate) fn each_extra_group(&mut self, mut tell: impl FnMut(&mut Checkers)) {
         for one in &mut self.beside {
             tell(&mut one.checkers);
         }
     }
 
     /// Looks at what has become of a peer in these groups.
-    pub(crate) fn observe_beside(&mut self, spot: Spot) {
+    pub(crate) fn observe_extra_groups(&mut self, spot: Spot) {
         let Some(living) = self.nodes[spot.peer].life.as_ref() else {
             return;
         };
@@ -100,7 +100,7 @@ impl World {
     }
 
     /// Has a peer that was just started open these groups, each in its time.
-    pub(crate) fn open_beside(&mut self, number: usize, life: u64) {
+    pub(crate) fn open_extra_groups(&mut self, number: usize, life: u64) {
         for which in 0..self.beside.len() {
             let opened = self.scenario.beside[which].opened;
             let delay = nanos(self.nodes[number].rng.beside.span(opened));
@@ -121,7 +121,7 @@ impl World {
     }
 
     /// Schedules the first operation in each of these groups.
-    pub(crate) fn schedule_beside(&mut self) {
+    pub(crate) fn schedule_extra_groups(&mut self) {
         for which in 0..self.beside.len() {
             self.schedule_next_extra_group(which, 0);
         }
@@ -135,7 +135,7 @@ impl World {
     }
 
     /// Does an operation of the scenario in one of these groups.
-    pub(crate) fn operate_beside(&mut self, which: usize, number: usize) {
+    pub(crate) fn operate_extra_group(&mut self, which: usize, number: usize) {
         if !self.calm {
             let operation = self.scenario.beside[which].operations[number].clone();
             self.ask_extra_group(which, operation.peer, operation.action, operation.patience);
@@ -156,8 +156,8 @@ impl World {
         let deadline = living.clock.now(self.at).time.after(patience);
         let life = living.number;
         let one = &mut self.beside[which];
-        let here = (peer, one.checkers.genesis(peer));
-        let (operation, asked) = one.checkers.clients.begin(here, action, false);
+        let genesis = one.checkers.genesis(peer);
+        let (operation, asked) = one.checkers.clients.begin(peer, genesis, action, false);
         let request = BESIDE | (which as u64) << OPERATIONS | operation as u64;
         let input = Input::Client {
             group: one.group,
@@ -169,7 +169,12 @@ impl World {
     }
 
     /// Takes what the client of such an operation is told.
-    pub(crate) fn answered_beside(&mut self, number: usize, request: RequestId, reply: &Reply) {
+    pub(crate) fn answered_extra_group(
+        &mut self,
+        number: usize,
+        request: RequestId,
+        reply: &Reply,
+    ) {
         let spot = self.spot(number);
         let asked = request.0 & !BESIDE;
         let which = usize::try_from(asked >> OPERATIONS).unwrap_or(usize::MAX);

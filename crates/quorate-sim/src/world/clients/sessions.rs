@@ -150,8 +150,8 @@ impl World {
         if action.is_read() {
             return None;
         }
-        let here = (peer, self.checkers.genesis(peer));
-        let (operation, asked) = self.checkers.clients.begin(here, action, true);
+        let genesis = self.checkers.genesis(peer);
+        let (operation, asked) = self.checkers.clients.begin(peer, genesis, action, true);
         let Asked::Write(command) = asked else {
             return None;
         };

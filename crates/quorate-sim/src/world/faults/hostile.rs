@@ -229,8 +229,10 @@ impl World {
     pub(crate) fn as_sent(
         &mut self,
         number: usize,
-        over: (u64, usize),
-        (lane, frame): (Lane, Bytes),
+        link: u64,
+        side: usize,
+        lane: Lane,
+        frame: Bytes,
     ) -> Option<Sent> {
         let node = &mut self.nodes[number];
         let hostile = node.hostile;
@@ -239,13 +241,13 @@ impl World {
             return Some(Sent { frame, garbled });
         }
         if lane == Lane::Control {
-            self.eavesdrop(over.0, over.1, &frame);
+            self.eavesdrop(link, side, &frame);
         }
         let node = &mut self.nodes[number];
         let sent = match hostile.alter(lane, frame.clone(), &mut node.rng.hostile) {
             Altered::Goes(sent) => sent,
             Altered::Readable(other) => {
-                self.try_out(over.0, over.1, lane, other);
+                self.try_out(link, side, lane, other);
                 return None;
             }
         };

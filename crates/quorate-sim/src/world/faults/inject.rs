@@ -440,7 +440,7 @@ impl World {
         let loses = std::mem::take(&mut node.loses);
         node.disk.crash(loses, &mut node.rng.crash);
         self.checkers.died(number);
-        self.each_beside(|checkers| checkers.died(number));
+        self.each_extra_group(|checkers| checkers.died(number));
         self.named_died(number);
         self.admin_ops.retain(|_, admin_op| !admin_op.is_at(number));
         self.free_lock(number);
