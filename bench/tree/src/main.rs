@@ -6,7 +6,7 @@
 
 #![forbid(unsafe_code)]
 
-#[path = "../../../crates/quorate-state/examples/common/mod.rs"]
+#[path = "../../components/src/lib.rs"]
 mod common;
 
 use std::{hint::black_box, sync::Arc};
