@@ -346,7 +346,7 @@ impl Checkers {
             });
         }
         let history = self.histories.get_mut(&genesis);
-        let history = history.expect("made when the life was first seen in it");
+        let history = history.expect("created when the incarnation was first seen");
         history.elections.observe(view)?;
         let (before, fate) = (history.matching.committed(), history.fold.fate());
         let mut folded = Ok(());

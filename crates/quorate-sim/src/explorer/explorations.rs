@@ -108,7 +108,7 @@ pub(super) const ALL: [Exploration; 11] = [
     },
     Exploration {
         name: "departure",
-        from: "the only voter is about to let itself go, for who gets its seat leaves, too",
+        from: "the only voter is about to remove itself, because its successor also leaves",
         bounds: one_crash([1, 1, 1]),
         small: one_crash([1, 0, 0]),
         goal: is_led,
