@@ -291,12 +291,13 @@ pub(crate) struct Measured {
 impl Measured {
     /// Measures a row, once.
     pub(crate) async fn value_of(&mut self, row: Row) -> anyhow::Result<f64> {
-        if !self.values.contains_key(&row) {
-            match measure_together(row).await? {
-                Some(values) => self.values.extend(values),
-                None => {
-                    self.values.insert(row, measure_alone(row).await?);
-                }
+        if let Some(value) = self.values.get(&row) {
+            return Ok(*value);
+        }
+        match measure_together(row).await? {
+            Some(values) => self.values.extend(values),
+            None => {
+                self.values.insert(row, measure_alone(row).await?);
             }
         }
         Ok(self.values[&row])
