@@ -95,10 +95,9 @@ pub(crate) struct Group {
     told: Option<GroupAnnouncement>,
     /// When the group is asked next to let this peer in, or out.
     ask_at: Time,
-    /// Whether nobody connected had a history when this peer last wanted to ask for a seat.
+    /// Whether no connected peer had a history when this peer last tried to join.
     found_nobody: bool,
-    /// Whether the group was asked for a seat, in this incarnation: true also where that may have
-    /// been.
+    /// Whether this incarnation has asked to join, or may have done so before a restart.
     pub(crate) has_asked: bool,
     /// How often it was asked, through somebody who does not lead, to let this peer go.
     asked: usize,

@@ -311,7 +311,7 @@ impl Peer {
             now.time,
             &mut self.out,
         );
-        // Nothing durable says whether an earlier boot of this life asked for a seat.
+        // The log does not record whether an earlier boot of this incarnation asked to join.
         group.has_asked = self.restarted;
         group.free_space = self.free_space;
         self.groups.insert(id, group);

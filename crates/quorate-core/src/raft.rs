@@ -175,7 +175,7 @@ pub(crate) struct Raft {
     leaving: Vec<Waiting>,
     /// The number of this peer's last wish to leave.
     leave_request: u64,
-    /// Whether this peer has given up its seat, in this incarnation.
+    /// Whether this incarnation has left the group.
     left: bool,
     /// Whether a candidate counts this peer as a voter, and only this peer can lead; until a leader
     /// is heard from.

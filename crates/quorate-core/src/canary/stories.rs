@@ -244,7 +244,7 @@ static CATALOG: [Description; 61] = [
         Bug::Canary(Canary::RemovedIsSilent),
         "removed-is-silent",
         "A peer stops campaigning once its own log contains its uncommitted removal. Peers \
-         without that entry need its vote, which it must refuse them.",
+         without that entry cannot win, because the peer refuses to vote for a shorter log.",
     ),
     own(
         Bug::Canary(Canary::AllMustHaveIt),

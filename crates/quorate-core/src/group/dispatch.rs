@@ -48,8 +48,8 @@ impl Group {
                     Message::Heartbeat { .. }
                     | Message::Committed { .. }
                     | Message::Behind { .. } => true,
-                    // A founder that the genesis never reached is still asked for its vote, and
-                    // may be the one that makes the majority.
+                    // An initial voter that never received the genesis is still asked for its vote,
+                    // and the majority may depend on that vote.
                     Message::PreVote { .. } | Message::Vote { .. } => {
                         self.formation.sees_established_at(from, address.genesis)
                     }

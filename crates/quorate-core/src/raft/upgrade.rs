@@ -28,8 +28,8 @@
 //! | the leader is lost before the entry commits | the next one looks anew; a second does no harm |
 //! | a member comes back with an older binary | it stops before the first command it cannot run |
 //! | a peer joins that cannot run it | it stays a learner, stops, and is told why |
-//! | a leader cannot run it | it orders no command, and hands over to a voter that can |
-//! | no voter can | a learner that can takes the leader's seat ([`super::membership::leave`]) |
+//! | a leader cannot run it | it appends no command, and transfers leadership to a voter that can |
+//! | no voter can | a learner that can replaces the leader ([`super::membership::leave`]) |
 //! | the last voter that can wants to go | it stays until another one can |
 //!
 //! A peer that is *too old* keeps its log, acknowledges and votes: the group counts on that. It

@@ -88,7 +88,7 @@ const REPEAT: Duration = Duration::from_millis(200);
 /// For how long nothing may be in the way of a founder that nobody named.
 const LOOK_AROUND: Duration = Duration::from_millis(500);
 
-/// For how long each lower founder connected has its turn before this peer proposes.
+/// How long this peer waits for each connected peer with a lower id to propose a genesis.
 ///
 /// Founders that are started together see each other within a second or two, also on a machine
 /// with much to do.

@@ -320,8 +320,8 @@ fn has_old_incarnation(configuration: &Configuration, member: Member) -> bool {
 
 /// Adds those of `joins` that are not members yet; an older learner life of each goes.
 ///
-/// Who has a seat to take comes first, and if there are too many learners in the place of one that
-/// has none: a voter that can come back as itself only in this way would else be lost for good.
+/// A voter's new incarnation is admitted first. At the learner limit it replaces another learner,
+/// because the voter could otherwise never return.
 fn admit(
     configuration: &Configuration,
     joins: impl Iterator<Item = Member>,

@@ -319,7 +319,7 @@ fn one_seat(scenario: &mut Scenario, rng: &mut Rng) {
         };
         let first = rng.index(peers);
         let mut faults = vec![leave(rng, at, first)];
-        // Those whom the seat may go to want to go, too, a little later.
+        // The possible successors also ask to leave, a little later.
         let then = at + millis(rng, 20, 500);
         let others = (0..peers).filter(|peer| *peer != first);
         faults.extend(others.map(|peer| leave(rng, then, peer)));
