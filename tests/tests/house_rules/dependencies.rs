@@ -11,15 +11,17 @@ use serde_json::Value;
 use super::repository::{LOWER, files, report, root};
 
 /// What each crate depends on within the workspace: all of it, and nothing else.
-const LAYERS: [(&str, &[&str]); 10] = [
+const LAYERS: [(&str, &[&str]); 11] = [
     ("quorate-core", &[]),
     ("quorate-state", &["quorate-core"]),
     ("quorate-store", &["quorate-core"]),
     ("quorate-vault", &["quorate-core"]),
+    ("quorate-backup", &["quorate-core", "quorate-vault"]),
     ("quorate-net", &["quorate-core"]),
     (
         "quorate",
         &[
+            "quorate-backup",
             "quorate-core",
             "quorate-net",
             "quorate-state",
@@ -173,7 +175,7 @@ fn only_net_depends_on_the_transport() {
     let workspace = Workspace::read();
     let mut violations = Vec::new();
     for name in workspace.members.keys() {
-        for (dependency, _) in workspace.direct(name) {
+        for (dependency, kinds) in workspace.direct(name) {
             // Its metrics are a crate of their own, which knows nothing of endpoints.
             let transport = dependency != "iroh-metrics"
                 && ["iroh", "noq"]
@@ -181,7 +183,9 @@ fn only_net_depends_on_the_transport() {
                     .any(|stem| dependency.starts_with(stem));
             // One test runs another protocol on an endpoint that it shares with Quorate.
             let shared = name == "quorate-tests" && dependency == "iroh-gossip";
-            if transport && !shared && name != "quorate-net" {
+            // The command's tests run their own relay and lookup servers.
+            let server = name == "quorate-cli" && kinds.iter().all(|kind| *kind == Kind::Dev);
+            if transport && !shared && !server && name != "quorate-net" {
                 violations.push(format!("{name} depends on {dependency}"));
             }
         }

@@ -1,0 +1,3 @@
+//! The backup store: encrypted snapshots and log segments in an object store.
+
+#![forbid(unsafe_code)]

@@ -1,0 +1,3 @@
+//! A search index that is rebuilt from a group's history.
+
+fn main() {}
