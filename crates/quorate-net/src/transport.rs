@@ -155,6 +155,11 @@ impl Transport {
         }
     }
 
+    /// Returns the idle time after which a link sends a keep-alive.
+    pub fn keep_alive(&self) -> std::time::Duration {
+        self.inner.tuning.keep_alive
+    }
+
     /// Returns the statistics of every link, in no particular order; O(links).
     pub fn link_stats(&self) -> Vec<LinkStats> {
         let links = self.inner.links.iter();

@@ -19,6 +19,7 @@ pub(crate) mod group;
 mod inbound;
 mod link_reports;
 pub(crate) mod log;
+mod silence;
 mod trace;
 mod turn;
 mod waiters;
@@ -61,6 +62,7 @@ use crate::{
 pub(crate) use discovery::Discovery;
 use link_reports::LinkReports;
 use log::Log;
+use silence::Silence;
 use waiters::Waiters;
 
 /// One peer at work.
@@ -105,6 +107,7 @@ pub(crate) struct Driver {
     /// When the present round of the turn began.
     now: Now,
     link_reports: LinkReports,
+    silence: Silence,
     // GroupOutcome to keep their memory.
     effects: Effects,
     disk: Vec<DiskOp>,
@@ -193,6 +196,7 @@ impl Driver {
             pause: None,
             over: false,
             link_reports: LinkReports::default(),
+            silence: Silence::default(),
             effects: Effects::new(),
             disk: Vec::new(),
             written: Vec::new(),

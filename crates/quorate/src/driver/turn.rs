@@ -549,14 +549,19 @@ impl Driver {
     /// Shows how the groups stand.
     fn show(&mut self) {
         let date = Clock::date(self.now);
+        let mut leaderless = false;
         for (group, host) in &mut self.hosts {
             if let Some(view) = self.peer.view(*group) {
+                leaderless |= view.leader.is_none();
                 let members = view.members();
                 for other in &members {
                     self.peer_table.expect(other.member.peer, date);
                 }
-                host.show(&view, &members, &self.peer_table.show(), date);
+                let peers = self.peer_table.show();
+                host.show(&view, &members, &peers, self.silence.peers(), date);
             }
         }
+        self.silence
+            .observe(self.now.time, &self.transport, leaderless);
     }
 }

@@ -70,6 +70,10 @@ pub(crate) struct Meter {
 #[derive(Debug)]
 struct Gauges {
     voter: Arc<Gauge>,
+    has_leader: Arc<Gauge>,
+    voters: Arc<Gauge>,
+    connected_voters: Arc<Gauge>,
+    disk_full: Arc<Gauge>,
     term: Arc<Gauge>,
     commit: Arc<Gauge>,
     applied: Arc<Gauge>,
@@ -123,6 +127,10 @@ impl Meter {
         Self {
             gauges: Gauges {
                 voter: group.voter.get_or_create(&of),
+                has_leader: group.has_leader.get_or_create(&of),
+                voters: group.voters.get_or_create(&of),
+                connected_voters: group.connected_voters.get_or_create(&of),
+                disk_full: group.disk_full.get_or_create(&of),
                 term: group.term.get_or_create(&of),
                 commit: group.commit_index.get_or_create(&of),
                 applied: group.applied_index.get_or_create(&of),
@@ -206,6 +214,15 @@ impl Meter {
         let gauges = &self.gauges;
         let voter = view.configuration.is_voter(view.me);
         gauges.voter.set(i64::from(voter));
+        let voters = &view.configuration.voters;
+        let connected = members
+            .iter()
+            .filter(|it| it.linked && voters.contains(&it.member));
+        let connected = connected.count() + usize::from(voters.contains(&view.me));
+        gauges.has_leader.set(i64::from(view.leader.is_some()));
+        gauges.voters.set(number(voters.len()));
+        gauges.connected_voters.set(number(connected));
+        gauges.disk_full.set(i64::from(view.lacks_space()));
         gauges.term.set(number(view.ballot.term.0));
         gauges.commit.set(number(view.commit.0));
         gauges.applied.set(number(view.applied.index.0));

@@ -63,6 +63,14 @@ pub(crate) struct GroupMetrics {
     pub(crate) role: Family<OfRole, Gauge>,
     /// 1 if this peer is a voter
     pub(crate) voter: Family<OfGroup, Gauge>,
+    /// 1 if this peer knows a leader
+    pub(crate) has_leader: Family<OfGroup, Gauge>,
+    /// Voters in the latest configuration
+    pub(crate) voters: Family<OfGroup, Gauge>,
+    /// Voters to which this peer has a link, including itself
+    pub(crate) connected_voters: Family<OfGroup, Gauge>,
+    /// 1 if the volume of the log is full
+    pub(crate) disk_full: Family<OfGroup, Gauge>,
     /// Current Raft term
     pub(crate) term: Family<OfGroup, Gauge>,
     /// Highest log index known to be committed

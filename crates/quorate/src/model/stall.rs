@@ -31,6 +31,17 @@ pub struct Stall {
     pub missing: Vec<PeerStatus>,
     /// The peer that was last refused, if that may be the cause.
     pub refused: Option<(PeerId, CloseCode)>,
+    /// The reasons for those of `missing` whose links are up.
+    absent: Vec<(PeerId, Absence)>,
+}
+
+/// The reason why a voter takes no part although a link to its peer is up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Absence {
+    /// No packet has arrived for longer than the keep-alive interval.
+    Silent,
+    /// The peer has lost the voter's log, or has not opened the group.
+    WithoutLog,
 }
 
 /// The reason for a [`Stall`].
@@ -202,11 +213,14 @@ impl Stall {
         let refused = match cause {
             StallReason::NobodyInSight
             | StallReason::Founding { .. }
-            | StallReason::NoGroup { .. }
-            | StallReason::NoQuorum { .. } => {
+            | StallReason::NoGroup { .. } => {
                 let refused = status.refused;
                 refused.filter(|(peer, _)| !status.reaches(*peer))
             }
+            // The refusal of any other peer has no bearing on the quorum.
+            StallReason::NoQuorum { .. } | StallReason::OnlyLearner { .. } => missing
+                .iter()
+                .find_map(|voter| Some((voter.peer, voter.refused?))),
             _ => None,
         };
         Self {
@@ -214,12 +228,13 @@ impl Stall {
             since,
             missing,
             refused,
+            absent: status.absent.clone(),
         }
     }
 
     /// Returns the next step for an operator, as text.
     pub fn help(&self) -> &'static str {
-        if self.refused.is_some() {
+        if let Some((_, CloseCode::WrongKey | CloseCode::WrongNetwork)) = self.refused {
             return "start all peers with the same network name and group key";
         }
         match self.cause {
@@ -248,11 +263,9 @@ impl Stall {
                  directory, which deletes its data; or use `--bootstrap alone`, which creates a \
                  second history that can never be merged with the first"
             }
-            StallReason::Founding { .. } => {
-                "start the other peers, or bootstrap the group with fewer"
-            }
+            StallReason::Founding { .. } => "start the other peers, or check the network to them",
             StallReason::NoGroup { .. } => {
-                "bootstrap the group on one peer, and this peer will join it"
+                "start a member of the group, or check the network to it; this peer then joins"
             }
             StallReason::Dissolved { .. } => {
                 "start its members or restore the network to them, and this peer will join it"
@@ -261,10 +274,8 @@ impl Stall {
                 "no action is needed while the group has a quorum"
             }
             StallReason::NoQuorum { .. } | StallReason::OnlyLearner { .. } => {
-                "restore the network, resume hung peers, and restart stopped peers with their \
-                 data directories; a voter without its data directory cannot rejoin as a voter, \
-                 and if a majority is lost for good, the group must be bootstrapped again \
-                 (`--bootstrap alone`) and starts empty"
+                "start the missing voters with their data directories, or restore the network to \
+                 them; if their data is gone for good, see `quorate recover --help`"
             }
             StallReason::Diverged { doubt, .. } => describe_divergence(doubt).1,
             StallReason::NoLeader => "an election is in progress",
@@ -414,6 +425,15 @@ impl fmt::Display for Stall {
         self.describe(f, now)?;
         for (at, peer) in self.missing.iter().enumerate() {
             let before = if at == 0 { " (" } else { ", " };
+            let absence = self.absent.iter().find(|(it, _)| *it == peer.peer);
+            if let Some((_, absence)) = absence {
+                let what = match absence {
+                    Absence::Silent => "does not respond",
+                    Absence::WithoutLog => "runs without this group's log",
+                };
+                write!(f, "{before}{} {what}", peer.peer.short())?;
+                continue;
+            }
             let what = match (peer.said_goodbye(), peer.link) {
                 (true, _) => "stopped",
                 (_, LinkState::Down) => "disconnected",

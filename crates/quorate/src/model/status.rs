@@ -12,7 +12,7 @@ use quorate_net::rendezvous::BootstrapGuard;
 use super::{
     peers::{LinkState, PeerStatus},
     progress::SessionProgress,
-    stall::{Stall, StallReason},
+    stall::{Absence, Stall, StallReason},
 };
 use crate::base::position::Position;
 
@@ -104,6 +104,8 @@ pub struct GroupStatus {
     pub closed: bool,
     /// Whether the log is known to match the leader's.
     log_caught_up: bool,
+    /// The voters that take no part although a link to their peers is up.
+    pub(super) absent: Vec<(PeerId, Absence)>,
     /// The reason for the current stall, and when it began.
     stalled: Option<(StallReason, DateTime<Utc>)>,
 }
@@ -115,7 +117,31 @@ pub(crate) struct Shown<'a> {
     pub(crate) progress: Option<&'a SessionProgress>,
     pub(crate) members: &'a [MemberView],
     pub(crate) peers: &'a Arc<[PeerStatus]>,
+    /// The peers whose links carry nothing.
+    pub(crate) silent: &'a [PeerId],
     pub(crate) now: DateTime<Utc>,
+}
+
+impl Shown<'_> {
+    /// Returns the voters that take no part although a link to their peers is up.
+    fn absent(&self, group: &GroupView<'_>) -> Vec<(PeerId, Absence)> {
+        let absence = |view: &MemberView| {
+            let peer = view.member.peer;
+            let silent = group.leader.is_none() && self.silent.contains(&peer);
+            let is_up = |it: &PeerStatus| it.peer == peer && it.link == LinkState::Up;
+            if view.linked {
+                silent.then_some((peer, Absence::Silent))
+            } else {
+                self.peers
+                    .iter()
+                    .any(is_up)
+                    .then_some((peer, Absence::WithoutLog))
+            }
+        };
+        let is_voter = |view: &&MemberView| group.configuration.is_voter(view.member);
+        let voters = self.members.iter().filter(is_voter);
+        voters.filter_map(absence).collect()
+    }
 }
 
 impl GroupStatus {
@@ -158,6 +184,7 @@ impl GroupStatus {
             elsewhere: None,
             closed: false,
             log_caught_up: false,
+            absent: Vec::new(),
             stalled: None,
         }
     }
@@ -232,10 +259,11 @@ impl GroupStatus {
         self.peers.get(at.ok()?)
     }
 
-    /// Tells whether `peer` is this one or linked to it.
+    /// Returns true if `peer` is this one, or is linked to it and takes part in the group.
     pub(crate) fn reaches(&self, peer: PeerId) -> bool {
         let linked = |it: &PeerStatus| it.link == LinkState::Up;
-        peer == self.peer || self.peer(peer).is_some_and(linked)
+        let absent = self.absent.iter().any(|(it, _)| *it == peer);
+        peer == self.peer || (self.peer(peer).is_some_and(linked) && !absent)
     }
 
     /// Returns the voters that cannot be reached.
@@ -287,6 +315,7 @@ impl GroupStatus {
             log_cut_short: view.floor().is_some(),
             poisoned: view.poisoned,
             log_caught_up: view.is_log_caught_up(),
+            absent: shown.absent(view),
             stalled: self.stalled.clone(),
             ..Self::new(self.peer, self.group, self.form)
         };

@@ -481,6 +481,7 @@ impl Host {
         view: &GroupView<'_>,
         members: &[MemberView],
         peers: &Arc<[PeerStatus]>,
+        silent: &[quorate_core::PeerId],
         now: DateTime<Utc>,
     ) {
         self.state.end_turn(view);
@@ -503,6 +504,7 @@ impl Host {
             progress: self.sessions.progress(),
             members,
             peers,
+            silent,
             now,
         };
         self.status

@@ -219,3 +219,31 @@ fn an_election_a_poisoning_and_the_end_are_told_apart() {
     status.closed = true;
     assert_said(&status, 0, &["the network is closed on this peer"]);
 }
+
+#[test]
+fn voters_that_are_linked_but_take_no_part_are_missing() {
+    let mut status = status(&[seen(2, UP, None), seen(3, UP, None)]);
+    assert_said(&status, 0, &["no leader"]);
+    status.absent = vec![
+        (member(2).peer, Absence::Silent),
+        (member(3).peer, Absence::WithoutLog),
+    ];
+    let words = [
+        "no quorum",
+        "0202020202 does not respond, 0303030303 runs without this group's log",
+        "quorate recover --help",
+    ];
+    assert_said(&status, 2, &words);
+}
+
+#[test]
+fn a_lost_quorum_is_blamed_only_on_voters() {
+    let mut status = status(&[seen(2, GONE, None), seen(3, GONE, None)]);
+    status.refused = Some((member(7).peer, CloseCode::WrongKey));
+    let text = said(&status, 1).unwrap();
+    assert!(!text.contains("0707") && !text.contains("key"), "{text}");
+    let mut refused = seen(2, GONE, None);
+    refused.refused = Some(CloseCode::WrongKey);
+    status.peers = [refused, seen(3, GONE, None)].into();
+    assert_said(&status, 1, &["0202020202 was refused", "group key"]);
+}
