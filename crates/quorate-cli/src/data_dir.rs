@@ -27,6 +27,10 @@ pub(crate) fn failure(error: &DataDirError) -> Failure {
             Code::Damaged,
             "pass an existing data directory, an empty directory or a new path to --data-dir",
         ),
+        DataDirError::Unfinished { .. } => (
+            Code::Damaged,
+            "run the same `quorate restore` command again to finish it",
+        ),
         DataDirError::Format { .. } => (
             Code::Damaged,
             "use the version of quorate that wrote it, or a newer one",

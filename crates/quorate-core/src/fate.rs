@@ -11,6 +11,11 @@ use crate::{entry::Body, id::GenesisId};
 #[allow(deprecated)]
 pub use crate::compat::fate::*;
 
+/// The successor in the tombstone of a history that an operator made a peer give up.
+///
+/// Unlike a dissolved history, such a history may have user commands and may still be running.
+pub const STEPPED_ASIDE: GenesisId = GenesisId([0; 16]);
+
 /// What has become of a history.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum HistoryStatus {

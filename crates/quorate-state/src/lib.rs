@@ -9,7 +9,7 @@
 //! commands may do, in bytes), [`typed`], [`table`] and [`sequence`] (machines as applications
 //! write them), [`opaque`] (those whose state is no set of items), [`collections`] (the machine
 //! most groups run), [`replica`] (executes the core's operations), [`host`] (queues them and asks
-//! for I/O), [`value`] (how values are encoded).
+//! for I/O), [`value`] (how values are encoded), [`new_history`] (disaster recovery).
 
 #![forbid(unsafe_code)]
 
@@ -19,6 +19,7 @@ mod compat;
 pub mod host;
 pub mod limits;
 pub mod machine;
+pub mod new_history;
 pub mod opaque;
 pub mod replica;
 pub mod sequence;

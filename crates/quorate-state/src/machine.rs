@@ -97,6 +97,14 @@ impl<'a> View<'a> {
         self.tree.get(own)
     }
 
+    /// Returns the epoch of the group's history; O(log n).
+    ///
+    /// The epoch is 0 at first and rises with each disaster recovery or restore. The pair (epoch,
+    /// log index) therefore orders commands across histories.
+    pub fn epoch(&self) -> u64 {
+        crate::space::epoch(self.tree)
+    }
+
     /// Returns how many items the tree has, whoever owns them; O(1).
     pub(crate) fn all_items(&self) -> u64 {
         self.tree.len()
@@ -262,6 +270,11 @@ impl<'a> ApplyContext<'a> {
     /// Returns the version of the machine that the group has agreed on.
     pub fn version(&self) -> u32 {
         self.version
+    }
+
+    /// Returns the epoch of the group's history; see [`View::epoch`].
+    pub fn epoch(&self) -> u64 {
+        self.view().epoch()
     }
 
     /// Takes the opaque state out, to be put back.

@@ -10,6 +10,7 @@
 //! 0 3 to 0 8     the client table (see [`crate::clients`])
 //! 0 9            what has become of the history; absent while no command was applied
 //! 0 10 number    the blocks of a machine's opaque state, where it is written
+//! 0 11           the history's epoch; absent means 0
 //! 1 key          the machine's items
 //! ```
 
@@ -23,6 +24,7 @@ pub(crate) const MACHINE: u8 = 1;
 const CONFIGURATION: [u8; 2] = [0, 1];
 const VERSION: [u8; 2] = [0, 2];
 const FATE: [u8; 2] = [0, 9];
+const EPOCH: [u8; 2] = [0, 11];
 
 /// How the keys of an opaque state's blocks begin.
 pub(crate) const OPAQUE: [u8; 2] = [0, 10];
@@ -59,6 +61,24 @@ pub fn machine_version(tree: &Tree) -> u32 {
 pub(crate) fn set_machine_version(tree: &mut Tree, version: u32) {
     tree.insert(&VERSION, &version.to_be_bytes())
         .expect("four bytes are far below a largest value");
+}
+
+/// Returns the epoch of the tree's history: 0, unless the history began with the state of an
+/// earlier one (see [`crate::new_history`]).
+pub fn epoch(tree: &Tree) -> u64 {
+    tree.get(&EPOCH)
+        .and_then(|value| value.slices().next()?.try_into().ok())
+        .map_or(0, u64::from_be_bytes)
+}
+
+pub(crate) fn set_epoch(tree: &mut Tree, epoch: u64) {
+    tree.insert(&EPOCH, &epoch.to_be_bytes())
+        .expect("eight bytes are far below a largest value");
+}
+
+/// Returns true if `key` belongs to the client table.
+pub(crate) fn is_client_table(key: &[u8]) -> bool {
+    matches!(key, [0, 3..=8, ..])
 }
 
 /// Keeps what has become of the history.

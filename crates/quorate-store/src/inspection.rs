@@ -9,6 +9,7 @@ use quorate_core::{Cursor, GenesisId, GroupId, HardState, Incarnation, Planted, 
 
 use crate::{
     found::Found,
+    gap::FindCheckpoint,
     mirror::{self, Mirror},
     recovery::RecoveryError,
     report::{Damage, Torn},
@@ -100,6 +101,20 @@ pub fn inspect<E: From<RecoveryError>>(
     segments: impl IntoIterator<Item = Result<(u64, Bytes), E>>,
     lived_in: bool,
 ) -> Result<Inspection, E> {
+    Ok(read_logs(copies, segments, lived_in, &mut |_| None)?.0)
+}
+
+/// Inspects a directory like [`inspect`], and also returns each group's log as the next start would
+/// recover it. `find` is called for each gap in a damaged log.
+///
+/// # Errors
+/// As [`inspect`].
+pub fn read_logs<E: From<RecoveryError>>(
+    copies: [Option<Bytes>; 2],
+    segments: impl IntoIterator<Item = Result<(u64, Bytes), E>>,
+    lived_in: bool,
+    find: &mut FindCheckpoint<'_>,
+) -> Result<(Inspection, Vec<RecoveredGroup>), E> {
     // As at a start: a peer that has only just been set up has written the first copy at most.
     let begun = lived_in || copies[1].as_ref().is_some_and(|bytes| !bytes.is_empty());
     let copies = copies.map(|bytes| match bytes {
@@ -119,7 +134,7 @@ pub fn inspect<E: From<RecoveryError>>(
         Some((superblock, first))
     });
     let Some((superblock, first)) = chosen else {
-        return without_superblock(begun, bad_copies, segments);
+        return Ok((without_superblock(begun, bad_copies, segments)?, Vec::new()));
     };
     let mut inspection = Inspection {
         incarnation: Some(superblock.incarnation),
@@ -142,7 +157,7 @@ pub fn inspect<E: From<RecoveryError>>(
             segment.bytes = found.scan.length(segment.number);
         }
     }
-    let (verdict, damage) = found.judge(Planted::default(), &mut |_| None);
+    let (verdict, damage) = found.judge(Planted::default(), find);
     inspection.damage = damage;
     inspection.torn = verdict.torn.map(|at| {
         let is_own = |segment: &&SegmentFound| !segment.left_over && !segment.foreign;
@@ -154,7 +169,10 @@ pub fn inspect<E: From<RecoveryError>>(
     });
     found.take();
     inspection.groups = found.recovered.iter().map(GroupFound::of).collect();
-    Ok(inspection)
+    if inspection.ended {
+        found.recovered.clear();
+    }
+    Ok((inspection, found.recovered))
 }
 
 fn without_superblock<E>(

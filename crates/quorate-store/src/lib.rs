@@ -37,7 +37,7 @@ mod timer;
 
 pub use file::{FileDone, FileError, FileId, FileOp, FileOpId, FileRequest, FileResult, Listed};
 pub use gap::{FindCheckpoint, LogGap};
-pub use inspection::{GroupFound, Inspection, SegmentFound, inspect, segment_number};
+pub use inspection::{GroupFound, Inspection, SegmentFound, inspect, read_logs, segment_number};
 pub use link::Link;
 pub use memory::{Fate, MemoryFiles, Unsynced};
 pub use memory_store::{MemoryStore, recover};

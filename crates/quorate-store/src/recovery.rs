@@ -455,12 +455,14 @@ impl Recovery {
             };
             self.requests.push(out, op);
         }
-        let (version, remembered) = ended
-            .map(|ended| (ended.version, ended.remembered))
+        let (version, remembered, mut groups) = ended
+            .map(|ended| (ended.version, ended.remembered, ended.groups))
             .unwrap_or_default();
+        groups.retain(|_, facts| facts.keep_only_stepped_aside());
         Superblock {
             version,
             remembered,
+            groups,
             succeeds: true,
             ..self.fresh()
         }

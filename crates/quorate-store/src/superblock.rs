@@ -133,6 +133,17 @@ pub enum BadCopy {
 }
 
 impl Facts {
+    /// Forgets all but the tombstone of [`crate::Store::step_aside`]. Returns true if there is one.
+    pub(crate) fn keep_only_stepped_aside(&mut self) -> bool {
+        let mut tombstones = std::mem::take(&mut self.tombstones);
+        tombstones.retain(|(_, into)| *into == quorate_core::fate::STEPPED_ASIDE);
+        *self = Self {
+            tombstones,
+            ..Self::default()
+        };
+        !self.tombstones.is_empty()
+    }
+
     /// Adds a refused history, forgetting the oldest beyond the limit.
     pub(crate) fn refuse(&mut self, genesis: GenesisId) {
         if !self.refused.contains(&genesis) {

@@ -8,6 +8,8 @@
 //! DIR/log/                     two copies of the superblock, and the log segments
 //! DIR/checkpoints/             one vault of checkpoints per history
 //! DIR/staging/                 snapshot chunks of a catch-up in progress
+//! DIR/retired/                 copies of the directory from before its history was replaced
+//! DIR/unfinished               present until a new directory has received its state
 //! ```
 //!
 //! A directory belongs to one peer of one network, which opens it under an exclusive lock. Only a
@@ -28,9 +30,15 @@ mod address_book;
 mod files;
 mod gaps;
 mod held;
+mod history_error;
 mod identity;
 mod inspection;
 mod io;
+mod new_history;
+mod offline_log;
+mod recovery;
+mod retired;
+mod step_aside;
 mod stray;
 pub(crate) mod volume;
 
@@ -52,7 +60,12 @@ use volume::Volume;
 pub(crate) use address_book::AddressBook;
 pub(crate) use files::RealFiles;
 pub use held::{Held, hold, is_held, vaults};
+pub use history_error::HistoryError;
+pub use new_history::{Bootstrapped, NewHistory, is_unfinished};
+pub use quorate_state::{Fork, new_history::ReplayError};
 pub use quorate_store::RecoveryError;
+pub use recovery::{Recovery, Survivor};
+pub use step_aside::{SteppedAside, step_aside};
 
 pub use quorate_store::{Inspection as LogInspection, Position as LogPosition};
 
@@ -66,6 +79,9 @@ pub(crate) const CHECKPOINTS: &str = "checkpoints";
 
 /// The directory of what comes of catch-ups within a data directory.
 pub(crate) const STAGING: &str = "staging";
+
+/// The file that marks a directory that [`NewHistory`] has not finished.
+const UNFINISHED: &str = "unfinished";
 
 /// The file that is locked.
 const LOCK: &str = "lock";
@@ -108,6 +124,12 @@ pub enum DataDirError {
     /// The path is not a data directory. A new peer needs a missing or empty directory.
     #[error("{} is not a Quorate data directory", path.display())]
     Foreign {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// A restore, or another use of [`NewHistory::create`], was interrupted and must be repeated.
+    #[error("{} is incomplete: a restore into it has not finished", path.display())]
+    Unfinished {
         /// The directory.
         path: PathBuf,
     },
@@ -202,6 +224,38 @@ impl DataDir {
     ///
     /// Waits a moment for a process that is about to let go of it.
     pub(crate) async fn open(
+        path: &Path,
+        network: &str,
+        secret: impl FnOnce() -> [u8; 32],
+    ) -> Result<Self, DataDirError> {
+        if is_unfinished(path) {
+            let path = path.to_owned();
+            return Err(DataDirError::Unfinished { path });
+        }
+        Self::open_unfinished(path, network, secret).await
+    }
+
+    /// Locks the directory of a stopped peer, whatever its network. Creates nothing.
+    fn open_existing(path: &Path) -> Result<Self, DataDirError> {
+        fs::read_dir(path).map_err(|error| DataDirError::io(path, "read", error))?;
+        let Some((identity, bad)) = Identity::read(path)? else {
+            refuse_nameless(path)?;
+            let path = path.to_owned();
+            return Err(DataDirError::Foreign { path });
+        };
+        let lock = try_lock(path, held::BY_HAND)?;
+        // A running peer whose lock file was deleted still holds this lock.
+        drop(lock_log(path)?);
+        Ok(Self {
+            path: path.to_owned(),
+            identity,
+            initialized: is_initialized(path, bad),
+            lock,
+        })
+    }
+
+    /// As [`Self::open`], but also accepts a directory that [`NewHistory`] has not finished.
+    async fn open_unfinished(
         path: &Path,
         network: &str,
         secret: impl FnOnce() -> [u8; 32],
@@ -399,8 +453,8 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
         let name = name.to_str().map(drafted).unwrap_or_default();
         let identifies = identity::NAMES.contains(&&*name);
         known |= identifies;
-        foreign |=
-            !identifies && ![LOCK, LOG, CHECKPOINTS, STAGING, volume::BALLAST].contains(&&*name);
+        let own = [LOCK, LOG, CHECKPOINTS, STAGING, UNFINISHED, volume::BALLAST];
+        foreign |= !identifies && !own.contains(&&*name);
     }
     // Beside an identity, or a log that has lost it, there may be what people have put there.
     let begun = || path.join(LOG).join(superblock::NAMES[0]).exists();

@@ -1,6 +1,6 @@
 //! Incarnation records in the superblock: other members' boots, and the end of this incarnation.
 
-use quorate_core::{Boot, Member};
+use quorate_core::{Boot, GenesisId, GroupId, Member, fate::STEPPED_ASIDE};
 
 use super::{Store, StoreEffects};
 
@@ -20,6 +20,17 @@ impl Store {
         self.superblock.ended = true;
         self.due = true;
         self.pump(effects);
+    }
+
+    /// Ends the incarnation, and leaves the next one a tombstone of `genesis`, which keeps it from
+    /// joining that history and from bootstrapping the group.
+    ///
+    /// The tombstone replaces that of an earlier call, so an operator can reverse the choice.
+    pub fn step_aside(&mut self, group: GroupId, genesis: GenesisId, effects: &mut StoreEffects) {
+        let facts = self.superblock.groups.entry(group).or_default();
+        facts.tombstones.retain(|(_, into)| *into != STEPPED_ASIDE);
+        facts.add_tombstone(genesis, STEPPED_ASIDE);
+        self.end_incarnation(effects);
     }
 
     /// Returns the latest boot of `member` that is remembered durably.

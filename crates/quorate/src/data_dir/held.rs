@@ -16,7 +16,7 @@ use super::{CHECKPOINTS, DataDirError, DirLock, LOCK, identity::Identity, is_in_
 use crate::base::position::parse_genesis;
 
 /// What the lock of a held directory says behind the number of the process.
-const BY_HAND: &str = " by hand";
+pub(super) const BY_HAND: &str = " by hand";
 
 /// A maintenance lock on a data directory. No peer can open the directory until it is dropped.
 #[derive(Debug)]

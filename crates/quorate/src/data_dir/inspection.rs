@@ -7,8 +7,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorate_core::PeerId;
-use quorate_store::{RecoveryError, limits::LONGEST_SEGMENT, superblock};
+use quorate_core::{PeerId, RecoveredGroup};
+use quorate_store::{FindCheckpoint, RecoveryError, limits::LONGEST_SEGMENT, superblock};
 
 use super::{
     DataDirError, LOG, files::read_segment, has_no_log, identity::Identity, is_in_use,
@@ -49,6 +49,14 @@ impl Inspection {
 /// # Errors
 /// Any [`DataDirError`] except `Locked`.
 pub fn inspect(path: &Path) -> Result<Inspection, DataDirError> {
+    Ok(read_directory(path, &mut |_| None)?.0)
+}
+
+/// Inspects a directory, and also returns the logs of its groups. `find` closes gaps in them.
+pub(super) fn read_directory(
+    path: &Path,
+    find: &mut FindCheckpoint<'_>,
+) -> Result<(Inspection, Vec<RecoveredGroup>), DataDirError> {
     let listed = fs::read_dir(path).map_err(|error| DataDirError::io(path, "read", error))?;
     drop(listed);
     let Some((identity, bad)) = Identity::read(path)? else {
@@ -65,23 +73,24 @@ pub fn inspect(path: &Path) -> Result<Inspection, DataDirError> {
         });
     }
     let mut tries = TRIES;
-    let (in_use, found) = loop {
+    let (in_use, (found, groups)) = loop {
         tries -= 1;
         let in_use = is_in_use(path);
         let copies = superblocks(&log)?;
-        let found = inspect_log(&log, copies.clone(), initialized);
+        let found = inspect_log(&log, copies.clone(), initialized, find);
         // What a peer writes meanwhile may make it look as if something were missing.
         if !in_use || tries == 0 || superblocks(&log)? == copies {
             break (in_use, found?);
         }
     };
-    Ok(Inspection {
+    let inspection = Inspection {
         network: identity.network().to_owned(),
         peer: identity.peer(),
         in_use,
         bad_identity: bad.is_some(),
         log: found,
-    })
+    };
+    Ok((inspection, groups))
 }
 
 /// How often the log of a peer that runs is looked at.
@@ -100,12 +109,13 @@ fn inspect_log(
     log: &Path,
     copies: [Option<Bytes>; 2],
     initialized: bool,
-) -> Result<quorate_store::Inspection, DataDirError> {
+    find: &mut FindCheckpoint<'_>,
+) -> Result<(quorate_store::Inspection, Vec<RecoveredGroup>), DataDirError> {
     let segments = segment_names(log)?.into_iter().map(|(number, path)| {
         let bytes = read_segment(&path).map_err(|error| DataDirError::io(&path, "read", error))?;
         Ok::<_, ReadError>((number, bytes))
     });
-    quorate_store::inspect(copies, segments, initialized).map_err(|error| match error {
+    quorate_store::read_logs(copies, segments, initialized, find).map_err(|error| match error {
         ReadError::Log(source) => DataDirError::Log {
             path: log.to_owned(),
             source,
