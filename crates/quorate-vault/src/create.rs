@@ -54,6 +54,16 @@ impl<'a> Part<'a> {
     pub fn of(bytes: Bytes) -> Self {
         Self::new(Digest::of(&bytes).0, move || bytes)
     }
+
+    /// Returns the key that identifies the part's content.
+    pub fn key(&self) -> [u8; 32] {
+        self.key.0
+    }
+
+    /// Encodes the part.
+    pub fn encode(self) -> Bytes {
+        (self.encode)()
+    }
 }
 
 impl fmt::Debug for Part<'_> {
@@ -243,7 +253,8 @@ impl Checkpointer {
         draft: &mut Draft,
         part: Part<'_>,
     ) -> Result<Entry, CreateError> {
-        let bytes = (part.encode)();
+        let key = part.key;
+        let bytes = part.encode();
         if bytes.len() > limits::PART_BYTES {
             return Err(CreateError::PartTooLarge {
                 part: draft.parts.len(),
@@ -251,7 +262,7 @@ impl Checkpointer {
             });
         }
         let entry = Entry {
-            key: part.key,
+            key,
             object: Digest::of(&bytes),
             length: bytes.len() as u64,
         };

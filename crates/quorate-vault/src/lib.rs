@@ -62,6 +62,7 @@ pub use error::{
     is_denied, is_out_of_space,
 };
 pub use latest::{Latest, Parts, Skipped, Wanted};
+pub use local::make_directory;
 pub use rebuild::{Rebuilt, rebuild_catalog, rebuild_catalog_local};
 pub use value::{Checkpoint, Stateless};
 pub use vault::{Listing, Vault};

@@ -58,9 +58,12 @@ fn failed(path: &Path, doing: &'static str) -> impl FnOnce(io::Error) -> VaultEr
     }
 }
 
-/// Makes a directory, with those above it, for its owner alone; each has its name in the one above
-/// durably before anything is put into it.
-pub(crate) fn make_directory(dir: &Path) -> Result<(), VaultError> {
+/// Creates a directory and its missing parents, accessible only to their owner, and syncs each new
+/// name.
+///
+/// # Errors
+/// [`VaultError::Io`] names the directory that could not be created or synced.
+pub fn make_directory(dir: &Path) -> Result<(), VaultError> {
     let missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
     let made: Vec<&Path> = dir.ancestors().take_while(missing).collect();
     let mut builder = fs::DirBuilder::new();

@@ -1,0 +1,86 @@
+//! The limits of a backup store, with the reason for each.
+
+use std::time::Duration;
+
+/// Bytes of entries at which a segment is cut. Readers hold several segments in memory.
+pub const SEGMENT_CUT_BYTES: usize = 8 << 20;
+
+/// Entries in one segment. A decoded entry takes about 50 bytes besides its command.
+pub const SEGMENT_ENTRIES: usize = 1 << 18;
+
+/// Bytes of the largest segment before compression: the cut, one more entry, and the marks.
+pub const SEGMENT_BYTES: usize = 16 << 20;
+
+/// Bytes of the largest snapshot part before compression.
+pub const PART_BYTES: usize = quorate_vault::limits::PART_BYTES;
+
+/// Parts of one snapshot.
+pub const PARTS: usize = quorate_vault::limits::PARTS;
+
+/// Bytes of the largest manifest, summary or journal record before compression.
+pub const METADATA_BYTES: usize = 256 << 20;
+
+/// Bytes of the largest page before compression.
+pub const PAGE_BYTES: usize = 1 << 20;
+
+/// Bytes of the header, of a floor, and of a key file.
+pub const SMALL_BYTES: usize = 4 << 10;
+
+/// Segments that one page lists. A summary has one line per page instead of one per segment.
+pub const PAGE_SEGMENTS: usize = 256;
+
+/// The least number of journal records between two summaries. A reader downloads the records after
+/// the newest summary.
+pub const SUMMARY_RECORDS: u64 = 256;
+
+/// Lines of a summary that one journal record pays for. The interval between summaries grows with
+/// the catalog, so that the average cost of a commit does not.
+pub const SUMMARY_LINES_PER_RECORD: u64 = 16;
+
+/// Segments that a compaction replaces in one commit.
+pub const COMPACT_SEGMENTS: u64 = 16 * PAGE_SEGMENTS as u64;
+
+/// The default number of concurrent downloads.
+pub const DOWNLOADS: usize = 8;
+
+/// The most concurrent downloads. Each may hold a part or a segment in memory.
+pub const MAX_DOWNLOADS: usize = 256;
+
+/// Snapshot parts that are uploaded at once.
+pub const UPLOADS: usize = 8;
+
+/// Objects that are deleted at once.
+pub const DELETES: usize = 16;
+
+/// A snapshot reads back one in this many of the parts that it reuses, different ones each time, so
+/// that a damaged part does not stay in all later snapshots.
+pub const RECHECK_EVERY: u64 = 16;
+
+/// The default number of retries of a failed request. Together they wait for 1 to 3 s.
+pub const RETRIES: usize = 6;
+
+/// The delay before the first retry. Each further delay is twice as long.
+pub const RETRY_DELAY: Duration = Duration::from_millis(20);
+
+/// Attempts of an operation that other processes keep overtaking.
+pub const ATTEMPTS: usize = 32;
+
+/// The default time after which a silent writer loses its lease.
+pub const LEASE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Pins of one history.
+pub const PINS: usize = 1024;
+
+/// Bytes of a pin's name.
+pub const PIN_BYTES: usize = quorate_vault::limits::TEXT_BYTES;
+
+/// Bytes of an encoded mark: two varints.
+const MARK_BYTES: usize = 20;
+
+// Everything that is written can be read.
+const _: () = assert!(
+    SEGMENT_CUT_BYTES + quorate_core::limits::ENTRIES_FRAME + SEGMENT_ENTRIES * MARK_BYTES
+        <= SEGMENT_BYTES
+);
+const _: () = assert!(PARTS * 240 <= METADATA_BYTES);
+const _: () = assert!(PAGE_SEGMENTS * 1024 <= PAGE_BYTES);

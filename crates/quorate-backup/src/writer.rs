@@ -1,0 +1,246 @@
+//! Adding configuration records, segments and snapshots to a backup.
+
+pub(crate) mod lease;
+mod snapshot;
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use quorate_core::{Entry, Index};
+
+use self::lease::Watch;
+use crate::{
+    catalog::{
+        Catalog, Change, Rewrite, Splice,
+        history::{ConfigRecord, History, HistoryInfo, Snapshot, Span},
+    },
+    config::StoreConfig,
+    error::{Result, StoreError},
+    hash::Hash,
+    limits,
+    reader::Reader,
+    segment::{Chain, Mark, Segment},
+};
+
+/// The progress of one history's backup, as the store records it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Position {
+    /// The last stored entry.
+    pub log: Option<Index>,
+    /// The newest snapshot.
+    pub snapshot: Option<Index>,
+    /// The newest configuration record.
+    pub configuration: Option<ConfigRecord>,
+    /// The newest restorable index.
+    pub restorable: Option<Index>,
+}
+
+/// The work that an upload did.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Uploaded {
+    /// The stored size of the new objects.
+    pub bytes: u64,
+    /// The number of new objects.
+    pub objects: u64,
+    /// The number of snapshot parts that the store already had.
+    pub reused: u64,
+}
+
+/// One member's handle for writing a backup. Clones share the lease.
+///
+/// Every member that has the target opens a writer and calls [`Writer::poll`] regularly. Only the
+/// holder of the lease can add data; the others get [`StoreError::Fenced`].
+///
+/// All methods are cancel-safe and may be repeated after any error: data that is already stored is
+/// skipped. An append and a snapshot may run concurrently.
+#[derive(Clone, Debug)]
+pub struct Writer {
+    reader: Reader,
+    session: Hash,
+    holder: Arc<str>,
+    timeout: Duration,
+    info: Arc<HistoryInfo>,
+    watch: Arc<Mutex<Watch>>,
+}
+
+impl Writer {
+    /// Opens a backup for writing, and creates it if the location holds none. Takes no lease.
+    ///
+    /// `holder` names this member and must differ between members, because a restarted member takes
+    /// over its own lease at once. Others take over after `lease_timeout`; see [`Writer::poll`].
+    ///
+    /// # Errors
+    /// Those of [`Reader::open`]. The store may also be read-only, belong to another group, lack
+    /// conditional writes, or be remote without a choice about encryption.
+    pub async fn open(
+        config: &StoreConfig,
+        mut info: HistoryInfo,
+        holder: &str,
+        lease_timeout: Duration,
+    ) -> Result<Self> {
+        config.check_writable()?;
+        let (reader, damage) = Box::pin(Reader::connect(config, true)).await?;
+        damage.map_or(Ok(()), Err)?;
+        info.secret = info.secret.filter(|_| config.is_encrypted());
+        let session = reader.lock().await.journal.author;
+        let writer = Self {
+            reader,
+            session,
+            holder: holder.into(),
+            timeout: lease_timeout,
+            info: Arc::new(info),
+            watch: Arc::default(),
+        };
+        writer.check_group(&writer.reader.catalog())?;
+        Ok(writer)
+    }
+
+    /// Returns a reader that shares this writer's catalog.
+    pub fn reader(&self) -> Reader {
+        self.reader.clone()
+    }
+
+    /// Returns the progress as of the last poll or commit, without a request.
+    pub fn position(&self) -> Position {
+        let catalog = self.reader.catalog();
+        let Ok(history) = catalog.history(Some(self.info.id)) else {
+            return Position::default();
+        };
+        Position {
+            log: history.log_end(),
+            snapshot: history.snapshots.last().map(Snapshot::index),
+            configuration: history.configurations.last().cloned(),
+            restorable: history.restorable_index(),
+        }
+    }
+
+    fn check_group(&self, catalog: &Catalog) -> Result<()> {
+        match catalog.histories.last().map(|history| &history.info) {
+            Some(other) if other.group != self.info.group => Err(StoreError::OtherGroup {
+                location: self.reader.location(),
+                group: format!(
+                    "{:?} in network {:?}, with id {}",
+                    other.group_name,
+                    other.network,
+                    other.group.short()
+                ),
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns this writer's history, if the writer may add data to it.
+    fn writable<'a>(&self, catalog: &'a Catalog) -> Result<&'a History> {
+        if !catalog.is_held_by(self.session) {
+            return Err(StoreError::Fenced);
+        }
+        let history = catalog.history(Some(self.info.id))?;
+        if history.configurations.is_empty() {
+            let rule = "a configuration record must be stored before any segment or snapshot";
+            return Err(StoreError::Invalid(rule.to_owned()));
+        }
+        Ok(history)
+    }
+
+    /// Stores a configuration record, unless the newest stored record is equal or later.
+    ///
+    /// # Errors
+    /// The writer is fenced, or the store fails.
+    pub async fn add_configuration(&self, record: ConfigRecord) -> Result<()> {
+        let newest = self.position().configuration;
+        if newest.is_some_and(|newest| newest.index > record.index || newest == record) {
+            return Ok(());
+        }
+        self.reader.commit(Change::Configuration(record)).await
+    }
+
+    /// Stores the committed entries from `first` on, as one segment or, beyond
+    /// [`limits::SEGMENT_CUT_BYTES`], as several.
+    ///
+    /// If `first` is beyond the stored log's next index, the entries between are recorded as a gap.
+    /// An entry that no mark covers gets the current time.
+    ///
+    /// # Errors
+    /// The writer is fenced, no configuration record is stored yet, or the store fails.
+    pub async fn append(
+        &self,
+        first: Index,
+        entries: Vec<Entry>,
+        marks: &[Mark],
+    ) -> Result<Uploaded> {
+        if !(1..1 << 62).contains(&first.0) {
+            return Err(StoreError::Invalid(format!(
+                "no entry has index {}",
+                first.0
+            )));
+        }
+        let (mut uploaded, mut conflicts) = (Uploaded::default(), 0);
+        loop {
+            let catalog = self.reader.catalog();
+            let (tip, generation) = (self.writable(&catalog)?.tip.clone(), catalog.generation);
+            drop(catalog);
+            let next = tip
+                .as_ref()
+                .map_or(first, |tip| tip.last.index.next().max(first));
+            let stored = usize::try_from(next.0 - first.0).unwrap_or(usize::MAX);
+            let Some(rest) = entries.get(stored..).filter(|rest| !rest.is_empty()) else {
+                break;
+            };
+            let not_before = tip.as_ref().map(|tip| tip.last_time).unwrap_or_default();
+            let chain = match tip.filter(|tip| tip.last.index.next() == next) {
+                Some(tip) => tip.chain_out,
+                None => Chain::start(self.info.id, next),
+            };
+            let segment = Segment::cut(next, rest, marks, not_before);
+            let span = segment
+                .write(&self.reader.objects, generation, chain)
+                .await?;
+            uploaded.bytes += span.bytes;
+            uploaded.objects += 1;
+            match self.reader.commit(Change::Segment(Box::new(span))).await {
+                Err(StoreError::Conflict) if conflicts < limits::ATTEMPTS => conflicts += 1,
+                result => result?,
+            }
+        }
+        self.tidy().await;
+        Ok(uploaded)
+    }
+
+    /// Writes a page and a summary if they are due. The data is already committed, so a failure is
+    /// only logged, and the next commit tries again.
+    async fn tidy(&self) {
+        match Box::pin(self.try_tidy()).await {
+            Ok(()) | Err(StoreError::Conflict) => {}
+            Err(error) => {
+                tracing::warn!(target: "quorate::backup", %error, "cannot summarize the journal");
+            }
+        }
+    }
+
+    async fn try_tidy(&self) -> Result<()> {
+        let catalog = self.reader.catalog();
+        let history = catalog.history(Some(self.info.id))?;
+        let paged = history.log.iter().rposition(Span::is_page);
+        let tail = &history.log[paged.map_or(0, |at| at + 1)..];
+        if tail.len() >= limits::PAGE_SEGMENTS {
+            let mut rewrite = Rewrite::new(&catalog, history);
+            let new = self.reader.write_pages(tail, catalog.generation).await?;
+            if new.len() < tail.len() {
+                let old = tail.to_vec();
+                rewrite.splices.push(Splice { old, new });
+                self.reader.commit(Change::Rewrite(rewrite)).await?;
+            }
+        }
+        let mut guard = self.reader.lock().await;
+        if guard.journal.is_summary_due() {
+            guard.journal.summarize().await?;
+            drop(guard);
+            self.reader.save_cache().await;
+        }
+        Ok(())
+    }
+}

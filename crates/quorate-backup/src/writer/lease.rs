@@ -1,0 +1,159 @@
+//! The choice of one writer among the members that have the same target.
+//!
+//! A lease has no expiry time and needs no heartbeat, so an idle group writes nothing. A member
+//! that wants the lease commits a challenge, and any commit of the holder answers it. If no answer
+//! arrives in time, measured on the challenger's own monotonic clock, the challenger takes the
+//! lease. The timing affects only availability: the journal's order fences the former holder.
+
+use std::{sync::PoisonError, time::Duration};
+
+use quorate_core::{GenesisId, Index};
+use tokio::time::Instant;
+
+use super::Writer;
+use crate::{
+    catalog::{Catalog, Change, Lease},
+    error::{Result, StoreError},
+};
+
+/// Timeouts that another history waits before it challenges a living holder again.
+const RECHALLENGE_TIMEOUTS: u32 = 3;
+
+/// A member's part in writing the backup.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Role {
+    /// This member holds the lease.
+    Writer,
+    /// Another member of this history holds the lease.
+    Standby {
+        /// The holder.
+        holder: String,
+    },
+    /// A member of another history holds the lease, or did so until recently.
+    OtherHistory {
+        /// The holder's history.
+        history: GenesisId,
+        /// The holder.
+        holder: String,
+    },
+}
+
+/// This member's observation of another member's lease.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    /// The lease's last renewal and whether it is challenged, and since when both are unchanged.
+    seen: Option<((u64, bool), Instant)>,
+    /// Whether a holder has committed since this writer was opened.
+    saw_renewal: bool,
+}
+
+impl Watch {
+    /// Returns for how long the lease has been unchanged.
+    fn silence(&mut self, lease: &Lease) -> Duration {
+        let state = (lease.renewed, lease.challenge.is_some());
+        self.saw_renewal |= self.seen.is_some_and(|(seen, _)| seen.0 != lease.renewed);
+        self.seen.take_if(|(seen, _)| *seen != state);
+        self.seen.get_or_insert((state, Instant::now())).1.elapsed()
+    }
+}
+
+impl Writer {
+    /// Reads the journal, and takes, keeps or waits for the lease. `applied` is the newest index
+    /// that this member could back up.
+    ///
+    /// Call this at least four times per lease timeout, also during uploads. It costs three reads,
+    /// and writes only when the lease is contested.
+    ///
+    /// - A free lease of this history is taken at once.
+    /// - A standby that has entries which the store lacks takes over from a silent holder after the
+    ///   timeout. A holder that is behind the standby stays silent, so a member that is cut off
+    ///   from its group does not keep the lease.
+    /// - A member of another history takes over only if no member of the holder's history has
+    ///   answered for a whole timeout.
+    ///
+    /// # Errors
+    /// The store fails, has lost data, or now belongs to another group.
+    pub async fn poll(&self, applied: Index) -> Result<Role> {
+        Box::pin(self.reader.lock().await.journal.refresh(false)).await?;
+        let catalog = self.reader.catalog();
+        self.check_group(&catalog)?;
+        if let Some(change) = self.next_step(&catalog, applied) {
+            match self.reader.commit(change).await {
+                Ok(()) => self.reader.save_cache().await,
+                Err(StoreError::Conflict | StoreError::Fenced) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let catalog = self.reader.catalog();
+        self.check_group(&catalog)?;
+        let lease = catalog.lease.as_ref().ok_or(StoreError::Conflict)?;
+        let (history, holder) = (lease.history, lease.holder.clone());
+        if catalog.is_held_by(self.session) {
+            return Ok(Role::Writer);
+        }
+        self.observe(lease);
+        Ok(match history == self.info.id {
+            true => Role::Standby { holder },
+            false => Role::OtherHistory { history, holder },
+        })
+    }
+
+    /// Gives up the lease, so that a standby takes it at its next poll. Does nothing without the
+    /// lease.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub async fn release(&self) -> Result<()> {
+        match self.reader.commit(Change::Release).await {
+            Err(StoreError::Fenced) => return Ok(()),
+            result => result?,
+        }
+        self.reader.save_cache().await;
+        Ok(())
+    }
+
+    fn observe(&self, lease: &Lease) -> (Duration, bool) {
+        let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
+        (watch.silence(lease), watch.saw_renewal)
+    }
+
+    fn next_step(&self, catalog: &Catalog, applied: Index) -> Option<Change> {
+        let renewed = catalog.renewed();
+        let acquire = || Change::Acquire {
+            renewed,
+            holder: self.holder.as_ref().to_owned(),
+            timeout_ms: u64::try_from(self.timeout.as_millis()).unwrap_or(u64::MAX),
+            info: Box::new(self.info.as_ref().clone()),
+        };
+        let Some(lease) = &catalog.lease else {
+            return Some(acquire());
+        };
+        if catalog.is_held_by(self.session) {
+            let answers = lease.challenge.is_some_and(|it| it.applied <= applied);
+            return answers.then_some(Change::Renew);
+        }
+        let (silence, saw_renewal) = self.observe(lease);
+        let timeout = Duration::from_millis(lease.timeout_ms);
+        let challenge = |applied| Change::Challenge { renewed, applied };
+        if lease.history != self.info.id {
+            // The wait for a released lease lets a standby of its own history take it first.
+            return match (lease.released, lease.challenge) {
+                (true, _) => (silence >= timeout / 4).then(acquire),
+                (false, Some(_)) => (silence >= timeout).then(acquire),
+                (false, None) => (!saw_renewal || silence >= timeout * RECHALLENGE_TIMEOUTS)
+                    .then(|| challenge(Index(0))),
+            };
+        }
+        // A renewal under this member's name comes from a second process, not from a former one.
+        if lease.released || (*lease.holder == *self.holder && !saw_renewal) {
+            return Some(acquire());
+        }
+        let is_behind = || self.position().restorable < Some(applied);
+        match lease.challenge {
+            _ if silence < timeout / 2 => None,
+            Some(_) => Some(acquire()),
+            None => is_behind().then(|| challenge(applied)),
+        }
+    }
+}
