@@ -24,14 +24,16 @@ pub struct AddressError {
 impl Address {
     /// Returns every address that this crate can name.
     pub(crate) fn of(addr: &EndpointAddr) -> Vec<Self> {
-        addr.addrs
-            .iter()
-            .filter_map(|addr| match addr {
-                TransportAddr::Ip(ip) => Some(Self::Ip(*ip)),
-                TransportAddr::Relay(url) => Some(Self::Relay(url.clone())),
-                _ => None,
-            })
-            .collect()
+        addr.addrs.iter().filter_map(Self::from_transport).collect()
+    }
+
+    /// Returns `None` for a custom transport.
+    pub(crate) fn from_transport(addr: &TransportAddr) -> Option<Self> {
+        match addr {
+            TransportAddr::Ip(ip) => Some(Self::Ip(*ip)),
+            TransportAddr::Relay(url) => Some(Self::Relay(url.clone())),
+            _ => None,
+        }
     }
 }
 

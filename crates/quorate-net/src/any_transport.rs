@@ -11,7 +11,7 @@ use quorate_core::{CloseCode, Lane, LinkId, PeerId};
 
 use crate::{
     address::Address,
-    link::{LinkStats, SendError},
+    link::{LinkPath, LinkStats, SendError},
     memory::MemoryTransport,
     memory_link::LinkEnd,
     transport::{self, TooManyDials, Transport},
@@ -87,6 +87,13 @@ impl AnyTransport {
             Self::Endpoint(transport) => transport.link_stats(),
             Self::Switchboard(transport) => transport.link_stats(),
         }
+    }
+
+    /// Returns the path of every authenticated link. Links within a process have no path.
+    pub fn link_paths(&self) -> Vec<LinkPath> {
+        self.transport()
+            .map(Transport::link_paths)
+            .unwrap_or_default()
     }
 
     /// Starts to dial a peer; see [`Transport::dial`]. A in-process network needs no addresses.

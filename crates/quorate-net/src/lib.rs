@@ -1,4 +1,4 @@
-//! Quorate's transport: the iroh endpoint, links between peers, and local discovery.
+//! Quorate's transport: the iroh endpoint, links between peers, and discovery.
 //!
 //! This is the only crate that depends on iroh. It moves bytes and finds addresses, and makes no
 //! protocol decisions. A driver reads [`Events`] and gives commands to a [`Transport`].
@@ -29,14 +29,18 @@ mod causes;
 mod codes;
 mod compat;
 mod deframer;
+mod endpoint;
 mod inbox;
 mod introduction;
+mod lan;
 pub mod limits;
 mod link;
 mod memory;
 mod memory_link;
 mod outlet;
 pub mod presets;
+mod probe;
+mod reachability;
 mod reader;
 #[doc(hidden)]
 pub mod received;
@@ -47,13 +51,17 @@ mod writer;
 pub use address::{Address, AddressError};
 pub use any_transport::{AnyBatch, AnyTransport};
 pub use causes::with_causes;
+pub use endpoint::{EndpointOptions, Lookup, OptionError, Relay};
 pub use inbox::{Event, Events};
 /// The iroh crate, for applications that bring their own endpoint or router.
 pub use iroh;
-pub use link::{LinkStats, SendError};
+pub use lan::{LanDiscovery, LanError, LanEvent, LanEvents, LanStatus};
+pub use link::{LinkPath, LinkStats, SendError};
 pub use memory::{AlreadyAttached, MemoryNetwork, MemoryTransport};
 pub use presets::{BindError, Tuning, bind, bind_exclusive};
+pub use probe::{ProbeError, probe};
 pub use quorate_core::{CloseCode, GroupId, Lane, LinkId, NetworkId, PeerId};
+pub use reachability::RelayStatus;
 pub use transport::{ALPN, Batch, TooManyDials, Transport};
 
 #[allow(deprecated)]

@@ -137,6 +137,49 @@ pub const BOOTSTRAP_GUARD_BYTES: usize = 64 << 10;
 /// Discovery events that wait for the driver; the watcher itself waits beyond that.
 pub const SIGHTINGS: usize = 256;
 
+/// How long a key probe may take: several round trips across the world, with one lost packet.
+pub const PROBE_TIME: Duration = Duration::from_secs(2);
+
+/// How long a starting peer waits for its relay before it prints a ticket without one.
+pub const RELAY_WAIT: Duration = Duration::from_secs(5);
+
+/// Attempts to find a port that is free in both IPv4 and IPv6.
+pub const PORT_ATTEMPTS: usize = 16;
+
+/// Addresses that a lookup publishes. A signed record holds 1,000 bytes.
+pub const PUBLISHED_ADDRESSES: usize = 10;
+
+/// The time between publications to the DHT. A failed publication is not retried sooner.
+pub const DHT_REPUBLISH: Duration = Duration::from_secs(300);
+
+/// Peers with a known key that LAN discovery tracks.
+pub const LAN_PEERS: usize = quorate_core::limits::PEERS;
+
+/// Peers with an unknown key that LAN discovery counts. They are kept apart from [`LAN_PEERS`], so
+/// invented announcements cannot displace a real peer.
+pub const LAN_OTHER_PEERS: usize = 256;
+
+/// Distinct group keys that one peer announces on the LAN.
+pub const LAN_KEYS: usize = 32;
+
+/// Addresses in one announcement.
+pub const LAN_ADDRESSES: usize = 16;
+
+/// Multicast sockets, one per interface and IP version.
+pub const LAN_SOCKETS: usize = 64;
+
+/// Bytes of an mDNS packet, as in RFC 6762.
+pub const LAN_PACKET: usize = 9_000;
+
+/// The time between unsolicited announcements.
+pub const LAN_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The shortest time between announcements, which bounds the traffic that queries can cause.
+pub const LAN_MIN_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long an announcement is valid: several in a row may be lost.
+pub const LAN_EXPIRY: Duration = Duration::from_secs(15);
+
 const _: () = assert!(HELLO_FRAME + 64 <= HANDSHAKE_WINDOW as usize);
 const _: () = assert!(CONTROL_FRAME <= COALESCE_FRAME);
 const _: () = assert!(CONTROL_FRAME + FRAME_OVERHEAD <= CONTROL_INBOX);

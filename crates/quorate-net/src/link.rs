@@ -45,6 +45,7 @@ use tokio::{
 use tracing::debug;
 
 use crate::{
+    address::Address,
     codes::{self, Closing},
     inbox::{Event, Inbox},
     limits::{
@@ -128,6 +129,20 @@ pub struct LinkStats {
     pub queued: usize,
     /// Bytes of UDP packets received so far; 0 for a link within the process.
     pub received: u64,
+}
+
+/// The network path that an authenticated link uses.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct LinkPath {
+    /// The link's number, as in its events.
+    pub link: LinkId,
+    /// The peer at the other end.
+    pub peer: PeerId,
+    /// The peer's UDP address if the path is direct, or else the relay.
+    pub remote: Address,
+    /// QUIC's estimate of the round-trip time.
+    pub round_trip: Duration,
 }
 
 /// What a link's own task needs besides the link.
@@ -253,6 +268,22 @@ impl Link {
             queued: self.control.bytes() + self.bulk.bytes() + entries,
             received: self.connection.stats().udp_rx.bytes,
         }
+    }
+
+    /// Returns the path in use, once the peer has authenticated.
+    pub(crate) fn path(&self) -> Option<LinkPath> {
+        if !self.proven.load(Ordering::Acquire) {
+            return None;
+        }
+        let paths = self.connection.paths();
+        // No path is selected for a moment after the selected one has closed.
+        let path = paths.iter().max_by_key(|path| path.is_selected())?;
+        Some(LinkPath {
+            link: self.id,
+            peer: self.peer,
+            remote: Address::from_transport(path.remote_addr())?,
+            round_trip: path.rtt(),
+        })
     }
 
     /// Tells whether the other end is on this machine: its address is one of the loopback, or that

@@ -1,7 +1,7 @@
 //! Endpoint presets and QUIC parameters for Quorate.
 //!
 //! The presets do not use the Internet: they have no relay, no lookup service and no port mapping.
-//! An application can add those.
+//! [`EndpointOptions`](crate::EndpointOptions) adds relays and lookups.
 //!
 //! iroh's defaults suit a single transfer between two home networks, with a 1.25 MB stream window
 //! and a 15 s idle timeout. A Quorate link is long-lived, carries all traffic between two peers,
@@ -23,6 +23,7 @@
 //! The exclusive limits are raised once the other peer has authenticated with a group key.
 
 use std::{
+    io,
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -199,6 +200,22 @@ impl Preset for Lan {
 #[error("the endpoint cannot be bound")]
 pub struct BindError(#[source] Box<dyn std::error::Error + Send + Sync>);
 
+impl BindError {
+    pub(crate) fn new(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self(cause.into())
+    }
+
+    /// Returns true if another socket holds the port.
+    pub fn is_address_in_use(&self) -> bool {
+        use iroh::endpoint::BindError::Sockets;
+        let cause = match self.0.downcast_ref() {
+            Some(Sockets { source, .. }) => Some(source),
+            _ => self.0.downcast_ref::<io::Error>(),
+        };
+        cause.is_some_and(|cause| cause.kind() == io::ErrorKind::AddrInUse)
+    }
+}
+
 /// Binds an endpoint whose identity is `secret_key`; returns as soon as its sockets are open.
 ///
 /// # Errors
@@ -218,10 +235,13 @@ pub async fn bind_exclusive(preset: Lan, secret_key: &[u8; 32]) -> Result<Endpoi
     bind_with(Endpoint::builder(preset).transport_config(quic), secret_key).await
 }
 
-async fn bind_with(builder: Builder, secret_key: &[u8; 32]) -> Result<Endpoint, BindError> {
+pub(crate) async fn bind_with(
+    builder: Builder,
+    secret_key: &[u8; 32],
+) -> Result<Endpoint, BindError> {
     builder
         .secret_key(SecretKey::from_bytes(secret_key))
         .bind()
         .await
-        .map_err(|error| BindError(Box::new(error)))
+        .map_err(BindError::new)
 }

@@ -39,7 +39,7 @@ use crate::{
     inbox::{Event, Events, Inbox},
     introduction,
     limits::{DIAL_TIME, DIALS, FLUSH_TIME, HANDSHAKE_TIMEOUT, LINKS, UNAUTHENTICATED_LINKS},
-    link::{self, CONTROL_TAG, Link, LinkStats, SendError, Startup},
+    link::{self, CONTROL_TAG, Link, LinkPath, LinkStats, SendError, Startup},
     presets::Tuning,
     writer::StreamLane,
 };
@@ -164,6 +164,12 @@ impl Transport {
     pub fn link_stats(&self) -> Vec<LinkStats> {
         let links = self.inner.links.iter();
         links.map(|link| link.stats()).collect()
+    }
+
+    /// Returns the path of every authenticated link, in no particular order; O(links).
+    pub fn link_paths(&self) -> Vec<LinkPath> {
+        let links = self.inner.links.iter();
+        links.filter_map(|link| link.path()).collect()
     }
 
     /// Starts to dial a peer. [`Event::LinkUp`] or [`Event::DialFailed`] follows within

@@ -5,6 +5,7 @@
 
 mod common;
 
+mod endpoints;
 mod hostile;
 mod lanes;
 mod memory;
