@@ -3,6 +3,7 @@
 //! ```text
 //! DIR/identity-a, identity-b   two copies of the network name and the secret key
 //! DIR/peers                    saved addresses of peers on other machines
+//! DIR/discovery                the listen address and discovery options of the last start
 //! DIR/lock                     locked by the process that uses the directory
 //! DIR/ballast                  space reserved for compaction on a full volume
 //! DIR/log/                     two copies of the superblock, and the log segments
@@ -39,6 +40,7 @@ mod offline_log;
 mod recovery;
 mod retired;
 mod step_aside;
+mod options;
 mod stray;
 pub(crate) mod volume;
 
@@ -63,6 +65,7 @@ pub use held::{Held, hold, is_held, vaults};
 pub use history_error::HistoryError;
 pub use new_history::{Bootstrapped, NewHistory, is_unfinished};
 pub use quorate_state::{Fork, new_history::ReplayError};
+pub(crate) use options::DiscoveryOptions;
 pub use quorate_store::RecoveryError;
 pub use recovery::{Recovery, Survivor};
 pub use step_aside::{SteppedAside, step_aside};

@@ -25,7 +25,7 @@ mod turn;
 mod waiters;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     future::poll_fn,
     pin::Pin,
     sync::Arc,
@@ -43,7 +43,7 @@ use tokio::{
 
 use self::{
     checkpoint::task::GroupOutcome,
-    discovery::{next_discovery_event, peer_exchange::PeerExchange},
+    discovery::{addresses::Addresses, next_discovery_event, peer_exchange::PeerExchange},
     group::host::Host,
 };
 use crate::{
@@ -59,7 +59,7 @@ use crate::{
         query::{Answer, Query},
     },
 };
-pub(crate) use discovery::Discovery;
+pub(crate) use discovery::{Discovery, sources::Sources, tasks::resolve_all};
 use link_reports::LinkReports;
 use log::Log;
 use silence::Silence;
@@ -75,9 +75,8 @@ pub(crate) struct Driver {
     events: quorate_net::Events,
     discovery: Option<Discovery>,
     /// Where peers can be dialed, as far as that is known.
-    addresses: BTreeMap<PeerId, Vec<Address>>,
-    /// Peers that the application has named, or a ticket.
-    named: BTreeSet<PeerId>,
+    addresses: Addresses,
+    sources: Sources,
     peer_exchange: PeerExchange,
     /// How the links to them stand, for people.
     peer_table: PeerTable,
@@ -149,6 +148,7 @@ pub(crate) struct Parts {
     pub(crate) transport: AnyTransport,
     pub(crate) events: quorate_net::Events,
     pub(crate) discovery: Option<Discovery>,
+    pub(crate) sources: Sources,
     /// Peers that the application has named.
     pub(crate) known: Vec<(PeerId, Vec<Address>)>,
     /// Where peers of other machines were when they last said so.
@@ -159,27 +159,23 @@ impl Driver {
     /// Puts a driver together; it does nothing before [`Self::run`].
     pub(crate) fn new(parts: Parts) -> Self {
         let now = parts.shared.clock.now();
-        let named = parts.known.iter().map(|(peer, _)| *peer).collect();
-        let mut addresses = parts.book.contacts().clone();
-        for (peer, given) in parts.known {
-            discovery::add_addresses(&mut addresses, peer, given);
-        }
+        let addresses = Addresses::new(parts.shared.peer, parts.known, parts.book.contacts());
         let mut peer_table = PeerTable::default();
-        for peer in addresses.keys() {
-            peer_table.found(*peer, Clock::date(now));
+        for peer in addresses.peers() {
+            peer_table.found(peer, Clock::date(now));
         }
         Self {
             peer_table,
             now,
-            done: addresses.keys().copied().map(Input::Found).collect(),
+            done: addresses.peers().map(Input::Found).collect(),
             shared: parts.shared,
             peer: parts.peer,
             log: parts.log,
             transport: parts.transport,
             events: parts.events,
             discovery: parts.discovery,
-            peer_exchange: PeerExchange::new(parts.book, &named),
-            named,
+            peer_exchange: PeerExchange::new(parts.book),
+            sources: parts.sources,
             addresses,
             hosts: BTreeMap::new(),
             reminded: BTreeMap::new(),
@@ -259,6 +255,7 @@ impl Driver {
                 take_outcome(&mut self.hosts, &mut self.done, outcome);
             }
             event = next_discovery_event(discovery) => self.discovered = Some(event),
+            () = self.sources.ready() => {}
             () = alarm.ring() => {}
         }
     }
@@ -282,6 +279,7 @@ impl Driver {
         // Whoever waits for a reply learns from its dropped sender that there will be none.
         self.waiters = Waiters::default();
         self.discovery = None;
+        self.sources.stop().await;
         self.transport.shutdown().await;
         self.outcomes.1.close();
         for checkpoint_task in checkpoint_tasks {

@@ -123,6 +123,40 @@ pub const BOOK_LINE: usize = 4 << 10;
 /// out.
 pub const FORGET_DIALS: u32 = 16;
 
+/// Peers given as `HOST:PORT`. Each has a task that resolves and probes it.
+pub const HOSTS: usize = 64;
+
+/// Addresses of one name that are probed. Peer exchange finds the peers at further addresses.
+pub const HOST_RECORDS: usize = 64;
+
+/// How long the system's resolver may take. It usually gives up on a server after 5 s.
+pub const RESOLVE_TIME: Duration = Duration::from_secs(6);
+
+/// The pause before a host is resolved again after a change. It doubles while nothing changes.
+pub const HOST_FIRST_RETRY: Duration = Duration::from_millis(250);
+
+/// The longest pause before a host is resolved again, so a replaced pod is found within seconds.
+pub const HOST_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The pause before advertised names are resolved again, about the TTL of a dynamic DNS record.
+pub const ADVERTISE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The time between two rounds of probes of addresses that do not answer.
+pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Addresses of lost members that are probed in one round. Each probe has its own socket.
+pub const PROBES: usize = 32;
+
+/// How much longer a peer with LAN discovery searches for a group before it bootstraps one: time
+/// for a lost mDNS query to be repeated.
+pub const LAN_SEARCH: Duration = Duration::from_millis(1_200);
+
+/// Updates that discovery tasks queue for the driver. The tasks wait for room.
+pub const DISCOVERY_UPDATES: usize = 64;
+
+/// Bytes that are read of the saved discovery options: far more than a command line holds.
+pub const OPTIONS_FILE: u64 = 4 << 20;
+
 /// Outstanding commands of [`crate::Group::submit`], per group: enough to keep a leader busy for a
 /// few round trips. Further callers wait.
 pub const SUBMITTED_COMMANDS: usize = 4_096;

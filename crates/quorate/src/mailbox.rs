@@ -1,6 +1,7 @@
 //! The path from handles to the driver: the bounded request queue and the state that both share.
 
 pub(crate) mod call;
+pub(crate) mod discovery;
 pub(crate) mod group_shared;
 pub(crate) mod queue;
 pub(crate) mod replay;

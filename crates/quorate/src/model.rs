@@ -4,6 +4,7 @@
 pub(crate) mod alarm;
 pub(crate) mod changes;
 pub mod checkpoints;
+pub mod discovery;
 pub(crate) mod event;
 pub(crate) mod log_segment;
 pub(crate) mod meter;

@@ -1,6 +1,8 @@
 //! [`Network`], the handle to one running peer.
 
 mod builder;
+mod discovery;
+mod endpoint;
 mod error;
 
 use std::{
@@ -10,7 +12,7 @@ use std::{
 };
 
 use quorate_core::{GroupKey, NetworkId, PeerId};
-use quorate_net::{Address, AnyTransport, iroh::protocol::Router};
+use quorate_net::{Address, AnyTransport, Relay, iroh::protocol::Router};
 use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 
 use super::{group::request, metrics::Metrics, open::GroupBuilder};
@@ -24,7 +26,7 @@ use crate::{
     },
 };
 pub use builder::NetworkBuilder;
-pub use error::BuildError;
+pub use error::{AddPeerError, BuildError};
 
 /// A handle to one running peer of a network. Clones refer to the same peer.
 ///
@@ -43,6 +45,9 @@ struct Inner {
     metrics: Metrics,
     /// The router that was made for this network, unless the application has its own.
     router: Option<Router>,
+    relays: Vec<Relay>,
+    /// The options that were taken from the data directory.
+    restored: Vec<String>,
     /// What was found in the data directory, if there is one.
     recovery: Option<RecoveryReport>,
 }
@@ -132,7 +137,8 @@ impl Network {
     ///
     /// The ticket holds the network's name, this peer's id and current addresses, and `secret`,
     /// from which the group keys are derived. By default a peer listens on 127.0.0.1, which other
-    /// machines cannot reach; see [`NetworkBuilder::listen`].
+    /// machines cannot reach; see [`NetworkBuilder::listen`]. With relays, call
+    /// [`Self::wait_for_relay`] first.
     ///
     /// ```no_run
     /// # async fn up(secret: [u8; 32]) -> Result<(), Box<dyn std::error::Error>> {
@@ -150,7 +156,7 @@ impl Network {
             network: self.name().to_owned(),
             secret,
             peer: self.peer(),
-            addresses: self.addresses(),
+            addresses: self.ticket_addresses(),
         }
     }
 

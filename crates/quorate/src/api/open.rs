@@ -133,7 +133,7 @@ impl<M> GroupBuilder<M> {
     ///
     /// The default depends on how the peer finds others:
     ///
-    /// - A peer with a ticket only joins.
+    /// - A peer with a ticket or a host only joins.
     /// - Among peers that share a rendezvous directory, a file lock selects one. That peer
     ///   bootstraps the group alone if it finds no group for half a second, and the others join. If
     ///   another data directory on this machine already holds the group, all wait for its peer

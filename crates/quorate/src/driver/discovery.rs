@@ -1,13 +1,19 @@
-//! Peer discovery: the addresses of other peers, from the rendezvous directory and from peer
-//! exchange.
+//! Peer discovery: the sources that fill the address book, and the core's inputs that follow.
+//!
+//! The core knows only that a peer can be dialed ([`Input::Found`]) or no longer can
+//! ([`Input::Lost`]). Both are queued, so they keep their order whichever source causes them.
 
+pub(crate) mod addresses;
 pub(crate) mod bootstrap_guard;
 pub(crate) mod bootstrap_lock;
 pub(crate) mod peer_exchange;
+pub(crate) mod sources;
+mod status;
+pub(crate) mod tasks;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use quorate_core::{Input, LinkId, Member, Now, PeerId};
+use quorate_core::{Input, LinkId, PeerId};
 use quorate_net::{
     Address, AnyTransport, Transport,
     rendezvous::{DiscoveryEvent, DiscoveryEvents, PeerRecord, Registration, Rendezvous},
@@ -17,9 +23,13 @@ use self::peer_exchange::PeerAddrs;
 use super::Driver;
 use crate::{
     base::clock::Clock,
-    limits::KNOWN_ADDRESSES,
-    mailbox::{request::Request, shared::Shared},
+    mailbox::{discovery::DiscoveryRequest, request::Request, shared::Shared},
+    model::discovery::Source,
 };
+
+/// The sources that peer exchange fills. Nothing reports that their peers are gone, so they expire
+/// after failed dials.
+const EXCHANGED: [Source; 3] = [Source::Announced, Source::Exchange, Source::Stored];
 
 /// How a peer finds others, and is found.
 #[derive(Debug)]
@@ -54,77 +64,106 @@ impl Driver {
         }
     }
 
-    /// Takes note that a peer could not be reached, and may forget it.
-    pub(super) fn dial_failed(&mut self, now: Now, peer: PeerId) {
-        let mut groups = self.hosts.keys().filter_map(|group| self.peer.view(*group));
-        let is_peer = |member: &Member| member.peer == peer;
-        let is_member = groups.any(|view| view.configuration.members().iter().any(is_peer));
+    /// Counts a failed dial, and drops exchanged addresses that have failed too often.
+    pub(super) fn dial_failed(&mut self, peer: PeerId) {
+        if self.addresses.get(peer, Source::Static).is_some() {
+            self.sources.unreachable.insert(peer);
+        }
+        let is_member = self.other_members().contains(&peer);
         if self.peer_exchange.failed(peer, is_member) {
-            self.forget(now, peer);
+            self.remove_addresses(peer, &EXCHANGED);
         }
     }
 
-    /// Forgets where a peer can be reached.
-    pub(super) fn forget(&mut self, now: Now, peer: PeerId) {
-        self.addresses.remove(&peer);
-        self.peer_table.lost(peer, Clock::date(now));
-        self.step(now, Input::Lost(peer));
+    /// Drops the addresses of a peer that is gone from the rendezvous directory.
+    pub(super) fn left_rendezvous(&mut self, peer: PeerId) {
+        self.remove_addresses(peer, &[Source::Rendezvous]);
     }
 
-    /// Takes note of where peers can be reached, and passes on what is to be.
-    pub(super) fn on_introduction(&mut self, now: Now, link: LinkId, peers: Vec<PeerAddrs>) {
-        let (me, addresses) = (self.shared.peer, &self.addresses);
-        let knows = |peer| addresses.contains_key(&peer);
-        let news = self.peer_exchange.hear(link, me, peers, knows);
+    /// Replaces the addresses that `source` gives for `peer`.
+    fn set_addresses(&mut self, peer: PeerId, source: Source, addresses: Vec<Address>) {
+        let is_new = self.addresses.get(peer, source) != Some(&addresses);
+        if is_new && peer != self.shared.peer && self.addresses.set(peer, source, addresses) {
+            self.found(peer);
+        }
+    }
+
+    /// Adds to the addresses that `source` gives for `peer`. Returns false if the book is full.
+    fn add_addresses(&mut self, peer: PeerId, source: Source, addresses: Vec<Address>) -> bool {
+        if peer == self.shared.peer {
+            return true;
+        }
+        let has_room = self.addresses.add(peer, source, addresses);
+        if has_room {
+            self.found(peer);
+        }
+        has_room
+    }
+
+    fn found(&mut self, peer: PeerId) {
+        self.sources.is_stale = true;
+        self.peer_table.found(peer, Clock::date(self.now));
+        self.done.push_back(Input::Found(peer));
+    }
+
+    fn remove_addresses(&mut self, peer: PeerId, sources: &[Source]) {
+        self.sources.is_stale = true;
+        if self.addresses.remove(peer, sources) {
+            self.peer_table.lost(peer, Clock::date(self.now));
+            self.done.push_back(Input::Lost(peer));
+        }
+    }
+
+    /// Stores the addresses that a linked peer sent, and forwards that peer's own.
+    pub(super) fn on_introduction(&mut self, link: LinkId, peers: Vec<PeerAddrs>) {
+        let news = self.peer_exchange.hear(link, self.shared.peer, peers);
         if let Some((peer, links)) = news.pass_on {
             let list = [peer];
             for link in links {
                 self.transport.introduce(link, &list);
             }
         }
-        let found = news.found.map(|(peer, addresses)| {
-            self.addresses.insert(peer, addresses);
-            peer
-        });
-        let told = news.told.into_iter().map(|(peer, addresses)| {
-            add_addresses(&mut self.addresses, peer, addresses);
-            peer
-        });
-        for peer in found.into_iter().chain(told).collect::<Vec<_>>() {
-            self.peer_table.found(peer, Clock::date(now));
-            self.step(now, Input::Found(peer));
+        if let Some((peer, addresses)) = news.found {
+            self.set_addresses(peer, Source::Announced, addresses);
+            // Both are older copies of the same announcement.
+            self.remove_addresses(peer, &[Source::Exchange, Source::Stored]);
+        }
+        for (peer, addresses) in news.told {
+            // Earlier addresses are still tried, because the forwarding peer may be wrong.
+            self.add_addresses(peer, Source::Exchange, addresses);
         }
     }
 
-    pub(super) fn take_discovery_event(&mut self, now: Now) {
+    pub(super) fn take_discovery_events(&mut self) {
         match self.discovered.take() {
             Some(DiscoveryEvent::Found(found)) => {
                 self.peer_exchange.discovered(found.peer);
-                self.addresses.insert(found.peer, found.card.addresses);
-                self.peer_table.found(found.peer, Clock::date(now));
-                self.step(now, Input::Found(found.peer));
+                self.set_addresses(found.peer, Source::Rendezvous, found.card.addresses);
+                // The record is the peer's own announcement, and it is removed when the peer stops.
+                self.remove_addresses(found.peer, &EXCHANGED);
             }
             Some(DiscoveryEvent::Lost(peer)) if self.peer_exchange.lost(peer) => {
-                self.forget(now, peer)
+                self.left_rendezvous(peer);
             }
             _ => {}
         }
+        self.take_source_updates();
     }
-}
 
-/// Adds to where a peer may be, the latest account first. What was known is still tried: whoever
-/// tells may err, or lie.
-pub(super) fn add_addresses(
-    known: &mut BTreeMap<PeerId, Vec<Address>>,
-    peer: PeerId,
-    mut latest: Vec<Address>,
-) {
-    let known = known.entry(peer).or_default();
-    latest.truncate(KNOWN_ADDRESSES / 2);
-    known.retain(|address| !latest.contains(address));
-    latest.append(known);
-    latest.truncate(KNOWN_ADDRESSES);
-    *known = latest;
+    pub(super) fn take_discovery_request(&mut self, request: DiscoveryRequest) {
+        // A caller that has dropped its receiver no longer wants the answer.
+        match request {
+            DiscoveryRequest::Status(reply) => drop(reply.send(self.discovery_status())),
+            DiscoveryRequest::AddPeer(peer, addresses, reply) => {
+                let added = self.add_addresses(peer, Source::Static, addresses);
+                reply.send(added).unwrap_or_default();
+            }
+            DiscoveryRequest::AddHost(host, reply) => {
+                let added = self.transport.transport().is_none() || self.sources.add_host(host);
+                reply.send(added).unwrap_or_default();
+            }
+        }
+    }
 }
 
 /// Begins to wait for the end of the endpoint, if there is one, and tells the driver of it.

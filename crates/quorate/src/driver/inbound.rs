@@ -2,12 +2,10 @@
 //!
 //! Address announcements go to the `discovery` module instead, which also sees link changes.
 
-use std::collections::BTreeSet;
-
-use quorate_core::{Input, Now, PeerId};
+use quorate_core::{Input, Now};
 
 use crate::{
-    driver::{Driver, trace},
+    driver::{Driver, discovery::addresses::Addresses, trace},
     limits::TURN_EVENTS,
 };
 
@@ -30,29 +28,29 @@ impl Driver {
             quorate_net::Event::LinkUp { link, peer, .. } => self.peer_exchange.up(*link, *peer),
             quorate_net::Event::LinkDown { link, .. } => {
                 if let Some(peer) = self.peer_exchange.down(*link) {
-                    self.forget(now, peer);
+                    self.left_rendezvous(peer);
                 }
                 self.refresh_record();
             }
             quorate_net::Event::DialFailed { peer, error } => {
                 trace::dial_failed(*peer, error);
-                self.dial_failed(now, *peer);
+                self.dial_failed(*peer);
                 self.refresh_record();
             }
             _ => {}
         }
         match event {
             quorate_net::Event::Introduced { link, peers } => {
-                self.on_introduction(now, link, peers)
+                self.on_introduction(link, peers)
             }
-            event => self.step(now, input_of(event, &self.named)),
+            event => self.step(now, input_of(event, &self.addresses)),
         }
     }
 }
 
-/// Converts an event to an input. A peer is trusted to vote if it runs on this machine or is in
-/// `named`.
-fn input_of(event: quorate_net::Event, named: &BTreeSet<PeerId>) -> Input {
+/// Converts an event to an input. A peer is trusted to vote if it runs on this machine or the
+/// application gave it.
+fn input_of(event: quorate_net::Event, addresses: &Addresses) -> Input {
     match event {
         quorate_net::Event::LinkUp {
             link,
@@ -64,7 +62,7 @@ fn input_of(event: quorate_net::Event, named: &BTreeSet<PeerId>) -> Input {
             link,
             peer,
             dialed,
-            invited: near || named.contains(&peer),
+            invited: near || addresses.is_given(peer),
             exporter,
         },
         quorate_net::Event::Frame { link, lane, bytes } => Input::Frame { link, lane, bytes },

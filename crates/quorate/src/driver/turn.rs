@@ -39,7 +39,7 @@ impl Driver {
         self.shared.meters.driver.turns.inc();
         let stop = self.take_requests(now);
         self.take_events(now);
-        self.take_discovery_event(now);
+        self.take_discovery_events();
         self.peer_exchange.keep();
         while let Ok(outcome) = self.outcomes.1.try_recv() {
             take_outcome(&mut self.hosts, &mut self.done, outcome);
@@ -59,6 +59,7 @@ impl Driver {
                 break;
             }
         }
+        self.review_members();
         self.show();
         stop
     }
@@ -190,7 +191,7 @@ impl Driver {
             Effect::Reply { request, reply } => self.reply(request, reply),
             Effect::Event(event) => self.tell(&event),
             Effect::Dial(peer) => {
-                let addresses = self.addresses.get(&peer).cloned().unwrap_or_default();
+                let addresses = self.addresses.to_dial(peer);
                 if self.transport.dial(peer, addresses).is_err() {
                     self.done.push_back(Input::DialFailed(peer));
                 }
@@ -257,6 +258,7 @@ impl Driver {
     /// Tells an event to those it concerns.
     fn tell(&mut self, event: &Event) {
         self.feed.push(event, 0, &());
+        self.sources.observe(event);
         let date = Clock::date(self.now);
         let mut news = true;
         match event {
@@ -347,6 +349,7 @@ impl Driver {
                 },
             ),
             Request::Resume(resume) => self.take_changes(resume.group, Pending::Resume(resume)),
+            Request::Discovery(request) => self.take_discovery_request(*request),
             Request::Pause { paused, until } => {
                 self.pause = Some(until);
                 paused.send(()).unwrap_or_default();
@@ -531,8 +534,9 @@ impl Driver {
         if let (Bootstrap::Auto { locked: true }, Some(discovery)) = (open.form, &self.discovery)
             && let Some((rendezvous, ..)) = &discovery.place
         {
-            bootstrap_lock::seek(rendezvous, &self.shared, &group_shared);
+            bootstrap_lock::seek(rendezvous, &self.shared, &group_shared, self.sources.has_lan());
         }
+        self.sources.open(&open.key);
         self.hosts.insert(group, host);
         self.step(now, Input::Open(open));
         self.note_found(group);

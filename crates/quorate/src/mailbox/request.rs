@@ -50,6 +50,8 @@ pub(crate) enum Request {
         group: GroupId,
         of: Option<BootstrapGuard>,
     },
+    /// Query or extend discovery.
+    Discovery(Box<super::discovery::DiscoveryRequest>),
     /// Subscribe to events: of one group, or of all.
     Events {
         group: Option<GroupId>,

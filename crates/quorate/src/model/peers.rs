@@ -108,6 +108,16 @@ impl PeerTable {
         }
     }
 
+    /// Returns true if the peer is connected and has authenticated.
+    pub(crate) fn is_up(&self, peer: PeerId) -> bool {
+        self.known.get(&peer).is_some_and(|known| known.linked)
+    }
+
+    /// Returns the reason for the last refusal of a peer that is not connected.
+    pub(crate) fn refusal(&self, peer: PeerId) -> Option<CloseCode> {
+        self.known.get(&peer).filter(|known| !known.linked)?.refused
+    }
+
     /// Returns all known peers, in order.
     pub(crate) fn show(&mut self) -> Arc<[PeerStatus]> {
         let known = &self.known;

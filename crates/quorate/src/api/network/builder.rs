@@ -1,6 +1,7 @@
 //! [`NetworkBuilder`]: a peer's identity, listen address, discovery and storage.
 
 use std::{
+    net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
     sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
@@ -9,24 +10,23 @@ use std::{
 use futures::future::BoxFuture;
 use quorate_core::{Incarnation, NetworkId, Peer, PeerConfig, PeerId, Planted, Recovered};
 use quorate_net::{
-    Address, AnyTransport, MemoryNetwork, Transport, Tuning,
+    Address, AnyTransport, Lookup, MemoryNetwork, Relay, Transport, Tuning,
     iroh::{Endpoint, SecretKey, protocol::Router},
-    presets::Lan,
     rendezvous::{PeerRecord, Rendezvous, RendezvousError},
 };
 use quorate_store::{MemoryStore, Opened, StoreOptions};
 use tokio::{sync::Semaphore, time::Instant};
 
-use super::{BuildError, Inner, Network};
+use super::{BuildError, Inner, Network, endpoint};
 use crate::{
     api::metrics::Metrics,
-    base::{clock::Clock, ticket::Ticket},
-    data_dir::{AddressBook, CHECKPOINTS, DataDir, DataDirError},
+    base::{clock::Clock, host_port::HostPort, ticket::Ticket},
+    data_dir::{AddressBook, CHECKPOINTS, DataDir, DataDirError, DiscoveryOptions},
     driver::{
-        self, Driver, Parts,
+        self, Driver, Parts, Sources,
         log::{DiskLog, Log},
     },
-    limits::{IDENTITY_TIME, NETWORK_NAME, OPERATION_TIMEOUT},
+    limits::{HOSTS, IDENTITY_TIME, NETWORK_NAME, OPERATION_TIMEOUT},
     mailbox::{queue::Mailbox, shared::Shared},
     model::recovery::RecoveryReport,
 };
@@ -37,7 +37,10 @@ use crate::{
 pub struct NetworkBuilder {
     name: String,
     secret_key: Option<[u8; 32]>,
-    listen: Listen,
+    /// The in-process network that takes the place of sockets.
+    memory: Option<MemoryNetwork>,
+    options: DiscoveryOptions,
+    restore_options: bool,
     discovery: Discovery,
     known: Vec<(PeerId, Vec<Address>)>,
     tickets: Vec<Ticket>,
@@ -45,14 +48,6 @@ pub struct NetworkBuilder {
     timeout: Duration,
     tuning: Tuning,
     data_dir: Option<PathBuf>,
-}
-
-#[derive(Clone, Debug)]
-enum Listen {
-    Loopback,
-    On(std::net::SocketAddr),
-    /// Not at all: links are within the process.
-    InProcess(MemoryNetwork),
 }
 
 #[derive(Clone, Debug)]
@@ -68,7 +63,9 @@ impl NetworkBuilder {
         Self {
             name: name.to_owned(),
             secret_key: None,
-            listen: Listen::Loopback,
+            memory: None,
+            options: DiscoveryOptions::default(),
+            restore_options: false,
             discovery: Discovery::Default,
             known: Vec::new(),
             tickets: Vec::new(),
@@ -113,9 +110,77 @@ impl NetworkBuilder {
         self
     }
 
-    /// Listens on `address`. The default is a free port on 127.0.0.1.
-    pub fn listen(mut self, address: std::net::SocketAddr) -> Self {
-        self.listen = Listen::On(address);
+    /// Listens on `address`. `[::]` means every IPv4 and IPv6 interface.
+    ///
+    /// The default is a free port on 127.0.0.1, or on `[::]` with [`Self::lan`], [`Self::relay`],
+    /// [`Self::lookup`] or [`Self::advertise`]. For port 0, a peer with a [`Self::data_dir`] reuses
+    /// the port of its last start if that is free.
+    pub fn listen(mut self, address: SocketAddr) -> Self {
+        self.options.listen = Some(address);
+        self.memory = None;
+        self
+    }
+
+    /// Discovers the peers on the LAN that share a group's key, through mDNS.
+    ///
+    /// Announcements reveal neither the key nor the network's name. Needs the feature `mdns`.
+    pub fn lan(mut self) -> Self {
+        self.options.lan = true;
+        self
+    }
+
+    /// Joins through the peers at `host`. May be called up to [`crate::limits::HOSTS`] times.
+    ///
+    /// The name is resolved again every few seconds, and every record is tried. The records may
+    /// include this peer. Groups that are opened without a [`crate::Bootstrap`] are only joined,
+    /// so a new group needs [`crate::Bootstrap::Expect`].
+    ///
+    /// ```no_run
+    /// # async fn up(secret: [u8; 32]) -> Result<(), Box<dyn std::error::Error>> {
+    /// use quorate::prelude::*;
+    ///
+    /// let builder = Network::builder("shop").listen("[::]:7000".parse()?);
+    /// let net = builder.add_host("shop.internal:7000".parse()?).build().await?;
+    /// let group = net.group(GroupKey::secret("orders", secret));
+    /// let group = group.bootstrap(Bootstrap::Expect(3)).open().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn add_host(mut self, host: HostPort) -> Self {
+        push_new(&mut self.options.hosts, host);
+        self
+    }
+
+    /// Adds a relay server, through which peers behind NAT connect and, if possible, find a direct
+    /// path. Needs the feature `relay`. See [`Network::wait_for_relay`].
+    pub fn relay(mut self, relay: Relay) -> Self {
+        push_new(&mut self.options.relays, relay);
+        self
+    }
+
+    /// Publishes this peer's addresses under its id, and looks other peers up by theirs. Members
+    /// then find each other even if all their addresses have changed.
+    ///
+    /// Needs the feature `dns-lookup` or `dht-lookup`.
+    pub fn lookup(mut self, lookup: Lookup) -> Self {
+        push_new(&mut self.options.lookups, lookup);
+        self
+    }
+
+    /// Tells other peers that this peer is also reachable at `address`, as through a port mapping.
+    /// A name is resolved at the start and then once a minute.
+    pub fn advertise(mut self, address: HostPort) -> Self {
+        push_new(&mut self.options.advertise, address);
+        self
+    }
+
+    /// Takes the options that are not set from the last start in the [`Self::data_dir`].
+    ///
+    /// The options are the listen address, LAN discovery, relays, lookups, advertised addresses,
+    /// and the peers from hosts and tickets. Every start saves them, so a start without this call
+    /// clears those that it does not set. See [`Network::restored_options`].
+    pub fn restore_options(mut self) -> Self {
+        self.restore_options = true;
         self
     }
 
@@ -123,8 +188,8 @@ impl NetworkBuilder {
     ///
     /// Use it to run many peers in one process. Peers with the same network name discover each
     /// other there, unless [`Self::without_rendezvous`] is set. Each peer has its own identity,
-    /// driver and state, as over QUIC. [`Self::rendezvous`], [`Self::tuning`] and [`Self::note`]
-    /// have no effect.
+    /// driver and state, as over QUIC. [`Self::rendezvous`], [`Self::tuning`], [`Self::note`] and
+    /// the options for finding other machines have no effect.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -146,7 +211,7 @@ impl NetworkBuilder {
     /// # }
     /// ```
     pub fn in_process(mut self, memory: &MemoryNetwork) -> Self {
-        self.listen = Listen::InProcess(memory.clone());
+        self.memory = Some(memory.clone());
         self
     }
 
@@ -182,6 +247,7 @@ impl NetworkBuilder {
     /// other peers, so it finds the group even if the ticket's peer is gone.
     pub fn ticket(mut self, ticket: &Ticket) -> Self {
         self.tickets.push(ticket.clone());
+        push_new(&mut self.options.tickets, (ticket.peer, ticket.addresses.clone()));
         self
     }
 
@@ -221,8 +287,10 @@ impl NetworkBuilder {
     /// Starts the peer on an endpoint that the application owns.
     ///
     /// Add the returned handler to the application's router with `.accept(quorate::ALPN,
-    /// protocol)`. The peer uses the endpoint's key, so [`Self::secret_key`] and [`Self::listen`]
-    /// have no effect. [`Network::close`] leaves the endpoint and the router open.
+    /// protocol)`. The peer uses the endpoint's key, sockets and relays, so [`Self::secret_key`],
+    /// [`Self::listen`], [`Self::relay`] and [`Self::restore_options`] have no effect.
+    /// [`Self::lookup`] only makes the peer dial members through the endpoint's own lookups.
+    /// [`Network::close`] leaves the endpoint and the router open.
     ///
     /// The endpoint needs no special settings. [`crate::presets`] and [`Tuning::quic`] detect dead
     /// peers sooner than iroh's defaults, and leave streams and datagrams to other protocols.
@@ -235,37 +303,54 @@ impl NetworkBuilder {
 
     // A future behind a pointer is compiled where it is made; any other, with all that it calls, in
     // each program that waits for it. An application's own futures stay small, too.
-    fn built(self) -> BoxFuture<'static, Result<Network, BuildError>> {
+    fn built(mut self) -> BoxFuture<'static, Result<Network, BuildError>> {
         Box::pin(async move {
             self.check()?;
             let directory = self.open_data_dir(self.secret_key).await?;
             let of_directory = directory.as_ref().map(DataDir::secret);
             let key = of_directory.or(self.secret_key).unwrap_or_else(entropy);
-            let tuning = self.tuning.clone();
-            let endpoint = match &self.listen {
-                Listen::Loopback => {
-                    let listen = (std::net::Ipv4Addr::LOCALHOST, 0).into();
-                    quorate_net::bind_exclusive(Lan { listen, tuning }, &key).await?
-                }
-                Listen::On(listen) => {
-                    let listen = *listen;
-                    quorate_net::bind_exclusive(Lan { listen, tuning }, &key).await?
-                }
-                Listen::InProcess(memory) => {
-                    let network = NetworkId::from_name(&self.name);
-                    let (transport, events) = memory.attach(network, &key)?;
-                    return self.start(transport.into(), events, None, directory).await;
-                }
-            };
+            if let Some(memory) = &self.memory {
+                let (transport, events) = memory.attach(NetworkId::from_name(&self.name), &key)?;
+                let bound = Bound::default();
+                return self.start(transport.into(), events, bound, directory).await;
+            }
+            let saved = self.data_dir.as_deref().map(DiscoveryOptions::load);
+            let restored = saved.clone().map(|saved| self.restore(saved));
+            let (endpoint, advertised) = endpoint::bind(&self.options, &self.tuning, &key).await?;
+            self.options.port = endpoint.bound_sockets().first().map(SocketAddr::port);
+            let changed = saved.is_some_and(|saved| saved != self.options);
+            let changed = changed.then(|| self.options.clone());
             let (transport, events) = Transport::new(endpoint, self.tuning.clone());
-            let router = transport.serve();
-            self.start(transport.into(), events, Some(router), directory)
-                .await
+            let bound = Bound {
+                router: Some(transport.serve()),
+                advertised,
+                restored: restored.unwrap_or_default(),
+            };
+            let network = self.start(transport.into(), events, bound, directory).await?;
+            // Options with which the peer cannot start must not be restored at the next start.
+            if let Some((options, found)) = changed.zip(network.recovery()) {
+                endpoint::save(options, &found.path).await;
+            }
+            Ok(network)
         })
     }
 
+    /// Takes over what applies of the `saved` options, and returns the restored ones.
+    fn restore(&mut self, saved: DiscoveryOptions) -> Vec<String> {
+        // The peers of one machine find each other on any port.
+        let is_local = self.options.listen_address().ip() == Ipv4Addr::LOCALHOST;
+        if self.restore_options || !is_local {
+            self.options.port = saved.port;
+        }
+        if self.restore_options {
+            self.options.restore(saved)
+        } else {
+            Vec::new()
+        }
+    }
+
     fn mounted(
-        self,
+        mut self,
         endpoint: Endpoint,
     ) -> BoxFuture<'static, Result<(Network, Transport), BuildError>> {
         Box::pin(async move {
@@ -274,7 +359,8 @@ impl NetworkBuilder {
             let directory = self.open_data_dir(Some(key)).await?;
             let (transport, events) = Transport::new(endpoint, self.tuning.clone());
             let any = transport.clone().into();
-            let network = self.start(any, events, None, directory).await?;
+            self.options.relays.clear();
+            let network = self.start(any, events, Bound::default(), directory).await?;
             Ok((network, transport))
         })
     }
@@ -284,6 +370,10 @@ impl NetworkBuilder {
         let len = self.name.len();
         if len > NETWORK_NAME {
             return Err(BuildError::NetworkName { len });
+        }
+        let count = self.options.hosts.len();
+        if count > HOSTS {
+            return Err(BuildError::TooManyHosts { count });
         }
         if let Some(ticket) = self
             .tickets
@@ -325,9 +415,9 @@ impl NetworkBuilder {
         transport: &AnyTransport,
         network: NetworkId,
     ) -> Result<Option<driver::Discovery>, BuildError> {
-        let root = match (&self.discovery, &self.listen) {
+        let root = match (&self.discovery, &self.memory) {
             (Discovery::Off, _) => return Ok(None),
-            (_, Listen::InProcess(memory)) => {
+            (_, Some(memory)) => {
                 return Ok(Some(driver::Discovery {
                     discovery_events: memory.watch(network, transport.peer()),
                     place: None,
@@ -362,7 +452,7 @@ impl NetworkBuilder {
         self,
         transport: AnyTransport,
         events: quorate_net::Events,
-        router: Option<Router>,
+        bound: Bound,
         directory: Option<DataDir>,
     ) -> Result<Network, BuildError> {
         let draws = entropy();
@@ -373,10 +463,9 @@ impl NetworkBuilder {
         let network = NetworkId::from_name(&self.name);
         let discovery = self.meet(&transport, network).await?;
         let meets = discovery.as_ref().is_some_and(|it| it.place.is_some());
-        let invited = !self.tickets.is_empty();
-        let from_tickets = self.tickets.into_iter();
-        let from_tickets = from_tickets.map(|ticket| (ticket.peer, ticket.addresses));
-        let known = self.known.into_iter().chain(from_tickets).collect();
+        let sources = Sources::start(&transport, network, &self.options, bound.advertised)?;
+        let invited = self.options.names_peers();
+        let known = [self.known, self.options.tickets].concat();
         let config = PeerConfig {
             peer,
             network,
@@ -406,6 +495,7 @@ impl NetworkBuilder {
             transport: transport.clone(),
             events,
             discovery,
+            sources,
             known,
             book: started.book,
         });
@@ -414,12 +504,29 @@ impl NetworkBuilder {
             shared,
             driver: tokio::spawn(driver.run()),
             transport,
-            router,
+            router: bound.router,
+            relays: self.options.relays,
+            restored: bound.restored,
             recovery: started.report,
         };
         Ok(Network {
             inner: Arc::new(inner),
         })
+    }
+}
+
+/// What comes with an endpoint that the peer has bound itself.
+#[derive(Default)]
+struct Bound {
+    router: Option<Router>,
+    advertised: Vec<SocketAddr>,
+    /// The options that were taken from the data directory.
+    restored: Vec<String>,
+}
+
+fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
+    if !list.contains(&item) {
+        list.push(item);
     }
 }
 

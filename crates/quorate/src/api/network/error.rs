@@ -1,7 +1,7 @@
-//! [`BuildError`], the error of starting a peer.
+//! The errors of starting a peer, and of adding peers to its address book.
 
 use quorate_core::PeerId;
-use quorate_net::{AlreadyAttached, BindError, rendezvous::RendezvousError};
+use quorate_net::{AlreadyAttached, BindError, LanError, rendezvous::RendezvousError};
 
 use crate::data_dir::DataDirError;
 
@@ -12,6 +12,19 @@ pub enum BuildError {
     /// The endpoint could not be bound, usually because its port is in use.
     #[error(transparent)]
     Bind(#[from] BindError),
+    /// LAN discovery could not be started.
+    #[error(transparent)]
+    Lan(#[from] LanError),
+    /// More than [`crate::limits::HOSTS`] hosts were given.
+    #[error(
+        "{count} hosts were given (limit: {}): name fewer, because peers learn of the others from \
+         those",
+        crate::limits::HOSTS
+    )]
+    TooManyHosts {
+        /// The number of hosts.
+        count: usize,
+    },
     /// The rendezvous directory cannot be used.
     #[error("the rendezvous directory cannot be used")]
     Rendezvous(#[source] RendezvousError),
@@ -55,6 +68,21 @@ pub enum BuildError {
     Note {
         /// The name.
         name: String,
+    },
+}
+
+/// A peer or a host could not be added to a running peer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AddPeerError {
+    /// The network is closed on this peer.
+    #[error("the network is closed on this peer")]
+    Closed,
+    /// The limit on peers or on hosts is reached.
+    #[error("too many peers or hosts are known (limit: {limit}): add fewer")]
+    TooMany {
+        /// The limit.
+        limit: usize,
     },
 }
 

@@ -29,6 +29,7 @@ use tokio::{sync::watch, task::spawn_blocking, time::timeout};
 
 use crate::{
     data_dir,
+    limits::LAN_SEARCH,
     mailbox::{group_shared::GroupShared, request::Request, shared::Shared},
     model::{peers::PeerStatus, status::GroupStatus},
 };
@@ -41,10 +42,15 @@ pub(in crate::driver) fn seek(
     rendezvous: &Rendezvous,
     shared: &Arc<Shared>,
     group_shared: &GroupShared,
+    has_lan: bool,
 ) {
     let (group, status) = (group_shared.group, group_shared.status.clone());
     let (rendezvous, shared) = (rendezvous.clone(), Arc::clone(shared));
     tokio::spawn(async move {
+        if has_lan {
+            // The lock covers only this machine, and mDNS may still find the group on another.
+            tokio::time::sleep(LAN_SEARCH).await;
+        }
         // If the driver has stopped, nobody wants to know.
         let tell = |of| drop(shared.mailbox.enter(Request::Reminded { group, of }));
         let home = shared.data_dir().map(Path::to_owned);

@@ -7,6 +7,7 @@
 //! | When | To | Content |
 //! |---|---|---|
 //! | A peer has authenticated | That peer | The addresses of this peer and of its other peers |
+//! | This peer's addresses have changed | All peers | The new addresses |
 //! | A peer announces its own addresses | All other peers | Those addresses |
 //!
 //! Forwarded addresses are not forwarded again, so there are no loops. Peers of the same rendezvous
@@ -59,9 +60,9 @@ pub(in crate::driver) struct News {
 }
 
 impl PeerExchange {
-    /// Begins with those whom the address book has, of whom the `named` ones are never forgotten.
-    pub(in crate::driver) fn new(book: AddressBook, named: &BTreeSet<PeerId>) -> Self {
-        let told = book.contacts().keys().filter(|peer| !named.contains(peer));
+    /// Starts with the peers that the data directory has saved.
+    pub(in crate::driver) fn new(book: AddressBook) -> Self {
+        let told = book.contacts().keys();
         Self {
             told: told.map(|peer| (*peer, 0)).collect(),
             book,
@@ -137,14 +138,12 @@ impl PeerExchange {
         me.into_iter().chain(others).collect()
     }
 
-    /// The peer of a link says where peers can be reached; `knows` tells whose addresses this peer
-    /// has.
+    /// The peer of a link says where peers can be reached.
     pub(in crate::driver) fn hear(
         &mut self,
         link: LinkId,
         me: PeerId,
         peers: Vec<PeerAddrs>,
-        knows: impl Fn(PeerId) -> bool,
     ) -> News {
         let mut news = News::default();
         let Some((by, true)) = self.links.get(&link).copied() else {
@@ -163,10 +162,7 @@ impl PeerExchange {
             if peer == me || needless || addresses.is_empty() || !room {
                 continue;
             }
-            let missing = first_hand && self.missing.remove(&peer);
-            if missing || !knows(peer) || self.told.contains_key(&peer) {
-                self.told.insert(peer, 0);
-            }
+            self.told.insert(peer, 0);
             if first_hand {
                 self.book.note(peer, &addresses);
                 news.found = Some((peer, addresses));
@@ -190,6 +186,13 @@ impl PeerExchange {
             self.book.forget(peer);
         }
         forget
+    }
+
+    /// Returns the authenticated links to peers that cannot read this peer's rendezvous record.
+    pub(in crate::driver) fn remote_links(&self) -> Vec<LinkId> {
+        let links = self.links.iter();
+        let remote = links.filter(|(_, (peer, proven))| *proven && !self.discovered.contains(peer));
+        remote.map(|(link, _)| *link).collect()
     }
 
     fn is_linked(&self, peer: PeerId) -> bool {
@@ -234,7 +237,7 @@ mod tests {
     }
 
     fn hear(met: &mut PeerExchange, link: u64, said: Vec<PeerAddrs>) -> News {
-        met.hear(LinkId(link), ME, said, |_| false)
+        met.hear(LinkId(link), ME, said)
     }
 
     #[test]
@@ -285,10 +288,10 @@ mod tests {
     fn what_a_peer_says_of_itself_counts_and_what_it_says_of_others_helps_to_find_them() {
         let mut met = met(1);
         // Both are known; to one there is no link, so it may have moved.
-        let news = met.hear(LinkId(1), ME, vec![at(1), at(2)], |_| true);
+        let news = met.hear(LinkId(1), ME, vec![at(1), at(2)]);
         assert_eq!((news.found, news.told), (Some(at(1)), vec![at(2)]));
         met.up(LinkId(2), peer(2));
-        let news = met.hear(LinkId(1), ME, vec![at(1), at(2)], |_| true);
+        let news = met.hear(LinkId(1), ME, vec![at(1), at(2)]);
         assert_eq!((news.found, news.told), (Some(at(1)), vec![]));
         // From whom nothing was proven, nothing is heard.
         met.up(LinkId(5), peer(5));
@@ -332,10 +335,10 @@ mod tests {
         }
         // One puts its record back, one says itself where it is.
         met.discovered(peer(2));
-        let news = met.hear(LinkId(3), ME, vec![at(3)], |_| true);
+        let news = met.hear(LinkId(3), ME, vec![at(3)]);
         assert_eq!(news.found, Some(at(3)));
         let gone: Vec<_> = [2, 3, 4, 5].map(|link| met.down(LinkId(link))).into();
-        assert_eq!(gone, [None, None, None, Some(peer(4))]);
+        assert_eq!(gone, [None, Some(peer(3)), None, Some(peer(4))]);
         for _ in 1..FORGET_DIALS {
             assert!(!met.failed(peer(3), false));
         }
@@ -348,7 +351,7 @@ mod tests {
         for n in [1, 2] {
             book.note(peer(n), &at(n).1);
         }
-        let mut met = PeerExchange::new(book, &[peer(1)].into());
+        let mut met = PeerExchange::new(book);
         for n in [3, 4, 5] {
             met.up(LinkId(n.into()), peer(n));
             met.proven(LinkId(n.into()), at(0));
@@ -364,10 +367,10 @@ mod tests {
         assert_eq!(known(&met), [1, 2, 3], "the others are in the directory");
         for n in 1..=3 {
             for _ in 0..FORGET_DIALS {
-                met.failed(peer(n), false);
+                met.failed(peer(n), n == 1);
             }
         }
-        assert_eq!(known(&met), [1], "the application has named it");
+        assert_eq!(known(&met), [1], "a member is never forgotten");
     }
 
     #[test]

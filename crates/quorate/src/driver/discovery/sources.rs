@@ -1,0 +1,272 @@
+//! The discovery sources that reach other machines: hosts, mDNS, lookups and probes.
+//!
+//! The sources only fill the address book. A peer from any of them must still prove a group's key
+//! before it learns anything or is believed.
+//!
+//! A machine that lost its data directory returns with a new key, so dialing its old key never
+//! reaches it. Members therefore probe the addresses of lost members for whichever peer is there.
+//! That peer then joins the group, or both sides see that there are two histories.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+};
+
+use quorate_core::{Event, GroupEvent, GroupKey, NetworkId, PeerId};
+use quorate_net::{Address, AnyTransport, LanDiscovery, LanError, LanEvent};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+};
+
+use super::tasks::{self, Update};
+use crate::{
+    base::host_port::HostPort,
+    data_dir::DiscoveryOptions,
+    driver::Driver,
+    limits::{DISCOVERY_UPDATES, HOSTS},
+    model::discovery::{HostStatus, Source},
+};
+
+/// The running sources of one peer. Dropping it stops them.
+#[derive(Debug)]
+pub(crate) struct Sources {
+    tasks: JoinSet<Option<()>>,
+    sender: mpsc::Sender<Update>,
+    updates: mpsc::Receiver<Update>,
+    /// The update that woke the driver.
+    received: Option<Update>,
+    /// The addresses of lost members.
+    targets: watch::Sender<Vec<SocketAddr>>,
+    /// Whether links, memberships or addresses have changed since `targets` was computed.
+    pub(super) is_stale: bool,
+    pub(super) lan: Option<LanDiscovery>,
+    pub(super) hosts: BTreeMap<HostPort, HostStatus>,
+    pub(super) unadvertised: Vec<(HostPort, String)>,
+    /// The peers from tickets and `add_peer` whose last dial failed.
+    pub(super) unreachable: BTreeSet<PeerId>,
+    pub(super) has_relay: bool,
+    has_lookup: bool,
+}
+
+impl Sources {
+    /// Starts the sources that `options` select. An in-process transport has none.
+    ///
+    /// `advertised` holds the addresses that the endpoint advertises already.
+    pub(crate) fn start(
+        transport: &AnyTransport,
+        network: NetworkId,
+        options: &DiscoveryOptions,
+        advertised: Vec<SocketAddr>,
+    ) -> Result<Self, LanError> {
+        let (sender, updates) = mpsc::channel(DISCOVERY_UPDATES);
+        let (targets, watched) = watch::channel(Vec::new());
+        let mut sources = Self {
+            tasks: JoinSet::new(),
+            sender: sender.clone(),
+            updates,
+            received: None,
+            targets,
+            is_stale: false,
+            lan: None,
+            hosts: BTreeMap::new(),
+            unadvertised: Vec::new(),
+            unreachable: BTreeSet::new(),
+            has_relay: !options.relays.is_empty(),
+            has_lookup: !options.lookups.is_empty(),
+        };
+        let Some(transport) = transport.transport() else {
+            return Ok(sources);
+        };
+        let set = &mut sources.tasks;
+        set.spawn(tasks::watch_own_addresses(transport.clone(), sender.clone()));
+        set.spawn(tasks::probe_lost_members(watched, sender.clone()));
+        if options.lan {
+            let (lan, events) = LanDiscovery::start(transport, network)?;
+            set.spawn(tasks::watch_lan(events, sender.clone()));
+            sources.lan = Some(lan);
+        }
+        if !options.advertise.is_empty() {
+            let (transport, hosts) = (transport.clone(), options.advertise.clone());
+            set.spawn(tasks::advertise(transport, hosts, advertised, sender));
+        }
+        for host in &options.hosts {
+            sources.add_host(host.clone());
+        }
+        Ok(sources)
+    }
+
+    /// Starts to resolve and probe `host`. Returns false if there are [`HOSTS`] others already.
+    pub(super) fn add_host(&mut self, host: HostPort) -> bool {
+        if self.hosts.len() < HOSTS && !self.hosts.contains_key(&host) {
+            let status = HostStatus {
+                host: host.clone(),
+                unresolved: None,
+                answered: Vec::new(),
+                silent: Vec::new(),
+            };
+            self.hosts.insert(host.clone(), status);
+            let task = tasks::watch_host(host.clone(), self.sender.clone());
+            self.tasks.spawn(task);
+        }
+        self.hosts.contains_key(&host)
+    }
+
+    /// Announces a group that is being opened on the LAN.
+    pub(in crate::driver) fn open(&mut self, key: &GroupKey) {
+        self.is_stale = true;
+        if let Some(lan) = &self.lan {
+            lan.add_key(key);
+        }
+    }
+
+    pub(in crate::driver) fn has_lan(&self) -> bool {
+        self.lan.is_some()
+    }
+
+    /// Notes an event of the core that may change the set of lost members.
+    pub(in crate::driver) fn observe(&mut self, event: &Event) {
+        match event {
+            Event::PeerUp { peer } => {
+                self.unreachable.remove(peer);
+                self.is_stale = true;
+            }
+            Event::PeerDown { .. }
+            | Event::Group {
+                event: GroupEvent::ConfigurationChanged { .. } | GroupEvent::Left,
+                ..
+            } => self.is_stale = true,
+            _ => {}
+        }
+    }
+
+    /// Waits until a task has an update. Cancel-safe.
+    pub(in crate::driver) async fn ready(&mut self) {
+        if self.received.is_none() {
+            // The channel never closes, because `self` holds a sender.
+            self.received = self.updates.recv().await;
+        }
+    }
+
+    /// Stops the tasks and mDNS, which hold the endpoint and so its port.
+    pub(in crate::driver) async fn stop(&mut self) {
+        self.lan = None;
+        self.tasks.shutdown().await;
+    }
+}
+
+impl Driver {
+    /// Applies the update that woke the driver and, while the driver is too busy to wait, one more.
+    pub(super) fn take_source_updates(&mut self) {
+        let (first, next) = (self.sources.received.take(), self.sources.updates.try_recv());
+        for update in first.into_iter().chain(next) {
+            self.take_source_update(update);
+        }
+    }
+
+    fn take_source_update(&mut self, update: Update) {
+        match update {
+            Update::OwnAddresses(addresses) => {
+                self.refresh_record();
+                let me = [(self.shared.peer, addresses)];
+                for link in self.peer_exchange.remote_links() {
+                    self.transport.introduce(link, &me);
+                }
+            }
+            Update::Lan(LanEvent::Found { peer, addresses }) => {
+                self.set_addresses(peer, Source::Lan, addresses);
+            }
+            Update::Lan(LanEvent::Lost { peer }) => self.remove_addresses(peer, &[Source::Lan]),
+            Update::Lan(_) => {}
+            Update::Host(status) => self.on_host(status),
+            Update::Probed(address, peer) => self.on_probed(address, peer),
+            Update::Unadvertised(failed) => self.sources.unadvertised = failed,
+        }
+    }
+
+    fn on_host(&mut self, status: HostStatus) {
+        let before = self.sources.hosts.insert(status.host.clone(), status.clone());
+        if before == Some(status) {
+            return;
+        }
+        // Several hosts may lead to one peer, so the source is rebuilt from all of them.
+        let mut found: BTreeMap<PeerId, Vec<Address>> = BTreeMap::new();
+        for (address, peer) in self.sources.hosts.values().flat_map(|it| &it.answered) {
+            found.entry(*peer).or_default().push((*address).into());
+        }
+        for peer in self.addresses.listed_by(Source::Host) {
+            if !found.contains_key(&peer) {
+                self.remove_addresses(peer, &[Source::Host]);
+            }
+        }
+        for (peer, addresses) in found {
+            self.set_addresses(peer, Source::Host, addresses);
+        }
+    }
+
+    fn on_probed(&mut self, address: SocketAddr, peer: PeerId) {
+        let list = vec![Address::Ip(address)];
+        // One peer per address bounds the source, whatever answers there.
+        for other in self.addresses.listed_by(Source::Probe) {
+            if other != peer && self.addresses.get(other, Source::Probe) == Some(&list) {
+                self.remove_addresses(other, &[Source::Probe]);
+            }
+        }
+        self.set_addresses(peer, Source::Probe, list);
+    }
+
+    /// Updates the members to look up and the addresses to probe, if they may have changed.
+    pub(in crate::driver) fn review_members(&mut self) {
+        if !self.sources.is_stale || self.transport.transport().is_none() {
+            return;
+        }
+        let members = self.other_members();
+        if self.sources.has_lookup {
+            for peer in self.addresses.listed_by(Source::Lookup) {
+                if !members.contains(&peer) {
+                    self.remove_addresses(peer, &[Source::Lookup]);
+                }
+            }
+            for peer in &members {
+                self.set_addresses(*peer, Source::Lookup, Vec::new());
+            }
+        }
+        let sockets = |peer: PeerId| {
+            let addresses = self.addresses.of(peer);
+            addresses.filter_map(|(address, _)| probe_target(address))
+        };
+        let is_connected = |peer: &PeerId| self.peer_table.is_up(*peer);
+        let lost = members.iter().copied().filter(|peer| !is_connected(peer));
+        let lost: BTreeSet<_> = lost.flat_map(sockets).collect();
+        let paths = self.transport.link_paths();
+        let in_use = |address: &SocketAddr| paths.iter().any(|it| it.remote == (*address).into());
+        let targets = lost.iter().copied().filter(|it| !in_use(it)).collect();
+        self.sources.targets.send_replace(targets);
+        for peer in self.addresses.listed_by(Source::Probe) {
+            let mut found_at = self.addresses.get(peer, Source::Probe).into_iter().flatten();
+            let is_lost = |at| probe_target(at).is_some_and(|at| lost.contains(&at));
+            if !found_at.any(is_lost) {
+                self.remove_addresses(peer, &[Source::Probe]);
+            }
+        }
+        self.sources.is_stale = false;
+    }
+
+    /// Returns the other members of all open groups.
+    pub(super) fn other_members(&self) -> BTreeSet<PeerId> {
+        let views = self.hosts.keys().filter_map(|group| self.peer.view(*group));
+        let members = views.flat_map(|view| view.configuration.members());
+        let peers = members.map(|member| member.peer);
+        peers.filter(|peer| *peer != self.shared.peer).collect()
+    }
+}
+
+/// Returns the socket to probe for `address`. Localhost is skipped: the rendezvous directory finds
+/// the peers there, and unrelated processes reuse its ports.
+fn probe_target(address: &Address) -> Option<SocketAddr> {
+    let localhost: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    match address {
+        Address::Ip(socket) if !localhost.contains(&socket.ip()) => Some(*socket),
+        _ => None,
+    }
+}

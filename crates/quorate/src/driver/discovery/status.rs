@@ -1,0 +1,126 @@
+//! Builds the [`DiscoveryStatus`] on request, and diagnoses its problems.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::{CloseCode, PeerId};
+use quorate_net::{Address, LanDiscovery, RelayStatus};
+
+use crate::{
+    driver::Driver,
+    model::discovery::{DiscoveryStatus, KnownPeer, PeerPath, Problem, Source},
+};
+
+impl Driver {
+    /// Returns the status; O(peers).
+    pub(super) fn discovery_status(&self) -> DiscoveryStatus {
+        let mut paths = BTreeMap::new();
+        for path in self.transport.link_paths() {
+            let (remote, round_trip) = (path.remote, path.round_trip);
+            paths.insert(path.peer, PeerPath { remote, round_trip });
+        }
+        let peers: BTreeSet<_> = paths.keys().copied().chain(self.addresses.peers()).collect();
+        let known = |peer| {
+            let addresses = self.addresses.of(peer);
+            KnownPeer {
+                peer,
+                addresses: addresses.map(|(at, source)| (at.clone(), source)).collect(),
+                path: paths.remove(&peer),
+            }
+        };
+        let endpoint = self.transport.transport();
+        let relayed = endpoint.filter(|_| self.sources.has_relay);
+        let mut status = DiscoveryStatus {
+            addresses: self.transport.addresses(),
+            peers: peers.into_iter().map(known).collect(),
+            hosts: self.sources.hosts.values().cloned().collect(),
+            relay: relayed.map(|transport| transport.relay_status()),
+            lan: self.sources.lan.as_ref().map(LanDiscovery::status),
+            problems: Vec::new(),
+        };
+        if endpoint.is_some() {
+            status.problems = self.problems(&status);
+        }
+        status
+    }
+
+    /// Returns the problems, with those first that may be the cause of others.
+    fn problems(&self, status: &DiscoveryStatus) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        if is_confined_to_loopback(status) {
+            problems.push(Problem::LoopbackOnly);
+        }
+        if let Some(RelayStatus::Unreachable { reason }) = &status.relay {
+            let reason = reason.clone();
+            problems.push(Problem::RelayUnreachable { reason });
+        }
+        match &status.lan {
+            Some(lan) if lan.interfaces == 0 => problems.push(Problem::NoMulticast),
+            Some(lan) if lan.other_peers > 0 && lan.peers == 0 => {
+                let count = lan.other_peers;
+                problems.push(Problem::OtherLanPeers { count });
+            }
+            _ => {}
+        }
+        for (host, reason) in self.sources.unadvertised.iter().cloned() {
+            problems.push(Problem::Unresolved { host, reason });
+        }
+        for found in &status.hosts {
+            let host = found.host.clone();
+            if let Some(reason) = found.unresolved.clone() {
+                problems.push(Problem::Unresolved { host, reason });
+            } else if found.answered.is_empty() && !found.silent.is_empty() {
+                problems.push(Problem::NoAnswer { host });
+            }
+        }
+        problems.extend(self.addresses.peers().filter_map(|peer| self.refusal(peer)));
+        // The peer of a ticket may be gone for good, which is no problem once others are connected.
+        if status.peers.iter().all(|known| known.path.is_none()) {
+            for peer in &self.sources.unreachable {
+                problems.extend(self.unreachable(*peer, status));
+            }
+        }
+        problems
+    }
+
+    /// Returns the refusal of a peer that the application has given.
+    fn refusal(&self, peer: PeerId) -> Option<Problem> {
+        let by_host = self.addresses.get(peer, Source::Host);
+        let given = by_host.or_else(|| self.addresses.get(peer, Source::Static))?;
+        let code = self.peer_table.refusal(peer)?;
+        let has_failed_since = self.sources.unreachable.contains(&peer);
+        (code != CloseCode::Shutdown && !has_failed_since).then(|| Problem::Refused {
+            peer,
+            address: given.first().cloned(),
+            code,
+        })
+    }
+
+    fn unreachable(&self, peer: PeerId, status: &DiscoveryStatus) -> Vec<Problem> {
+        let given = self.addresses.get(peer, Source::Static).unwrap_or_default();
+        let is_relay = |address: &&Address| matches!(address, Address::Relay(_));
+        let has_relay = self.sources.has_relay || status.addresses.iter().any(|it| is_relay(&it));
+        let relay = given.iter().find(is_relay).filter(|_| !has_relay).cloned();
+        let needed = relay.map(|relay| Problem::RelayNeeded { relay });
+        let addresses = given.to_vec();
+        let unreachable = Problem::Unreachable { peer, addresses };
+        needed.into_iter().chain([unreachable]).collect()
+    }
+}
+
+/// Returns true if this peer has only loopback addresses, and a peer that it lacks has none.
+fn is_confined_to_loopback(status: &DiscoveryStatus) -> bool {
+    let is_loopback = |it: &Address| matches!(it, Address::Ip(at) if at.ip().is_loopback());
+    let is_remote = |known: &KnownPeer| {
+        let mut addresses = known.addresses.iter();
+        known.path.is_none()
+            && !known.addresses.is_empty()
+            && addresses.all(|(at, source)| !is_loopback(at) && *source != Source::Rendezvous)
+    };
+    let mut unanswered = status.hosts.iter().filter(|it| it.answered.is_empty());
+    let has_remote_host = unanswered.any(|host| {
+        !host.silent.is_empty() && host.silent.iter().all(|at| !at.ip().is_loopback())
+    });
+    !status.addresses.is_empty()
+        && status.addresses.iter().all(is_loopback)
+        && (has_remote_host || status.peers.iter().any(is_remote))
+}
