@@ -10,6 +10,7 @@
 
 mod banner;
 mod default_dir;
+mod discovery;
 mod event_log;
 mod options;
 mod policy;
@@ -34,6 +35,7 @@ use crate::{
     output, secret_file,
 };
 
+use discovery::JoinPolicy;
 use event_log::EventLog;
 pub(crate) use options::UpArgs;
 use stop::Signals;
@@ -59,7 +61,8 @@ pub(crate) fn run(args: UpArgs) -> Outcome {
     ended.into()
 }
 
-async fn up(args: UpArgs) -> Result<(), Failure> {
+async fn up(mut args: UpArgs) -> Result<(), Failure> {
+    args.peer = args.discovery.load()?;
     args.check()?;
     raise_open_files();
     let name = args.network()?;
@@ -77,7 +80,8 @@ async fn up(args: UpArgs) -> Result<(), Failure> {
         None => stored_secret::find(&network, &args.group)?,
     };
     let ticket = network.ticket(secret);
-    let group = open(&args, &network, &ticket).await?;
+    let policy = JoinPolicy::new(&args, &network, &ticket, given.is_some());
+    let group = open(&args, &network, &ticket, &policy).await?;
     stored_secret::keep(&network, &secret)?;
 
     let (stop, stopping) = watch::channel(false);
@@ -85,9 +89,11 @@ async fn up(args: UpArgs) -> Result<(), Failure> {
     let app = Arc::new(app);
     let router = http::router(Arc::clone(&app), Arc::new(Guard { token }));
     let server = tokio::spawn(http::serve(listener, router, stopping, STOP_TIME / 2));
-    banner::print(&args, &network, &ticket, http)?;
+    network.wait_for_relay().await;
+    banner::print(&args, &network, &network.ticket(secret), http)?;
 
-    let mut log = EventLog::new(group, &args);
+    let mut log = EventLog::new(group.clone(), &args, policy.reason.clone());
+    discovery::monitor(&network, group, policy);
     if let Some(found) = network.recovery() {
         recovery::report(found, &log);
     }
@@ -217,12 +223,10 @@ async fn build(
     }
     let builder = || {
         let builder = Network::builder(name)
-            .listen(args.listen)
             .tuning(args.profile.tuning())
             .note(HTTP_NOTE, &reach.to_string())
             .note(GROUP_NOTE, &args.group);
-        let tickets = args.peer.iter();
-        tickets.fold(builder, |builder, ticket| builder.ticket(ticket))
+        discovery::apply(args, builder)
     };
     let built = match &args.data_dir {
         Some(directory) => builder().data_dir(directory).build().await,
@@ -239,11 +243,7 @@ async fn build(
             } else {
                 Code::Failed
             },
-            format!(
-                "cannot listen for peers on {}: {}",
-                args.listen,
-                with_causes(&error)
-            ),
+            discovery::cannot_listen(args, &error),
             "choose another port, or any free one with --listen 127.0.0.1:0",
         ),
         BuildError::Rendezvous(error) => Failure::new(
@@ -261,10 +261,15 @@ async fn build(
     })
 }
 
-async fn open(args: &UpArgs, network: &Network, ticket: &Ticket) -> Result<Group, Failure> {
+async fn open(
+    args: &UpArgs,
+    network: &Network,
+    ticket: &Ticket,
+    policy: &JoinPolicy,
+) -> Result<Group, Failure> {
     let key = ticket.group_key(&args.group);
     let mut builder = network.group(key).profile(args.profile.group());
-    if let Some(mode) = args.bootstrap() {
+    if let Some(mode) = policy.mode {
         builder = builder.bootstrap(mode);
     }
     if let Some(policy) = args.checkpoint {

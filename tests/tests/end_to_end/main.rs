@@ -12,6 +12,7 @@ mod catch_up;
 mod checkpoints;
 mod clients;
 mod data_dir;
+mod discovery;
 mod divergence;
 mod faults;
 mod formation;

@@ -58,7 +58,7 @@ pub(crate) fn looks_like_secret(text: &str) -> bool {
 fn exit(mut error: clap::Error) -> ! {
     // A damaged ticket may have any shape.
     if let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg)
-        && flag.ends_with("<TICKET>")
+        && flag.contains("<TICKET")
         && let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue)
         && value.len() > TICKET_HEAD
     {

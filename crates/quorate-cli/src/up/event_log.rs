@@ -66,13 +66,14 @@ fn without_no_time(text: &str) -> String {
 }
 
 impl EventLog {
-    pub(super) fn new(group: Group, args: &UpArgs) -> Self {
+    pub(super) fn new(group: Group, args: &UpArgs, join_reason: Option<String>) -> Self {
         Self {
             group,
             words: Formatter {
                 full_ids: args.full_ids,
                 invited: !args.peer.is_empty(),
                 another: args.another(),
+                join_reason,
             },
             bar: None,
             next_draw: Instant::now(),
@@ -318,6 +319,8 @@ struct Formatter {
     invited: bool,
     /// The command that starts another peer of its group.
     another: String,
+    /// Why this peer only joins, if its options do not make that obvious.
+    join_reason: Option<String>,
 }
 
 impl Formatter {
@@ -331,6 +334,11 @@ impl Formatter {
         };
         let alone = stall.cause == StallReason::NobodyInSight;
         let linked = status.peers.iter().any(|peer| peer.link == LinkState::Up);
+        if let Some(reason) = &self.join_reason
+            && (alone || matches!(stall.cause, StallReason::NoGroup { .. }))
+        {
+            return State::of(reason.clone());
+        }
         let text = match &stall.cause {
             _ if stall.refused.is_some() => stall.to_string(),
             StallReason::NobodyInSight | StallReason::NoGroup { .. } => match status.form {

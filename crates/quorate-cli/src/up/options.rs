@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use clap::{Args, ValueEnum};
-use quorate::{Bootstrap, GroupProfile, Ticket, TicketError, Tuning};
+use quorate::{Bootstrap, GroupProfile, Ticket, Tuning};
 
 use crate::{
     names::{self, GROUP, NETWORK, name},
@@ -11,7 +11,10 @@ use crate::{
     words::parse::listen_address,
 };
 
-use super::policy::{Policy, policy};
+use super::{
+    discovery::DiscoveryArgs,
+    policy::{Policy, policy},
+};
 
 /// Options of `quorate up`.
 #[derive(Debug, Args)]
@@ -28,16 +31,16 @@ pub(crate) struct UpArgs {
     /// The UDP address on which to listen for other peers. Port 0 picks a free port.
     ///
     /// An address is IP:PORT, HOST:PORT, PORT for 127.0.0.1, or :PORT for every IPv4 interface.
-    #[arg(long, value_name = "ADDRESS", default_value = ANY_PORT, value_parser = listen_address)]
-    pub(crate) listen: SocketAddr,
+    /// `[::]:PORT` is every IPv4 and IPv6 interface. A data directory remembers the address and port.
+    ///
+    /// [default: 127.0.0.1:0, or `[::]:0` with --lan, --relay, --lookup or --advertise]
+    #[arg(long, value_name = "ADDRESS", value_parser = listen_address)]
+    pub(crate) listen: Option<SocketAddr>,
     /// The address of the HTTP API, in the same forms as --listen.
     #[arg(long, value_name = "ADDRESS", default_value = ANY_PORT, value_parser = listen_address)]
     pub(crate) http: SocketAddr,
-    /// The ticket that another peer's `quorate up` printed. May be repeated.
-    ///
-    /// Without --expect or --bootstrap, a peer with a ticket only joins and never bootstraps a
-    /// group.
-    #[arg(long, value_name = "TICKET", value_parser = ticket)]
+    /// The tickets from --peer, once its files are read.
+    #[arg(skip)]
     pub(crate) peer: Vec<Ticket>,
     /// The timeouts and transport settings to start with; use the same on every peer of a group.
     #[arg(
@@ -103,6 +106,8 @@ pub(crate) struct UpArgs {
     /// Print the peer's id, addresses and ticket as one line of JSON, the only output on stdout.
     #[arg(long)]
     pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) discovery: DiscoveryArgs,
 }
 
 /// The values of `--bootstrap`.
@@ -155,6 +160,8 @@ Examples:
   quorate up --data-dir ~/shop-1               each peer needs its own directory
   quorate up --listen 0.0.0.0:7000             accept peers from other machines
   quorate up --listen 0.0.0.0:0 --peer TICKET  join a peer on another machine
+  quorate up --lan --key-file KEY --expect 3   run this on three machines of a LAN
+  quorate up --relay default                   print a ticket that works from behind NAT
 ";
 
 impl UpArgs {
@@ -196,6 +203,7 @@ impl UpArgs {
         if !self.peer.is_empty() {
             command += " --peer TICKET";
         }
+        command += &self.discovery.shared_flags();
         if self.profile == Profile::Wan {
             command += " --profile wan";
         }
@@ -215,10 +223,6 @@ impl UpArgs {
         }
         Ok(())
     }
-}
-
-fn ticket(text: &str) -> Result<Ticket, String> {
-    text.parse().map_err(|error: TicketError| error.to_string())
 }
 
 fn expected_peers(text: &str) -> Result<usize, String> {

@@ -10,6 +10,7 @@ mod checkpoints;
 mod commands;
 mod data_dir;
 mod demo;
+mod discovery;
 mod groups;
 mod http_clients;
 mod http_export;

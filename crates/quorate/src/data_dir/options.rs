@@ -61,7 +61,8 @@ impl DiscoveryOptions {
     }
 
     fn implies_all_interfaces(&self) -> bool {
-        self.lan || !(self.relays.is_empty() && self.lookups.is_empty() && self.advertise.is_empty())
+        self.lan
+            || !(self.relays.is_empty() && self.lookups.is_empty() && self.advertise.is_empty())
     }
 
     /// Returns true if the peer was told whom to join.
@@ -204,7 +205,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let newer = "quorate-discovery 2\nlan\n";
         let newer = format!("{newer}check {}\n", check(newer));
-        for text in ["", &FIXTURE[..40], &FIXTURE.replace("41641", "41642"), &newer] {
+        for text in [
+            "",
+            &FIXTURE[..40],
+            &FIXTURE.replace("41641", "41642"),
+            &newer,
+        ] {
             std::fs::write(directory.path().join(NAME), text).unwrap();
             let loaded = DiscoveryOptions::load(directory.path());
             assert_eq!(loaded, DiscoveryOptions::default());

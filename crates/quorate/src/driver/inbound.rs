@@ -40,9 +40,7 @@ impl Driver {
             _ => {}
         }
         match event {
-            quorate_net::Event::Introduced { link, peers } => {
-                self.on_introduction(link, peers)
-            }
+            quorate_net::Event::Introduced { link, peers } => self.on_introduction(link, peers),
             event => self.step(now, input_of(event, &self.addresses)),
         }
     }

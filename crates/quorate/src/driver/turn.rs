@@ -534,7 +534,12 @@ impl Driver {
         if let (Bootstrap::Auto { locked: true }, Some(discovery)) = (open.form, &self.discovery)
             && let Some((rendezvous, ..)) = &discovery.place
         {
-            bootstrap_lock::seek(rendezvous, &self.shared, &group_shared, self.sources.has_lan());
+            bootstrap_lock::seek(
+                rendezvous,
+                &self.shared,
+                &group_shared,
+                self.sources.has_lan(),
+            );
         }
         self.sources.open(&open.key);
         self.hosts.insert(group, host);

@@ -247,7 +247,10 @@ impl NetworkBuilder {
     /// other peers, so it finds the group even if the ticket's peer is gone.
     pub fn ticket(mut self, ticket: &Ticket) -> Self {
         self.tickets.push(ticket.clone());
-        push_new(&mut self.options.tickets, (ticket.peer, ticket.addresses.clone()));
+        push_new(
+            &mut self.options.tickets,
+            (ticket.peer, ticket.addresses.clone()),
+        );
         self
     }
 
@@ -326,7 +329,9 @@ impl NetworkBuilder {
                 advertised,
                 restored: restored.unwrap_or_default(),
             };
-            let network = self.start(transport.into(), events, bound, directory).await?;
+            let network = self
+                .start(transport.into(), events, bound, directory)
+                .await?;
             // Options with which the peer cannot start must not be restored at the next start.
             if let Some((options, found)) = changed.zip(network.recovery()) {
                 endpoint::save(options, &found.path).await;

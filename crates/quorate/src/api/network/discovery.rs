@@ -27,7 +27,11 @@ impl Network {
     ///
     /// # Errors
     /// See [`AddPeerError`]. Nothing was added.
-    pub async fn add_peer(&self, peer: PeerId, addresses: Vec<Address>) -> Result<(), AddPeerError> {
+    pub async fn add_peer(
+        &self,
+        peer: PeerId,
+        addresses: Vec<Address>,
+    ) -> Result<(), AddPeerError> {
         let add = |reply| DiscoveryRequest::AddPeer(peer, addresses, reply);
         added(self.ask(add).await, PEERS)
     }

@@ -79,7 +79,10 @@ impl Sources {
             return Ok(sources);
         };
         let set = &mut sources.tasks;
-        set.spawn(tasks::watch_own_addresses(transport.clone(), sender.clone()));
+        set.spawn(tasks::watch_own_addresses(
+            transport.clone(),
+            sender.clone(),
+        ));
         set.spawn(tasks::probe_lost_members(watched, sender.clone()));
         if options.lan {
             let (lan, events) = LanDiscovery::start(transport, network)?;
@@ -158,7 +161,10 @@ impl Sources {
 impl Driver {
     /// Applies the update that woke the driver and, while the driver is too busy to wait, one more.
     pub(super) fn take_source_updates(&mut self) {
-        let (first, next) = (self.sources.received.take(), self.sources.updates.try_recv());
+        let (first, next) = (
+            self.sources.received.take(),
+            self.sources.updates.try_recv(),
+        );
         for update in first.into_iter().chain(next) {
             self.take_source_update(update);
         }
@@ -185,7 +191,10 @@ impl Driver {
     }
 
     fn on_host(&mut self, status: HostStatus) {
-        let before = self.sources.hosts.insert(status.host.clone(), status.clone());
+        let before = self
+            .sources
+            .hosts
+            .insert(status.host.clone(), status.clone());
         if before == Some(status) {
             return;
         }
@@ -243,7 +252,11 @@ impl Driver {
         let targets = lost.iter().copied().filter(|it| !in_use(it)).collect();
         self.sources.targets.send_replace(targets);
         for peer in self.addresses.listed_by(Source::Probe) {
-            let mut found_at = self.addresses.get(peer, Source::Probe).into_iter().flatten();
+            let mut found_at = self
+                .addresses
+                .get(peer, Source::Probe)
+                .into_iter()
+                .flatten();
             let is_lost = |at| probe_target(at).is_some_and(|at| lost.contains(&at));
             if !found_at.any(is_lost) {
                 self.remove_addresses(peer, &[Source::Probe]);

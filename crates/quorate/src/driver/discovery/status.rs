@@ -18,7 +18,11 @@ impl Driver {
             let (remote, round_trip) = (path.remote, path.round_trip);
             paths.insert(path.peer, PeerPath { remote, round_trip });
         }
-        let peers: BTreeSet<_> = paths.keys().copied().chain(self.addresses.peers()).collect();
+        let peers: BTreeSet<_> = paths
+            .keys()
+            .copied()
+            .chain(self.addresses.peers())
+            .collect();
         let known = |peer| {
             let addresses = self.addresses.of(peer);
             KnownPeer {
@@ -117,9 +121,8 @@ fn is_confined_to_loopback(status: &DiscoveryStatus) -> bool {
             && addresses.all(|(at, source)| !is_loopback(at) && *source != Source::Rendezvous)
     };
     let mut unanswered = status.hosts.iter().filter(|it| it.answered.is_empty());
-    let has_remote_host = unanswered.any(|host| {
-        !host.silent.is_empty() && host.silent.iter().all(|at| !at.ip().is_loopback())
-    });
+    let has_remote_host = unanswered
+        .any(|host| !host.silent.is_empty() && host.silent.iter().all(|at| !at.ip().is_loopback()));
     !status.addresses.is_empty()
         && status.addresses.iter().all(is_loopback)
         && (has_remote_host || status.peers.iter().any(is_remote))

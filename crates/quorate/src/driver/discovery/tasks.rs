@@ -90,7 +90,9 @@ fn host_status(
     records: &BTreeMap<SocketAddr, Option<PeerId>>,
     unresolved: Option<String>,
 ) -> HostStatus {
-    let answered = records.iter().filter_map(|(at, peer)| Some((*at, (*peer)?)));
+    let answered = records
+        .iter()
+        .filter_map(|(at, peer)| Some((*at, (*peer)?)));
     let silent = records.iter().filter(|(_, peer)| peer.is_none());
     HostStatus {
         host: host.clone(),

@@ -1,0 +1,167 @@
+//! The discovery options of `quorate up`: how a peer finds the peers on other machines.
+
+mod join_policy;
+mod monitor;
+mod peer_source;
+
+use clap::Args;
+use quorate::{
+    NetworkBuilder, Ticket,
+    discovery::{HostPort, Lookup, Relay},
+    limits::HOSTS,
+    with_causes,
+};
+
+use super::UpArgs;
+use crate::outcome::Failure;
+
+pub(super) use join_policy::JoinPolicy;
+pub(super) use monitor::monitor;
+use peer_source::PeerSource;
+
+const HEADING: &str = "Discovery";
+
+/// The options that select discovery sources.
+#[derive(Debug, Args)]
+pub(crate) struct DiscoveryArgs {
+    /// A peer to join: the ticket that its `quorate up` printed, its HOST:PORT, or @FILE with one
+    /// of those on each line. May be repeated.
+    ///
+    /// A ticket contains the network's secret. HOST:PORT needs the same --key-file on all peers.
+    /// The name is resolved again every few seconds, all its records are tried, and they may
+    /// include this peer.
+    ///
+    /// Without --expect or --bootstrap, a peer with this option only joins and never bootstraps a
+    /// group.
+    #[arg(
+        long,
+        value_name = "TICKET|HOST:PORT|@FILE",
+        value_parser = peer_source::parse,
+        help_heading = HEADING
+    )]
+    peer: Vec<PeerSource>,
+    /// Find the peers on the local network that have the same secret, through mDNS.
+    #[arg(long, help_heading = HEADING)]
+    lan: bool,
+    /// Connect through this relay server where no direct connection is possible, as behind NAT.
+    /// `default` selects the public relays of iroh's makers. May be repeated.
+    #[arg(long, value_name = "URL|default", help_heading = HEADING)]
+    relay: Vec<Relay>,
+    /// Publish this peer's addresses and look up those of other members, so that the group finds
+    /// itself after all its addresses have changed. May be repeated.
+    ///
+    /// `dns` uses the public servers of iroh's makers, and `dht` the public Mainline DHT. For your
+    /// own servers, use `dns=URL` (a pkarr server), `dns=DOMAIN` (look up under that domain) or
+    /// `dht=HOST:PORT` (a bootstrap node).
+    #[arg(long, value_name = "dns|dht", help_heading = HEADING)]
+    lookup: Vec<Lookup>,
+    /// Another address at which this peer can be reached, such as a forwarded port. May be
+    /// repeated.
+    #[arg(long, value_name = "HOST:PORT", help_heading = HEADING)]
+    advertise: Vec<HostPort>,
+    /// Forget the --listen and discovery options that the data directory remembers from earlier
+    /// starts, and use only those given now.
+    #[arg(long, help_heading = HEADING)]
+    reset_discovery: bool,
+    /// The hosts from --peer, once [`Self::load`] has read its files.
+    #[arg(skip)]
+    hosts: Vec<HostPort>,
+}
+
+impl DiscoveryArgs {
+    /// Checks the options and reads the files that --peer names. Returns the tickets.
+    pub(super) fn load(&mut self) -> Result<Vec<Ticket>, Failure> {
+        self.check_features()?;
+        let mut tickets = Vec::new();
+        for source in std::mem::take(&mut self.peer) {
+            source.load(&mut tickets, &mut self.hosts)?;
+        }
+        self.hosts.sort_unstable();
+        self.hosts.dedup();
+        if self.hosts.len() > HOSTS {
+            return Err(Failure::usage(
+                format!("--peer names {} hosts (limit: {HOSTS})", self.hosts.len()),
+                "name fewer: a peer learns of the other members from any one of them",
+            ));
+        }
+        Ok(tickets)
+    }
+
+    fn check_features(&self) -> Result<(), Failure> {
+        let is_dht = |lookup: &Lookup| matches!(lookup, Lookup::Dht | Lookup::DhtNode(_));
+        let (dht, dns): (Vec<_>, Vec<_>) = self.lookup.iter().partition(|it| is_dht(it));
+        let (dht, dns, relay) = (!dht.is_empty(), !dns.is_empty(), !self.relay.is_empty());
+        let needs = [
+            (self.lan, "--lan", "mdns", cfg!(feature = "mdns")),
+            (relay, "--relay", "relay", cfg!(feature = "relay")),
+            (
+                dns,
+                "--lookup dns",
+                "dns-lookup",
+                cfg!(feature = "dns-lookup"),
+            ),
+            (
+                dht,
+                "--lookup dht",
+                "dht-lookup",
+                cfg!(feature = "dht-lookup"),
+            ),
+        ];
+        match needs.iter().find(|(used, _, _, built)| *used && !built) {
+            Some((_, flag, feature, _)) => Err(Failure::usage(
+                format!("this program was built without support for {flag}"),
+                format!("build it with `--features {feature}`"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the flags that another peer needs to find this one, each after a space.
+    pub(super) fn shared_flags(&self) -> String {
+        let lan = self.lan.then(|| " --lan".to_owned());
+        let hosts = self.hosts.iter().map(|it| format!(" --peer {it}"));
+        let relays = self.relay.iter().map(|it| format!(" --relay {it}"));
+        let lookups = self.lookup.iter().map(|it| format!(" --lookup {it}"));
+        let flags = lan.into_iter().chain(hosts).chain(relays);
+        flags.chain(lookups).collect()
+    }
+}
+
+/// Applies --listen and the discovery options.
+pub(super) fn apply(args: &UpArgs, mut builder: NetworkBuilder) -> NetworkBuilder {
+    let options = &args.discovery;
+    if options.lan {
+        builder = builder.lan();
+    }
+    if !options.reset_discovery {
+        builder = builder.restore_options();
+    }
+    for ticket in &args.peer {
+        builder = join_policy::note(builder.ticket(ticket), ticket, &args.group);
+    }
+    builder = fold(builder, args.listen.as_slice(), NetworkBuilder::listen);
+    builder = fold(builder, &options.hosts, NetworkBuilder::add_host);
+    builder = fold(builder, &options.relay, NetworkBuilder::relay);
+    builder = fold(builder, &options.lookup, NetworkBuilder::lookup);
+    fold(builder, &options.advertise, NetworkBuilder::advertise)
+}
+
+/// Describes a failure to bind the endpoint.
+pub(super) fn cannot_listen(args: &UpArgs, error: &(dyn std::error::Error + 'static)) -> String {
+    let cause = with_causes(error);
+    match args.listen {
+        Some(address) => format!("cannot listen for peers on {address}: {cause}"),
+        None if args.memory => format!("cannot listen for peers: {cause}"),
+        None => format!(
+            "cannot listen for peers: {cause} (the data directory remembers the last --listen)"
+        ),
+    }
+}
+
+fn fold<T: Clone>(
+    builder: NetworkBuilder,
+    values: &[T],
+    add: fn(NetworkBuilder, T) -> NetworkBuilder,
+) -> NetworkBuilder {
+    values.iter().cloned().fold(builder, add)
+}

@@ -1,0 +1,118 @@
+//! Watches discovery while a peer runs: logs each problem once, and records a history that has
+//! members on other machines.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use quorate::{
+    Group, GroupStatus, Network,
+    discovery::{DiscoveryStatus, Problem, Source},
+    rendezvous,
+};
+use tokio::time::{Instant, sleep};
+
+use super::JoinPolicy;
+use crate::output;
+
+/// The time between two looks at the status.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a problem must be gone before its return is logged, so that flapping floods nothing.
+const QUIET: Duration = Duration::from_secs(300);
+
+/// The most problems that are remembered, and so logged, at a time.
+const REMEMBERED: usize = 256;
+
+/// Logs the restored options, and starts a task that watches until the network is closed.
+pub(in crate::up) fn monitor(network: &Network, group: Group, policy: JoinPolicy) {
+    let restored = network.restored_options().join(" ");
+    if !restored.is_empty() {
+        log(&format!(
+            "using options from the last start: {restored} (--reset-discovery forgets them)"
+        ));
+    }
+    tokio::spawn(watch(network.clone(), group, policy));
+}
+
+fn log(line: &str) {
+    let now = chrono::Local::now().format("%H:%M:%S");
+    output::say(format_args!("{now}  {line}"));
+}
+
+async fn watch(network: Network, group: Group, policy: JoinPolicy) {
+    let mut logged = Logged::default();
+    let mut recorded = None;
+    while let Some(status) = network.discovery().await {
+        for problem in logged.news(&status.problems, Instant::now()) {
+            log(&format!("warning: {problem}"));
+        }
+        let group = group.status();
+        if let Some(genesis) = group.genesis.filter(|it| recorded != Some(*it))
+            && network.recovery().is_some()
+            && has_remote_member(&network, &group, &status)
+        {
+            recorded = Some(genesis);
+            // Services and containers often have no writable home. The members' probes remain.
+            if let Err(error) = tokio::task::block_in_place(|| policy.record(genesis)) {
+                tracing::debug!(%error, "cannot record the group's history in the user's data");
+            }
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+fn has_remote_member(network: &Network, group: &GroupStatus, status: &DiscoveryStatus) -> bool {
+    let mut remote = status.peers.iter().filter(|known| {
+        let is_announced = known.addresses.iter().any(|it| it.1 == Source::Announced);
+        is_announced && known.path.is_some() && group.configuration.life_of(known.peer).is_some()
+    });
+    // A local peer also announces itself if it connects before it has read this peer's record.
+    remote.any(|known| {
+        let local = rendezvous::live(network.name(), None);
+        local.is_ok_and(|local| local.iter().all(|(peer, _)| *peer != known.peer))
+    })
+}
+
+/// The problems that were logged, with the time when each was last seen.
+#[derive(Debug, Default)]
+struct Logged(BTreeMap<String, Instant>);
+
+impl Logged {
+    /// Returns the problems that have not been logged recently.
+    fn news<'a>(&mut self, problems: &'a [Problem], now: Instant) -> Vec<&'a Problem> {
+        self.0.retain(|_, seen| now - *seen < QUIET);
+        let is_news = |problem: &&Problem| {
+            let subject = subject(problem);
+            let has_room = self.0.len() < REMEMBERED || self.0.contains_key(&subject);
+            has_room && self.0.insert(subject, now).is_none()
+        };
+        problems.iter().filter(is_news).collect()
+    }
+}
+
+/// Identifies a problem without the details that vary while it lasts.
+fn subject(problem: &Problem) -> String {
+    match problem {
+        Problem::Unresolved { host, .. } => format!("unresolved {host}"),
+        Problem::RelayUnreachable { .. } => "relay".to_owned(),
+        Problem::OtherLanPeers { .. } => "lan".to_owned(),
+        other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_is_logged_again_only_after_it_was_gone_for_long() {
+        let (mut logged, start) = (Logged::default(), Instant::now());
+        let mut news = |count, at| {
+            let problems = [Problem::OtherLanPeers { count }];
+            logged.news(&problems, start + at).len()
+        };
+        assert_eq!(news(1, Duration::ZERO), 1);
+        assert_eq!(news(2, QUIET / 2), 0);
+        assert_eq!(news(3, QUIET), 0);
+        assert_eq!(news(3, QUIET * 2), 1);
+    }
+}
