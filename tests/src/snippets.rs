@@ -19,3 +19,8 @@ pub struct QuickStart;
 #[doc = include_str!("../../book/src/values.md")]
 #[derive(Debug)]
 pub struct Values;
+
+/// The discovery page.
+#[doc = include_str!("../../book/src/discovery.md")]
+#[derive(Debug)]
+pub struct Discovery;
