@@ -22,6 +22,7 @@ mod log;
 mod names;
 mod outcome;
 mod output;
+mod recover;
 mod secret_file;
 mod simulate;
 mod up;
@@ -85,6 +86,10 @@ enum Command {
     Log(log::LogArgs),
     /// Create, list, verify and manage checkpoints.
     Checkpoint(checkpoint::CheckpointArgs),
+    /// Continue a group from one stopped survivor, after a majority of voters was lost.
+    Recover(recover::RecoverArgs),
+    /// Make a stopped peer give up its history, so that it joins the group's other one.
+    StepAside(recover::StepAsideArgs),
     /// Run a local demo: five peers replicate, and a sixth catches up from all of them.
     Demo(demo::DemoArgs),
     /// Run clusters in a deterministic simulator that injects faults and checks invariants.
@@ -111,6 +116,8 @@ fn main() -> ExitCode {
         Command::Leave(args) => client::leave(args),
         Command::Log(args) => log::run(&args),
         Command::Checkpoint(args) => checkpoint::run(args),
+        Command::Recover(args) => recover::recover(&args),
+        Command::StepAside(args) => recover::step_aside(&args),
         Command::Demo(args) => demo::run(args, started),
         Command::Simulate(args) => simulate::run(&args),
         Command::Completions(args) => completions::run(&args),

@@ -9,10 +9,11 @@ use quorate::{
     StallReason, checkpoints::Activity,
 };
 
-/// The next step after a split brain in which both histories have writes.
-pub(crate) const CONFLICT: &str = "choose the history to keep and copy any missing data into it; \
-    then stop the other history's peers, move their data directories away and start them with \
-    --bootstrap join. Writes that you did not copy are lost";
+/// The next step after a split brain.
+pub(crate) const CONFLICT: &str = "choose the history to keep (after `quorate recover`, the \
+    recovered one). Stop each peer of the other history, run `quorate step-aside DIR` on its data \
+    directory and start it again. Writes that only that history has are lost unless you copy them \
+    first with `quorate export`";
 
 /// What to do where peers have different data at one cursor.
 pub(crate) const DIVERGED: &str = "a peer that differs from a majority of voters fetches their \

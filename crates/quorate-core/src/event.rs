@@ -60,9 +60,14 @@ pub enum GroupEvent {
         /// The history that its members join.
         into: GenesisId,
     },
-    /// Split brain: another history of the group is reachable, and both have applied user commands.
-    /// The histories are not merged, and both continue.
+    /// Split brain: another history of the group is reachable, and both have applied user commands
+    /// or neither has dissolved within 4 s. The histories are not merged, and both continue.
     Conflict {
+        /// The other history.
+        other: GenesisId,
+    },
+    /// The other history of a [`Self::Conflict`] is gone or no longer reachable.
+    ConflictEnded {
         /// The other history.
         other: GenesisId,
     },

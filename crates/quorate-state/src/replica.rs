@@ -50,6 +50,8 @@ pub struct Replica {
     fate: HistoryStatus,
     /// The version of the machine that is in effect, as the tree says too.
     version: u32,
+    /// A copy of the tree's epoch, which the driver reads at every turn.
+    epoch: u64,
     clients: ClientLimits,
     snapshots: BTreeMap<Cursor, Snapshot>,
     restore: Option<Restore>,
@@ -87,6 +89,7 @@ impl Clone for Replica {
             applied: self.applied,
             fate: self.fate,
             version: self.version,
+            epoch: self.epoch,
             clients: self.clients,
             snapshots: self.snapshots.clone(),
             restore: self.restore.clone(),
@@ -112,6 +115,7 @@ impl Replica {
             applied: Cursor::ZERO,
             fate: HistoryStatus::Empty,
             version: Versions::BEGINNING,
+            epoch: 0,
             clients: ClientLimits::default(),
             snapshots: BTreeMap::new(),
             restore: None,
@@ -162,6 +166,11 @@ impl Replica {
     /// Returns the version of the machine that the group has agreed on.
     pub fn version(&self) -> u32 {
         self.version
+    }
+
+    /// Returns the epoch of the state's history; see [`View::epoch`].
+    pub fn epoch(&self) -> u64 {
+        self.epoch
     }
 
     /// Returns the state as of [`Replica::applied`]; a clone of it is an O(1) snapshot.
@@ -302,6 +311,7 @@ impl Replica {
     }
 
     fn replace(&mut self, tree: Tree) {
+        self.epoch = space::epoch(&tree);
         let before = std::mem::replace(&mut self.state, WriteBehind::new(tree));
         self.drop_queue.defer_drop(before.into_machines());
     }

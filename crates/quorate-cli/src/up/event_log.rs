@@ -58,6 +58,9 @@ const INVITED: &str =
 
 const RETURNING: &str = "connecting to the other members of the group";
 
+const STEPPED_ASIDE: &str = "this peer has stepped aside, and waits to join another history of \
+    the group: start a peer of that history, or pass its address with --peer";
+
 const LOOKING: &str = "looking for a group to join; will bootstrap one if there is none";
 
 /// Leaves out for how long something has been so where it has just begun: that is not worth a word.
@@ -98,7 +101,8 @@ impl EventLog {
         let mut checkpoints = self.group.watch_checkpoints().chain(stream::pending());
         let status = self.group.status();
         self.told = self.words.state(&status);
-        if status.genesis.is_none() && matches!(status.form, Bootstrap::Auto { .. }) {
+        let may_bootstrap = status.genesis.is_none() && !status.stepped_aside;
+        if may_bootstrap && matches!(status.form, Bootstrap::Auto { .. }) {
             self.told = State::of(LOOKING.to_owned());
         } else if status.configuration.voters.len() > 1 && status.stall().is_some() {
             // It has just begun: nobody can have answered yet.
@@ -218,10 +222,14 @@ impl EventLog {
                  it receives a state that it supports"
             )),
             GroupEvent::Conflict { other } => self.line(format!(
-                "ALARM: split brain: this group was bootstrapped twice, and the other history \
-                 ({}) also has writes; {}",
+                "ALARM: split brain: the group has a second history ({}), which cannot be merged \
+                 with this one; {}",
                 words::id(&other.to_string(), self.words.full_ids),
                 words::CONFLICT,
+            )),
+            GroupEvent::ConflictEnded { other } => self.line(format!(
+                "the split brain has ended: no peer of history {} is reachable",
+                words::id(&other.to_string(), self.words.full_ids),
             )),
             GroupEvent::Poisoned { reason } => self.line(format!(
                 "ALARM: this peer stopped participating ({reason}): fix the cause and restart it"
@@ -341,6 +349,7 @@ impl Formatter {
         }
         let text = match &stall.cause {
             _ if stall.refused.is_some() => stall.to_string(),
+            _ if status.stepped_aside => STEPPED_ASIDE.to_owned(),
             StallReason::NobodyInSight | StallReason::NoGroup { .. } => match status.form {
                 Bootstrap::Join if self.invited && !linked => INVITED.to_owned(),
                 Bootstrap::Join => format!(

@@ -165,6 +165,22 @@ impl<'a> GroupView<'a> {
         self.group.split_brain.conflicts()
     }
 
+    /// Returns all histories that this peer reports as a conflict: [`Self::conflicts`], and those
+    /// that have not dissolved in time, as when one side has no quorum.
+    pub fn reported_conflicts(&self) -> impl Iterator<Item = GenesisId> + 'a {
+        self.group.split_brain.reported()
+    }
+
+    /// Returns the connected peers that are members of the history `genesis`.
+    pub fn peers_in(&self, genesis: GenesisId) -> Vec<crate::id::PeerId> {
+        self.group.peers_in(genesis)
+    }
+
+    /// Returns true if this peer has stepped aside and has not joined another history yet.
+    pub fn has_stepped_aside(&self) -> bool {
+        self.genesis.is_none() && self.group.split_brain.has_stepped_aside()
+    }
+
     /// Returns the history that this peer waits to join after its own was dissolved.
     pub fn awaits(&self) -> Option<GenesisId> {
         let went_to = self.group.split_brain.went_to();

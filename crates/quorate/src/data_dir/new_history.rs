@@ -64,7 +64,7 @@ pub struct Bootstrapped {
     pub genesis: GenesisId,
     /// The cursor of the first state. Its term and index are above the old state's.
     pub cursor: Cursor,
-    /// The epoch; see [`crate::View::epoch`].
+    /// The epoch; see [`crate::GroupStatus::epoch`].
     pub epoch: u64,
     /// The number of items in the state.
     pub items: u64,
@@ -74,7 +74,7 @@ pub struct Bootstrapped {
 
 impl NewHistory {
     /// Describes a history of `group` in the network called `network`. `machine` is the name of
-    /// the state machine that produced `state`.
+    /// the state machine that produced `state`. A [`crate::Snapshot`] converts into a state.
     pub fn new(network: &str, group: GroupId, machine: &str, state: Fork) -> Self {
         Self {
             network: network.to_owned(),

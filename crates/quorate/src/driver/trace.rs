@@ -55,8 +55,11 @@ pub(super) fn group(label: &str, event: &GroupEvent) {
             info!(target: GROUP, group = label, %genesis, %into, "{what}");
         }
         GroupEvent::Conflict { other } => {
-            let what = "split brain: two histories of the group have writes and cannot be merged";
+            let what = "split brain: the group has two histories, which cannot be merged";
             error!(target: GROUP, group = label, %other, "{what}");
+        }
+        GroupEvent::ConflictEnded { other } => {
+            info!(target: GROUP, group = label, %other, "the other history is no longer reachable");
         }
         GroupEvent::LeaderChanged { term, leader } => match leader {
             Some(leader) => {

@@ -74,6 +74,7 @@ struct Gauges {
     voters: Arc<Gauge>,
     connected_voters: Arc<Gauge>,
     disk_full: Arc<Gauge>,
+    conflicts: Arc<Gauge>,
     term: Arc<Gauge>,
     commit: Arc<Gauge>,
     applied: Arc<Gauge>,
@@ -131,6 +132,7 @@ impl Meter {
                 voters: group.voters.get_or_create(&of),
                 connected_voters: group.connected_voters.get_or_create(&of),
                 disk_full: group.disk_full.get_or_create(&of),
+                conflicts: group.conflicts.get_or_create(&of),
                 term: group.term.get_or_create(&of),
                 commit: group.commit_index.get_or_create(&of),
                 applied: group.applied_index.get_or_create(&of),
@@ -223,6 +225,8 @@ impl Meter {
         gauges.voters.set(number(voters.len()));
         gauges.connected_voters.set(number(connected));
         gauges.disk_full.set(i64::from(view.lacks_space()));
+        let conflicts = view.reported_conflicts().count();
+        gauges.conflicts.set(number(conflicts));
         gauges.term.set(number(view.ballot.term.0));
         gauges.commit.set(number(view.commit.0));
         gauges.applied.set(number(view.applied.index.0));

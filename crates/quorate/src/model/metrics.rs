@@ -71,6 +71,8 @@ pub(crate) struct GroupMetrics {
     pub(crate) connected_voters: Family<OfGroup, Gauge>,
     /// 1 if the volume of the log is full
     pub(crate) disk_full: Family<OfGroup, Gauge>,
+    /// Other histories of the group that this one conflicts with (split brain)
+    pub(crate) conflicts: Family<OfGroup, Gauge>,
     /// Current Raft term
     pub(crate) term: Family<OfGroup, Gauge>,
     /// Highest log index known to be committed

@@ -53,6 +53,16 @@ pub(crate) struct Published {
     snapshot: Mutex<Option<Snapshot>>,
 }
 
+/// Gives the state that [`crate::data_dir::NewHistory`] takes.
+impl From<Snapshot> for quorate_state::Fork {
+    fn from(snapshot: Snapshot) -> Self {
+        Self {
+            anchor: snapshot.cursor,
+            tree: snapshot.tree,
+        }
+    }
+}
+
 impl Snapshot {
     pub(crate) fn new(cursor: Cursor, tree: Tree) -> Self {
         Self { cursor, tree }

@@ -81,9 +81,16 @@ pub struct GroupStatus {
     pub doubt: Option<(DivergenceState, Cursor)>,
     /// Whether this peer has left the group since it started.
     pub left: bool,
-    /// The other history of a split brain in which both sides have writes. The two histories cannot
-    /// be merged, and both continue.
+    /// The other history of a split brain, while any member can reach it. The two histories cannot
+    /// be merged, and both continue until [`crate::data_dir::step_aside`] ends one.
     pub conflict: Option<GenesisId>,
+    /// The connected peers of that history. Empty if only other members can reach it.
+    pub conflict_peers: Vec<PeerId>,
+    /// Whether this peer has stepped aside, and waits to join another history.
+    pub stepped_aside: bool,
+    /// The epoch of the history: 0 at first, and higher after each disaster recovery or restore,
+    /// where it is at least the Unix time in milliseconds. It is 0 until this peer has the state.
+    pub epoch: u64,
     /// The history that this peer is waiting to join, after discarding its own empty history.
     pub awaits: Option<GenesisId>,
     /// Whether the log's volume is full. Until there is space, this peer serves reads, but neither
@@ -114,6 +121,7 @@ pub struct GroupStatus {
 pub(crate) struct Shown<'a> {
     pub(crate) items: u64,
     pub(crate) bytes: u64,
+    pub(crate) epoch: u64,
     pub(crate) progress: Option<&'a SessionProgress>,
     pub(crate) members: &'a [MemberView],
     pub(crate) peers: &'a Arc<[PeerStatus]>,
@@ -176,6 +184,9 @@ impl GroupStatus {
             doubt: None,
             left: false,
             conflict: None,
+            conflict_peers: Vec::new(),
+            stepped_aside: false,
+            epoch: 0,
             awaits: None,
             lacks_space: false,
             log_cut_short: false,
@@ -281,6 +292,7 @@ impl GroupStatus {
             let why = member.followed.as_ref()?.learner?;
             Some((member.member.peer, why))
         };
+        let conflict = view.reported_conflicts().next();
         let mut next = Self {
             genesis: view.genesis,
             me: Some(view.me),
@@ -309,7 +321,10 @@ impl GroupStatus {
             succeeds: self.succeeds,
             elsewhere: self.elsewhere.clone().filter(|_| view.genesis.is_none()),
             left: view.has_left(),
-            conflict: view.conflicts().first().copied(),
+            conflict,
+            conflict_peers: conflict.map_or_else(Vec::new, |other| view.peers_in(other)),
+            stepped_aside: view.has_stepped_aside(),
+            epoch: shown.epoch,
             awaits: view.awaits(),
             lacks_space: view.lacks_space(),
             log_cut_short: view.floor().is_some(),

@@ -12,6 +12,19 @@
 //! | used | empty | nothing: the other history dissolves |
 //! | used | used | a conflict: both continue, and both report it |
 //!
+//! Dissolving needs a leader on both sides, and a restarted peer without a leader does not know that
+//! its history is used. So any two histories that still coexist after [`UNRESOLVED`] are reported
+//! as a conflict too.
+//!
+//! **Reporting.** A member that is connected to the other history sends [`Message::Met`] to its
+//! fellow members, and the leader passes it on. No other member repeats second-hand news, so the
+//! report ends when the last link to the other history does. `Met` implies that the other history
+//! has a leader. Only a used history, which cannot dissolve, sends it regardless.
+//!
+//! **Stepping aside.** An operator ends a conflict by making each peer of one history give it up.
+//! Such a peer has a new incarnation and a tombstone with [`STEPPED_ASIDE`]. The tombstone keeps it
+//! out of that history, but is never sent, because the history's other members may continue.
+//!
 //! **Decision.** Only the log of the dissolving history decides. Its leader proposes a dissolve
 //! entry, which takes effect when it is applied unless a user command precedes it
 //! ([`HistoryStatus`]). An acknowledged command therefore always preserves its history, and a
@@ -67,12 +80,13 @@ use crate::{
     disk_op::{DiskId, DiskWrite},
     entry::Body,
     event::GroupEvent,
-    fate::HistoryStatus,
+    fate::{HistoryStatus, STEPPED_ASIDE},
     group::{Group, applier::Applier, state_sync::StateSync},
-    id::{GenesisId, Member},
+    id::{GenesisId, Member, PeerId},
     limits,
     outbox::Outbox,
     profile::GroupProfile,
+    raft::Raft,
     time::{Now, Time},
     wire::{GroupAnnouncement, Message},
 };
@@ -82,6 +96,12 @@ const SAY_AGAIN: Duration = Duration::from_millis(500);
 
 /// For how long what was said of another history counts.
 const NEWS: Duration = Duration::from_secs(2);
+
+/// How long two histories may coexist before that is a conflict, even if one of them seems empty.
+const UNRESOLVED: Duration = Duration::from_secs(4);
+
+/// How long an empty history gets to dissolve before all members are told of it.
+const SHARE_AFTER: Duration = Duration::from_secs(1);
 
 /// What one peer knows of other histories of its group.
 #[derive(Clone, Hash, Debug, Default)]
@@ -96,6 +116,9 @@ pub(crate) struct SplitBrainResolver {
     others: BTreeMap<GenesisId, Other>,
     /// Those among them with which this one is in conflict, and that were reported.
     conflicts: BTreeSet<GenesisId>,
+    /// The other reported histories: they have outlasted [`UNRESOLVED`], but are not known to be
+    /// used on both sides.
+    unresolved: BTreeSet<GenesisId>,
     /// The dissolve entry proposed last.
     proposed: Option<Cursor>,
     /// When to look at the others again.
@@ -110,6 +133,10 @@ struct Other {
     /// When it was last said that it has a leader.
     led: Option<Time>,
     heard: Time,
+    /// When this peer first heard of it.
+    since: Time,
+    /// When one of its own members last announced it, and whether with a leader.
+    announced: Option<(Time, bool)>,
 }
 
 impl SplitBrainResolver {
@@ -133,6 +160,12 @@ impl SplitBrainResolver {
         self.tombstones.contains_key(&genesis)
     }
 
+    /// Returns the history that `genesis` dissolved into, unless this peer only stepped aside.
+    fn successor(&self, genesis: GenesisId) -> Option<GenesisId> {
+        let into = self.tombstones.get(&genesis).copied();
+        into.filter(|into| *into != STEPPED_ASIDE)
+    }
+
     /// Returns the histories that are known to be no more, and what each dissolved into.
     pub(crate) fn tombstones(&self) -> &BTreeMap<GenesisId, GenesisId> {
         &self.tombstones
@@ -140,7 +173,17 @@ impl SplitBrainResolver {
 
     /// Returns the history that the last one buried here dissolved into.
     pub(crate) fn went_to(&self) -> Option<GenesisId> {
-        self.went_to
+        self.went_to.filter(|into| *into != STEPPED_ASIDE)
+    }
+
+    /// Returns true if this peer gave up its last history because an operator told it to.
+    pub(crate) fn has_stepped_aside(&self) -> bool {
+        self.went_to == Some(STEPPED_ASIDE)
+    }
+
+    /// Returns every history that is reported as a conflict, the used ones first.
+    pub(crate) fn reported(&self) -> impl Iterator<Item = GenesisId> + '_ {
+        self.conflicts.iter().chain(&self.unresolved).copied()
     }
 
     /// Returns the histories with which the one here is in conflict.
@@ -155,7 +198,7 @@ impl SplitBrainResolver {
 
     /// Takes note of another history.
     fn note(&mut self, now: Time, genesis: GenesisId, used: bool, led: bool) {
-        if self.is_dissolved(genesis) {
+        if self.successor(genesis).is_some() {
             return;
         }
         if self.others.len() >= limits::OTHER_HISTORIES && !self.others.contains_key(&genesis) {
@@ -168,6 +211,8 @@ impl SplitBrainResolver {
             used: false,
             led: None,
             heard: now,
+            since: now,
+            announced: None,
         };
         let mut news = !self.others.contains_key(&genesis);
         let other = self.others.entry(genesis).or_insert(fresh);
@@ -187,11 +232,34 @@ impl SplitBrainResolver {
         self.others.retain(|_, other| now.since(other.heard) < NEWS);
         for other in self.others.values_mut() {
             other.led = other.led.filter(|led| now.since(*led) < NEWS);
+            other.announced = other.announced.filter(|(at, _)| now.since(*at) < NEWS);
         }
-        let others = &self.others;
-        self.conflicts
-            .retain(|genesis| others.contains_key(genesis));
         self.look_at = (!self.others.is_empty()).then(|| now.after(SAY_AGAIN));
+    }
+
+    /// Updates the reported conflicts, and emits an event for each one that begins or ends.
+    fn report(&mut self, now: Time, used: bool, out: &mut Outbox) {
+        let mut ended: BTreeSet<GenesisId> = self.reported().collect();
+        self.conflicts.clear();
+        self.unresolved.clear();
+        for (genesis, other) in &self.others {
+            let mark = if used && other.used {
+                self.conflicts.insert(*genesis);
+                "meeting.conflict"
+            } else if now.since(other.since) >= UNRESOLVED {
+                self.unresolved.insert(*genesis);
+                "meeting.unresolved"
+            } else {
+                continue;
+            };
+            if !ended.remove(genesis) {
+                out.mark(mark);
+                out.event(GroupEvent::Conflict { other: *genesis });
+            }
+        }
+        for other in ended {
+            out.event(GroupEvent::ConflictEnded { other });
+        }
     }
 
     /// Returns the history that an empty one called `mine` is to be given up for, if there is one.
@@ -226,6 +294,9 @@ impl Group {
         if self.lasting_genesis().is_some() {
             let led = announcement.leader.is_some();
             self.split_brain.note(now, genesis, announcement.used, led);
+            if let Some(other) = self.split_brain.others.get_mut(&genesis) {
+                other.announced = Some((now, led));
+            }
         }
     }
 
@@ -251,7 +322,7 @@ impl Group {
         genesis: GenesisId,
         out: &mut Outbox,
     ) -> bool {
-        let Some(into) = self.split_brain.tombstones.get(&genesis).copied() else {
+        let Some(into) = self.split_brain.successor(genesis) else {
             return false;
         };
         let durable = self
@@ -271,41 +342,64 @@ impl Group {
             return;
         }
         self.split_brain.expire(now);
+        let is_used = self.history_status.is_used();
+        self.split_brain.report(now, is_used, out);
         let (Some(mine), Some(raft)) = (self.genesis, &self.raft) else {
             return;
         };
         let announcement = self.announcement();
         for (member, other) in self.formation.established_peers() {
-            if other.genesis != Some(mine) {
-                out.send(member, Message::Standing(announcement));
+            let Some(genesis) = other.genesis.filter(|genesis| *genesis != mine) else {
+                continue;
+            };
+            out.send(member, Message::Standing(announcement));
+            // If both sides forgot each other during a pause, neither would speak again.
+            if announcement.established && self.split_brain.successor(genesis).is_none() {
+                self.split_brain.look_at = Some(now.after(SAY_AGAIN));
             }
         }
-        if self.history_status.is_used() {
-            for (genesis, other) in &self.split_brain.others {
-                if other.used && self.split_brain.conflicts.insert(*genesis) {
-                    out.mark("meeting.conflict");
-                    out.event(GroupEvent::Conflict { other: *genesis });
-                }
-            }
-            return;
-        }
+        self.share_other_histories(now, raft, out);
         if self.history_status != HistoryStatus::Empty {
             return;
         }
         let Some(into) = self.split_brain.better_than(mine) else {
             return;
         };
-        let used = self
-            .split_brain
-            .others
-            .get(&into)
-            .is_some_and(|one| one.used);
+        let Some(other) = self.split_brain.others.get(&into) else {
+            return;
+        };
+        let (used, first_hand) = (other.used, other.announced.is_some());
         if raft.is_leader() {
             self.propose_dissolve(now, into, used, out);
-        } else if let Some(leader) = raft.leader() {
+        } else if let Some(leader) = raft.leader().filter(|_| first_hand) {
             let genesis = into;
             out.send(leader, Message::Met { genesis, used });
         }
+    }
+
+    /// Tells the connected members of other histories, to which they may have no link.
+    fn share_other_histories(&self, now: Time, raft: &Raft, out: &mut Outbox) {
+        let is_used = self.history_status.is_used();
+        for (&genesis, other) in &self.split_brain.others {
+            let may_share = match other.announced {
+                Some((_, led)) => is_used || led,
+                None => is_used && raft.is_leader(),
+            };
+            if !may_share || now.since(other.since) < SHARE_AFTER {
+                continue;
+            }
+            let (members, used) = (raft.configuration().1, other.used);
+            for member in self.peers.iter().filter(|peer| members.contains(**peer)) {
+                out.send(*member, Message::Met { genesis, used });
+            }
+        }
+    }
+
+    /// Returns the connected peers that are members of the history `genesis`.
+    pub(in crate::group) fn peers_in(&self, genesis: GenesisId) -> Vec<PeerId> {
+        let peers = self.formation.established_peers();
+        let peers = peers.filter(|(_, announcement)| announcement.genesis == Some(genesis));
+        peers.map(|(member, _)| member.peer).collect()
     }
 
     /// On the leader: proposes to give this history up, unless that is under way.

@@ -501,6 +501,7 @@ impl Host {
         let shown = Shown {
             items: self.items,
             bytes: self.bytes,
+            epoch: self.state.replica().epoch(),
             progress: self.sessions.progress(),
             members,
             peers,
