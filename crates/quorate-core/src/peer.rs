@@ -14,6 +14,7 @@ mod flush;
 mod frames;
 mod keys;
 mod link;
+mod log_hold;
 mod round_trip;
 mod timers;
 

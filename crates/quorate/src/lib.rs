@@ -161,6 +161,8 @@
 #![forbid(unsafe_code)]
 
 mod api;
+#[cfg(feature = "backup")]
+pub mod backup;
 mod base;
 mod compat;
 pub mod data_dir;

@@ -192,3 +192,24 @@ pub const CHECKPOINT_BYTES: u64 = 32 << 20;
 /// The part of [`CLOSE_TIME`] for transferring leadership and leaving groups. The rest is for
 /// closing links.
 pub const LEAVE_TIME: Duration = Duration::from_millis(1_200);
+
+/// Entries that the driver copies or scans for a backup in one request: about 0.3 ms of work.
+pub const BACKUP_READ_ENTRIES: usize = 16_384;
+
+/// Bytes of entries that a backup reads from the log for one upload.
+pub const BACKUP_READ_BYTES: usize = 8 << 20;
+
+/// The default size up to which the log grows while it keeps entries for a backup.
+pub const BACKUP_HELD_BYTES: u64 = quorate_core::limits::PINNED_BYTES;
+
+/// The time between two polls of the group by a backup, and so the resolution of its time marks.
+pub const BACKUP_POLL: Duration = Duration::from_millis(100);
+
+/// Time marks that wait for an upload. Beyond this number, every second mark is dropped.
+pub const BACKUP_MARKS: usize = 16_384;
+
+/// The longest backoff after a failed upload.
+pub const BACKUP_BACKOFF: Duration = Duration::from_secs(10);
+
+/// How long the start of a backup waits for the store, to detect a wrong key or a foreign store.
+pub const BACKUP_CHECK: Duration = Duration::from_secs(3);

@@ -7,3 +7,5 @@ pub(crate) mod queue;
 pub(crate) mod replay;
 pub(crate) mod request;
 pub(crate) mod shared;
+#[cfg(feature = "backup")]
+pub(crate) mod tap;

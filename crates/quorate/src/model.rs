@@ -2,6 +2,8 @@
 //! metrics.
 
 pub(crate) mod alarm;
+#[cfg(feature = "backup")]
+pub(crate) mod backup_metrics;
 pub(crate) mod changes;
 pub mod checkpoints;
 pub mod discovery;

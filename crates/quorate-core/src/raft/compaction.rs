@@ -1,8 +1,8 @@
 //! Log compaction and retention (Raft, section 7).
 //!
 //! The log retains some applied entries, so that a slightly lagging follower gets entries and not a
-//! snapshot. It also retains the entries that live snapshots and healthy followers still need, up
-//! to a limit in bytes. A follower that needs compacted entries restores a snapshot.
+//! snapshot. It also retains the entries that live snapshots, healthy followers and a backup still
+//! need, up to a limit in bytes. A follower that needs compacted entries restores a snapshot.
 
 use super::{Raft, role::RoleState};
 use crate::{
@@ -23,6 +23,8 @@ pub(super) struct Retention {
     pinned_bytes: u64,
     /// Entries up to this index are retained only while they are pinned.
     drop_upto: Index,
+    /// The entries after this index are pinned for a backup, up to this many bytes of log.
+    hold: Option<(Index, u64)>,
 }
 
 impl Retention {
@@ -30,6 +32,7 @@ impl Retention {
         retained_bytes: u64::MAX,
         pinned_bytes: u64::MAX,
         drop_upto: Index(0),
+        hold: None,
     };
 }
 
@@ -45,7 +48,14 @@ impl Raft {
             retained_bytes,
             pinned_bytes,
             drop_upto,
+            ..self.disk.retention
         };
+    }
+
+    /// Pins the entries after an index, up to a number of bytes, or ends the pin with `None`.
+    pub(crate) fn hold_log(&mut self, hold: Option<(Index, u64)>) {
+        self.disk.retention.hold = hold;
+        self.force_compaction_check();
     }
 
     /// Drops the entries up to `applied`, and not beyond `most`, that nothing needs any more.
@@ -90,6 +100,10 @@ impl Raft {
         if let Some(needed) = needed {
             let pinned = self.within_bytes(limits::PINNED_BYTES.min(retention.pinned_bytes), most);
             keep_after = keep_after.min(needed.max(pinned));
+        }
+        if let Some((after, bytes)) = retention.hold {
+            let pinned = self.within_bytes(bytes.min(retention.pinned_bytes), most);
+            keep_after = keep_after.min(after.max(pinned));
         }
         // Never more than what is committed and applied, never what only the log has of the state,
         // and never what is not durable here.

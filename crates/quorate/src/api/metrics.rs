@@ -43,6 +43,14 @@ use crate::{
 /// | `quorate_link_queue_bytes` | peer | Bytes in the send queues |
 /// | `quorate_driver_turns_total` | | Iterations of the driver's event loop |
 /// | `quorate_driver_door_requests`, `_door_bytes` | | Requests queued for the driver |
+/// | `quorate_backup_writer` | group | 1 if this peer writes the backup |
+/// | `quorate_backup_heartbeat_timestamp_seconds` | group | Time of the last poll of the group |
+/// | `quorate_backup_restorable_index` | group | Newest index that can be restored |
+/// | `quorate_backup_segment_index`, `_snapshot_index` | group | Positions of these workers |
+/// | `quorate_backup_configuration_index` | group | Index of the newest configuration record |
+/// | `quorate_backup_lag_entries`, `_lag_milliseconds` | group | Applied but not restorable |
+/// | `quorate_backup_gaps` | group | Ranges of the history that cannot be restored |
+/// | `quorate_backup_failures_total`, `_uploaded_bytes_total` | group | Failures, and uploads |
 /// | `endpoint_...` | | The metrics of the iroh endpoint |
 #[derive(Clone)]
 pub struct Metrics {
@@ -70,6 +78,8 @@ impl Metrics {
         ours.register(meters.checkpoints.clone());
         ours.register(meters.link.clone());
         ours.register(meters.driver.clone());
+        #[cfg(feature = "backup")]
+        ours.register(meters.backup.clone());
         if let Some(transport) = transport.transport() {
             registry.register_all_prefixed(transport.endpoint().metrics());
         }

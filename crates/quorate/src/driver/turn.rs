@@ -350,6 +350,8 @@ impl Driver {
             ),
             Request::Resume(resume) => self.take_changes(resume.group, Pending::Resume(resume)),
             Request::Discovery(request) => self.take_discovery_request(*request),
+            #[cfg(feature = "backup")]
+            Request::Tap(group, request) => self.take_tap(group, *request),
             Request::Pause { paused, until } => {
                 self.pause = Some(until);
                 paused.send(()).unwrap_or_default();
@@ -361,6 +363,17 @@ impl Driver {
                 self.over = true;
             }
             _ => {}
+        }
+    }
+
+    #[cfg(feature = "backup")]
+    fn take_tap(&mut self, group: GroupId, request: crate::mailbox::tap::TapRequest) {
+        if let Some((host, view)) = self.hosts.get_mut(&group).zip(self.peer.view(group))
+            && let Some(hold) = host.tap(request, &view)
+        {
+            self.peer
+                .hold_log(self.now, group, hold.after, hold.bytes, &mut self.effects);
+            self.execute();
         }
     }
 

@@ -66,6 +66,9 @@ pub(crate) enum Request {
     },
     /// Say how a replay for a subscriber continues.
     Resume(Box<crate::mailbox::replay::Resume>),
+    /// Read a group's log or state for a backup.
+    #[cfg(feature = "backup")]
+    Tap(GroupId, Box<super::tap::TapRequest>),
     /// Give up this peer's seats in all groups; `done` is dropped when no more can be done.
     Leave {
         deadline: Time,

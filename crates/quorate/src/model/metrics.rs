@@ -20,6 +20,8 @@ pub(crate) struct Meters {
     pub(crate) checkpoints: Arc<CheckpointsMetrics>,
     pub(crate) driver: Arc<DriverMetrics>,
     pub(crate) link: Arc<LinkMetrics>,
+    #[cfg(feature = "backup")]
+    pub(crate) backup: Arc<super::backup_metrics::BackupMetrics>,
 }
 
 /// Of which group.

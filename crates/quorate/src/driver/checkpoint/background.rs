@@ -42,7 +42,7 @@ const THROTTLE_FOR: Duration = Duration::from_secs(30);
 static TURN: Semaphore = Semaphore::const_new(1);
 
 /// Returns the way to the thread; nothing if the system would not start it.
-pub(in crate::driver) fn handle() -> Option<&'static Handle> {
+pub(crate) fn handle() -> Option<&'static Handle> {
     static THREAD: OnceLock<Option<Handle>> = OnceLock::new();
     THREAD.get_or_init(start).as_ref()
 }

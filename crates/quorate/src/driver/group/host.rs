@@ -5,6 +5,8 @@
 //! its effects, publishes snapshots and status, and feeds the change streams and the metrics.
 
 mod readiness;
+#[cfg(feature = "backup")]
+mod tap;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -85,6 +87,9 @@ pub(in crate::driver) struct Host {
     pruned: bool,
     /// Held while this peer has the group open and has not left, if it may bootstrap the group.
     bootstrap_lock: Option<BootstrapLock>,
+    /// Present while a backup of the group runs on this peer.
+    #[cfg(feature = "backup")]
+    tap: Option<tap::Tap>,
 }
 
 /// The state before a step that may change it.
@@ -153,6 +158,8 @@ impl Host {
             commands: Some(0),
             pruned: false,
             bootstrap_lock: None,
+            #[cfg(feature = "backup")]
+            tap: None,
         }
     }
 
@@ -206,6 +213,9 @@ impl Host {
         }
         let before = self.prepare(replaces);
         let began = Instant::now();
+        #[cfg(feature = "backup")]
+        let step = self.step_tapped()?;
+        #[cfg(not(feature = "backup"))]
         let step = self.state.step()?;
         if applies {
             self.meter.applied(began.elapsed());

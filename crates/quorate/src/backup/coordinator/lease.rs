@@ -1,0 +1,160 @@
+//! The task that opens the store and decides whether this member writes.
+//!
+//! The store's lease makes one member the writer and fences the others. This module only decides
+//! when a member asks for the lease:
+//!
+//! | Member | Behaviour |
+//! |---|---|
+//! | has no usable state | Releases the lease, and does not ask. |
+//! | has no writes, while the store has another history | Does not ask. |
+//! | lacks the next entry of the backup | Asks late, so that a member with the entry wins. |
+//! | leads | Offers the lease to the others once per term and group size. |
+
+use std::{sync::Arc, time::Duration};
+
+use quorate_backup::{HistoryInfo, Role, StoreError, Writer};
+use quorate_core::{Index, Term};
+use tokio::time::{Instant, sleep};
+
+use super::session::{Backoff, Session, Task, resume};
+use crate::{backup::status::BackupRole, mailbox::tap::GroupState};
+
+/// The lease is polled this many times per timeout.
+const POLLS: u32 = 10;
+
+/// The polls for which a leader leaves the lease to the other members.
+const OFFER_POLLS: u32 = 2;
+
+/// The reasons for which this member delays its request.
+#[derive(Debug, Default)]
+struct Delays {
+    /// Since when the local log has lacked the next entry of the backup.
+    cut_off_since: Option<Instant>,
+    /// The term and the group size at the last poll, if this peer led.
+    led: Option<(Term, usize)>,
+    /// The term and the group size of the last offer.
+    offered: Option<(Term, usize)>,
+    /// The polls that remain of that offer.
+    offer_polls: u32,
+}
+
+pub(super) async fn run(session: Arc<Session>) {
+    let period = (session.context.options.lease_timeout / POLLS).max(Duration::from_millis(1));
+    let mut backoff = Backoff::default();
+    let writer = loop {
+        match open(&session).await {
+            Ok(writer) => break session.writer.get_or_init(|| writer),
+            Err(error) => session.failed(Task::Lease, &error.into()),
+        }
+        sleep(backoff.next()).await;
+    };
+    let mut delays = Delays::default();
+    loop {
+        match poll(&session, writer, &mut delays).await {
+            Ok(role) => {
+                session.succeeded(Task::Lease);
+                set_role(&session, role);
+            }
+            // No backoff: a writer that answers late loses the lease.
+            Err(error) => session.failed(Task::Lease, &error.into()),
+        }
+        sleep(period).await;
+    }
+}
+
+/// Gives the lease up, if this member has it.
+pub(super) async fn release(session: &Session) {
+    let writes = session.state.borrow().role == BackupRole::Writer;
+    if let Some(writer) = session.writer.get().filter(|_| writes) {
+        set_role(session, BackupRole::Standby { writer: None });
+        // If the release fails, a standby takes over after the timeout.
+        drop(writer.release().await);
+    }
+}
+
+fn set_role(session: &Session, role: BackupRole) {
+    let is_new = |old: &mut BackupRole| std::mem::replace(old, role.clone()) != role;
+    if session.state.send_if_modified(|it| is_new(&mut it.role)) {
+        session.context.show_role(&role);
+    }
+}
+
+async fn open(session: &Session) -> Result<Writer, StoreError> {
+    let (context, options) = (&session.context, &session.context.options);
+    let group = options.store_group.unwrap_or(context.group.group);
+    let mut info = HistoryInfo::new(session.genesis, group);
+    info.network.clone_from(&context.shared.name);
+    info.group_name.clone_from(&context.group.label);
+    info.machine.clone_from(&context.machine);
+    info.starts_empty = session.group().base == Index(0);
+    info.secret.clone_from(&options.secret);
+    info.attributes.clone_from(&options.attributes);
+    let holder = context.shared.peer.to_string();
+    Writer::open(&options.store, info, &holder, options.lease_timeout).await
+}
+
+async fn poll(
+    session: &Session,
+    writer: &Writer,
+    delays: &mut Delays,
+) -> Result<BackupRole, StoreError> {
+    let group = session.group();
+    if let Some(role) = abstention(session, writer, delays) {
+        release(session).await;
+        writer.reader().refresh().await?;
+        return Ok(role);
+    }
+    Ok(match writer.poll(group.applied).await? {
+        Role::Writer => BackupRole::Writer,
+        Role::Standby { holder, .. } => BackupRole::Standby {
+            writer: Some(holder),
+        },
+        Role::OtherHistory {
+            history, holder, ..
+        } => BackupRole::OtherHistory {
+            history,
+            writer: holder,
+        },
+        _ => BackupRole::Standby { writer: None },
+    })
+}
+
+/// Returns this member's role if it should not have the lease now.
+fn abstention(session: &Session, writer: &Writer, delays: &mut Delays) -> Option<BackupRole> {
+    let (catalog, position) = (writer.reader().catalog(), writer.position());
+    let state = session.state.borrow();
+    let (group, writes) = (state.group, state.role == BackupRole::Writer);
+    if !state.usable {
+        return Some(BackupRole::Starting);
+    }
+    let mut histories = catalog.histories().iter();
+    let has_other = histories.any(|it| it.info.id != session.genesis);
+    if has_other && !group.has_writes && position.restorable.is_none() {
+        return Some(BackupRole::AwaitingWrites);
+    }
+    let is_cut_off = position.restorable.is_some() && resume(&position, group.base).is_none();
+    let since = delays.cut_off_since.unwrap_or_else(Instant::now);
+    delays.cut_off_since = (is_cut_off && !writes && group.members > 1).then_some(since);
+    let patience = session.context.options.lease_timeout.saturating_mul(2);
+    let defers = delays.cut_off_since.is_some() && since.elapsed() < patience;
+    // An offer must not interrupt a snapshot, which the next writer would start again.
+    let is_settled = writes && position.restorable.is_some() && state.boundary.is_none();
+    (delays.offers(group, is_settled) || defers).then(|| BackupRole::Standby {
+        writer: catalog.writer().filter(|_| !writes).map(str::to_owned),
+    })
+}
+
+impl Delays {
+    /// Returns true while this peer leads and leaves the lease to the other members.
+    fn offers(&mut self, group: GroupState, is_settled: bool) -> bool {
+        let leads = group.leads.map(|term| (term, group.members));
+        let leads = leads.filter(|_| group.members > 1);
+        // Waiting for one poll gives a new member the time to open the store.
+        let is_stable = std::mem::replace(&mut self.led, leads) == leads;
+        self.offer_polls = self.offer_polls.saturating_sub(1);
+        if leads.is_some() && is_stable && is_settled && self.offered != leads {
+            (self.offered, self.offer_polls) = (leads, OFFER_POLLS);
+        }
+        self.offer_polls > 0
+    }
+}

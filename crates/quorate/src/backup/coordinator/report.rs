@@ -1,0 +1,131 @@
+//! The backup's status, metrics and log lines.
+
+use quorate_core::Index;
+
+use super::{Context, session::Session};
+use crate::{
+    backup::status::{BackupFailure, BackupRole, BackupStatus},
+    base::clock,
+    model::metrics::{OfGroup, number},
+};
+
+impl Context {
+    /// Publishes the session's progress.
+    pub(super) fn show(&self, session: &Session) {
+        let mut status = self.status.borrow().clone();
+        if let Some(writer) = session.writer.get() {
+            let (position, catalog) = (writer.position(), writer.reader().catalog());
+            status.restorable_index = position.restorable;
+            status.segment_index = position.log;
+            status.snapshot_index = position.snapshot;
+            status.configuration_index = position.configuration.map(|record| record.index);
+            let history = catalog.history(Some(session.genesis));
+            status.gaps = history.map_or(0, |history| history.gaps().len());
+        }
+        let state = session.state.borrow();
+        let stored = status.restorable_index.unwrap_or_default();
+        status.role = state.role.clone();
+        status.lag_entries = state.group.applied.since(stored);
+        status.lag = state.marks.age_after(stored);
+        let failures = state.failures.iter().flatten();
+        status.failure = failures.max_by_key(|failure| failure.at).cloned();
+        drop(state);
+        self.measure(&status);
+        self.status.send_if_modified(|shown| {
+            status.failures = shown.failures;
+            let is_new = *shown != status && shown.role != BackupRole::Stopped;
+            if is_new {
+                *shown = status;
+            }
+            is_new
+        });
+    }
+
+    fn measure(&self, status: &BackupStatus) {
+        let (metrics, label) = (&self.shared.meters.backup, self.label());
+        let index = |index: Option<Index>| number(index.unwrap_or_default().0);
+        for (gauge, value) in [
+            (&metrics.writer, (status.role == BackupRole::Writer).into()),
+            (&metrics.restorable_index, index(status.restorable_index)),
+            (&metrics.segment_index, index(status.segment_index)),
+            (&metrics.snapshot_index, index(status.snapshot_index)),
+            (&metrics.configuration_index, index(status.configuration_index)),
+            (&metrics.lag_entries, number(status.lag_entries)),
+            (&metrics.lag_milliseconds, number(status.lag.as_millis())),
+            (&metrics.gaps, number(status.gaps)),
+        ] {
+            gauge.get_or_create(&label).set(value);
+        }
+        // An alert needs the series before the first failure.
+        metrics.failures.get_or_create(&label).inc_by(0);
+    }
+
+    pub(super) fn show_heartbeat(&self) {
+        let heartbeat = &self.shared.meters.backup.heartbeat_timestamp_seconds;
+        let now = clock::today().timestamp();
+        heartbeat.get_or_create(&self.label()).set(now);
+    }
+
+    pub(super) fn show_upload(&self, bytes: u64) {
+        let uploaded = &self.shared.meters.backup.uploaded_bytes;
+        uploaded.get_or_create(&self.label()).inc_by(bytes);
+        self.wake.notify_one();
+    }
+
+    /// Counts a failure. The first failure of an outage and every 60th one are warnings.
+    pub(super) fn show_failure(&self, failure: &BackupFailure, is_new: bool) {
+        let failures = &self.shared.meters.backup.failures;
+        failures.get_or_create(&self.label()).inc();
+        self.status.send_modify(|status| status.failures += 1);
+        let status = self.status.borrow().clone();
+        let (group, error) = (self.group.label.as_str(), failure.text.as_str());
+        if is_new || status.failures.is_multiple_of(60) {
+            tracing::warn!(
+                target: "quorate::backup", group, error, lag_entries = status.lag_entries,
+                restorable_index = status.restorable_index.map(|index| index.0),
+                "the backup is failing, and will retry"
+            );
+        } else {
+            tracing::debug!(target: "quorate::backup", group, error, "the backup failed again");
+        }
+    }
+
+    pub(super) fn show_recovery(&self) {
+        let group = self.group.label.as_str();
+        tracing::info!(target: "quorate::backup", group, "the backup has no failure any more");
+    }
+
+    pub(super) fn show_role(&self, role: &BackupRole) {
+        let (group, store) = (self.group.label.as_str(), self.options.store.location());
+        match role {
+            BackupRole::Writer => {
+                tracing::info!(target: "quorate::backup", group, store, "writing the backup");
+            }
+            BackupRole::Standby { writer } => tracing::info!(
+                target: "quorate::backup", group, store, writer, "standing by for the backup"
+            ),
+            BackupRole::OtherHistory { history, writer } => tracing::warn!(
+                target: "quorate::backup", group, store, %history, writer,
+                "this history is not backed up, because another history writes to the store"
+            ),
+            BackupRole::AwaitingWrites => tracing::warn!(
+                target: "quorate::backup", group, store,
+                "this group is empty, and the store has a backup of an earlier history"
+            ),
+            BackupRole::Starting | BackupRole::Stopped => {}
+        }
+        self.wake.notify_one();
+    }
+
+    pub(in crate::backup) fn show_stopped(&self) {
+        let writer = &self.shared.meters.backup.writer;
+        writer.get_or_create(&self.label()).set(0);
+        self.status
+            .send_modify(|status| status.role = BackupRole::Stopped);
+    }
+
+    fn label(&self) -> OfGroup {
+        let group = self.group.label.clone();
+        OfGroup { group }
+    }
+}

@@ -1,0 +1,186 @@
+//! [`Backup`], the handle of a running backup.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use futures::{Stream, stream};
+use quorate_backup::{Reader, StoreError};
+use quorate_core::{GroupId, Index};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, timeout, timeout_at},
+};
+
+use super::{
+    coordinator::{self, Context},
+    error::BackupError,
+    options::BackupOptions,
+    status::{BackupRole, BackupStatus},
+    tap,
+};
+use crate::{
+    api::group::Group,
+    limits::BACKUP_CHECK,
+    mailbox::{
+        request::Request,
+        shared::Shared,
+        tap::{Hold, TapRequest},
+    },
+};
+
+/// A continuous backup of one group on this peer.
+///
+/// Any number of members may back up to the same store. One of them writes, and another takes over
+/// when the writer fails. A backup never delays a write, and it retries every failure.
+///
+/// Dropping the handle stops the backup at once, as a crash would. [`Self::close`] first uploads
+/// the remaining entries.
+#[must_use = "dropping the handle stops the backup"]
+pub struct Backup {
+    context: Arc<Context>,
+    task: JoinHandle<()>,
+    _attached: Attached,
+}
+
+/// Ends the driver's forks and its hold on the log when dropped.
+struct Attached(Arc<Shared>, GroupId);
+
+impl Backup {
+    /// Starts to back up `group`.
+    ///
+    /// Call this right after the group is opened: a restarted peer may compact entries that no
+    /// backup holds. The call waits up to [`BACKUP_CHECK`] for the store. An unreachable store is
+    /// not an error, and shows up in [`Self::status`]. Cancel-safe.
+    ///
+    /// # Errors
+    /// The options are invalid, the key is wrong, the store belongs to another group, or this peer
+    /// already backs up the group.
+    pub async fn start<M>(group: &Group<M>, options: BackupOptions) -> Result<Self, BackupError> {
+        options.check()?;
+        let (shared, id) = (&group.shared, group.id());
+        let (_, interval) = options.sizes();
+        let hold = Hold {
+            after: Index(0),
+            bytes: options.held_bytes,
+        };
+        let attach = |reply| TapRequest::Attach {
+            interval,
+            hold,
+            reply,
+        };
+        match tap::ask(shared, id, attach).await {
+            Some(true) => {}
+            Some(false) => return Err(BackupError::AlreadyRunning),
+            None => return Err(BackupError::Closed),
+        }
+        let attached = Attached(Arc::clone(shared), id);
+        let machine = tap::ask(shared, id, TapRequest::Machine).await;
+        let machine = machine.ok_or(BackupError::Closed)?;
+        if let Ok(checked) = timeout(BACKUP_CHECK, check_store(&options, id)).await {
+            checked?;
+        }
+        let context = Arc::new(Context::new(group, machine.name(), options));
+        Ok(Self {
+            task: tokio::spawn(coordinator::run(Arc::clone(&context))),
+            context,
+            _attached: attached,
+        })
+    }
+
+    /// Returns the backup's status, as of its last poll. Does no I/O.
+    pub fn status(&self) -> BackupStatus {
+        self.context.status.borrow().clone()
+    }
+
+    /// Streams the current status and then each change, until the backup stops. Cancel-safe.
+    pub fn watch(&self) -> impl Stream<Item = BackupStatus> + Send + Unpin + use<> {
+        let mut status = self.context.status.subscribe();
+        status.mark_changed();
+        Box::pin(stream::unfold(Some(status), |status| async move {
+            let mut status = status?;
+            status.changed().await.ok()?;
+            let current = status.borrow_and_update().clone();
+            let more = (current.role != BackupRole::Stopped).then_some(status);
+            Some((current, more))
+        }))
+    }
+
+    /// Waits until everything that this peer knows to be committed can be restored, and returns the
+    /// restorable index.
+    ///
+    /// The writer uploads at once. A standby waits for the writer. The call waits for as long as
+    /// the store is unavailable, so give it a timeout. Cancel-safe.
+    ///
+    /// # Errors
+    /// [`BackupError::Closed`] if the network is closed first.
+    pub async fn flush(&self) -> Result<Index, BackupError> {
+        let context = &self.context;
+        // The driver publishes the status after its replies, so this waits for one more turn.
+        context.ask(TapRequest::Machine).await;
+        let target = context.group.status.borrow().commit;
+        context.flush(target);
+        let mut status = context.status.subscribe();
+        let reached = |status: &BackupStatus| status.restorable_index.filter(|it| *it >= target);
+        let ended = status.wait_for(|it| reached(it).is_some() || it.role == BackupRole::Stopped);
+        let index = ended.await.ok().and_then(|status| reached(&status));
+        index.ok_or(BackupError::Closed)
+    }
+
+    /// Uploads the remaining entries, lets a standby take over at once, and stops the backup.
+    ///
+    /// Takes at most `limit`, and returns the last status. Call this before the network is closed.
+    pub async fn close(mut self, limit: Duration) -> BackupStatus {
+        let began = Instant::now();
+        if self.status().role == BackupRole::Writer {
+            // The returned status shows what is left.
+            drop(timeout(limit - limit / 4, self.flush()).await);
+        }
+        self.context.stop();
+        drop(timeout_at(began.checked_add(limit).unwrap_or(began), &mut self.task).await);
+        self.status()
+    }
+}
+
+/// Returns the errors that no retry can fix and that the user causes at the start.
+async fn check_store(options: &BackupOptions, group: GroupId) -> Result<(), BackupError> {
+    let reader = match Reader::open(&options.store.clone().retries(0)).await {
+        Ok(reader) => reader,
+        Err(error) if is_misconfigured(&error) => return Err(error.into()),
+        Err(_) => return Ok(()),
+    };
+    let ours = options.store_group.unwrap_or(group);
+    match reader.catalog().histories().first() {
+        Some(history) if history.info.group != ours => Err(BackupError::OtherGroup {
+            location: options.store.location().to_owned(),
+            network: history.info.network.clone(),
+            group: history.info.group_name.clone(),
+        }),
+        _ => Ok(()),
+    }
+}
+
+fn is_misconfigured(error: &StoreError) -> bool {
+    matches!(error, StoreError::WrongKey { .. })
+}
+
+impl Drop for Backup {
+    fn drop(&mut self) {
+        self.task.abort();
+        self.context.show_stopped();
+    }
+}
+
+impl Drop for Attached {
+    fn drop(&mut self) {
+        let detach = Request::Tap(self.1, Box::new(TapRequest::Detach));
+        // A closed network holds nothing.
+        drop(self.0.mailbox.enter(detach));
+    }
+}
+
+impl fmt::Debug for Backup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Backup")
+            .field("status", &self.status())
+            .finish_non_exhaustive()
+    }
+}

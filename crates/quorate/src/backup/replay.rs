@@ -1,0 +1,147 @@
+//! Rebuilds a group's state from a backup, in a private replica on blocking threads.
+
+use std::{pin::pin, sync::Arc};
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
+use quorate_backup::{HistoryInfo, Reader, Snapshot};
+use quorate_core::{Cursor, Digest, Entry, GenesisId, Index, StateDone, StateOp};
+use quorate_state::{Fork, Machine, Replica, replica::salt, tree::Rebuild};
+use tokio::task::spawn_blocking;
+
+use super::error::RestoreError;
+
+/// Runs `work` on a blocking thread.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, RestoreError> + Send + 'static,
+) -> Result<T, RestoreError> {
+    match spawn_blocking(work).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        Err(_) => Err(RestoreError::Cancelled),
+    }
+}
+
+/// Checks that `machine` is the one that wrote a history.
+pub(crate) fn check_machine(info: &HistoryInfo, machine: &dyn Machine) -> Result<(), RestoreError> {
+    if info.machine == machine.name() {
+        return Ok(());
+    }
+    Err(RestoreError::OtherMachine {
+        stored: info.machine.clone(),
+        given: machine.name().to_owned(),
+    })
+}
+
+/// Returns a replica with the state of `snapshot`, checked against its digest, or with the empty
+/// state if `snapshot` is `None`.
+pub(crate) async fn load_snapshot(
+    reader: &Reader,
+    genesis: GenesisId,
+    snapshot: Option<&Snapshot>,
+    machine: Arc<dyn Machine>,
+) -> Result<Replica, RestoreError> {
+    let Some(snapshot) = snapshot else {
+        let mut replica = Replica::new(machine);
+        replica.begin_from(genesis, None, Index(0));
+        return Ok(replica);
+    };
+    let parts = reader.parts(snapshot).map(|part| Ok(part?));
+    load_parts(parts, genesis, snapshot, machine).await
+}
+
+/// Like [`load_snapshot`], with the snapshot's parts from any source.
+pub(super) async fn load_parts(
+    parts: impl Stream<Item = Result<Bytes, RestoreError>>,
+    genesis: GenesisId,
+    snapshot: &Snapshot,
+    machine: Arc<dyn Machine>,
+) -> Result<Replica, RestoreError> {
+    let (anchor, digest) = (snapshot.about.cursor, Digest(snapshot.about.digest));
+    let (index, version) = (anchor.index, snapshot.machine_version);
+    if version > *machine.versions().end() {
+        return Err(RestoreError::MachineVersion { index, version });
+    }
+    let unusable = move |reason: &str| RestoreError::Snapshot {
+        index,
+        reason: reason.to_owned(),
+    };
+    let mut parts = pin!(parts);
+    let mut rebuild = Rebuild::new(salt(genesis));
+    while let Some(part) = parts.next().await.transpose()? {
+        rebuild = blocking(move || match rebuild.push(&part) {
+            Ok(()) => Ok(rebuild),
+            Err(_) => Err(unusable("a part is malformed")),
+        })
+        .await?;
+    }
+    blocking(move || {
+        let tree = rebuild.finish(digest);
+        let tree = tree.map_err(|_| unusable("its parts do not have its digest"))?;
+        let mut replica = Replica::new(machine);
+        replica.begin_from(genesis, Some(Fork { anchor, tree }), Index(0));
+        if replica.applied() != anchor {
+            return Err(unusable("the state machine cannot read it"));
+        }
+        Ok(replica)
+    })
+    .await
+}
+
+/// Applies those of `entries`, which start at `first`, that the replica lacks up to `last`.
+pub(super) async fn apply(
+    mut replica: Replica,
+    first: Index,
+    mut entries: Vec<Entry>,
+    last: Index,
+) -> Result<Replica, RestoreError> {
+    blocking(move || {
+        let after = replica.applied().index;
+        let failed = |reason: String| RestoreError::Replay { after, reason };
+        if first > after.next() {
+            return Err(failed(format!("the next stored entry is {first}")));
+        }
+        let count = |upto: Index| usize::try_from(upto.next().since(first)).unwrap_or(usize::MAX);
+        entries.truncate(count(last));
+        entries.drain(..count(after).min(entries.len()));
+        check_versions(&replica, &entries)?;
+        let Some(term) = entries.first().map(|entry| entry.term) else {
+            return Ok(replica);
+        };
+        let op = StateOp::Apply {
+            first: Cursor::new(term, after.next()),
+            entries: entries.into(),
+            outcomes: false,
+        };
+        match replica.execute(op) {
+            Some(StateDone::Applied { .. }) => Ok(replica),
+            Some(StateDone::Failed { text, .. }) => {
+                Err(failed(format!("the state machine panicked: {text}")))
+            }
+            _ => Err(failed("the state machine has failed".to_owned())),
+        }
+    })
+    .await
+}
+
+/// Checks that a replica has reached `last` at the end of a replay.
+pub(super) fn check_reached(replica: &Replica, last: Index) -> Result<(), RestoreError> {
+    let after = replica.applied().index;
+    if after == last {
+        return Ok(());
+    }
+    let reason = format!("the entries up to index {last} are missing");
+    Err(RestoreError::Replay { after, reason })
+}
+
+fn check_versions(replica: &Replica, entries: &[Entry]) -> Result<(), RestoreError> {
+    let supported = replica.machine().versions();
+    let (mut index, mut version) = (replica.applied().index, replica.version());
+    for entry in entries {
+        (index, version) = (index.next(), entry.body.version_after(version));
+        if entry.body.is_command() && !supported.contains(&version) {
+            return Err(RestoreError::MachineVersion { index, version });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,220 @@
+//! The driver's side of a backup: bounded reads of the log, and O(1) forks of the state.
+//!
+//! Batches of entries end anywhere, so the host splits a batch that crosses a multiple of the
+//! snapshot interval, and forks the state between the two halves. The core sees one reply.
+
+use std::sync::Arc;
+
+use quorate_core::{
+    Body, Cursor, Entry, GenesisId, GroupView, HistoryStatus, Index, Role, StateDone, StateOp,
+    wire::entry_size,
+};
+use quorate_state::{Fork, HostStep, Replica, replica::salt, space};
+use tokio::task::spawn_blocking;
+
+use super::Host;
+use crate::{
+    limits::{BACKUP_READ_BYTES, BACKUP_READ_ENTRIES},
+    mailbox::tap::{Forked, GroupState, Hold, LogRange, Polled, Scanned, TapRequest},
+};
+
+/// The host's state for a running backup.
+#[derive(Debug)]
+pub(super) struct Tap {
+    interval: u64,
+    /// The newest fork at a multiple of `interval` and its machine version, until a poll takes it.
+    boundary: Option<(Fork, u32)>,
+}
+
+impl Host {
+    /// Answers a request, and returns the hold that the core must apply, if it has changed.
+    pub(in crate::driver) fn tap(
+        &mut self,
+        request: TapRequest,
+        view: &GroupView<'_>,
+    ) -> Option<Hold> {
+        let usable = self.readiness.is_ready()
+            && !self.state.is_loading()
+            && self.state.read_refusal().is_none()
+            && view.divergence().is_none()
+            && !view.has_left();
+        // A caller that has gone needs no reply.
+        match (request, view.genesis.filter(|_| usable)) {
+            (TapRequest::Attach { reply, .. }, _) if self.tap.is_some() => drop(reply.send(false)),
+            (
+                TapRequest::Attach {
+                    interval,
+                    hold,
+                    reply,
+                },
+                _,
+            ) => {
+                reply.send(true).ok()?;
+                let boundary = None;
+                self.tap = Some(Tap { interval, boundary });
+                return Some(hold);
+            }
+            (TapRequest::Detach, _) => {
+                free(self.tap.take().and_then(|tap| tap.boundary));
+                return Some(Hold::default());
+            }
+            (TapRequest::Poll { hold, reply }, genesis) => {
+                let tap = self.tap.as_mut()?;
+                if let Some(genesis) = genesis {
+                    let boundary = tap.boundary.take().and_then(|it| of_history(genesis, it));
+                    let group = group_state(genesis, view);
+                    drop(reply.send(Polled { group, boundary }));
+                } else if view.divergence().is_some() {
+                    free(tap.boundary.take());
+                }
+                return Some(hold);
+            }
+            (TapRequest::Machine(reply), _) => {
+                drop(reply.send(Arc::clone(self.state.replica().machine())));
+            }
+            (TapRequest::Log { after, upto, reply }, Some(genesis)) => {
+                drop(reply.send(read_log(genesis, view, after, upto)));
+            }
+            (TapRequest::Scan { after, reply }, Some(genesis)) => {
+                drop(reply.send(scan(genesis, view, after, self.state.replica_mut())));
+            }
+            (TapRequest::Fork(reply), Some(genesis)) => {
+                drop(reply.send(of_history(genesis, fork(self.state.replica_mut())?)?));
+            }
+            (_, None) => {}
+        }
+        None
+    }
+
+    /// Runs the next operation, and forks the state if it passes a multiple of the interval.
+    pub(super) fn step_tapped(&mut self) -> Option<HostStep> {
+        let Some(tap) = &mut self.tap else {
+            return self.state.step();
+        };
+        self.state.step_with(|replica, op| tap.execute(replica, op))
+    }
+}
+
+impl Tap {
+    fn execute(&mut self, replica: &mut Replica, op: StateOp) -> Option<StateDone> {
+        let StateOp::Apply {
+            first,
+            entries,
+            outcomes,
+        } = &op
+        else {
+            return replica.execute(op);
+        };
+        let last = first.index.0 + entries.len() as u64 - 1;
+        let boundary = last - last % self.interval;
+        let Some(offset) = boundary.checked_sub(first.index.0) else {
+            return replica.execute(op);
+        };
+        let count = offset as usize + 1;
+        let part = |start: usize, end: usize| StateOp::Apply {
+            first: Cursor::new(entries[start].term, Index(first.index.0 + start as u64)),
+            entries: entries.slice(start..end),
+            outcomes: *outcomes,
+        };
+        let mut head = replica.execute(part(0, count))?;
+        let StateDone::Applied {
+            outcomes: earlier, ..
+        } = &mut head
+        else {
+            return Some(head);
+        };
+        free(std::mem::replace(&mut self.boundary, fork(replica)));
+        if count == entries.len() {
+            return Some(head);
+        }
+        let mut tail = replica.execute(part(count, entries.len()))?;
+        if let StateDone::Applied { outcomes, .. } = &mut tail {
+            earlier.append(outcomes);
+            std::mem::swap(earlier, outcomes);
+        }
+        Some(tail)
+    }
+}
+
+fn fork(replica: &mut Replica) -> Option<(Fork, u32)> {
+    let anchor = replica.applied();
+    replica.execute(StateOp::Checkpoint { anchor });
+    Some((replica.take_fork()?, replica.version()))
+}
+
+/// Returns `None` if the fork belongs to an earlier history of the group.
+fn of_history(genesis: GenesisId, (fork, version): (Fork, u32)) -> Option<Forked> {
+    (fork.tree.salt() == salt(genesis)).then_some(Forked {
+        genesis,
+        fork,
+        version,
+    })
+}
+
+/// Drops a fork off the driver task, because it may be the last owner of many nodes.
+fn free(fork: Option<(Fork, u32)>) {
+    if let Some(fork) = fork {
+        drop(spawn_blocking(move || drop(fork)));
+    }
+}
+
+fn group_state(genesis: GenesisId, view: &GroupView<'_>) -> GroupState {
+    GroupState {
+        genesis,
+        base: view.base.index,
+        applied: view.applied.index,
+        has_writes: view.history_status() == HistoryStatus::Used,
+        leads: (view.role == Role::Leader).then_some(view.ballot.term),
+        members: view.configuration.members().len(),
+    }
+}
+
+/// Returns the applied entries in `(after, upto]`, or `None` if the log starts later.
+fn applied<'a>(
+    view: &GroupView<'a>,
+    after: Index,
+    upto: Index,
+) -> Option<impl Iterator<Item = &'a Entry> + use<'a>> {
+    let offset = usize::try_from(after.0.checked_sub(view.base.index.0)?).ok()?;
+    let count = upto.min(view.applied.index).since(after);
+    let count = count.min(BACKUP_READ_ENTRIES as u64) as usize;
+    Some(view.entries.iter_from(offset).take(count))
+}
+
+fn read_log(genesis: GenesisId, view: &GroupView<'_>, after: Index, upto: Index) -> LogRange {
+    let mut bytes = 0;
+    let entries = applied(view, after, upto).into_iter().flatten();
+    let entries = entries.take_while(|entry| {
+        let has_room = bytes < BACKUP_READ_BYTES;
+        bytes += entry_size(entry);
+        has_room
+    });
+    LogRange {
+        genesis,
+        base: view.base.index,
+        entries: entries.cloned().collect(),
+    }
+}
+
+fn scan(genesis: GenesisId, view: &GroupView<'_>, after: Index, replica: &mut Replica) -> Scanned {
+    let mut scanned = Scanned {
+        genesis,
+        upto: after,
+        changes: Vec::new(),
+        current: None,
+    };
+    let Some(entries) = applied(view, after, view.applied.index) else {
+        if let Some(configuration) = space::configuration(replica.tree()) {
+            scanned.upto = replica.applied().index;
+            scanned.current = Some((configuration, replica.version()));
+        }
+        return scanned;
+    };
+    for entry in entries {
+        scanned.upto = scanned.upto.next();
+        if matches!(entry.body, Body::Configuration(_) | Body::Upgrade { .. }) {
+            scanned.changes.push((scanned.upto, entry.body.clone()));
+        }
+    }
+    scanned
+}
