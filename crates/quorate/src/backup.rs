@@ -23,6 +23,7 @@
 //!
 //! [`store`] lists, verifies, prunes and compacts a store.
 
+mod attributes;
 mod boundaries;
 mod coordinator;
 mod error;

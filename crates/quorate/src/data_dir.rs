@@ -41,7 +41,7 @@ mod options;
 mod recovery;
 mod retired;
 mod step_aside;
-mod stray;
+pub(crate) mod stray;
 pub(crate) mod volume;
 
 use std::{
@@ -84,7 +84,7 @@ pub(crate) const CHECKPOINTS: &str = "checkpoints";
 pub(crate) const STAGING: &str = "staging";
 
 /// The file that marks a directory that [`NewHistory`] has not finished.
-const UNFINISHED: &str = "unfinished";
+pub(crate) const UNFINISHED: &str = "unfinished";
 
 /// The file that is locked.
 const LOCK: &str = "lock";

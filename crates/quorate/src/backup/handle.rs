@@ -1,16 +1,17 @@
 //! [`Backup`], the handle of a running backup.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::{Arc, Mutex, PoisonError}, time::Duration};
 
 use futures::{Stream, stream};
 use quorate_backup::{Reader, StoreError};
 use quorate_core::{GroupId, Index};
 use tokio::{
     task::JoinHandle,
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, timeout},
 };
 
 use super::{
+    attributes,
     coordinator::{self, Context},
     error::BackupError,
     options::BackupOptions,
@@ -38,7 +39,7 @@ use crate::{
 pub struct Backup {
     context: Arc<Context>,
     task: JoinHandle<()>,
-    _attached: Attached,
+    attached: Mutex<Option<Attached>>,
 }
 
 /// Ends the driver's forks and its hold on the log when dropped.
@@ -82,7 +83,7 @@ impl Backup {
         Ok(Self {
             task: tokio::spawn(coordinator::run(Arc::clone(&context))),
             context,
-            _attached: attached,
+            attached: Mutex::new(Some(attached)),
         })
     }
 
@@ -128,15 +129,26 @@ impl Backup {
     /// Uploads the remaining entries, lets a standby take over at once, and stops the backup.
     ///
     /// Takes at most `limit`, and returns the last status. Call this before the network is closed.
-    pub async fn close(mut self, limit: Duration) -> BackupStatus {
+    pub async fn close(&self, limit: Duration) -> BackupStatus {
         let began = Instant::now();
         if self.status().role == BackupRole::Writer {
             // The returned status shows what is left.
             drop(timeout(limit - limit / 4, self.flush()).await);
         }
         self.context.stop();
-        drop(timeout_at(began.checked_add(limit).unwrap_or(began), &mut self.task).await);
+        let mut status = self.context.status.subscribe();
+        let stopped = async { drop(status.wait_for(|it| it.role == BackupRole::Stopped).await) };
+        drop(timeout(limit.saturating_sub(began.elapsed()), stopped).await);
+        self.abort();
         self.status()
+    }
+
+    fn abort(&self) {
+        let mut attached = self.attached.lock().unwrap_or_else(PoisonError::into_inner);
+        if attached.take().is_some() {
+            self.task.abort();
+            self.context.show_stopped();
+        }
     }
 }
 
@@ -147,8 +159,10 @@ async fn check_store(options: &BackupOptions, group: GroupId) -> Result<(), Back
         Err(error) if is_misconfigured(&error) => return Err(error.into()),
         Err(_) => return Ok(()),
     };
-    let ours = options.store_group.unwrap_or(group);
-    match reader.catalog().histories().first() {
+    let catalog = reader.catalog();
+    let owner = attributes::owner(&catalog, group).or(options.store_group);
+    let ours = owner.unwrap_or(group);
+    match catalog.histories().last() {
         Some(history) if history.info.group != ours => Err(BackupError::OtherGroup {
             location: options.store.location().to_owned(),
             network: history.info.network.clone(),
@@ -159,13 +173,19 @@ async fn check_store(options: &BackupOptions, group: GroupId) -> Result<(), Back
 }
 
 fn is_misconfigured(error: &StoreError) -> bool {
-    matches!(error, StoreError::WrongKey { .. })
+    matches!(
+        error,
+        StoreError::Location { .. }
+            | StoreError::KeyRequired(_)
+            | StoreError::WrongKey(_)
+            | StoreError::NotEncrypted(_)
+            | StoreError::Format { .. }
+    )
 }
 
 impl Drop for Backup {
     fn drop(&mut self) {
-        self.task.abort();
-        self.context.show_stopped();
+        self.abort();
     }
 }
 

@@ -16,13 +16,11 @@ use quorate_state::{Collections, Fork, Machine, Replica, StateMachine, Typed};
 
 use self::{download::Downloads, staging::Staging};
 use super::{
+    attributes,
     error::RestoreError,
     replay::{apply, blocking, check_machine, check_reached, load_parts, load_snapshot},
 };
 use crate::data_dir::NewHistory;
-
-/// The attribute in which a backup stores its history's epoch.
-pub(super) const EPOCH: &str = "epoch";
 
 /// A restore of one [`Plan`] into a new data directory.
 ///
@@ -92,7 +90,7 @@ impl Restore {
             reader: reader.clone(),
             machine: Arc::new(Collections),
             network: plan.history.network.clone(),
-            group: plan.history.group,
+            group: attributes::group(&plan.history),
             plan,
             files: Vec::new(),
             report: Box::new(|_| {}),
@@ -110,6 +108,11 @@ impl Restore {
         network.clone_into(&mut self.network);
         self.group = key.group_id(&self.plan.history.machine);
         self
+    }
+
+    /// Returns the id of the group that the directory will belong to.
+    pub fn group(&self) -> GroupId {
+        self.group
     }
 
     /// Adds a file that only its owner can read to the directory. The file exists as soon as the
@@ -159,7 +162,7 @@ impl Restore {
         drop(replica);
         let machine = self.machine.name();
         let created = NewHistory::new(&self.network, self.group, machine, Fork { anchor, tree })
-            .epoch_above(self.highest_epoch())
+            .epoch_above(attributes::highest_epoch(&self.reader.catalog()))
             .create(&staging.data_dir())
             .await?;
         let files = self.files;
@@ -225,13 +228,6 @@ impl Restore {
         check_reached(&replica, plan.target)?;
         report(RestoreStage::Writing, total);
         Ok(replica)
-    }
-
-    fn highest_epoch(&self) -> u64 {
-        let catalog = self.reader.catalog();
-        let histories = catalog.histories().iter();
-        let epochs = histories.filter_map(|it| it.info.attributes.get(EPOCH)?.parse().ok());
-        epochs.max().unwrap_or(0)
     }
 }
 

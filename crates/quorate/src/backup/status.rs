@@ -68,6 +68,6 @@ pub enum BackupRole {
 pub struct BackupFailure {
     /// The time of the failure.
     pub at: DateTime<Utc>,
-    /// The error and its causes.
+    /// The error, its causes and the next step.
     pub text: String,
 }

@@ -20,7 +20,7 @@ const NAMES: [&str; 12] = [
 
 /// Returns true if a directory that holds only such files counts as empty: hidden files such as
 /// `.gitkeep`, `.DS_Store` and `._*`, and the well-known names above.
-pub(super) fn is_stray(name: &OsStr) -> bool {
+pub(crate) fn is_stray(name: &OsStr) -> bool {
     name.as_encoded_bytes().starts_with(b".")
         || NAMES.iter().any(|stray| name.eq_ignore_ascii_case(stray))
 }

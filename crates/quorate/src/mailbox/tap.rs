@@ -57,6 +57,7 @@ pub(crate) struct Polled {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct GroupState {
     pub(crate) genesis: GenesisId,
+    pub(crate) epoch: u64,
     /// The log has the entries after this index.
     pub(crate) base: Index,
     pub(crate) applied: Index,

@@ -12,12 +12,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_backup::{HistoryInfo, Role, StoreError, Writer};
+use quorate_backup::{HistoryInfo, Reader, Role, StoreError, Writer};
 use quorate_core::{Index, Term};
 use tokio::time::{Instant, sleep};
 
 use super::session::{Backoff, Session, Task, resume};
-use crate::{backup::status::BackupRole, mailbox::tap::GroupState};
+use crate::{backup::{attributes, status::BackupRole}, mailbox::tap::GroupState};
 
 /// The lease is polled this many times per timeout.
 const POLLS: u32 = 10;
@@ -81,14 +81,28 @@ fn set_role(session: &Session, role: BackupRole) {
 
 async fn open(session: &Session) -> Result<Writer, StoreError> {
     let (context, options) = (&session.context, &session.context.options);
-    let group = options.store_group.unwrap_or(context.group.group);
-    let mut info = HistoryInfo::new(session.genesis, group);
+    let group = context.group.group;
+    let owner = match Reader::open(&options.store).await {
+        Ok(reader) => {
+            let catalog = reader.catalog();
+            // A new store belongs to this group, whichever store the group was restored from.
+            let original = options.store_group.filter(|_| !catalog.histories().is_empty());
+            attributes::owner(&catalog, group).or(original)
+        }
+        Err(StoreError::NoBackup(_)) => None,
+        Err(error) => return Err(error),
+    };
+    let mut info = HistoryInfo::new(session.genesis, owner.unwrap_or(group));
     info.network.clone_from(&context.shared.name);
     info.group_name.clone_from(&context.group.label);
     info.machine.clone_from(&context.machine);
     info.starts_empty = session.group().base == Index(0);
     info.secret.clone_from(&options.secret);
     info.attributes.clone_from(&options.attributes);
+    info.attributes.extend([
+        (attributes::GROUP.to_owned(), group.to_string()),
+        (attributes::EPOCH.to_owned(), session.group().epoch.to_string()),
+    ]);
     let holder = context.shared.peer.to_string();
     Writer::open(&options.store, info, &holder, options.lease_timeout).await
 }

@@ -138,7 +138,7 @@ impl Session {
                     }
                 }
                 // The lease task finds out who writes now.
-                Err(StepError::Store(StoreError::Fenced { .. })) => sleep(BACKUP_POLL).await,
+                Err(StepError::Store(StoreError::Fenced)) => sleep(BACKUP_POLL).await,
                 Err(error) => {
                     self.failed(task, &error);
                     sleep(backoff.next()).await;
@@ -150,7 +150,10 @@ impl Session {
     pub(super) fn failed(&self, task: Task, error: &StepError) {
         let failure = BackupFailure {
             at: clock::today(),
-            text: with_causes(error),
+            text: match error {
+                StepError::Store(cause) => format!("{}; {}", with_causes(cause), cause.hint()),
+                StepError::State(_) => with_causes(error),
+            },
         };
         let mut is_new = false;
         self.state.send_modify(|state| {

@@ -81,7 +81,7 @@ impl Downloads {
             let joined = task.join_next().await.and_then(Result::ok);
             joined.unwrap_or(Err(RestoreError::Cancelled))
         });
-        let window = self.reader.config().downloads();
+        let window = self.reader.downloads();
         stream::iter(spawned).buffered(window).boxed()
     }
 

@@ -1,13 +1,13 @@
 //! The subdirectory in which a restore works, and the commit that makes its result visible.
 //!
 //! ```text
-//! DIR/restore-in-progress/lock         held by the running restore
-//!                         downloads/   verified objects, which the next attempt reuses
-//!                         new/         the data directory while it is written
-//!                         moving/      one empty file for each entry that moves from new/ to DIR
+//! DIR/unfinished/lock         held by the running restore
+//!                downloads/   verified objects, which the next attempt reuses
+//!                new/         the data directory while it is written
+//!                moving/      one empty file for each entry that moves from new/ to DIR
 //! ```
 //!
-//! A peer refuses a directory that has `restore-in-progress`, so removing it is the commit. An
+//! A peer refuses a directory that has `unfinished`, so removing it is the commit. An
 //! attempt starts by deleting the entries that an earlier attempt moved, and no other file.
 //!
 //! Rejected alternative: renaming a sibling directory to DIR. DIR is often a mount point.
@@ -21,7 +21,7 @@ use std::{
 
 use crate::{
     backup::error::RestoreError,
-    data_dir::{RESTORING, is_stray},
+    data_dir::{UNFINISHED, stray::is_stray},
 };
 
 /// The name of the staging directory once the restore is committed, until it is deleted.
@@ -43,8 +43,8 @@ pub(super) fn check(dir: &Path) -> Result<(), RestoreError> {
     if dir.is_file() {
         return Err(not_empty());
     }
-    let moved = names(&dir.join(RESTORING).join("moving")).map_err(at(dir))?;
-    let is_ours = |name: &OsString| name == RESTORING || moved.contains(name) || is_stray(name);
+    let moved = names(&dir.join(UNFINISHED).join("moving")).map_err(at(dir))?;
+    let is_ours = |name: &OsString| name == UNFINISHED || moved.contains(name) || is_stray(name);
     let found = names(dir).map_err(at(dir))?;
     found.iter().all(is_ours).then_some(()).ok_or_else(not_empty)
 }
@@ -52,7 +52,7 @@ pub(super) fn check(dir: &Path) -> Result<(), RestoreError> {
 impl Staging {
     pub(super) fn open(dir: &Path) -> Result<Self, RestoreError> {
         check(dir)?;
-        let (is_new, path) = (!dir.exists(), dir.join(RESTORING));
+        let (is_new, path) = (!dir.exists(), dir.join(UNFINISHED));
         create_private(&path.join("downloads")).map_err(at(&path))?;
         let lock = File::create(path.join("lock")).map_err(at(&path))?;
         match lock.try_lock() {

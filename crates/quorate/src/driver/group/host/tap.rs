@@ -62,7 +62,7 @@ impl Host {
                 let tap = self.tap.as_mut()?;
                 if let Some(genesis) = genesis {
                     let boundary = tap.boundary.take().and_then(|it| of_history(genesis, it));
-                    let group = group_state(genesis, view);
+                    let group = group_state(genesis, view, self.state.replica());
                     drop(reply.send(Polled { group, boundary }));
                 } else if view.divergence().is_some() {
                     free(tap.boundary.take());
@@ -158,9 +158,10 @@ fn free(fork: Option<(Fork, u32)>) {
     }
 }
 
-fn group_state(genesis: GenesisId, view: &GroupView<'_>) -> GroupState {
+fn group_state(genesis: GenesisId, view: &GroupView<'_>, replica: &Replica) -> GroupState {
     GroupState {
         genesis,
+        epoch: replica.view().epoch(),
         base: view.base.index,
         applied: view.applied.index,
         has_writes: view.history_status() == HistoryStatus::Used,
