@@ -119,6 +119,11 @@ impl Reader {
         self.objects.codec.key_check().is_some()
     }
 
+    /// Returns the number of downloads that may run at once.
+    pub fn downloads(&self) -> usize {
+        self.objects.downloads
+    }
+
     /// Returns the catalog, without a request.
     pub fn catalog(&self) -> Arc<Catalog> {
         let catalog = self.shared.catalog.lock();

@@ -16,7 +16,7 @@
 //! let reader = Reader::open(&store).await?;
 //! let plan = reader.plan(None, Target::Latest).await?;
 //! let restored = Restore::new(&reader, plan).run("/var/lib/shop-restored").await?;
-//! println!("restored the state at index {}", restored.index);
+//! println!("restored the state at index {}", restored.index.0);
 //! # Ok(())
 //! # }
 //! ```

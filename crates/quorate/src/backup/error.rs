@@ -71,7 +71,7 @@ pub enum RestoreError {
         given: String,
     },
     /// The state machine cannot run a version that the backup needs.
-    #[error("index {index} needs version {version} of the state machine, which is not supported")]
+    #[error("index {} needs the unsupported version {version} of the state machine", index.0)]
     MachineVersion {
         /// The first index that needs the version.
         index: Index,
@@ -79,7 +79,7 @@ pub enum RestoreError {
         version: u32,
     },
     /// A snapshot does not have its digest, or the state machine cannot read it.
-    #[error("the snapshot at index {index} is unusable: {reason}")]
+    #[error("the snapshot at index {} is unusable: {reason}", index.0)]
     Snapshot {
         /// The snapshot's index.
         index: Index,
@@ -87,7 +87,7 @@ pub enum RestoreError {
         reason: String,
     },
     /// The state machine panicked, or entries are missing.
-    #[error("cannot apply the entries after index {after}: {reason}")]
+    #[error("cannot apply the entries after index {}: {reason}", after.0)]
     Replay {
         /// The last index that was applied.
         after: Index,

@@ -1,6 +1,10 @@
 //! [`Backup`], the handle of a running backup.
 
-use std::{fmt, sync::{Arc, Mutex, PoisonError}, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use futures::{Stream, stream};
 use quorate_backup::{Reader, StoreError};

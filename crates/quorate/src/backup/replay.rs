@@ -99,7 +99,7 @@ pub(super) async fn apply(
         let after = replica.applied().index;
         let failed = |reason: String| RestoreError::Replay { after, reason };
         if first > after.next() {
-            return Err(failed(format!("the next stored entry is {first}")));
+            return Err(failed(format!("the next stored entry is {}", first.0)));
         }
         let count = |upto: Index| usize::try_from(upto.next().since(first)).unwrap_or(usize::MAX);
         entries.truncate(count(last));
@@ -130,7 +130,7 @@ pub(super) fn check_reached(replica: &Replica, last: Index) -> Result<(), Restor
     if after == last {
         return Ok(());
     }
-    let reason = format!("the entries up to index {last} are missing");
+    let reason = format!("the entries up to index {} are missing", last.0);
     Err(RestoreError::Replay { after, reason })
 }
 

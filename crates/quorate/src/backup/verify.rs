@@ -50,8 +50,8 @@ async fn verify(reader: &Reader, machine: Arc<dyn Machine>) -> Result<Vec<Proble
             match replay.check(state.take(), &leg).await {
                 Ok(reached) => state = Some(reached),
                 Err(error) if error.is_damage() => {
-                    let (id, first) = (history.info.id.short(), leg.start().next());
-                    let object = format!("history {id}, entries {first} to {}", leg.last);
+                    let (id, first) = (history.info.id.short(), leg.start().0 + 1);
+                    let object = format!("history {id}, entries {first} to {}", leg.last.0);
                     problems.push(Problem::new(object, with_causes(&error)));
                 }
                 Err(error) => return Err(error),

@@ -68,11 +68,10 @@ pub(crate) struct GroupState {
     pub(crate) members: usize,
 }
 
-/// Consecutive committed entries. There are none if the range starts at or before `base`.
+/// Consecutive committed entries. There are none if the log no longer has the first one.
 #[derive(Debug)]
 pub(crate) struct LogRange {
     pub(crate) genesis: GenesisId,
-    pub(crate) base: Index,
     pub(crate) entries: Vec<Entry>,
 }
 

@@ -12,7 +12,11 @@ pub(super) async fn step(session: &Session, writer: &Writer) -> Result<bool, Ste
     let mut latest = position.configuration;
     let configured = session.state.borrow().configured;
     // Stored data proves that its records are stored, whichever member wrote it.
-    let proofs = [position.log, position.snapshot, latest.as_ref().map(|it| it.index)];
+    let proofs = [
+        position.log,
+        position.snapshot,
+        latest.as_ref().map(|it| it.index),
+    ];
     let after = proofs.into_iter().flatten().fold(configured, Ord::max);
     if after > configured {
         session.state.send_modify(|state| state.configured = after);

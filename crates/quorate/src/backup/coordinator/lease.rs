@@ -17,7 +17,10 @@ use quorate_core::{Index, Term};
 use tokio::time::{Instant, sleep};
 
 use super::session::{Backoff, Session, Task, resume};
-use crate::{backup::{attributes, status::BackupRole}, mailbox::tap::GroupState};
+use crate::{
+    backup::{attributes, status::BackupRole},
+    mailbox::tap::GroupState,
+};
 
 /// The lease is polled this many times per timeout.
 const POLLS: u32 = 10;
@@ -86,7 +89,9 @@ async fn open(session: &Session) -> Result<Writer, StoreError> {
         Ok(reader) => {
             let catalog = reader.catalog();
             // A new store belongs to this group, whichever store the group was restored from.
-            let original = options.store_group.filter(|_| !catalog.histories().is_empty());
+            let original = options
+                .store_group
+                .filter(|_| !catalog.histories().is_empty());
             attributes::owner(&catalog, group).or(original)
         }
         Err(StoreError::NoBackup(_)) => None,
@@ -101,7 +106,10 @@ async fn open(session: &Session) -> Result<Writer, StoreError> {
     info.attributes.clone_from(&options.attributes);
     info.attributes.extend([
         (attributes::GROUP.to_owned(), group.to_string()),
-        (attributes::EPOCH.to_owned(), session.group().epoch.to_string()),
+        (
+            attributes::EPOCH.to_owned(),
+            session.group().epoch.to_string(),
+        ),
     ]);
     let holder = context.shared.peer.to_string();
     Writer::open(&options.store, info, &holder, options.lease_timeout).await

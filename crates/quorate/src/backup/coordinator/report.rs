@@ -49,7 +49,10 @@ impl Context {
             (&metrics.restorable_index, index(status.restorable_index)),
             (&metrics.segment_index, index(status.segment_index)),
             (&metrics.snapshot_index, index(status.snapshot_index)),
-            (&metrics.configuration_index, index(status.configuration_index)),
+            (
+                &metrics.configuration_index,
+                index(status.configuration_index),
+            ),
             (&metrics.lag_entries, number(status.lag_entries)),
             (&metrics.lag_milliseconds, number(status.lag.as_millis())),
             (&metrics.gaps, number(status.gaps)),

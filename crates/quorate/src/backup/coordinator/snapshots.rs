@@ -3,7 +3,7 @@
 //! A snapshot is due at once if the store has none of this history, or if the log was compacted
 //! past the store's position. Otherwise snapshots are due at multiples of the interval.
 
-use std::{io, time::Duration};
+use std::io;
 
 use chrono::{DateTime, Utc};
 use quorate_backup::{About, Part, Position, Writer};
@@ -35,18 +35,21 @@ pub(super) async fn step(session: &Session, writer: &Writer) -> Result<bool, Ste
     };
     let began = Instant::now();
     let uploaded = upload(session, writer, &forked, time).await;
-    let index = forked.fork.anchor.index;
+    let index = forked.fork.anchor.index.0;
     free(Some(forked));
-    let (bytes, took): (u64, Duration) = (uploaded?, began.elapsed());
+    let (bytes, took) = (uploaded?, began.elapsed());
     session.context.show_upload(bytes);
-    let (group, took_ms) = (session.context.group.label.as_str(), took.as_millis() as u64);
+    let (group, took_ms) = (
+        session.context.group.label.as_str(),
+        took.as_millis() as u64,
+    );
     match position.restorable.filter(|_| is_cut_off) {
         Some(after) => tracing::warn!(
-            target: "quorate::backup", group, %after, before = %index,
+            target: "quorate::backup", group, after = after.0, before = index,
             "the backup has a gap, because the log was compacted before it was uploaded"
         ),
         None => tracing::debug!(
-            target: "quorate::backup", group, %index, bytes, took_ms, "stored a snapshot"
+            target: "quorate::backup", group, index, bytes, took_ms, "stored a snapshot"
         ),
     }
     Ok(true)

@@ -64,7 +64,7 @@ impl Downloads {
     ) -> Downloaded<(Index, Vec<Entry>)> {
         let this = self.clone();
         self.in_order(spans.into_iter().map(move |span| {
-            let name = format!("{history}-{}-{}", span.first.index, span.last.index);
+            let name = format!("{history}-{}-{}", span.first.index.0, span.last.index.0);
             this.clone().segment(span, this.directory.join(name))
         }))
     }

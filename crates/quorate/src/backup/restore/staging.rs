@@ -46,7 +46,11 @@ pub(super) fn check(dir: &Path) -> Result<(), RestoreError> {
     let moved = names(&dir.join(UNFINISHED).join("moving")).map_err(at(dir))?;
     let is_ours = |name: &OsString| name == UNFINISHED || moved.contains(name) || is_stray(name);
     let found = names(dir).map_err(at(dir))?;
-    found.iter().all(is_ours).then_some(()).ok_or_else(not_empty)
+    found
+        .iter()
+        .all(is_ours)
+        .then_some(())
+        .ok_or_else(not_empty)
 }
 
 impl Staging {

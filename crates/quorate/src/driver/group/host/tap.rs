@@ -192,7 +192,6 @@ fn read_log(genesis: GenesisId, view: &GroupView<'_>, after: Index, upto: Index)
     });
     LogRange {
         genesis,
-        base: view.base.index,
         entries: entries.cloned().collect(),
     }
 }
