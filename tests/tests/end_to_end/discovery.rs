@@ -6,7 +6,9 @@ use quorate::{
     AddPeerError, Address, Bootstrap, BuildError, CloseCode, Group, GroupKey, Network,
     NetworkBuilder, Read,
     discovery::{DiscoveryStatus, HostPort, Problem, Source},
+    iroh::Endpoint,
     limits::HOSTS,
+    presets::Loopback,
 };
 
 use crate::common::soon;
@@ -92,6 +94,24 @@ async fn a_peer_added_after_the_start_is_dialed() {
     let late = second.add_peer(first.peer(), Vec::new()).await;
     assert_eq!(late, Err(AddPeerError::Closed));
     assert!(second.discovery().await.is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_announces_a_new_address_to_its_connected_peers() {
+    let endpoint = Endpoint::builder(Loopback::default()).bind().await.unwrap();
+    let (moving, transport) = builder().mount(endpoint).await.unwrap();
+    let _router = transport.serve();
+    let _leader = open(&moving, Bootstrap::Alone).await;
+    let other = builder().ticket(&moving.ticket([0; 32]));
+    let other = other.build().await.unwrap();
+    let joiner = open(&other, Bootstrap::Join).await;
+    soon(joiner.when().caught_up()).await.unwrap();
+
+    let forwarded = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let new = forwarded.local_addr().unwrap();
+    transport.set_advertised(&[], &[new]).await;
+    let announced = (new.into(), Source::Announced);
+    until(&other, |it| it.peers[0].addresses.contains(&announced)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,6 @@
 //! Peers on different machines: `--peer`, remembered options, and peers that must not bootstrap.
 //!
-//! Each [`World`] is a machine. They share the loopback interface, but no home or runtime directory.
+//! Each [`World`] is a machine, with its own home and runtime directory, on loopback.
 
 use std::fs;
 
