@@ -12,6 +12,7 @@
 //! GET            /v1/digest          the digest of what this peer holds
 //! POST           /v1/leave           removes this peer from the group, and stops it
 //! POST           /v1/transfer-leader  transfers leadership
+//! POST           /v1/members/{remove,promote,demote}  changes one member
 //! POST           /v1/checkpoint      writes a checkpoint
 //! GET            /v1/checkpoints     this peer's checkpoints
 //! GET            /v1/checkpoint_status  progress and failures of checkpointing
@@ -37,6 +38,7 @@ mod import;
 mod kv;
 mod leave;
 mod list;
+mod member;
 mod metrics;
 mod params;
 mod precondition;
@@ -61,6 +63,7 @@ use axum::{
 pub(crate) use app::App;
 pub(crate) use checkpoint::{CheckpointBody, CreatedBody};
 pub(crate) use guard::Guard;
+pub(crate) use member::ChangedBody;
 pub(crate) use server::serve;
 pub(crate) use status::{PeerBody, SessionBody, StatusBody};
 
@@ -88,6 +91,7 @@ pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
             post(clients::clients).fallback(method("POST")),
         )
         .route("/v1/leave", post(leave::leave).fallback(method("POST")))
+        .merge(member_routes())
         .route(
             "/v1/transfer-leader",
             post(transfer_leader::transfer_leader).fallback(method("POST")),
@@ -114,6 +118,22 @@ pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
         .layer(middleware::from_fn_with_state(guard, guard::check))
         .layer(middleware::map_response(add_common_headers))
         .with_state(app)
+}
+
+fn member_routes() -> Router<Arc<App>> {
+    Router::new()
+        .route(
+            "/v1/members/remove",
+            post(member::remove).fallback(method("POST")),
+        )
+        .route(
+            "/v1/members/promote",
+            post(member::promote).fallback(method("POST")),
+        )
+        .route(
+            "/v1/members/demote",
+            post(member::demote).fallback(method("POST")),
+        )
 }
 
 /// Keeps caches from serving stale values, and browsers from running a value as a page.

@@ -57,7 +57,7 @@ Then, in a fourth terminal:
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a peer of a key-value group.
-    Up(up::UpArgs),
+    Up(Box<up::UpArgs>),
     /// Write a value.
     Put(client::PutArgs),
     /// Read a value.
@@ -101,7 +101,7 @@ enum Command {
 fn main() -> ExitCode {
     let started = Instant::now();
     let outcome = match outcome::parse_arguments::<Cli>().command {
-        Command::Up(args) => up::run(args),
+        Command::Up(args) => up::run(*args),
         Command::Put(args) => client::put(args),
         Command::Get(args) => client::get(args),
         Command::Delete(args) => client::delete(args),

@@ -15,6 +15,7 @@ mod event_log;
 mod options;
 mod policy;
 mod recovery;
+mod role;
 mod stop;
 pub(crate) mod stored_secret;
 
@@ -272,6 +273,7 @@ async fn open(
     if let Some(mode) = policy.mode {
         builder = builder.bootstrap(mode);
     }
+    builder = args.role.apply(builder);
     if let Some(policy) = args.checkpoint {
         builder = builder.checkpoints(policy.0);
     }

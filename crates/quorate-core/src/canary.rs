@@ -93,6 +93,8 @@ pub enum Bug {
     StaleVoteCounted,
     /// A follower that knows no leader accepts a leader of an older term.
     StaleLeaderAccepted,
+    /// The leader promotes a removed peer that has returned, without an operator's request.
+    RemovedPromoted,
 }
 
 /// The bug that is planted in one peer, if any.
@@ -142,7 +144,11 @@ impl Bug {
     /// Returns every bug, starting with [`Canary::ALL`].
     pub fn all() -> impl Iterator<Item = Self> {
         let canaries = Canary::ALL.into_iter().map(Self::Canary);
-        canaries.chain([Self::StaleVoteCounted, Self::StaleLeaderAccepted])
+        canaries.chain([
+            Self::StaleVoteCounted,
+            Self::StaleLeaderAccepted,
+            Self::RemovedPromoted,
+        ])
     }
 
     /// Returns the bug called `name`.

@@ -5,11 +5,14 @@
 //! Membership is never derived from reachability, because each side of a partition could then
 //! decide alone.
 
+pub(crate) mod holds;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{
     id::{Member, PeerId},
     limits,
+    membership::Hold,
 };
 
 /// The members of a group at one cursor.
@@ -33,6 +36,19 @@ impl Configuration {
             outgoing: Vec::new(),
             learners: Vec::new(),
         }
+    }
+
+    /// Returns the members of a configuration that was read from a log entry, a log base or a state.
+    ///
+    /// A stored configuration records each [`Hold`] as a pseudo-learner. The configurations in
+    /// views and events never contain one.
+    pub fn without_holds(&self) -> Self {
+        holds::Holds::split(self.clone()).0
+    }
+
+    /// Returns the hold on `peer` in a stored configuration; see [`Self::without_holds`].
+    pub fn stored_hold(&self, peer: PeerId) -> Option<Hold> {
+        holds::Holds::split(self.clone()).1.get(peer)
     }
 
     /// Returns true during a joint change, when a quorum needs a majority of both halves.

@@ -13,6 +13,7 @@
 //! | [`catch_up`], [`state_sync`] | snapshot transfer, which replaces the InstallSnapshot RPC |
 //! | [`checkpoints`], [`compaction`] | local snapshots, which allow log compaction |
 //! | [`divergence`] | comparison of state digests |
+//! | [`members`] | names, and operator membership requests |
 //! | [`presence`], [`view`] | reachable peers, and the read-only status |
 
 pub(crate) mod applier;
@@ -22,6 +23,7 @@ pub(crate) mod checkpoints;
 pub(crate) mod compaction;
 mod dispatch;
 pub(crate) mod divergence;
+mod members;
 pub(crate) mod presence;
 pub(crate) mod state;
 pub(crate) mod state_sync;
@@ -55,7 +57,7 @@ use crate::{
     input::OpenGroup,
     outbox::Outbox,
     profile::GroupProfile,
-    raft::{Raft, RaftStart},
+    raft::{Raft, RaftStart, membership::directory::Directory},
     random::{Purpose, Random},
     state_op::StateOp,
     time::{Now, Time},
@@ -108,6 +110,7 @@ pub(crate) struct Group {
     untrusted: BTreeSet<PeerId>,
     /// The round-trip times of linked peers that are not negligible.
     round_trips: BTreeMap<PeerId, Duration>,
+    directory: Directory,
     /// Whether this peer has left before there was a history to leave.
     left: bool,
     /// When its peer knows it to be due.
@@ -177,6 +180,7 @@ impl Group {
             links: BTreeMap::new(),
             untrusted: BTreeSet::new(),
             round_trips: BTreeMap::new(),
+            directory: Directory::default(),
             left: false,
             due: Time::NEVER,
             touched: false,
@@ -241,6 +245,7 @@ impl Group {
         let mut raft = Raft::new(with(start), now);
         raft.is_among(&self.peers, &self.untrusted);
         raft.set_round_trips(&self.round_trips);
+        raft.set_directory(&self.directory);
         self.raft = Some(raft);
         self.forget_history();
         out.state.push(StateOp::Begin { genesis });

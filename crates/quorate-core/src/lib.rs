@@ -44,6 +44,7 @@ mod group;
 pub mod id;
 pub mod input;
 pub mod limits;
+pub mod membership;
 mod outbox;
 pub mod peer;
 pub mod profile;
@@ -73,7 +74,11 @@ pub use id::{
     Digest, GenesisId, GroupId, GroupKey, Incarnation, LinkId, Member, NetworkId, PeerId, SessionId,
 };
 pub use input::{Bootstrap, Input, OpenGroup};
-pub use peer::{GroupView, MemberView, Peer, PeerConfig, SessionView};
+pub use membership::{
+    Hold, MemberChange, MemberError, MemberName, MemberNameError, MemberProfile, MemberStatus,
+    Membership,
+};
+pub use peer::{ChangeRequest, GroupView, MemberView, Peer, PeerConfig, SessionView};
 pub use profile::{CheckpointPolicy, GroupProfile};
 pub use raft::status::{FollowerView, LearnerReason};
 pub use random::{Purpose, Random};

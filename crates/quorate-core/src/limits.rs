@@ -115,6 +115,16 @@ pub const ORDERED: usize = 4 * WAITING;
 /// stop ask for, never what clients do in bulk.
 pub const ADMIN_REQUESTS: usize = 64;
 
+/// Removed and demoted peers that a configuration records. They count toward [`LEARNERS`], and the
+/// oldest removal of an absent peer is dropped first.
+pub const HOLDS: usize = 128;
+
+/// Answers to membership changes that a leader keeps, to recognize a repeated request.
+pub const MEMBER_ANSWERS: usize = 4 * ADMIN_REQUESTS;
+
+/// Bytes of a member's name: as many as a DNS label has.
+pub const MEMBER_NAME: usize = 63;
+
 /// Bytes of committed entries handed to the state in one operation: bounds a step's apply.
 pub const APPLY_BYTES: usize = 1 << 20;
 

@@ -10,8 +10,9 @@ use crate::{
     entries::Entries,
     event::GroupEvent,
     id::{GenesisId, Member, PeerId, SessionId},
+    membership::MemberError,
     state_op::StateOp,
-    wire::{Message, Replication},
+    wire::{MemberMessage, Message, Replication},
 };
 
 /// The wishes of one group; emptied by the peer after each call into the group.
@@ -19,6 +20,10 @@ use crate::{
 pub(crate) struct Outbox {
     /// Control messages, in order.
     pub(crate) messages: Vec<(Member, Option<GenesisId>, Message)>,
+    /// Membership messages, which are sent only to peers that understand them.
+    pub(crate) member_messages: Vec<(Member, MemberMessage)>,
+    /// Replies to membership requests. They stay until the driver takes them.
+    pub(crate) member_replies: Vec<(RequestId, Result<(), MemberError>)>,
     /// Frames of the group's entries lane, in order.
     pub(crate) frames: Vec<(Member, Replication)>,
     /// Chunks of snapshots.
@@ -55,6 +60,7 @@ impl Outbox {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.messages.is_empty()
+            && self.member_messages.is_empty()
             && self.frames.is_empty()
             && self.chunks.is_empty()
             && self.disk.is_empty()
@@ -97,6 +103,8 @@ impl Outbox {
         for (_, history, _) in &mut self.messages {
             history.get_or_insert(genesis);
         }
+        self.member_messages
+            .retain(|(_, it)| matches!(it, MemberMessage::Profile(_)));
         self.frames.clear();
         self.chunks.clear();
     }

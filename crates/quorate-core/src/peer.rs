@@ -15,10 +15,13 @@ mod frames;
 mod keys;
 mod link;
 mod log_hold;
+mod members;
 mod round_trip;
 mod timers;
 
 use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
 
 use self::{
     boots::Boots,
@@ -43,6 +46,7 @@ use crate::{
     wire::Capabilities,
 };
 
+pub use self::members::ChangeRequest;
 pub use crate::group::view::{GroupView, MemberView, SessionView};
 pub use crate::raft::status::{FollowerView, LearnerReason};
 
@@ -96,6 +100,8 @@ pub struct Peer {
     full: bool,
     /// The free bytes on the volume, if the driver reports them.
     free_space: Option<u64>,
+    /// Extension frames that must follow the handshake messages that wait on their links.
+    extensions: Vec<(LinkId, Bytes)>,
     out: Outbox,
     scratch: Scratch,
 }
@@ -135,6 +141,7 @@ impl Peer {
             writing: VecDeque::new(),
             full: false,
             free_space: None,
+            extensions: Vec::new(),
             out: Outbox::default(),
             scratch: Scratch::default(),
         }
@@ -482,10 +489,13 @@ impl Peer {
         if self.links.route_of(member.peer) != Some(link) {
             return;
         }
+        let shared = self.capabilities(member.peer).unwrap_or_default();
+        let capable = shared.contains(Capabilities::MEMBERSHIP);
         for id in groups {
             let trusted = invited || !self.keys.is_public(id);
             self.with_group(now, id, effects, |group, out| {
                 group.set_round_trip(member.peer, round_trip);
+                group.add_contact(now.time, member, capable, out);
                 group.on_peer(now, member, trusted, out);
             });
         }

@@ -24,6 +24,8 @@
 //! | [`membership::configurations`] | the configurations in the log | 6; D 4.1 |
 //! | [`membership::change`] | joint consensus | 6; D 4.3 |
 //! | [`membership::leave`] | removing a member, including the leader | D 4.2.2 |
+//! | [`membership::requests`], [`membership::operator`] | remove, promote, demote | ours |
+//! | [`membership::priority`] | leader priority | ours |
 //! | [`membership::transfer`] | leadership transfer | D 3.10 |
 //! | [`proposal`] | client commands and their outcomes | 8; D 6.3 |
 //! | [`read`] | linearizable reads with ReadIndex | 8; D 6.4 |
@@ -79,7 +81,9 @@ use self::{
     log::Log,
     membership::{
         configurations::Configurations,
+        directory::Directory,
         leave::{Leaver, Waiting},
+        requests::MemberRequests,
         transfer::TransferRequest,
     },
     proposal::queue::Proposals,
@@ -97,6 +101,7 @@ use crate::{
     entry::Entry,
     event::GroupEvent,
     id::{GenesisId, Member, PeerId},
+    membership::Hold,
     outbox::Outbox,
     profile::GroupProfile,
     random::{Purpose, Random},
@@ -169,6 +174,10 @@ pub(crate) struct Raft {
     linked: Vec<Member>,
     /// Those of them that may learn here, and not vote.
     untrusted: BTreeSet<PeerId>,
+    directory: Directory,
+    member_requests: MemberRequests,
+    /// Whether this peer's latest candidacy came from a leadership transfer.
+    elected_by_transfer: bool,
     /// Clients here that wish that somebody else led.
     transfer_requests: Vec<TransferRequest>,
     /// Clients here that wait until this peer has left.
@@ -254,6 +263,9 @@ impl Raft {
             leaves: BTreeMap::new(),
             linked: Vec::new(),
             untrusted: BTreeSet::new(),
+            directory: Directory::default(),
+            member_requests: MemberRequests::starting_at(first_number),
+            elected_by_transfer: false,
             transfer_requests: Vec::new(),
             leaving: Vec::new(),
             leave_request: 0,
@@ -312,6 +324,7 @@ impl Raft {
             self.reads.expire(now, out);
             self.expire_transfer_requests(now, out);
             self.expire_leaving(now, out);
+            self.member_requests.expire(now, out);
             self.expiry_at = Time::NEVER;
         }
         if self.is_leader() {
@@ -339,6 +352,7 @@ impl Raft {
         self.adapt_timeouts(out);
         self.flush_votes(out);
         self.drive_transfer_requests(now, out);
+        self.drive_member_requests(now, out);
         if self.is_leader() {
             self.settle_leader(now, out);
         } else {
@@ -347,6 +361,7 @@ impl Raft {
         let nobody_waits = self.proposals.is_empty()
             && self.reads.is_empty()
             && self.transfer_requests.is_empty()
+            && self.member_requests.is_empty()
             && self.leaving.is_empty();
         if self.expiry_at == Time::NEVER && !nobody_waits {
             self.expiry_at = now.after(EXPIRY);
@@ -378,6 +393,16 @@ impl Raft {
     pub(crate) fn is_among(&mut self, linked: &[Member], untrusted: &BTreeSet<PeerId>) {
         self.linked = linked.to_vec();
         self.untrusted.clone_from(untrusted);
+    }
+
+    /// Takes the names, priorities and capabilities of the group's peers.
+    pub(crate) fn set_directory(&mut self, directory: &Directory) {
+        self.directory.clone_from(directory);
+    }
+
+    /// Returns the hold on `peer` in the latest configuration.
+    pub(crate) fn hold(&self, peer: PeerId) -> Option<Hold> {
+        self.configurations.holds().get(peer)
     }
 
     /// Notes that the link to `member` is new: what was on its way may be lost.

@@ -20,6 +20,7 @@ mod codec;
 mod control;
 mod control_frame;
 mod extension;
+mod membership;
 mod replication;
 
 pub use capabilities::Capabilities;
@@ -31,6 +32,7 @@ pub use control::{
 pub(crate) use control_frame::encode_control_in;
 pub use control_frame::{decode_control, decode_control_into, encode_control};
 pub(crate) use extension::Extension;
+pub(crate) use membership::{MemberMessage, Report, Row};
 pub(crate) use replication::Encoder;
 pub use replication::{
     Append, BulkChunk, Forward, ForwardOutcome, Outcomes, Proposal, Replayed, Replication,

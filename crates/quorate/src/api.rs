@@ -6,6 +6,7 @@ pub(crate) mod exchange;
 pub(crate) mod group;
 pub(crate) mod machine;
 pub(crate) mod map;
+pub(crate) mod members;
 pub(crate) mod metrics;
 pub(crate) mod network;
 pub(crate) mod open;

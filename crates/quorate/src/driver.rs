@@ -19,6 +19,7 @@ pub(crate) mod group;
 mod inbound;
 mod link_reports;
 pub(crate) mod log;
+mod members;
 mod silence;
 mod trace;
 mod turn;
@@ -125,6 +126,7 @@ enum Waiter {
     },
     /// Somebody who is told the reply as it is.
     Told(oneshot::Sender<Reply>),
+    Member(members::MemberWaiter),
     Submit {
         /// Given back with the waiter.
         _room: OwnedSemaphorePermit,
@@ -132,7 +134,9 @@ enum Waiter {
         taken: Option<oneshot::Sender<Result<(), Reply>>>,
     },
     /// Whoever closes the network, until all groups have been left; told by its end.
-    Leaving { _done: Arc<oneshot::Sender<()>> },
+    Leaving {
+        _done: Arc<oneshot::Sender<()>>,
+    },
     Read {
         group: GroupId,
         query: Query,

@@ -179,6 +179,7 @@ pub use api::client::{Client, ClientError, ClientWrite};
 pub use api::group::{Group, StateDigest};
 pub use api::machine::Querying;
 pub use api::map::{Exchange, Map};
+pub use api::members::MemberRequest;
 pub use api::metrics::Metrics;
 pub use api::network::{AddPeerError, BuildError, Network, NetworkBuilder};
 pub use api::open::{GroupBuilder, OpenError};
@@ -206,6 +207,7 @@ pub use quorate_core::{
     GenesisId, GroupEvent, GroupId, GroupKey, GroupProfile, Incarnation, Index, LearnerReason,
     Member, NetworkId, PeerId, Refusal, Role, SessionId, SessionView, Term, Versions,
 };
+pub use quorate_core::{Hold, MemberError, MemberName, MemberNameError, MemberStatus, Membership};
 pub use quorate_net::{
     ALPN, Address, MemoryNetwork, Transport, Tuning, iroh, presets, with_causes,
 };

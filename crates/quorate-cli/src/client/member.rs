@@ -1,4 +1,4 @@
-//! `member`: what is done to the members of a group.
+//! `member`: removes, promotes and demotes members, and transfers leadership.
 
 use clap::{Args, Subcommand};
 use hyper::{
@@ -8,6 +8,8 @@ use hyper::{
 use serde_json::{Value, json};
 
 use crate::{
+    escape,
+    http::ChangedBody,
     outcome::Outcome,
     output::{self, Format, OutputArgs},
     words,
@@ -24,8 +26,43 @@ pub(crate) struct MemberArgs {
 
 #[derive(Debug, Subcommand)]
 enum MemberCommand {
+    /// Remove a member, such as a voter whose machine is gone for good.
+    ///
+    /// A learner that is ready takes a removed voter's place. A removed peer that is still running,
+    /// or returns, stays a learner until it is promoted. To stop a running peer and remove it, use
+    /// `quorate leave`.
+    #[command(after_help = "\
+Examples:
+  quorate member remove 7f9c24e8b1    by a prefix of its id
+  quorate member remove db-3          by the name from `quorate up --name db-3`
+")]
+    Remove(ChangeArgs),
+    /// Make a learner a voter, even beyond the target number of voters.
+    #[command(after_help = "\
+Examples:
+  quorate member promote db-4
+")]
+    Promote(ChangeArgs),
+    /// Make a voter a learner until it is promoted. No other learner takes its place.
+    #[command(after_help = "\
+Examples:
+  quorate member demote db-3
+")]
+    Demote(ChangeArgs),
     /// Transfer leadership to another voter.
     TransferLeader(TransferLeaderArgs),
+}
+
+/// Options of `quorate member remove`, `promote` and `demote`.
+#[derive(Debug, Args)]
+struct ChangeArgs {
+    /// The member's name, or at least four digits of its id, as `quorate members` shows them.
+    #[arg(value_name = "ID")]
+    member: String,
+    #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 /// Options of `quorate member transfer-leader`.
@@ -36,7 +73,7 @@ Examples:
   quorate member transfer-leader 7f9c24e8b1    to the voter with this id prefix
 ")]
 struct TransferLeaderArgs {
-    /// The new leader: a voter's id, or a unique prefix of it.
+    /// The new leader: a voter's name, its id, or a unique prefix of the id.
     ///
     /// [default: the most up-to-date voter]
     #[arg(value_name = "PEER")]
@@ -47,11 +84,55 @@ struct TransferLeaderArgs {
     output: OutputArgs,
 }
 
-/// Does what is asked of the members.
+/// Runs `quorate member`.
 pub(crate) fn member(args: MemberArgs) -> Outcome {
     match args.command {
+        MemberCommand::Remove(args) => change("remove", &args),
+        MemberCommand::Promote(args) => change("promote", &args),
+        MemberCommand::Demote(args) => change("demote", &args),
         MemberCommand::TransferLeader(args) => transfer_leader(args),
     }
+}
+
+/// Requests the change that `verb` names, and prints the result.
+fn change(verb: &str, args: &ChangeArgs) -> Outcome {
+    run(async {
+        let peer = args.target.peer().await?;
+        let ms = args.target.timeout_ms.as_millis();
+        let path = format!("/v1/members/{verb}?timeout_ms={ms}");
+        let kind = HeaderValue::from_static("application/json");
+        let request = ApiRequest {
+            method: Method::POST,
+            headers: HeaderMap::from_iter([(CONTENT_TYPE, kind)]),
+            body: json!({"member": args.member}).to_string().into(),
+            ..ApiRequest::get(path, args.target.timeout_ms)
+        };
+        let changed: ChangedBody = peer.ask(request).await?.json()?;
+        if !matches!(args.output.format(), Format::Table) {
+            return print(&output::line(&changed)).map(drop);
+        }
+        let id = words::id(&changed.peer, args.output.full_ids);
+        let name = changed.name.map(|name| escape::line(name.as_bytes()));
+        let name = name.map(|name| format!(" ({name})")).unwrap_or_default();
+        let voters = changed.voters;
+        let plural = if voters == 1 { "" } else { "s" };
+        print(&format!(
+            "{verb}d {id}{name}; the group has {voters} voter{plural}\n"
+        ))?;
+        if verb == "remove" && changed.reachable {
+            output::say(
+                "note: the peer is running, so it rejoins and stays a learner; \
+                 `quorate leave` removes and stops a peer",
+            );
+        }
+        if voters.is_multiple_of(2) {
+            let fewer = voters.saturating_sub(1);
+            output::say(format_args!(
+                "note: {voters} voters tolerate no more failures than {fewer}"
+            ));
+        }
+        Ok(())
+    })
 }
 
 fn transfer_leader(args: TransferLeaderArgs) -> Outcome {

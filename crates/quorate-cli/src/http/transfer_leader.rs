@@ -5,8 +5,8 @@
 //! {"to":null}           ->  {"leader":"7f9c24e8b1..."}      to whichever voter is best caught up
 //! ```
 //!
-//! `to` is a voter's id or as much of its beginning as no other voter shares, so that people can
-//! copy it from a table. While it runs, writes, reads and changes of the members wait, for a round
+//! `to` is a voter's name, its id, or a prefix of the id that no other voter shares.
+//! While it runs, writes, reads and changes of the members wait, for a round
 //! trip or two; if the voter does not take the lead in time, the leader goes on.
 
 use std::sync::Arc;
@@ -47,7 +47,10 @@ pub(crate) async fn transfer_leader(
     let shape = "send {\"to\":null}, or the id of a voter instead of null";
     let input: TransferBody = body::json(request, SMALL_BODY, shape).await?;
     app.joined()?;
-    let to = input.to.map(|id| voter(&app, &id)).transpose()?;
+    let to = match input.to {
+        Some(id) => Some(voter(&app, id.trim()).await?),
+        None => None,
+    };
     let before = app.group.status().leader.map(|leader| leader.peer);
     let began = Instant::now();
     let done = app.group.transfer_leader(to).timeout(timeout).await;
@@ -83,20 +86,27 @@ pub(crate) async fn transfer_leader(
     Ok(error::json(StatusCode::OK, &json!({"leader": leader})))
 }
 
-/// Finds the one voter whose id begins with `id`.
-fn voter(app: &App, id: &str) -> Result<PeerId, ApiError> {
+/// Finds the one voter that is named `id`, or whose id begins with it.
+async fn voter(app: &App, id: &str) -> Result<PeerId, ApiError> {
     if id.is_empty() {
         return Err(ApiError::malformed(
             "the voter's id is empty",
             "give a prefix of the id, or omit it to choose the most up-to-date voter",
         ));
     }
+    let members = app.group.members().await.unwrap_or_default();
+    let by_name = super::member::named(&members, id);
     let status = app.group.status();
     let voters = &status.configuration.voters;
     let mut named = voters
         .iter()
         .map(|voter| voter.peer)
-        .filter(|peer| peer.to_string().starts_with(id));
+        .filter(|peer| peer.to_string().starts_with(&id.to_ascii_lowercase()));
+    // A short name such as `a` must not be taken for a prefix.
+    let is_id = id.len() >= super::member::SHORTEST_PREFIX && named.clone().next().is_some();
+    if let ([peer], false) = (&by_name[..], is_id) {
+        return Ok(*peer);
+    }
     match (named.next(), named.next()) {
         (Some(peer), None) => Ok(peer),
         (Some(_), Some(_)) => Err(ApiError::malformed(

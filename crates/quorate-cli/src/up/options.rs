@@ -108,6 +108,8 @@ pub(crate) struct UpArgs {
     pub(crate) json: bool,
     #[command(flatten)]
     pub(crate) discovery: DiscoveryArgs,
+    #[command(flatten)]
+    pub(crate) role: super::role::RoleArgs,
 }
 
 /// The values of `--bootstrap`.

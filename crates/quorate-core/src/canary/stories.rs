@@ -37,7 +37,7 @@ const fn published(
     }
 }
 
-static CATALOG: [Description; 61] = [
+static CATALOG: [Description; 62] = [
     own(
         Bug::Canary(Canary::AckBeforeSync),
         "ack-before-sync",
@@ -400,5 +400,10 @@ static CATALOG: [Description; 61] = [
         Bug::StaleLeaderAccepted,
         "stale-leader-accepted",
         "A follower that knows no leader accepts a leader of an older term.",
+    ),
+    own(
+        Bug::RemovedPromoted,
+        "removed-promoted",
+        "The leader promotes a removed peer that has returned, without an operator's request.",
     ),
 ];

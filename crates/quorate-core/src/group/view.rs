@@ -10,7 +10,8 @@ use crate::{
     entries::LogEntries,
     event::Role,
     fate::HistoryStatus,
-    id::{GenesisId, Member, SessionId},
+    id::{GenesisId, Member, PeerId, SessionId},
+    membership::{Hold, Membership},
     raft::{Raft, status::FollowerView},
     sync::DivergenceState,
     time::Time,
@@ -90,6 +91,17 @@ impl<'a> GroupView<'a> {
     pub fn members(&self) -> Vec<MemberView> {
         let views = |raft| self.group.member_views(raft);
         self.raft().map(views).unwrap_or_default()
+    }
+
+    /// Returns the members with their names, and with the leader's answer to the latest
+    /// [`crate::Peer::query_members`].
+    pub fn membership(&self) -> Membership {
+        self.raft().map(Raft::membership).unwrap_or_default()
+    }
+
+    /// Returns the hold on `peer` in the latest configuration.
+    pub fn hold(&self, peer: PeerId) -> Option<Hold> {
+        self.raft()?.hold(peer)
     }
 
     /// Returns the state machine version that applies the next command.
@@ -172,7 +184,7 @@ impl<'a> GroupView<'a> {
     }
 
     /// Returns the connected peers that are members of the history `genesis`.
-    pub fn peers_in(&self, genesis: GenesisId) -> Vec<crate::id::PeerId> {
+    pub fn peers_in(&self, genesis: GenesisId) -> Vec<PeerId> {
         self.group.peers_in(genesis)
     }
 

@@ -9,7 +9,9 @@ use crate::{
     effect::{Effect, Effects, Lane},
     event::Event,
     id::{GenesisId, GroupId, Member},
-    wire::{Address, BulkChunk, Control, Encoder, Envelope, encode_bulk, encode_control_in},
+    wire::{
+        Address, BulkChunk, Control, Encoder, Envelope, Extension, encode_bulk, encode_control_in,
+    },
 };
 
 use super::Peer;
@@ -17,9 +19,19 @@ use super::Peer;
 impl Peer {
     /// Sends the small messages that wait on the links.
     pub(super) fn flush_control(&mut self, effects: &mut Effects) {
-        if !self.links.speaks() {
-            return;
+        if self.links.speaks() {
+            self.flush_outboxes(effects);
         }
+        move_all(&mut self.extensions, effects, |(link, frame)| {
+            Effect::Send {
+                link,
+                lane: Lane::Control,
+                frame,
+            }
+        });
+    }
+
+    fn flush_outboxes(&mut self, effects: &mut Effects) {
         let mut room = self.scratch.take_bytes();
         self.links.empty_outboxes(|link, messages| {
             encode_control_in(&mut room, messages, |frame| {
@@ -47,7 +59,8 @@ impl Peer {
             Effect::Disk(DiskOp { id, group, write })
         });
         move_all(&mut out.state, effects, |op| Effect::State { group, op });
-        if !(out.messages.is_empty() && out.frames.is_empty() && out.chunks.is_empty()) {
+        let has_messages = !(out.messages.is_empty() && out.member_messages.is_empty());
+        if has_messages || !(out.frames.is_empty() && out.chunks.is_empty()) {
             self.address_all(group, genesis, effects);
         }
         let out = &mut self.out;
@@ -73,6 +86,16 @@ impl Peer {
                 let address = address(to, history.or(genesis));
                 Control::Group(Envelope { address, message })
             });
+        }
+        for (to, message) in out.member_messages.drain(..) {
+            let message = Extension::Member(address(to, genesis), message);
+            let understands = |link: &_| {
+                let link = self.links.get(*link);
+                link.is_some_and(|link| link.capabilities.contains(message.requires()))
+            };
+            if let Some(link) = self.links.to(to, group).filter(understands) {
+                self.extensions.push((link, message.encode()));
+            }
         }
         if !out.frames.is_empty() {
             let mut encoder = Encoder::with_room(self.scratch.take_bytes());

@@ -40,6 +40,13 @@ impl Peer {
                         Some(Extension::RoundTrip(time)) => {
                             self.on_round_trip(now, link, time, effects);
                         }
+                        Some(Extension::Member(address, message)) => {
+                            if let Some(from) = self.sender(link, address) {
+                                self.with_group(now, address.group, effects, |group, out| {
+                                    group.on_member_message(now, from, address, message, out);
+                                });
+                            }
+                        }
                         None => {}
                     }
                     Ok(())

@@ -121,7 +121,7 @@ impl Raft {
         let base = Cursor::new(term, keep_after);
         out.write(DiskWrite::Base {
             base,
-            configuration: Box::new(self.configurations.at(keep_after).clone()),
+            configuration: Box::new(self.configurations.stored_at(keep_after)),
             genesis: self.genesis,
             keep: true,
         });
@@ -142,7 +142,7 @@ impl Raft {
         let cursor = self.log.base();
         let base = LogBase {
             cursor,
-            configuration: self.configurations.at(cursor.index).clone(),
+            configuration: self.configurations.stored_at(cursor.index),
             genesis: self.genesis,
         };
         let entries = self.log.slice(self.log.first(), usize::MAX, usize::MAX);

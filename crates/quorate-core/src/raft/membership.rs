@@ -2,5 +2,10 @@
 
 pub(crate) mod change;
 pub(crate) mod configurations;
+pub(crate) mod directory;
 pub(crate) mod leave;
+pub(crate) mod operator;
+pub(crate) mod priority;
+mod report;
+pub(crate) mod requests;
 pub(crate) mod transfer;

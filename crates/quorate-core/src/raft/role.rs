@@ -184,6 +184,9 @@ impl Raft {
             Role::Candidate => RoleState::Candidate(Campaign::for_votes(self.hard_state.term)),
             Role::Leader => RoleState::Leader(Box::new(Leader::new(self.log.last().index.next()))),
         };
+        if to == Role::Candidate {
+            self.elected_by_transfer = cause == Cause::ToldTo;
+        }
         if was == Role::Leader {
             self.proposals.lose_leadership(&self.log, out);
             self.reads.lose_leadership(out);

@@ -7,7 +7,9 @@
 //! | the history was dissolved | superseded: no entry of that history takes effect any more |
 
 use super::{Raft, role::Cause};
-use crate::{client::Reply, event::GroupEvent, outbox::Outbox, time::Time};
+use crate::{
+    client::Reply, event::GroupEvent, membership::MemberError, outbox::Outbox, time::Time,
+};
 
 impl Raft {
     /// Stops taking part: this peer's own durable state contradicts itself.
@@ -27,6 +29,7 @@ impl Raft {
         self.reads.close(&Reply::Closed, out);
         self.close_transfer_requests(&Reply::Closed, out);
         self.close_leaving(&Reply::Closed, out);
+        self.member_requests.close(MemberError::Closed, out);
     }
 
     /// Answers everybody who waits: the genesis came to nothing, and nothing was ever ordered.
@@ -36,6 +39,7 @@ impl Raft {
         self.reads.close(&Reply::Unavailable, out);
         self.close_transfer_requests(&Reply::Unavailable, out);
         self.close_leaving(&Reply::Unavailable, out);
+        self.member_requests.close(MemberError::Unavailable, out);
     }
 
     /// Answers everybody who waits: the history was given up for another one, and nothing that
@@ -48,6 +52,7 @@ impl Raft {
         self.proposals.close(&superseded, &superseded, out);
         self.reads.close(&unavailable, out);
         self.close_transfer_requests(&unavailable, out);
+        self.member_requests.close(MemberError::Unavailable, out);
         // There is no seat any more.
         self.close_leaving(&Reply::Done, out);
     }

@@ -30,8 +30,10 @@ impl Capabilities {
     pub const NONE: Self = Self(0);
     /// The peer accepts its counterpart's estimate of the link's round-trip time.
     pub const ROUND_TRIP: Self = Self(1);
+    /// The peer exchanges names, takes operator membership requests and honours holds.
+    pub const MEMBERSHIP: Self = Self(2);
     /// All capabilities of this build.
-    pub const SUPPORTED: Self = Self::ROUND_TRIP;
+    pub const SUPPORTED: Self = Self(Self::ROUND_TRIP.0 | Self::MEMBERSHIP.0);
 
     /// Returns true if `self` includes every capability of `other`.
     pub fn contains(self, other: Self) -> bool {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Capabilities, Malformed};
+use super::{Address, Capabilities, Malformed, MemberMessage, membership};
 
 /// The first byte of an extension frame.
 const TAG: u8 = 0x40;
@@ -18,27 +18,35 @@ const TAG: u8 = 0x40;
 const ROUND_TRIP: u8 = 0;
 
 /// A message that only some peers understand.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Extension {
     /// The sender's estimate of the link's round-trip time.
     RoundTrip(Duration),
+    /// A membership message of one group.
+    Member(Address, MemberMessage),
 }
 
 impl Extension {
     /// Returns the capability that the receiver must have announced.
-    pub(crate) fn requires(self) -> Capabilities {
+    pub(crate) fn requires(&self) -> Capabilities {
         match self {
             Self::RoundTrip(_) => Capabilities::ROUND_TRIP,
+            Self::Member(..) => Capabilities::MEMBERSHIP,
         }
     }
 
     /// Encodes the message as one frame.
-    pub(crate) fn encode(self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         match self {
             Self::RoundTrip(time) => {
                 let micros = u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
                 let [a, b, c, d] = micros.to_le_bytes();
                 Bytes::copy_from_slice(&[TAG, ROUND_TRIP, a, b, c, d])
+            }
+            Self::Member(address, message) => {
+                let mut frame = vec![TAG];
+                message.encode(address, &mut frame);
+                frame.into()
             }
         }
     }
@@ -54,6 +62,11 @@ impl Extension {
             [TAG, ROUND_TRIP, a, b, c, d, ..] => {
                 let micros = u32::from_le_bytes([a, b, c, d]);
                 Ok(Some(Self::RoundTrip(Duration::from_micros(micros.into()))))
+            }
+            [TAG, kind, ref payload @ ..] if membership::KINDS.contains(&kind) => {
+                let (address, message) =
+                    MemberMessage::decode(kind, Bytes::copy_from_slice(payload))?;
+                Ok(Some(Self::Member(address, message)))
             }
             [TAG, kind, ..] if kind != ROUND_TRIP => Ok(None),
             _ => Err(Malformed("truncated extension message")),

@@ -476,13 +476,13 @@ fn take_outcome(reader: &mut Reader) -> Result<ForwardOutcome, Malformed> {
     })
 }
 
-fn put_address(out: &mut Vec<u8>, address: &Address) {
+pub(super) fn put_address(out: &mut Vec<u8>, address: &Address) {
     out.extend_from_slice(&address.group.0);
     out.extend_from_slice(&address.genesis.0);
     out.extend_from_slice(&address.to.0.to_le_bytes());
 }
 
-fn take_address(reader: &mut Reader) -> Result<Address, Malformed> {
+pub(super) fn take_address(reader: &mut Reader) -> Result<Address, Malformed> {
     Ok(Address {
         group: GroupId(reader.array()?),
         genesis: GenesisId(reader.array()?),

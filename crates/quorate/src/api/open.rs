@@ -3,14 +3,15 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use quorate_core::{
-    Bootstrap, CheckpointPolicy, GroupId, GroupKey, GroupProfile, OpenGroup, Versions,
+    Bootstrap, CheckpointPolicy, GroupId, GroupKey, GroupProfile, MemberName, MemberProfile,
+    OpenGroup, Versions,
 };
 use quorate_state::{Collections, Machine, StateMachine, Typed};
 
 use super::group::{Group, request};
 use crate::{
     limits::CHECKPOINT_BYTES,
-    mailbox::{request::Request, shared::Shared},
+    mailbox::{members::MemberOp, request::Request, shared::Shared},
 };
 
 /// Configures and opens a group. Created by [`crate::Network::group`].
@@ -20,6 +21,7 @@ pub struct GroupBuilder<M = Collections> {
     key: GroupKey,
     form: Option<Bootstrap>,
     profile: GroupProfile,
+    member: MemberProfile,
     machine: Arc<M>,
     /// The same, as the driver runs it.
     runs: Arc<dyn Machine>,
@@ -102,6 +104,7 @@ impl GroupBuilder {
                 checkpoints: Some(CHECKPOINTS),
                 ..GroupProfile::lan()
             },
+            member: MemberProfile::default(),
             machine: Arc::new(Collections),
             runs: Arc::new(Collections),
             own: true,
@@ -122,6 +125,7 @@ impl<M> GroupBuilder<M> {
             key: self.key,
             form: self.form,
             profile: self.profile,
+            member: self.member,
             runs: Arc::new(Typed(Arc::clone(&machine))),
             machine,
             own: false,
@@ -153,6 +157,37 @@ impl<M> GroupBuilder<M> {
             checkpoints: profile.checkpoints.or(self.profile.checkpoints),
             ..profile
         };
+        self
+    }
+
+    /// Sets the target number of voters, [`GroupProfile::voters`]. The leader's value applies, so
+    /// use the same on all peers. A later [`Self::profile`] replaces it.
+    pub fn voters(mut self, voters: usize) -> Self {
+        self.profile.voters = voters;
+        self
+    }
+
+    /// Makes this peer a reader, [`GroupProfile::reader`], which is never promoted. A reader only
+    /// joins an existing group. A later [`Self::profile`] or [`Self::bootstrap`] replaces this.
+    pub fn reader(mut self) -> Self {
+        self.profile.reader = true;
+        self.bootstrap(Bootstrap::Join)
+    }
+
+    /// Sets the name under which [`Group::members`] lists this peer.
+    pub fn member_name(mut self, name: MemberName) -> Self {
+        self.member.name = Some(name);
+        self
+    }
+
+    /// Sets this peer's leader priority. The default is 0.
+    ///
+    /// The leader transfers leadership to a voter with a higher priority once that voter has been
+    /// healthy and caught up for 6 election timeouts, 3 s by default. After
+    /// [`Group::transfer_leader`] it waits 120 election timeouts. Priority does not affect
+    /// elections.
+    pub fn leader_priority(mut self, priority: u32) -> Self {
+        self.member.leader_priority = priority;
         self
     }
 
@@ -204,8 +239,8 @@ impl<M> GroupBuilder<M> {
 
     /// Opens the group and returns its handle. Does not wait for peers; see [`Group::when`].
     ///
-    /// If the group is already open, it keeps the settings of the first call. Cancel-safe: the
-    /// group may be open even though the future was dropped.
+    /// If the group is already open, it keeps the settings of the first call, apart from a new name
+    /// or leader priority. Cancel-safe: the group may be open even though the future was dropped.
     ///
     /// # Errors
     /// See [`OpenError`]. Nothing was opened.
@@ -235,6 +270,13 @@ impl<M> GroupBuilder<M> {
         let most = quorate_core::limits::GROUPS;
         let group_shared = group_shared.await.ok_or(OpenError::Closed)?;
         let group_shared = group_shared.ok_or(OpenError::TooManyGroups { most })?;
+        if self.member != MemberProfile::default() {
+            let request = Request::Members(group, Box::new(MemberOp::SetProfile(self.member)));
+            self.shared
+                .mailbox
+                .enter(request)
+                .map_err(|_| OpenError::Closed)?;
+        }
         Ok(Group::new(self.shared, group_shared, self.machine))
     }
 
@@ -283,6 +325,7 @@ impl<M> GroupBuilder<M> {
 impl<M> Clone for GroupBuilder<M> {
     fn clone(&self) -> Self {
         Self {
+            member: self.member.clone(),
             shared: Arc::clone(&self.shared),
             key: self.key.clone(),
             form: self.form,

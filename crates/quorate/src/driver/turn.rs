@@ -61,6 +61,7 @@ impl Driver {
         }
         self.review_members();
         self.show();
+        self.answer_member_requests();
         stop
     }
 
@@ -240,7 +241,7 @@ impl Driver {
                     tracing::debug!(target: "quorate::group", ?reply, "a submitted write failed");
                 }
             }
-            Waiter::Leaving { .. } => {}
+            Waiter::Leaving { .. } | Waiter::Member(_) => {}
             Waiter::Read {
                 group,
                 query,
@@ -301,6 +302,7 @@ impl Driver {
             Request::Admin { group, op, reply } => {
                 self.admin(now, group, *op, Waiter::Told(reply));
             }
+            Request::Members(group, op) => self.take_member_op(now, group, *op),
             Request::Open {
                 group,
                 open,

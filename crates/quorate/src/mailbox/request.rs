@@ -32,6 +32,8 @@ pub(crate) enum Request {
         op: Box<ClientOp>,
         reply: oneshot::Sender<Reply>,
     },
+    /// List or change the members of a group.
+    Members(GroupId, Box<super::members::MemberOp>),
     /// Open a group, or find it open.
     Open {
         group: GroupId,

@@ -7,14 +7,15 @@
 //!
 //! The leader proposes changes in this order:
 //!
-//! 1. Remove a member that asked to leave ([`super::leave`]).
+//! 1. Execute an operator's request ([`super::operator`]), or remove a member that asked to leave
+//!    ([`super::leave`]).
 //! 2. Add a joining peer as a learner.
 //! 3. Replace a voter's old incarnation with its new one.
 //! 4. Replace a long-absent voter with a healthy learner. The voter asks to join when it returns.
 //! 5. Promote two learners at a time, up to the configured number of voters.
 //!
-//! The number of voters shrinks only when a voter asks to leave. Learners that have been absent for
-//! very long are removed with the next change of learners.
+//! The number of voters shrinks only on request. Learners that have been absent for very long are
+//! removed with the next change of learners. A learner with a hold is never promoted automatically.
 //!
 //! A *reader* is a learner that never wants to vote. That is a local setting, so the reader states
 //! it in every ack and no configuration records it. A learner is promoted only after acks, so no
@@ -26,13 +27,16 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
-    canary::Canary,
-    configuration::Configuration,
+    canary::{Bug, Canary},
+    configuration::{
+        Configuration,
+        holds::{Holds, is_reserved},
+    },
     entry::{Body, Entry},
-    id::Member,
+    id::{Member, PeerId},
     limits,
+    membership::Hold,
     outbox::Outbox,
-    profile::GroupProfile,
     raft::{
         Raft,
         replication::progress::{Mode, Progress},
@@ -63,7 +67,7 @@ impl Raft {
             let stays = !self.leaves.contains_key(&member.peer);
             let room = self.joins.len() < limits::LEARNERS
                 || has_old_incarnation(self.configurations.latest().1, member);
-            if vouched && stays && room {
+            if vouched && stays && room && !is_reserved(&member) {
                 let before = self.joins.insert(member.peer, member);
                 if let RoleState::Leader(leader) = &mut self.role {
                     leader.asked_to_join |= before != Some(member);
@@ -86,16 +90,24 @@ impl Raft {
         if !may || self.is_transferring() || index > self.commit {
             return;
         }
+        let mut holds = self.configurations.holds().clone();
         let next = if !configuration.is_joint() {
             if !self.is_leaving() && !self.cannot_serve() {
                 self.transfer_since = None;
             }
-            self.next_change(now, out)
+            match self.next_operator_change(now, out) {
+                Some((next, next_holds)) => {
+                    holds = next_holds;
+                    Some(next)
+                }
+                None if self.is_transferring() => return,
+                None => self.next_change(now, out),
+            }
         } else if configuration.voters.contains(&self.me) {
-            Some(leave_joint(configuration))
+            Some(leave_joint(configuration, &holds))
         } else if self.has_transfer_timed_out(now) {
             out.mark("raft.leader_completes_its_removal");
-            Some(leave_joint(configuration))
+            Some(leave_joint(configuration, &holds))
         } else {
             self.transfer_before_leave(now, out);
             return;
@@ -108,9 +120,12 @@ impl Raft {
             }
             next => next,
         };
-        if let Some(next) = next.filter(Configuration::is_valid) {
+        if let Some(next) = next
+            && let stored = holds.store_in(next.clone())
+            && stored.is_valid()
+        {
             out.mark(self.kind_of_change(&next));
-            let body = Body::Configuration(Box::new(next));
+            let body = Body::Configuration(Box::new(stored));
             let term = self.hard_state.term;
             self.append_own(vec![Entry { term, body }], out);
             self.refresh_followers(now);
@@ -154,12 +169,13 @@ impl Raft {
         let configuration = self.configurations.latest().1;
         let forgotten = self.forget_learners(now);
         let joins = self.joins.values().copied();
-        admit(forgotten.as_ref().unwrap_or(configuration), joins)
+        let room = limits::LEARNERS.saturating_sub(self.configurations.holds().len());
+        admit(forgotten.as_ref().unwrap_or(configuration), joins, room)
             .or(forgotten)
             .or_else(|| {
                 change_voters(
                     configuration,
-                    &self.profile,
+                    self.voter_limit(),
                     &Health {
                         ready: &self.ready_learners(now),
                         gone: &self.gone_voters(now),
@@ -178,7 +194,9 @@ impl Raft {
         let mut next = self.configurations.latest().1.clone();
         next.learners.retain(|learner| {
             let progress = leader.followers.get(learner);
-            progress.is_none_or(|learner| now.since(learner.last_contact) < timeout)
+            // A demoted member lowers the target number of voters, also while it is down.
+            self.hold(learner.peer) == Some(Hold::Demoted)
+                || progress.is_none_or(|learner| now.since(learner.last_contact) < timeout)
         });
         (next != *self.configurations.latest().1).then_some(next)
     }
@@ -212,6 +230,8 @@ impl Raft {
                     && !self.leaves.contains_key(&member.peer)
                     && !self.untrusted.contains(&member.peer)
                     && !progress.reader
+                    && !self.is_held(member.peer)
+                    && !self.would_ignore_holds(member.peer)
                     && !progress.stateless
                     && self.runs_what_is_in_effect(progress)
                     && self.is_caught_up(progress)
@@ -223,6 +243,51 @@ impl Raft {
         ready.into_iter().map(|(_, member)| member).collect()
     }
 
+    /// Returns the number of voters at which automatic promotion stops.
+    pub(super) fn voter_limit(&self) -> usize {
+        let holds = self.configurations.holds();
+        let limit = holds.voter_limit(self.configurations.latest().1);
+        limit.min(self.profile.voters)
+    }
+
+    /// Returns true if only an operator may promote `peer`.
+    pub(super) fn is_held(&self, peer: PeerId) -> bool {
+        match self.hold(peer) {
+            Some(Hold::Removed) => !self.planted.has_bug(Bug::RemovedPromoted),
+            hold => hold.is_some(),
+        }
+    }
+
+    /// Returns true if `peer`, as a leader, would promote the peers that have a hold.
+    fn would_ignore_holds(&self, peer: PeerId) -> bool {
+        !self.configurations.holds().is_empty() && self.directory.is_too_old(peer)
+    }
+
+    /// Returns the reason why `member` is unfit to vote or to lead, apart from a hold.
+    pub(super) fn promotion_obstacle(&self, now: Time, member: Member) -> Option<LearnerReason> {
+        let RoleState::Leader(leader) = &self.role else {
+            return Some(LearnerReason::NotSteady);
+        };
+        let Some(progress) = leader.followers.get(&member) else {
+            return Some(LearnerReason::NotSteady);
+        };
+        if self.leaves.contains_key(&member.peer) {
+            Some(LearnerReason::Leaving)
+        } else if progress.reader {
+            Some(LearnerReason::Reader)
+        } else if self.untrusted.contains(&member.peer) {
+            Some(LearnerReason::Stranger)
+        } else if progress.versions.is_some() && !self.runs_what_is_in_effect(progress) {
+            Some(LearnerReason::OtherVersion)
+        } else if !self.is_caught_up(progress) || progress.stateless {
+            Some(LearnerReason::NotCaughtUp)
+        } else if !self.is_steady(now, member, progress) {
+            Some(LearnerReason::NotSteady)
+        } else {
+            None
+        }
+    }
+
     /// Notes for people why each learner does not vote.
     fn judge_learners(&mut self, now: Time, out: &mut Outbox) {
         let RoleState::Leader(leader) = &self.role else {
@@ -230,23 +295,16 @@ impl Raft {
         };
         let configuration = self.configurations.latest().1;
         let step = growth(configuration.voters.len());
-        let wanted = self.profile.voters.min(limits::VOTERS);
-        let enough = configuration.voters.len() + step > wanted;
+        let enough = configuration.voters.len() + step > self.voter_limit();
         let company = self.ready_learners(now).len() >= step;
         let why = |learner: &Member| {
-            let progress = leader.followers.get(learner)?;
-            let why = if self.leaves.contains_key(&learner.peer) {
-                LearnerReason::Leaving
-            } else if progress.reader {
+            leader.followers.get(learner)?;
+            let why = if self.is_held(learner.peer) {
                 LearnerReason::Reader
-            } else if self.untrusted.contains(&learner.peer) {
-                LearnerReason::Stranger
-            } else if progress.versions.is_some() && !self.runs_what_is_in_effect(progress) {
+            } else if let Some(obstacle) = self.promotion_obstacle(now, *learner) {
+                obstacle
+            } else if self.would_ignore_holds(learner.peer) {
                 LearnerReason::OtherVersion
-            } else if !self.is_caught_up(progress) {
-                LearnerReason::NotCaughtUp
-            } else if !self.is_steady(now, *learner, progress) {
-                LearnerReason::NotSteady
             } else if enough {
                 LearnerReason::Enough
             } else if company {
@@ -304,12 +362,17 @@ const STEADY_BEATS: u32 = 4;
 /// is back it asks to join.
 const FORGET_AFTER: u32 = 4;
 
-/// Returns the configuration that a joint one leads to.
-fn leave_joint(configuration: &Configuration) -> Configuration {
-    Configuration {
-        outgoing: Vec::new(),
-        ..configuration.clone()
+/// Returns the configuration that a joint one leads to, in which a demoted voter is a learner.
+fn leave_joint(configuration: &Configuration, holds: &Holds) -> Configuration {
+    let mut next = configuration.clone();
+    for member in std::mem::take(&mut next.outgoing) {
+        let demoted = holds.get(member.peer) == Some(Hold::Demoted);
+        if demoted && next.life_of(member.peer).is_none() {
+            next.learners.push(member);
+        }
     }
+    next.learners.sort_unstable();
+    next
 }
 
 /// Returns true if another incarnation of the same peer is a voter.
@@ -325,6 +388,7 @@ fn has_old_incarnation(configuration: &Configuration, member: Member) -> bool {
 fn admit(
     configuration: &Configuration,
     joins: impl Iterator<Item = Member>,
+    room: usize,
 ) -> Option<Configuration> {
     let mut next = configuration.clone();
     let new = joins.filter(|member| !configuration.contains(*member));
@@ -336,7 +400,7 @@ fn admit(
         .chain(others.into_iter().map(|member| (member, false)))
     {
         next.learners.retain(|learner| learner.peer != member.peer);
-        if next.learners.len() >= limits::LEARNERS {
+        if next.learners.len() >= room {
             let without = |learner: &Member| !has_old_incarnation(configuration, *learner);
             let place = next.learners.iter().rposition(without);
             let Some(place) = place.filter(|_| replaces_member) else {
@@ -353,7 +417,7 @@ fn admit(
 /// Returns the joint configuration that changes the voters, if a change is due.
 pub(in crate::raft) fn change_voters(
     configuration: &Configuration,
-    profile: &GroupProfile,
+    wanted: usize,
     health: &Health<'_>,
 ) -> Option<Configuration> {
     let voters = &configuration.voters;
@@ -374,7 +438,6 @@ pub(in crate::raft) fn change_voters(
     if let (Some(old), Some(new)) = (health.gone.first(), fresh.first()) {
         return Some(joint(configuration, &[*old], &[*new]));
     }
-    let wanted = profile.voters.min(limits::VOTERS);
     let step = growth(voters.len());
     if voters.len() + step <= wanted && fresh.len() >= step {
         return Some(joint(configuration, &[], &fresh[..step]));
@@ -442,8 +505,8 @@ mod tests {
         };
         full.learners.sort_unstable();
         let (reborn, new) = (member(2, 2), member(5, 1));
-        assert_eq!(admit(&full, [new].into_iter()), None);
-        let next = admit(&full, [new, reborn].into_iter()).unwrap();
+        assert_eq!(admit(&full, [new].into_iter(), limits::LEARNERS), None);
+        let next = admit(&full, [new, reborn].into_iter(), limits::LEARNERS).unwrap();
         assert_eq!(next.learners.len(), limits::LEARNERS);
         assert!(next.learners.contains(&reborn) && !next.learners.contains(&new));
     }

@@ -1,9 +1,10 @@
 //! The configurations in the log (Raft, section 6; dissertation, section 4.1).
 //!
 //! A configuration takes effect when it is appended, and is rolled back when it is truncated.
+//! The holds of a stored configuration are split off here, so no other code takes one for a member.
 
 use crate::{
-    configuration::Configuration,
+    configuration::{Configuration, holds::Holds},
     cursor::Index,
     entries::Entries,
     entry::{Body, Entry},
@@ -15,7 +16,7 @@ use crate::{
 /// Never empty; a joiner's first one has no members.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Configurations {
-    history: Vec<(Index, Configuration)>,
+    history: Vec<(Index, (Configuration, Holds))>,
     me: Member,
     /// Whether this peer is a voter of the latest one: asked for after every step.
     votes: bool,
@@ -31,7 +32,7 @@ impl Configurations {
     ) -> Self {
         let votes = at_base.is_voter(me);
         let mut configurations = Self {
-            history: vec![(base, at_base)],
+            history: vec![(base, Holds::split(at_base))],
             me,
             votes,
         };
@@ -41,7 +42,7 @@ impl Configurations {
 
     /// Returns the latest one and its index.
     pub(crate) fn latest(&self) -> (Index, &Configuration) {
-        let (index, configuration) = self
+        let (index, (configuration, _)) = self
             .history
             .last()
             .expect("there is always the one at the base");
@@ -56,11 +57,26 @@ impl Configurations {
     /// Tells whether this peer is a voter of the one before the latest, as far as that is known.
     pub(crate) fn voted(&self) -> bool {
         let before = self.history.iter().rev().nth(1);
-        before.is_some_and(|(_, configuration)| configuration.is_voter(self.me))
+        before.is_some_and(|(_, (configuration, _))| configuration.is_voter(self.me))
     }
 
     /// Returns the one in effect at `index`.
     pub(crate) fn at(&self, index: Index) -> &Configuration {
+        &self.split_at(index).0
+    }
+
+    /// Returns the configuration in effect at `index` as the log stores it, with its holds.
+    pub(crate) fn stored_at(&self, index: Index) -> Configuration {
+        let (members, holds) = self.split_at(index);
+        holds.store_in(members.clone())
+    }
+
+    /// Returns the holds of the latest configuration.
+    pub(crate) fn holds(&self) -> &Holds {
+        &self.split_at(Index(u64::MAX)).1
+    }
+
+    fn split_at(&self, index: Index) -> &(Configuration, Holds) {
         let after = self.history.partition_point(|(at, _)| *at <= index);
         &self.history[after.saturating_sub(1)].1
     }
@@ -75,8 +91,10 @@ impl Configurations {
         let before = self.history.len();
         for (offset, entry) in (0..).zip(entries) {
             if let Body::Configuration(configuration) = &entry.body {
-                self.history
-                    .push((Index(first.0 + offset), (**configuration).clone()));
+                self.history.push((
+                    Index(first.0 + offset),
+                    Holds::split((**configuration).clone()),
+                ));
             }
         }
         self.votes = self.latest().1.is_voter(self.me);
@@ -100,6 +118,6 @@ impl Configurations {
     /// Starts anew from a snapshot.
     pub(crate) fn reset(&mut self, base: Index, configuration: Configuration) {
         self.votes = configuration.is_voter(self.me);
-        self.history = vec![(base, configuration)];
+        self.history = vec![(base, Holds::split(configuration))];
     }
 }

@@ -232,6 +232,7 @@ impl Raft {
                 && !self.leaves.contains_key(&member.peer)
                 && !self.untrusted.contains(&member.peer)
                 && !progress.reader
+                && !self.is_held(member.peer)
         })
     }
 
@@ -459,7 +460,7 @@ impl Raft {
     }
 
     /// Returns the learners that may take a voter's seat now, the steadiest first.
-    fn replacements(&self, now: Time) -> Vec<Member> {
+    pub(super) fn replacements(&self, now: Time) -> Vec<Member> {
         let voters = &self.configurations.latest().1.voters;
         let mut ready = self.ready_learners(now);
         ready.retain(|learner| voters.iter().all(|voter| voter.peer != learner.peer));
@@ -512,7 +513,7 @@ impl Raft {
     }
 
     /// Tells whether a member has the state of the group, or makes it of its log.
-    fn has_state(&self, member: Member) -> bool {
+    pub(super) fn has_state(&self, member: Member) -> bool {
         if member == self.me {
             return !self.lacks_state;
         }
@@ -525,7 +526,7 @@ impl Raft {
 
     /// Tells whether a member could answer clients if it led: it has the state and runs what is in
     /// effect, as far as that is known.
-    fn serves(&self, member: Member) -> bool {
+    pub(super) fn serves(&self, member: Member) -> bool {
         let runs = match &self.role {
             _ if member == self.me => !self.is_version_unsupported(),
             RoleState::Leader(leader) => {
@@ -538,7 +539,7 @@ impl Raft {
     }
 
     /// As [`Self::serves`], but true also of who has not said yet which versions it runs.
-    fn may_serve(&self, member: Member) -> bool {
+    pub(super) fn may_serve(&self, member: Member) -> bool {
         let RoleState::Leader(leader) = &self.role else {
             return false;
         };

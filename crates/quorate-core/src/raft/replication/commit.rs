@@ -70,6 +70,7 @@ impl Raft {
             });
             self.mark_committed(now, out);
             self.release(out);
+            self.confirm_operator_change(now, out);
         }
     }
 

@@ -19,7 +19,7 @@ use crate::{
     outbox::Outbox,
     raft::{
         Raft,
-        membership::transfer::LeaderTransfer,
+        membership::{operator::OperatorQueue, priority::PriorityTimers, transfer::LeaderTransfer},
         planted::PlantedProgress,
         role::{Cause, RoleState},
         status::{FollowerView, LearnerReason},
@@ -58,6 +58,8 @@ pub(crate) struct Leader {
     pub(in crate::raft) failed_transferee: Option<Member>,
     /// Why learners do not vote, as of the last look at the membership.
     pub(in crate::raft) learners: BTreeMap<Member, LearnerReason>,
+    pub(in crate::raft) operator: OperatorQueue,
+    pub(in crate::raft) priority: PriorityTimers,
     /// For a planted bug.
     pub(in crate::raft) planted_progress: PlantedProgress,
 }
@@ -79,6 +81,8 @@ impl Leader {
             transfer_after: Time(0),
             failed_transferee: None,
             learners: BTreeMap::new(),
+            operator: OperatorQueue::default(),
+            priority: PriorityTimers::default(),
             planted_progress: PlantedProgress::default(),
         }
     }
@@ -206,6 +210,7 @@ impl Raft {
         self.broadcast_heartbeat(now, out);
         self.tick_membership(now, out);
         self.tick_upgrade(now, out);
+        self.tick_priority(now, out);
     }
 
     /// Lets in who has just asked to join: the first at once, and those who come right after it

@@ -1,0 +1,58 @@
+//! The options of `quorate up` that set the peer's name and its role in the group.
+
+use clap::Args;
+use quorate::{GroupBuilder, MemberName, limits::VOTERS};
+
+/// The peer's name and role.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Membership")]
+pub(crate) struct RoleArgs {
+    /// A name for this peer, shown by `quorate members` and accepted by `quorate member`.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) name: Option<MemberName>,
+    /// The target number of voters; further peers stay learners. An even number is rounded down.
+    ///
+    /// The leader's value applies, so use the same on every peer.
+    ///
+    /// [default: 5]
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = voters)]
+    pub(crate) voters: Option<usize>,
+    /// Replicate and serve the data, but never become a voter. A reader only joins a group.
+    ///
+    /// A peer that already votes keeps its vote until `quorate member demote`.
+    #[arg(long)]
+    pub(crate) reader: bool,
+    /// Leadership moves to the healthy voter with the highest priority.
+    ///
+    /// [default: 0]
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = priority)]
+    pub(crate) leader_priority: Option<u32>,
+}
+
+impl RoleArgs {
+    /// Applies the options. Call this after setting the profile and the bootstrap mode.
+    pub(crate) fn apply(&self, mut builder: GroupBuilder) -> GroupBuilder {
+        if let Some(name) = &self.name {
+            builder = builder.member_name(name.clone());
+        }
+        if let Some(voters) = self.voters {
+            builder = builder.voters(voters);
+        }
+        if self.reader {
+            builder = builder.reader();
+        }
+        builder.leader_priority(self.leader_priority.unwrap_or(0))
+    }
+}
+
+fn voters(text: &str) -> Result<usize, String> {
+    let number = text.trim().parse().ok();
+    number
+        .filter(|number| (1..=VOTERS).contains(number))
+        .ok_or_else(|| format!("expected a number from 1 to {VOTERS}, such as 3 or 5"))
+}
+
+fn priority(text: &str) -> Result<u32, String> {
+    let expected = |_| format!("expected a number from 0 to {}, such as 10", u32::MAX);
+    text.trim().parse().map_err(expected)
+}

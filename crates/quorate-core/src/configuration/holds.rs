@@ -1,0 +1,179 @@
+//! Holds: the replicated record of removed and demoted peers.
+//!
+//! A hold is stored as a pseudo-learner in [`Configuration::learners`]. It has the key of the held
+//! peer and a reserved incarnation:
+//!
+//! ```text
+//! ff ff ff ff ff ff 00 NN   removed; NN is the order of removal, oldest first
+//! ff ff ff ff ff ff 01 NN   demoted; automatic promotion stops at NN voters
+//! ```
+//!
+//! A hold therefore commits, rolls back, is compacted and reaches snapshots together with its
+//! configuration, and no format changes. Raft separates the holds from the members as soon as it
+//! reads a configuration. A random incarnation is reserved with a probability of 2^-48.
+//!
+//! Rejected alternative: a new kind of entry. Release 0.1.0 could not read such a log, and the
+//! state's digest would have to cover the new record.
+
+use super::Configuration;
+use crate::{
+    id::{Incarnation, Member, PeerId},
+    limits,
+    membership::Hold,
+};
+
+const RESERVED: u64 = 0xffff_ffff_ffff_0000;
+const REMOVED: u64 = RESERVED;
+const DEMOTED: u64 = RESERVED | 0x100;
+const VALUE: u64 = 0xff;
+
+const _: () = assert!(limits::HOLDS as u64 <= VALUE && limits::HOLDS < limits::LEARNERS);
+
+/// The holds of one configuration, as their pseudo-learners.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Holds(Vec<Member>);
+
+/// Returns true if the incarnation of `member` is reserved for holds.
+pub(crate) fn is_reserved(member: &Member) -> bool {
+    member.incarnation.0 >= RESERVED
+}
+
+fn kind(record: &Member) -> Hold {
+    match record.incarnation.0 & !VALUE {
+        DEMOTED => Hold::Demoted,
+        _ => Hold::Removed,
+    }
+}
+
+fn value(record: &Member) -> usize {
+    (record.incarnation.0 & VALUE) as usize
+}
+
+fn encode(peer: PeerId, kind: u64, value: usize) -> Member {
+    let incarnation = Incarnation(kind | (value as u64).min(VALUE));
+    Member { peer, incarnation }
+}
+
+impl Holds {
+    /// Splits a stored configuration into its members and its holds.
+    pub(crate) fn split(mut stored: Configuration) -> (Configuration, Self) {
+        let records = stored.learners.extract_if(.., |it| is_reserved(it));
+        let holds = Self(records.collect());
+        (stored, holds)
+    }
+
+    /// Returns the stored form of `members` with these holds.
+    pub(crate) fn store_in(&self, mut members: Configuration) -> Configuration {
+        members.learners.retain(|learner| !is_reserved(learner));
+        members.learners.extend(&self.0);
+        members.learners.sort_unstable();
+        members
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the hold on `peer`.
+    pub(crate) fn get(&self, peer: PeerId) -> Option<Hold> {
+        self.0.iter().find(|it| it.peer == peer).map(kind)
+    }
+
+    /// Returns the number of voters at which automatic promotion stops.
+    ///
+    /// Only the demotion of a current member counts, so an operator can always see the cause.
+    pub(crate) fn voter_limit(&self, members: &Configuration) -> usize {
+        let counts = |it: &&Member| kind(it) == Hold::Demoted && members.life_of(it.peer).is_some();
+        let limits = self.0.iter().filter(counts).map(value);
+        limits.fold(limits::VOTERS, usize::min)
+    }
+
+    /// Records the removal of `peer`.
+    pub(crate) fn remove(&mut self, peer: PeerId) {
+        self.0.retain(|it| it.peer != peer);
+        self.0.push(encode(peer, REMOVED, usize::MAX));
+        self.0.sort_by_key(|it| it.incarnation);
+        let removed = self.0.iter_mut().filter(|it| kind(it) == Hold::Removed);
+        for (order, record) in removed.enumerate() {
+            *record = encode(record.peer, REMOVED, order);
+        }
+    }
+
+    /// Records the demotion of `peer`, after which automatic promotion stops at `voters`.
+    pub(crate) fn demote(&mut self, peer: PeerId, voters: usize) {
+        self.0.retain(|it| it.peer != peer);
+        self.0.push(encode(peer, DEMOTED, voters));
+    }
+
+    /// Lifts the hold on `peer`, whose promotion gives the group `voters` voters.
+    pub(crate) fn promote(&mut self, peer: PeerId, voters: usize) {
+        self.0.retain(|it| it.peer != peer);
+        for record in self.0.iter_mut().filter(|it| kind(it) == Hold::Demoted) {
+            *record = encode(record.peer, DEMOTED, value(record).max(voters));
+        }
+    }
+
+    /// Drops the oldest holds on peers outside `members` until the holds fit. Returns false if
+    /// they do not.
+    pub(crate) fn make_room(&mut self, members: &Configuration, learners: usize) -> bool {
+        while self.len() > limits::HOLDS || self.len() + learners > limits::LEARNERS {
+            let absent = self
+                .0
+                .iter()
+                .filter(|it| members.life_of(it.peer).is_none());
+            let Some(oldest) = absent.min_by_key(|it| it.incarnation).copied() else {
+                return false;
+            };
+            self.0.retain(|it| *it != oldest);
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(peer: u8) -> Member {
+        Member {
+            peer: PeerId([peer; 32]),
+            incarnation: Incarnation(7),
+        }
+    }
+
+    #[test]
+    fn holds_have_the_documented_incarnations_and_split_off_again() {
+        let mut members = Configuration::of_voters(vec![member(1)]);
+        members.learners.push(member(2));
+        let mut holds = Holds::default();
+        holds.demote(member(2).peer, 3);
+        holds.remove(member(3).peer);
+        let stored = holds.store_in(members.clone());
+        let incarnations: Vec<u64> = stored.learners.iter().map(|it| it.incarnation.0).collect();
+        assert_eq!(
+            incarnations,
+            [7, 0xffff_ffff_ffff_0103, 0xffff_ffff_ffff_0000]
+        );
+        assert!(stored.is_valid());
+        let (visible, holds) = Holds::split(stored.clone());
+        assert_eq!((&visible, holds.voter_limit(&visible)), (&members, 3));
+        assert_eq!(holds.store_in(visible), stored);
+    }
+
+    #[test]
+    fn the_oldest_removal_of_an_absent_peer_is_dropped_at_the_limit() {
+        let mut members = Configuration::of_voters(vec![member(0)]);
+        members.learners.push(member(255));
+        let mut holds = Holds::default();
+        for peer in (1..=255).rev().take(limits::HOLDS + 1) {
+            holds.remove(member(peer).peer);
+            assert!(holds.make_room(&members, 1));
+        }
+        let held = [255, 254, 253].map(|peer| holds.get(member(peer).peer).is_some());
+        assert_eq!((held, holds.len()), ([true, false, true], limits::HOLDS));
+    }
+}

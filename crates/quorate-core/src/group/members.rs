@@ -1,0 +1,82 @@
+//! Member profiles and operator membership requests in one group.
+//!
+//! A peer announces its profile on every new link, unless the profile is the default. Profiles
+//! belong to the group and not to a history, so they survive a change of history.
+
+use super::Group;
+use crate::{
+    id::{Member, PeerId},
+    membership::MemberProfile,
+    outbox::Outbox,
+    raft::membership::directory::Contact,
+    time::{Now, Time},
+    wire::{Address, MemberMessage},
+};
+
+impl Group {
+    /// Sets this peer's profile and announces it.
+    pub(crate) fn set_member_profile(&mut self, profile: MemberProfile, out: &mut Outbox) {
+        if self.directory.own != profile {
+            let announce = |to: &Member| (*to, MemberMessage::Profile(profile.clone()));
+            out.member_messages.extend(self.peers.iter().map(announce));
+            self.directory.own = profile;
+            self.publish_directory();
+        }
+    }
+
+    /// Records a new link to `member`, which announces its profile again if it has one.
+    pub(crate) fn add_contact(
+        &mut self,
+        now: Time,
+        member: Member,
+        capable: bool,
+        out: &mut Outbox,
+    ) {
+        let contact = Contact {
+            profile: MemberProfile::default(),
+            capable,
+            linked_at: now,
+        };
+        // `links` is bounded, and keeps every member.
+        let others = &mut self.directory.others;
+        others.retain(|peer, _| self.links.contains_key(peer));
+        others.insert(member.peer, contact);
+        self.publish_directory();
+        if self.directory.own != MemberProfile::default() {
+            let message = MemberMessage::Profile(self.directory.own.clone());
+            out.member_messages.push((member, message));
+        }
+    }
+
+    /// Handles a membership message for this incarnation.
+    pub(crate) fn on_member_message(
+        &mut self,
+        now: Now,
+        from: Member,
+        address: Address,
+        message: MemberMessage,
+        out: &mut Outbox,
+    ) {
+        if let MemberMessage::Profile(profile) = message {
+            self.on_profile(from.peer, profile);
+        } else if self.genesis == Some(address.genesis)
+            && let Some(raft) = &mut self.raft
+        {
+            raft.on_member_message(now.time, from, message, out);
+        }
+    }
+
+    fn on_profile(&mut self, from: PeerId, profile: MemberProfile) {
+        let contact = self.directory.others.get_mut(&from);
+        if let Some(contact) = contact.filter(|it| it.profile != profile) {
+            contact.profile = profile;
+            self.publish_directory();
+        }
+    }
+
+    fn publish_directory(&mut self) {
+        if let Some(raft) = &mut self.raft {
+            raft.set_directory(&self.directory);
+        }
+    }
+}

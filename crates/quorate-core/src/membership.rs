@@ -1,0 +1,273 @@
+//! The types of operator membership requests: remove, promote, demote and list.
+//!
+//! The released [`crate::ClientOp`] and [`crate::Reply`] enums are exhaustive, so these requests
+//! enter through [`crate::Peer::change_member`] and [`crate::Peer::query_members`].
+
+use std::{fmt, str::FromStr};
+
+use crate::{
+    id::{Member, PeerId},
+    limits,
+};
+
+/// The reason why a learner has not been promoted to voter.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum LearnerReason {
+    /// The learner has not caught up with the log.
+    NotCaughtUp,
+    /// The learner is not responding, or was not until recently.
+    NotSteady,
+    /// The group already has the configured number of voters.
+    Enough,
+    /// Promotion would make the number of voters even, so the learner waits for a second one.
+    Odd,
+    /// The learner is leaving the group.
+    Leaving,
+    /// The learner is configured as a reader, or has a [`Hold`]. The leader does not promote it.
+    Reader,
+    /// The learner is untrusted: it is on another machine, the application has not named it, and
+    /// the group's key is derived from a public name.
+    Stranger,
+    /// The learner cannot run the group's active state machine version, or its release of Quorate
+    /// would ignore the group's [`Hold`]s.
+    OtherVersion,
+    /// The next membership change promotes the learner.
+    Next,
+}
+
+/// A membership change that an operator requests for one peer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum MemberChange {
+    /// Remove the peer. If it returns, it stays a learner until it is promoted.
+    Remove,
+    /// Make a learner a voter, even beyond the target number of voters.
+    Promote,
+    /// Make the peer a learner until it is promoted.
+    Demote,
+}
+
+/// The operator's decision that keeps a peer from being promoted automatically.
+///
+/// A hold is replicated, and applies to every incarnation of the peer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum Hold {
+    /// The peer was removed.
+    Removed,
+    /// The peer was demoted.
+    Demoted,
+}
+
+/// A membership request failed. Only after [`MemberError::Unavailable`] and
+/// [`MemberError::Closed`] may the change still take effect.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum MemberError {
+    /// The peer is not a member of the group.
+    #[error("the peer is not a member of the group: name one of its members")]
+    NotMember,
+    /// The peer is the only voter.
+    #[error("the peer is the group's last voter: promote another member first")]
+    LastVoter,
+    /// The leader does not reach a majority of the voters that the change would leave.
+    #[error(
+        "the quorum would be lost: the leader reaches {reachable} of the {voters} voters that the \
+         group would have; start or remove the unreachable voters first"
+    )]
+    WouldLoseQuorum {
+        /// The number of those voters that the leader reaches, including itself.
+        reachable: usize,
+        /// The number of voters after the change.
+        voters: usize,
+    },
+    /// No other reachable voter has the state and runs the active state machine version.
+    #[error("no other reachable voter can serve the group's state: wait until one has caught up")]
+    LastWithState,
+    /// A member runs a release of Quorate that would ignore or undo the change.
+    #[error("member {} runs a release that is too old for this: upgrade it first", peer.short())]
+    TooOld {
+        /// The member.
+        peer: PeerId,
+    },
+    /// A voter has not connected since the leader started, so its release may be too old.
+    #[error(
+        "voter {} has not connected since the leader started and may be too old for this: start \
+         or remove it first",
+        peer.short()
+    )]
+    UnknownRelease {
+        /// The voter.
+        peer: PeerId,
+    },
+    /// The request came from an untrusted learner; see [`LearnerReason::Stranger`].
+    #[error("an untrusted learner cannot change the membership: send the request to a voter")]
+    Untrusted,
+    /// The learner cannot be promoted.
+    #[error("the learner {}", not_ready(*reason))]
+    NotReady {
+        /// The obstacle.
+        reason: LearnerReason,
+    },
+    /// The group has [`limits::VOTERS`] voters.
+    #[error(
+        "the group has its limit of {} voters: demote one first",
+        limits::VOTERS
+    )]
+    TooManyVoters,
+    /// The configuration has no room for another learner or [`Hold`].
+    #[error(
+        "the group has its limit of {} learners, or of {} removed and demoted members: promote \
+         or stop a learner first",
+        limits::LEARNERS,
+        limits::HOLDS
+    )]
+    TooManyLearners,
+    /// Too many admin requests are in progress.
+    #[error(
+        "too many admin requests are in progress (limit: {} per group): try again later",
+        limits::ADMIN_REQUESTS
+    )]
+    Busy,
+    /// There was no leader or no quorum before the deadline.
+    #[error(
+        "the membership change timed out (no leader or no quorum) and may still complete: check \
+         the group's status"
+    )]
+    Unavailable,
+    /// The group is closed on this peer, or this peer has left it.
+    #[error("the group is closed on this peer")]
+    Closed,
+}
+
+fn not_ready(reason: LearnerReason) -> &'static str {
+    match reason {
+        LearnerReason::NotCaughtUp => "has not caught up with the leader: try again when it has",
+        LearnerReason::Leaving => "is leaving the group: restart it first",
+        LearnerReason::Reader => "runs as a reader: restart it without that option first",
+        LearnerReason::Stranger => "is untrusted: give the group a secret key first",
+        LearnerReason::OtherVersion => "cannot run the group's state machine: upgrade it first",
+        _ => "does not answer the leader: start it or check its network first",
+    }
+}
+
+/// The name that a member gives itself: 1 to [`limits::MEMBER_NAME`] bytes without control
+/// characters. Parsing trims surrounding whitespace.
+///
+/// Names need not be unique, and any peer with the group's key may claim any name. Treat the name
+/// of another member as untrusted text.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct MemberName(String);
+
+/// A text is not a valid [`MemberName`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum MemberNameError {
+    /// The name is empty or too long.
+    #[error("the name has {bytes} bytes: use 1 to {}", limits::MEMBER_NAME)]
+    Length {
+        /// The length of the name.
+        bytes: usize,
+    },
+    /// The name contains a control character.
+    #[error("the name contains a control character: use printable text on one line")]
+    ControlCharacter,
+}
+
+impl MemberName {
+    /// Returns the name as text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for MemberName {
+    type Err = MemberNameError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim_start_matches('\u{feff}').trim();
+        if text.is_empty() || text.len() > limits::MEMBER_NAME {
+            Err(MemberNameError::Length { bytes: text.len() })
+        } else if text.chars().any(char::is_control) {
+            Err(MemberNameError::ControlCharacter)
+        } else {
+            Ok(Self(text.to_owned()))
+        }
+    }
+}
+
+impl fmt::Display for MemberName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}
+
+/// The settings that a peer announces to the other peers of a group.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+#[non_exhaustive]
+pub struct MemberProfile {
+    /// The peer's name.
+    pub name: Option<MemberName>,
+    /// Leadership moves to a healthy voter with a higher priority than the leader's.
+    pub leader_priority: u32,
+}
+
+/// The members of a group, as one peer sees them with the leader's help.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Membership {
+    /// Every member of the latest configuration, including this peer, sorted by id.
+    pub members: Vec<MemberStatus>,
+    /// The number of voters that the group keeps or grows to, after promotions and demotions.
+    pub target_voters: usize,
+    /// Whether the leader has answered. If not, lag, reachability and learner reasons are unknown.
+    pub from_leader: bool,
+    /// Whether this peer is a learner that waits to take the place of a missing voter. False for a
+    /// reader, a peer with a [`Hold`], and a learner that the group does not need.
+    pub awaits_promotion: bool,
+}
+
+impl Membership {
+    /// Returns the status of `peer`. Of two incarnations, the voter is returned.
+    pub fn get(&self, peer: PeerId) -> Option<&MemberStatus> {
+        let incarnations = self.members.iter().filter(|it| it.member.peer == peer);
+        incarnations.max_by_key(|it| it.voter)
+    }
+}
+
+/// One member of a [`Membership`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct MemberStatus {
+    /// The member.
+    pub member: Member,
+    /// Whether the member votes.
+    pub voter: bool,
+    /// The name that the member last announced to this process.
+    pub name: Option<MemberName>,
+    /// The leader priority that the member last announced to this process.
+    pub leader_priority: u32,
+    /// The number of committed entries that the member has not acknowledged, if the leader knows.
+    pub lag: Option<u64>,
+    /// Whether the leader has heard from the member within an election timeout.
+    pub reachable: Option<bool>,
+    /// The reason why a learner is not a voter. `hold` is more precise when it is set.
+    pub learner: Option<LearnerReason>,
+    /// The operator's decision that keeps the member a learner.
+    pub hold: Option<Hold>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_trimmed_and_limited() {
+        let parse = |text: &str| text.parse::<MemberName>().map(|name| name.to_string());
+        assert_eq!(parse("\u{feff} db 1\r\n"), Ok("db 1".to_owned()));
+        assert_eq!(parse(" "), Err(MemberNameError::Length { bytes: 0 }));
+        let long = "x".repeat(limits::MEMBER_NAME + 1);
+        assert!(parse(&long).is_err() && parse(&long[1..]).is_ok());
+        assert_eq!(parse("a\x1b[2J"), Err(MemberNameError::ControlCharacter));
+    }
+}

@@ -1,0 +1,331 @@
+//! The leader's side of an operator's request to remove, promote or demote a member.
+//!
+//! A request becomes one configuration change, which also records the peer's hold
+//! ([`crate::configuration::holds`]). The leader answers when the final configuration is committed.
+//! A request that changes nothing still appends a configuration, so a deposed leader cannot
+//! confirm it. The next leader learns of an unanswered request from the requester's next attempt.
+//!
+//! | Change | Voters | Target number of voters |
+//! |---|---|---|
+//! | remove | a ready learner takes the place, unless the group is above its target | unchanged |
+//! | promote | one more, also above the target | unchanged; earlier demotions count less |
+//! | demote | one fewer | at most the new number, while the peer is a demoted member |
+//!
+//! A voter counts as reachable only if it has answered since the request arrived, so a voter that
+//! has just died cannot justify a change. A refusal that time may lift is therefore sent only after
+//! an election timeout. A leader that is removed or demoted transfers leadership first.
+
+use std::collections::VecDeque;
+
+use super::change::joint;
+use crate::{
+    configuration::{Configuration, holds::Holds},
+    cursor::Index,
+    id::{Member, PeerId},
+    limits,
+    membership::{Hold, LearnerReason, MemberChange, MemberError},
+    outbox::Outbox,
+    raft::{Raft, role::RoleState},
+    time::Time,
+    wire::MemberMessage,
+};
+
+/// The requester and its number for the request.
+type RequestKey = (Member, u64);
+
+/// The operator requests of one leader in one term.
+#[derive(Clone, Hash, Debug, Default)]
+pub(in crate::raft) struct OperatorQueue {
+    waiting: Vec<Request>,
+    /// The request whose configuration is in the log.
+    proposed: Option<RequestKey>,
+    /// Recent answers, so that a repeated request is not executed twice.
+    answered: VecDeque<(RequestKey, Result<Index, MemberError>)>,
+}
+
+#[derive(Clone, Copy, Hash, Debug)]
+struct Request {
+    key: RequestKey,
+    change: MemberChange,
+    peer: PeerId,
+    arrived: Time,
+    repeated: Time,
+}
+
+impl Raft {
+    fn operator_queue(&mut self) -> Option<&mut OperatorQueue> {
+        match &mut self.role {
+            RoleState::Leader(leader) => Some(&mut leader.operator),
+            _ => None,
+        }
+    }
+
+    /// Queues a request for the current term, or repeats its answer.
+    pub(super) fn on_change(
+        &mut self,
+        now: Time,
+        key: RequestKey,
+        change: MemberChange,
+        peer: PeerId,
+        out: &mut Outbox,
+    ) {
+        let (from, configuration) = (key.0, self.configurations.latest().1);
+        let untrusted = self.untrusted.contains(&from.peer) && !configuration.is_voter(from);
+        let is_member = configuration.contains(from);
+        let Some(queue) = self.operator_queue() else {
+            return;
+        };
+        if let Some(&(_, outcome)) = queue.answered.iter().find(|it| it.0 == key) {
+            self.send_answer(now, key, outcome, out);
+        } else if let Some(request) = queue.waiting.iter_mut().find(|it| it.key == key) {
+            request.repeated = now;
+        } else if queue.proposed == Some(key) {
+            // The commit sends the answer.
+        } else if untrusted {
+            self.send_answer(now, key, Err(MemberError::Untrusted), out);
+        } else if queue.waiting.len() >= limits::ADMIN_REQUESTS {
+            self.answer_operator(now, key, Err(MemberError::Busy), out);
+        } else if is_member {
+            queue.waiting.push(Request {
+                key,
+                change,
+                peer,
+                arrived: now,
+                repeated: now,
+            });
+        }
+    }
+
+    fn answer_operator(
+        &mut self,
+        now: Time,
+        key: RequestKey,
+        outcome: Result<Index, MemberError>,
+        out: &mut Outbox,
+    ) {
+        if let Some(queue) = self.operator_queue() {
+            queue.waiting.retain(|it| it.key != key);
+            if queue.answered.len() >= limits::MEMBER_ANSWERS {
+                queue.answered.pop_front();
+            }
+            queue.answered.push_back((key, outcome));
+        }
+        self.send_answer(now, key, outcome, out);
+    }
+
+    fn send_answer(
+        &mut self,
+        now: Time,
+        (to, number): RequestKey,
+        outcome: Result<Index, MemberError>,
+        out: &mut Outbox,
+    ) {
+        let message = MemberMessage::Changed {
+            term: self.hard_state.term,
+            number,
+            outcome,
+        };
+        self.send_member(now, to, message, out);
+    }
+
+    /// Answers the proposed request once its final configuration is committed.
+    pub(in crate::raft) fn confirm_operator_change(&mut self, now: Time, out: &mut Outbox) {
+        let (index, configuration) = self.configurations.latest();
+        if index <= self.commit
+            && !configuration.is_joint()
+            && let Some(key) = self.operator_queue().and_then(|it| it.proposed.take())
+        {
+            self.answer_operator(now, key, Ok(index), out);
+        }
+    }
+
+    /// Returns the configuration for the first request that can be executed, and refuses the
+    /// requests that cannot. The latest configuration is committed and not joint.
+    pub(super) fn next_operator_change(
+        &mut self,
+        now: Time,
+        out: &mut Outbox,
+    ) -> Option<(Configuration, Holds)> {
+        let grace = self.profile.election_max;
+        let queue = self.operator_queue()?;
+        // A requester that has given up stops repeating.
+        queue
+            .waiting
+            .retain(|it| now.since(it.repeated) < grace.saturating_mul(4));
+        for request in queue.waiting.clone() {
+            match self.plan_change(now, request) {
+                Ok((next, _)) if !next.voters.contains(&self.me) => {
+                    out.mark("operator.leader_transfers_first");
+                    self.start_transfer(now, None, out).unwrap_or_default();
+                    if self.is_transferring() {
+                        return None;
+                    }
+                }
+                Ok(next) => {
+                    out.mark("operator.change_proposed");
+                    let queue = self.operator_queue()?;
+                    queue.waiting.retain(|it| it.key != request.key);
+                    queue.proposed = Some(request.key);
+                    return Some(next);
+                }
+                Err(error) if may_pass(error) && now.since(request.arrived) < grace => {}
+                Err(error) => {
+                    out.mark("operator.change_refused");
+                    self.answer_operator(now, request.key, Err(error), out);
+                }
+            }
+        }
+        None
+    }
+
+    /// Returns the members and holds after `request`, or the reason to refuse it.
+    fn plan_change(
+        &self,
+        now: Time,
+        request: Request,
+    ) -> Result<(Configuration, Holds), MemberError> {
+        let Request { peer, arrived, .. } = request;
+        let current = self.configurations.latest().1;
+        let mut holds = self.configurations.holds().clone();
+        let removed_before =
+            request.change == MemberChange::Remove && holds.get(peer) == Some(Hold::Removed);
+        if current.life_of(peer).is_none() && !removed_before {
+            return Err(MemberError::NotMember);
+        }
+        let next = match request.change {
+            MemberChange::Remove => self.plan_removal(now, request, &mut holds)?,
+            MemberChange::Promote => self.plan_promotion(now, request, &mut holds)?,
+            MemberChange::Demote => self.plan_demotion(peer, &mut holds)?,
+        };
+        let reached = |voter: Member| self.has_answered_since(now, voter, arrived);
+        let living = || next.voters.iter().copied().filter(|voter| reached(*voter));
+        if !next.quorum(reached) {
+            return Err(MemberError::WouldLoseQuorum {
+                reachable: living().count(),
+                voters: next.voters.len(),
+            });
+        }
+        for leaver in next.outgoing.iter().filter(|it| !next.voters.contains(it)) {
+            let last_to_serve = self.may_serve(*leaver) && !living().any(|it| self.serves(it));
+            if last_to_serve || !living().any(|it| self.has_state(it)) {
+                return Err(MemberError::LastWithState);
+            }
+        }
+        // A demoted voter becomes a learner only in the final configuration.
+        let demoted = usize::from(request.change == MemberChange::Demote && next.is_joint());
+        if !holds.make_room(current, next.learners.len() + demoted) {
+            return Err(MemberError::TooManyLearners);
+        }
+        Ok((next, holds))
+    }
+
+    fn plan_removal(
+        &self,
+        now: Time,
+        Request { peer, arrived, .. }: Request,
+        holds: &mut Holds,
+    ) -> Result<Configuration, MemberError> {
+        // Members that are down must not block each other's removal.
+        let is_down = self.linked.iter().all(|it| it.peer != peer) && peer != self.me.peer;
+        self.check_releases(is_down)?;
+        holds.remove(peer);
+        let mut current = self.configurations.latest().1.clone();
+        current.learners.retain(|learner| learner.peer != peer);
+        let leave = self.voters_of(peer)?;
+        if leave.is_empty() {
+            return Ok(current);
+        }
+        let mut enter = self.replacements(now);
+        enter.retain(|learner| self.has_answered_since(now, *learner, arrived));
+        enter.truncate(usize::from(current.voters.len() <= self.voter_limit()));
+        Ok(joint(&current, &leave, &enter))
+    }
+
+    fn plan_demotion(&self, peer: PeerId, holds: &mut Holds) -> Result<Configuration, MemberError> {
+        self.check_releases(false)?;
+        let current = self.configurations.latest().1;
+        let leave = self.voters_of(peer)?;
+        if leave.is_empty() {
+            if holds.get(peer) != Some(Hold::Demoted) {
+                holds.demote(peer, limits::VOTERS);
+            }
+            return Ok(current.clone());
+        }
+        holds.demote(peer, current.voters.len() - leave.len());
+        Ok(joint(current, &leave, &[]))
+    }
+
+    fn plan_promotion(
+        &self,
+        now: Time,
+        Request { peer, arrived, .. }: Request,
+        holds: &mut Holds,
+    ) -> Result<Configuration, MemberError> {
+        let current = self.configurations.latest().1;
+        let Some(&learner) = current.learners.iter().find(|it| it.peer == peer) else {
+            return Ok(current.clone());
+        };
+        let mut old_incarnations = current.voters.clone();
+        old_incarnations.retain(|voter| voter.peer == peer);
+        let next = joint(current, &old_incarnations, &[learner]);
+        holds.promote(peer, next.voters.len());
+        if next.voters.len() > limits::VOTERS {
+            return Err(MemberError::TooManyVoters);
+        }
+        if self.directory.is_too_old(peer) && !holds.is_empty() {
+            return Err(MemberError::TooOld { peer });
+        }
+        let obstacle = if self.has_answered_since(now, learner, arrived) {
+            self.promotion_obstacle(now, learner)
+        } else {
+            Some(LearnerReason::NotSteady)
+        };
+        obstacle.map_or(Ok(next), |reason| Err(MemberError::NotReady { reason }))
+    }
+
+    /// Returns the voters with the key `peer`, unless there are no others.
+    fn voters_of(&self, peer: PeerId) -> Result<Vec<Member>, MemberError> {
+        let voters = self.configurations.latest().1.voters.iter();
+        let (own, others): (Vec<Member>, Vec<Member>) = voters.partition(|it| it.peer == peer);
+        if others.is_empty() {
+            return Err(MemberError::LastVoter);
+        }
+        Ok(own)
+    }
+
+    /// Refuses a new hold if a member would show it as a learner, or would ignore it as a leader.
+    fn check_releases(&self, only_linked: bool) -> Result<(), MemberError> {
+        let configuration = self.configurations.latest().1;
+        let mut others = configuration.members();
+        others.retain(|it| it.peer != self.me.peer && (!only_linked || self.linked.contains(it)));
+        for member in others {
+            let peer = member.peer;
+            if self.directory.is_too_old(peer) {
+                return Err(MemberError::TooOld { peer });
+            }
+            if configuration.is_voter(member) && !self.directory.others.contains_key(&peer) {
+                return Err(MemberError::UnknownRelease { peer });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if `member` is this leader, or is reachable and has answered after `since`.
+    fn has_answered_since(&self, now: Time, member: Member, since: Time) -> bool {
+        let contact = self.last_contact(member);
+        member == self.me || (self.reaches(now, member) && contact.is_some_and(|at| at > since))
+    }
+}
+
+/// Returns true if the cause of `error` may be that a member has not answered yet.
+fn may_pass(error: MemberError) -> bool {
+    matches!(
+        error,
+        MemberError::WouldLoseQuorum { .. }
+            | MemberError::LastWithState
+            | MemberError::UnknownRelease { .. }
+            | MemberError::NotReady {
+                reason: LearnerReason::NotCaughtUp | LearnerReason::NotSteady
+            }
+    )
+}

@@ -1,0 +1,84 @@
+//! Leader priority: the leader transfers leadership to a healthy voter with a higher priority.
+//!
+//! Priority never affects an election, so it cannot delay a failover. The target must be caught up
+//! and must have answered without a pause for [`STABLE_TIMEOUTS`] election timeouts, which keeps a
+//! crash-looping peer from taking over. Equal priorities never cause a transfer.
+//!
+//! A leader that was itself elected by a transfer waits [`PAUSE_TIMEOUTS`] election timeouts,
+//! because an operator or a slow disk moved leadership on purpose. That pause does not apply to a
+//! voter that has reconnected since, such as the old leader after a restart. The same pause follows
+//! every attempt, because a failed transfer blocks writes for an election timeout.
+
+use crate::{
+    id::Member,
+    outbox::Outbox,
+    raft::{Raft, replication::progress::Progress, role::RoleState},
+    time::Time,
+};
+
+/// 3 s with the default profile.
+const STABLE_TIMEOUTS: u32 = 6;
+
+/// 60 s with the default profile.
+const PAUSE_TIMEOUTS: u32 = 120;
+
+/// The times that limit a leader's transfers by priority.
+#[derive(Clone, Hash, Debug, Default)]
+pub(in crate::raft) struct PriorityTimers {
+    /// The first heartbeat of the term.
+    leads_since: Option<Time>,
+    next_attempt: Time,
+}
+
+impl Raft {
+    /// Starts a transfer to the best voter with a higher priority, if one is due.
+    pub(in crate::raft) fn tick_priority(&mut self, now: Time, out: &mut Outbox) {
+        let RoleState::Leader(leader) = &mut self.role else {
+            return;
+        };
+        let leads_since = *leader.priority.leads_since.get_or_insert(now);
+        let (index, configuration) = self.configurations.latest();
+        if now < leader.priority.next_attempt || index > self.commit || configuration.is_joint() {
+            return;
+        }
+        let Some(target) = self.preferred_voter(now, leads_since) else {
+            return;
+        };
+        self.start_transfer(now, Some(target.peer), out)
+            .unwrap_or_default();
+        if self.transferee() == Some(target)
+            && let RoleState::Leader(leader) = &mut self.role
+        {
+            out.mark("transfer.by_priority");
+            let pause = self.profile.election_max.saturating_mul(PAUSE_TIMEOUTS);
+            leader.priority.next_attempt = now.after(pause);
+        }
+    }
+
+    fn preferred_voter(&self, now: Time, leads_since: Time) -> Option<Member> {
+        let RoleState::Leader(leader) = &self.role else {
+            return None;
+        };
+        let timeout = self.profile.election_max;
+        let rank = |(member, progress): (&Member, &Progress)| {
+            let contact = self.directory.others.get(&member.peer)?;
+            let priority = contact.profile.leader_priority;
+            if priority <= self.directory.own.leader_priority {
+                return None;
+            }
+            let paused = self.elected_by_transfer && contact.linked_at <= leads_since;
+            let wait = if paused {
+                PAUSE_TIMEOUTS
+            } else {
+                STABLE_TIMEOUTS
+            };
+            let stable = now.since(progress.stable_since.max(contact.linked_at));
+            let fit = self.configurations.latest().1.voters.contains(member)
+                && stable >= timeout.saturating_mul(wait)
+                && self.promotion_obstacle(now, *member).is_none();
+            fit.then_some((priority, *member))
+        };
+        let best = leader.followers.iter().filter_map(rank).max();
+        best.map(|(_, member)| member)
+    }
+}

@@ -1,0 +1,115 @@
+//! The list of members with their names, lag and reachability.
+//!
+//! Only the leader knows the replication progress. Another peer asks for it when an application
+//! does, so an idle group sends nothing.
+
+use crate::{
+    cursor::Index,
+    id::Member,
+    membership::{LearnerReason, MemberStatus, Membership},
+    raft::{Raft, role::RoleState},
+    time::Time,
+    wire::{Report, Row},
+};
+
+impl Raft {
+    /// Returns true if this leader has a link to `member` and has heard from it recently.
+    pub(super) fn reaches(&self, now: Time, member: Member) -> bool {
+        let RoleState::Leader(leader) = &self.role else {
+            return false;
+        };
+        let progress = leader.followers.get(&member);
+        self.linked.contains(&member)
+            && progress.is_some_and(|it| {
+                it.spoke && now.since(it.last_contact) < self.profile.election_min
+            })
+    }
+
+    /// Returns the leader's report, or `None` on another peer.
+    pub(super) fn member_report(&self, now: Time) -> Option<Report> {
+        let RoleState::Leader(leader) = &self.role else {
+            return None;
+        };
+        let configuration = self.configurations.latest().1;
+        let row = |member: Member| {
+            let matched = match leader.followers.get(&member) {
+                _ if member == self.me => Some(self.commit),
+                Some(it) if it.spoke || it.matched > Index(0) => Some(it.matched),
+                _ => None,
+            };
+            let known = u64::from(Row::UNKNOWN_LAG - 1);
+            let lag = matched.map(|matched| self.commit.since(matched).min(known) as u32);
+            let learner = leader.learners.get(&member).copied();
+            Row {
+                key: Row::key_of(member),
+                reachable: member == self.me || self.reaches(now, member),
+                learner: learner.filter(|_| configuration.is_learner(member)),
+                lag: lag.unwrap_or(Row::UNKNOWN_LAG),
+            }
+        };
+        Some(Report {
+            target_voters: self.target_voters(),
+            rows: configuration.members().into_iter().map(row).collect(),
+        })
+    }
+
+    /// Returns the number of voters that this peer, as the leader, would keep or grow to.
+    fn target_voters(&self) -> usize {
+        let odd = self.voter_limit().saturating_sub(1) | 1;
+        odd.max(self.configurations.latest().1.voters.len())
+    }
+
+    /// Combines the local configuration and names with the leader's latest report.
+    pub(crate) fn membership(&self) -> Membership {
+        let report = self.member_requests.report.as_ref();
+        let current = |(term, _): &&(_, Report)| *term == self.hard_state.term;
+        let report = report.filter(current).map(|(_, report)| report);
+        let report = report.filter(|_| self.leader.is_some());
+        let configuration = self.configurations.latest().1;
+        let status = |member: Member| {
+            let key = Row::key_of(member);
+            let row = report.and_then(|it| it.rows.iter().find(|row| row.key == key));
+            let profile = match self.directory.others.get(&member.peer) {
+                _ if member.peer == self.me.peer => Some(&self.directory.own),
+                contact => contact.map(|it| &it.profile),
+            };
+            let voter = configuration.is_voter(member);
+            let lag = row.map(|it| it.lag).filter(|it| *it != Row::UNKNOWN_LAG);
+            MemberStatus {
+                member,
+                voter,
+                name: profile.and_then(|it| it.name.clone()),
+                leader_priority: profile.map_or(0, |it| it.leader_priority),
+                lag: lag.map(u64::from),
+                reachable: row.map(|it| it.reachable),
+                learner: row.and_then(|it| it.learner).filter(|_| !voter),
+                hold: self.configurations.holds().get(member.peer),
+            }
+        };
+        let mut membership = Membership {
+            members: configuration.members().into_iter().map(status).collect(),
+            target_voters: report.map_or_else(|| self.target_voters(), |it| it.target_voters),
+            from_leader: report.is_some(),
+            awaits_promotion: false,
+        };
+        membership.awaits_promotion = self.awaits_promotion(&membership);
+        membership
+    }
+
+    fn awaits_promotion(&self, membership: &Membership) -> bool {
+        use LearnerReason::{Leaving, Next, OtherVersion, Stranger};
+        let Some(me) = membership.members.iter().find(|it| it.member == self.me) else {
+            return false;
+        };
+        let ineligible = matches!(me.learner, Some(Leaving | OtherVersion | Stranger));
+        if me.voter || me.hold.is_some() || self.profile.reader || ineligible {
+            return false;
+        }
+        let linked = |member: Member| self.linked.contains(&member);
+        let is_missing =
+            |it: &MemberStatus| it.voter && !it.reachable.unwrap_or_else(|| linked(it.member));
+        let voters = self.configurations.latest().1.voters.len();
+        let completes_odd = voters.is_multiple_of(2) && voters < membership.target_voters;
+        me.learner == Some(Next) || completes_odd || membership.members.iter().any(is_missing)
+    }
+}

@@ -1,0 +1,289 @@
+//! The extension messages for names, operator membership changes and member reports.
+//!
+//! Each payload starts with the [`Address`] of a group, as on the entries lane. Numbers are
+//! varints unless the table gives a width.
+//!
+//! | Kind | Message | Fields after the address |
+//! |---|---|---|
+//! | 1 | `Profile` | leader priority, name (length and UTF-8) |
+//! | 2 | `Change` | term, number, change (u8), peer (32 bytes) |
+//! | 3 | `Changed` | term, number, outcome (u8), the outcome's fields |
+//! | 4 | `Query` | number |
+//! | 5 | `Report` | number, target, count, rows: key (8 bytes), flags (u8), lag (u32) |
+
+use bytes::Bytes;
+
+use super::{
+    Address, Malformed, Reader, put_bytes, put_varint,
+    replication::{put_address, take_address},
+};
+use crate::{
+    cursor::{Index, Term},
+    id::{Member, PeerId, derive},
+    limits,
+    membership::{LearnerReason, MemberChange, MemberError, MemberProfile},
+};
+
+const PROFILE: u8 = 1;
+const CHANGE: u8 = 2;
+const CHANGED: u8 = 3;
+const QUERY: u8 = 4;
+const REPORT: u8 = 5;
+
+/// The extension kinds of this module.
+pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=REPORT;
+
+const ROW_BYTES: usize = 13;
+const REACHABLE: u8 = 0x80;
+
+const _: () =
+    assert!(128 + ROW_BYTES * (limits::LEARNERS + 2 * limits::VOTERS) <= limits::CONTROL_FRAME);
+
+/// The changes, in the order of their codes.
+const CHANGES: [MemberChange; 3] = [
+    MemberChange::Remove,
+    MemberChange::Promote,
+    MemberChange::Demote,
+];
+
+/// The learner reasons, in the order of their codes, which start at 1.
+const REASONS: [LearnerReason; 9] = [
+    LearnerReason::NotCaughtUp,
+    LearnerReason::NotSteady,
+    LearnerReason::Enough,
+    LearnerReason::Odd,
+    LearnerReason::Leaving,
+    LearnerReason::Reader,
+    LearnerReason::Stranger,
+    LearnerReason::OtherVersion,
+    LearnerReason::Next,
+];
+
+/// The errors without fields, in the order of their codes, which start at [`FIRST_PLAIN`].
+const PLAIN: [MemberError; 8] = [
+    MemberError::Unavailable,
+    MemberError::Busy,
+    MemberError::NotMember,
+    MemberError::LastVoter,
+    MemberError::LastWithState,
+    MemberError::Untrusted,
+    MemberError::TooManyVoters,
+    MemberError::TooManyLearners,
+];
+const FIRST_PLAIN: u8 = 16;
+
+/// A message for peers with [`super::Capabilities::MEMBERSHIP`].
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum MemberMessage {
+    /// The sender's name and leader priority.
+    Profile(MemberProfile),
+    /// An operator's request, for the leader of `term`.
+    Change {
+        term: Term,
+        number: u64,
+        change: MemberChange,
+        peer: PeerId,
+    },
+    /// The answer to `Change`: the index of the committed configuration, or a refusal.
+    Changed {
+        term: Term,
+        number: u64,
+        outcome: Result<Index, MemberError>,
+    },
+    /// A request for the leader's report.
+    Query { number: u64 },
+    /// The answer to `Query`.
+    Report { number: u64, report: Report },
+}
+
+/// The leader's view of the members.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Report {
+    pub(crate) target_voters: usize,
+    pub(crate) rows: Vec<Row>,
+}
+
+/// The leader's view of one member.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Row {
+    /// [`Row::key_of`] the member. Whole ids would not fit into one control frame.
+    pub(crate) key: [u8; 8],
+    pub(crate) reachable: bool,
+    pub(crate) learner: Option<LearnerReason>,
+    /// [`Row::UNKNOWN_LAG`] if the member has acknowledged nothing to this leader.
+    pub(crate) lag: u32,
+}
+
+impl Row {
+    pub(crate) const UNKNOWN_LAG: u32 = u32::MAX;
+
+    pub(crate) fn key_of(member: Member) -> [u8; 8] {
+        let parts: [&[u8]; 2] = [&member.peer.0, &member.incarnation.0.to_le_bytes()];
+        let [a, b, c, d, e, f, g, h, ..] = derive("quorate 2026 member report", &parts);
+        [a, b, c, d, e, f, g, h]
+    }
+}
+
+impl MemberMessage {
+    /// Appends the message's kind and payload.
+    pub(super) fn encode(&self, address: &Address, out: &mut Vec<u8>) {
+        out.push(match self {
+            Self::Profile(_) => PROFILE,
+            Self::Change { .. } => CHANGE,
+            Self::Changed { .. } => CHANGED,
+            Self::Query { .. } => QUERY,
+            Self::Report { .. } => REPORT,
+        });
+        put_address(out, address);
+        match self {
+            Self::Profile(profile) => {
+                put_varint(out, profile.leader_priority.into());
+                let name = profile.name.as_ref().map_or("", |name| name.as_str());
+                put_bytes(out, name.as_bytes());
+            }
+            Self::Change {
+                term,
+                number,
+                change,
+                peer,
+            } => {
+                put_varint(out, term.0);
+                put_varint(out, *number);
+                out.push(code(&CHANGES, change));
+                out.extend_from_slice(&peer.0);
+            }
+            Self::Changed {
+                term,
+                number,
+                outcome,
+            } => {
+                put_varint(out, term.0);
+                put_varint(out, *number);
+                put_outcome(out, outcome);
+            }
+            Self::Query { number } => put_varint(out, *number),
+            Self::Report { number, report } => {
+                put_varint(out, *number);
+                put_report(out, report);
+            }
+        }
+    }
+
+    /// Decodes the payload of a message whose kind is in [`KINDS`].
+    pub(super) fn decode(kind: u8, payload: Bytes) -> Result<(Address, Self), Malformed> {
+        let reader = &mut Reader::new(payload);
+        let address = take_address(reader)?;
+        let message = match kind {
+            PROFILE => Self::Profile(MemberProfile {
+                leader_priority: u32::try_from(reader.varint()?).unwrap_or(u32::MAX),
+                // A later release may allow more names, so an invalid one is no protocol error.
+                name: str::from_utf8(&reader.bytes()?).map_or(None, |name| name.parse().ok()),
+            }),
+            CHANGE => Self::Change {
+                term: Term(reader.varint()?),
+                number: reader.varint()?,
+                change: *CHANGES
+                    .get(usize::from(reader.u8()?))
+                    .ok_or(Malformed("unknown membership change"))?,
+                peer: PeerId(reader.array()?),
+            },
+            CHANGED => Self::Changed {
+                term: Term(reader.varint()?),
+                number: reader.varint()?,
+                outcome: take_outcome(reader)?,
+            },
+            QUERY => Self::Query {
+                number: reader.varint()?,
+            },
+            _ => Self::Report {
+                number: reader.varint()?,
+                report: take_report(reader)?,
+            },
+        };
+        Ok((address, message))
+    }
+}
+
+/// Returns the position of `value` in `table`, or 0 if the table lacks it.
+fn code<T: PartialEq>(table: &[T], value: &T) -> u8 {
+    table.iter().position(|it| it == value).unwrap_or(0) as u8
+}
+
+fn reason_of(code: u8) -> Option<LearnerReason> {
+    REASONS.get(usize::from(code.checked_sub(1)?)).copied()
+}
+
+fn put_outcome(out: &mut Vec<u8>, outcome: &Result<Index, MemberError>) {
+    match outcome {
+        Ok(index) => {
+            out.push(0);
+            put_varint(out, index.0);
+        }
+        Err(MemberError::WouldLoseQuorum { reachable, voters }) => {
+            out.extend([1, *reachable as u8, *voters as u8]);
+        }
+        Err(MemberError::TooOld { peer }) => out.extend([2].iter().chain(&peer.0)),
+        Err(MemberError::UnknownRelease { peer }) => out.extend([3].iter().chain(&peer.0)),
+        Err(MemberError::NotReady { reason }) => out.extend([4, 1 + code(&REASONS, reason)]),
+        Err(plain) => out.push(FIRST_PLAIN + code(&PLAIN, plain)),
+    }
+}
+
+fn take_outcome(reader: &mut Reader) -> Result<Result<Index, MemberError>, Malformed> {
+    Ok(Err(match reader.u8()? {
+        0 => return Ok(Ok(Index(reader.varint()?))),
+        1 => MemberError::WouldLoseQuorum {
+            reachable: reader.u8()?.into(),
+            voters: reader.u8()?.into(),
+        },
+        2 => MemberError::TooOld {
+            peer: PeerId(reader.array()?),
+        },
+        3 => MemberError::UnknownRelease {
+            peer: PeerId(reader.array()?),
+        },
+        4 => MemberError::NotReady {
+            reason: reason_of(reader.u8()?).unwrap_or(LearnerReason::NotSteady),
+        },
+        // The outcome of a later release is unknown here, which `Unavailable` allows.
+        code => *PLAIN
+            .get(usize::from(code.wrapping_sub(FIRST_PLAIN)))
+            .unwrap_or(&MemberError::Unavailable),
+    }))
+}
+
+fn put_report(out: &mut Vec<u8>, report: &Report) {
+    put_varint(out, report.target_voters as u64);
+    put_varint(out, report.rows.len() as u64);
+    for row in &report.rows {
+        let reason = row.learner.map_or(0, |it| 1 + code(&REASONS, &it));
+        out.extend_from_slice(&row.key);
+        out.push(reason | if row.reachable { REACHABLE } else { 0 });
+        out.extend_from_slice(&row.lag.to_le_bytes());
+    }
+}
+
+fn take_report(reader: &mut Reader) -> Result<Report, Malformed> {
+    let target_voters = reader.varint()?.min(limits::VOTERS as u64) as usize;
+    let count = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
+    if count > reader.remaining() / ROW_BYTES {
+        return Err(Malformed("more rows than bytes"));
+    }
+    let mut rows = Vec::with_capacity(count);
+    for _ in 0..count {
+        let (key, flags) = (reader.array()?, reader.u8()?);
+        rows.push(Row {
+            key,
+            reachable: flags & REACHABLE != 0,
+            learner: reason_of(flags & !REACHABLE),
+            lag: u32::from_le_bytes(reader.array()?),
+        });
+    }
+    Ok(Report {
+        target_voters,
+        rows,
+    })
+}
+
+#[cfg(test)]
+mod tests;

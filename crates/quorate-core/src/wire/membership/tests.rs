@@ -1,0 +1,91 @@
+//! Tests of the encoding of membership messages.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::{
+    id::{GenesisId, GroupId, Incarnation},
+    wire::Extension,
+};
+
+const ADDRESS: Address = Address {
+    group: GroupId([1; 16]),
+    genesis: GenesisId([2; 16]),
+    to: Incarnation(3),
+};
+
+fn samples() -> Vec<MemberMessage> {
+    let (term, number, peer) = (Term(4), 5, PeerId([6; 32]));
+    let with_fields = [
+        MemberError::WouldLoseQuorum {
+            reachable: 1,
+            voters: 2,
+        },
+        MemberError::TooOld { peer },
+        MemberError::UnknownRelease { peer },
+    ];
+    let not_ready = REASONS.map(|reason| MemberError::NotReady { reason });
+    let errors = PLAIN.into_iter().chain(with_fields).chain(not_ready);
+    let outcomes = errors.map(Err).chain([Ok(Index(300))]);
+    let mut all = Vec::from_iter(outcomes.map(|outcome| MemberMessage::Changed {
+        term,
+        number,
+        outcome,
+    }));
+    all.extend(CHANGES.map(|change| MemberMessage::Change {
+        term,
+        number,
+        change,
+        peer,
+    }));
+    let row = Row {
+        key: [7; 8],
+        reachable: true,
+        learner: Some(LearnerReason::Next),
+        lag: 9,
+    };
+    let report = Report {
+        target_voters: 3,
+        rows: vec![row; 2],
+    };
+    all.push(MemberMessage::Report { number, report });
+    all.push(MemberMessage::Query { number });
+    all.push(MemberMessage::Profile(MemberProfile {
+        name: "db-1".parse().ok(),
+        leader_priority: 2,
+    }));
+    all
+}
+
+#[test]
+fn every_message_decodes_to_itself_and_no_prefix_does() {
+    for message in samples() {
+        let message = Extension::Member(ADDRESS, message);
+        let frame = message.encode();
+        assert_eq!(Extension::decode(&frame), Ok(Some(message)));
+        assert!((0..frame.len()).all(|end| Extension::decode(&frame[..end]).is_err()));
+    }
+}
+
+#[test]
+fn a_profile_has_the_documented_bytes() {
+    let frame = Extension::Member(ADDRESS, samples().pop().unwrap()).encode();
+    assert_eq!(frame[..2], [0x40, 1]);
+    assert_eq!(&frame[42..], b"\x02\x04db-1");
+}
+
+proptest! {
+    #[test]
+    fn a_garbled_frame_is_refused_or_encodes_again(
+        message in proptest::sample::select(samples()),
+        edits in proptest::collection::vec(any::<(proptest::sample::Index, u8)>(), 1..8),
+    ) {
+        let mut frame = Extension::Member(ADDRESS, message).encode().to_vec();
+        for (at, byte) in edits {
+            *at.get_mut(&mut frame) = byte;
+        }
+        if let Ok(Some(message)) = Extension::decode(&frame) {
+            prop_assert_eq!(Extension::decode(&message.encode()), Ok(Some(message)));
+        }
+    }
+}
