@@ -15,6 +15,7 @@ mod leave;
 mod lines;
 mod list;
 mod member;
+mod member_list;
 mod screen;
 mod sse;
 mod status;
@@ -43,7 +44,8 @@ pub(crate) use kv::{DeleteArgs, GetArgs, PutArgs, delete, get, put};
 pub(crate) use leave::{LeaveArgs, leave};
 pub(crate) use list::{ListArgs, list};
 pub(crate) use member::{MemberArgs, member};
-pub(crate) use status::{MembersArgs, StatusArgs, members, status};
+pub(crate) use member_list::{MembersArgs, members};
+pub(crate) use status::{StatusArgs, status};
 pub(crate) use watch::{WatchArgs, watch};
 
 /// Which peer to ask, and for how long.

@@ -9,6 +9,7 @@
 //! POST           /v1/clients         registers a client, whose requests are applied once
 //! GET            /v1/watch           changes as they are applied, as server-sent events
 //! GET            /v1/status          this peer's status
+//! GET            /v1/members         the members, with names, addresses and lag
 //! GET            /v1/digest          the digest of what this peer holds
 //! POST           /v1/leave           removes this peer from the group, and stops it
 //! POST           /v1/transfer-leader  transfers leadership
@@ -17,6 +18,7 @@
 //! GET            /v1/checkpoints     this peer's checkpoints
 //! GET            /v1/checkpoint_status  progress and failures of checkpointing
 //! GET            /healthz            whether a linearizable read can be served
+//! GET            /readyz             whether this peer serves and has its place in the group
 //! GET            /metrics            what the peer counts, in the OpenMetrics text format
 //! ```
 //!
@@ -39,6 +41,7 @@ mod kv;
 mod leave;
 mod list;
 mod member;
+mod member_list;
 mod metrics;
 mod params;
 mod precondition;
@@ -64,6 +67,7 @@ pub(crate) use app::App;
 pub(crate) use checkpoint::{CheckpointBody, CreatedBody};
 pub(crate) use guard::Guard;
 pub(crate) use member::ChangedBody;
+pub(crate) use member_list::{MemberBody, MembersBody};
 pub(crate) use server::serve;
 pub(crate) use status::{PeerBody, SessionBody, StatusBody};
 
@@ -111,8 +115,13 @@ pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
         .route("/metrics", get(metrics::metrics).fallback(method("GET")))
         .route("/v1/watch", get(watch::watch).fallback(method("GET")))
         .route("/v1/status", get(status::status).fallback(method("GET")))
+        .route(
+            "/v1/members",
+            get(member_list::list).fallback(method("GET")),
+        )
         .route("/v1/digest", get(digest::digest).fallback(method("GET")))
         .route("/healthz", get(health::healthz).fallback(method("GET")))
+        .route("/readyz", get(health::readyz).fallback(method("GET")))
         .fallback(no_route)
         .layer(middleware::from_fn_with_state(Arc::clone(&app), place))
         .layer(middleware::from_fn_with_state(guard, guard::check))

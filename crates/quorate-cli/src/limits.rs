@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use quorate::limits::{COMMAND, KEY_BYTES};
 
+/// The most entries that a voter may lag and still count for `/readyz?spare=1`. This is the default
+/// log retention: a voter that lags further may need a snapshot before it can help to commit.
+pub(crate) const SPARE_LAG: u64 = 8_192;
+
 /// Bytes of the command that writes a value, without its key and the value: which map it is for,
 /// and how long they are.
 pub(crate) const AROUND_VALUE: usize = 15;

@@ -6,7 +6,7 @@ pub(crate) mod parse;
 use chrono::{DateTime, Local};
 use quorate::{
     Checkpoints, Cursor, GroupStatus, LearnerReason, LinkState, Network, PeerStatus, Role,
-    StallReason, checkpoints::Activity,
+    StallReason, checkpoints::Activity, discovery::DiscoveryStatus,
 };
 
 /// The next step after a split brain.
@@ -81,8 +81,11 @@ pub(crate) fn role(status: &GroupStatus) -> &'static str {
 }
 
 /// Says why a group is stalled, if it is: the missing peers, the duration and the next step.
-pub(crate) fn stall(status: &GroupStatus) -> Option<String> {
-    let stall = status.stall()?;
+pub(crate) fn stall(status: &GroupStatus, discovery: Option<&DiscoveryStatus>) -> Option<String> {
+    let mut stall = status.stall()?;
+    if let Some(discovery) = discovery {
+        stall = stall.with_discovery(discovery);
+    }
     // The group is available; only this peer lags.
     let elsewhere = matches!(stall.cause, StallReason::CatchingUp { .. });
     (!elsewhere).then(|| stall.to_string())

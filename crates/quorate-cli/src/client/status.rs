@@ -1,9 +1,8 @@
-//! `status` and `members`.
+//! `status`.
 
 use std::{io::IsTerminal as _, time::Duration};
 
 use clap::Args;
-use serde::Serialize;
 use tokio::time::sleep;
 
 use crate::{
@@ -38,35 +37,6 @@ pub(crate) struct StatusArgs {
     output: OutputArgs,
 }
 
-/// Options of `quorate members`.
-#[derive(Debug, Args)]
-#[command(after_help = "\
-Examples:
-  quorate members
-  quorate members -o jsonl
-")]
-pub(crate) struct MembersArgs {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
-/// A member, as `members` lists it.
-#[derive(Debug, Serialize)]
-struct MemberLine<'a> {
-    peer: &'a str,
-    /// Voter or learner.
-    counts: &'static str,
-    leads: bool,
-    /// Whether it is the peer that was asked.
-    asked: bool,
-    link: Option<&'a str>,
-    since: Option<&'a str>,
-    /// Of a learner, why it does not vote; the leader knows.
-    why: Option<&'a str>,
-}
-
 /// Between two looks of `status --watch`.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -82,22 +52,7 @@ pub(crate) fn status(args: StatusArgs) -> Outcome {
     })
 }
 
-/// Prints who belongs to the group.
-pub(crate) fn members(args: MembersArgs) -> Outcome {
-    run(async {
-        let peer = args.target.peer().await?;
-        let status = ask(&peer, &args.target).await?;
-        let lines = member_lines(&status);
-        let text = match args.output.format() {
-            Format::Table => member_table(&lines, args.output.full_ids),
-            Format::Json => output::line(&serde_json::json!({"members": lines})),
-            Format::Jsonl => lines.iter().map(output::line).collect(),
-        };
-        print(&text).map(drop)
-    })
-}
-
-async fn ask(peer: &Peer, target: &Target) -> Result<StatusBody, Failure> {
+pub(super) async fn ask(peer: &Peer, target: &Target) -> Result<StatusBody, Failure> {
     let answer = peer
         .ask(ApiRequest::get("/v1/status", target.timeout_ms))
         .await?;
@@ -268,6 +223,9 @@ fn alarms(status: &StatusBody, full: bool) -> Vec<(&'static str, String)> {
     if let Some(what) = &status.diverged {
         rows.push(("ALARM", format!("{what}: {}", words::DIVERGED)));
     }
+    let stall = status.standstill.as_deref().unwrap_or_default();
+    let problems = status.problems.iter().filter(|it| !stall.contains(*it));
+    rows.extend(problems.map(|problem| ("DISCOVERY", problem.clone())));
     if let Some(what) = &status.disk {
         rows.push(("DISK", what.clone()));
     }
@@ -299,65 +257,23 @@ fn availability(status: &StatusBody, full: bool) -> String {
 }
 
 /// Translates a link state for display. The JSON value is fixed, because programs compare it.
-fn link_text(link: &str) -> String {
+pub(super) fn link_text(link: &str) -> String {
     link.replacen(words::UNDISCOVERED, "unreachable", 1)
 }
 
 fn peer_table(peers: &[PeerBody], full: bool) -> String {
-    let head = ["OTHER PEER", "LINK", "SINCE"].map(str::to_owned).to_vec();
+    let head = ["OTHER PEER", "LINK", "SINCE", "ADDRESS"]
+        .map(str::to_owned)
+        .to_vec();
     let rows = peers.iter().map(|peer| {
         vec![
             words::id(&peer.peer, full).to_owned(),
             link_text(&peer.link),
             words::time(&peer.since),
-        ]
-    });
-    columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
-}
-
-fn member_lines(status: &StatusBody) -> Vec<MemberLine<'_>> {
-    let voters = status.voters.iter().map(|peer| (peer, "voter"));
-    let learners = status.learners.iter().map(|peer| (peer, "learner"));
-    voters
-        .chain(learners)
-        .map(|(peer, counts)| {
-            let seen = status.peers.iter().find(|seen| seen.peer == *peer);
-            MemberLine {
-                peer,
-                counts,
-                leads: status.leader.as_ref() == Some(peer),
-                asked: *peer == status.peer,
-                link: seen.map(|seen| seen.link.as_str()),
-                since: seen.map(|seen| seen.since.as_str()),
-                why: status
-                    .waiting
-                    .iter()
-                    .find(|waiting| waiting.peer == *peer)
-                    .map(|waiting| waiting.why.as_str()),
-            }
-        })
-        .collect()
-}
-
-fn member_table(lines: &[MemberLine<'_>], full: bool) -> String {
-    let head = ["PEER", "ROLE", "LEADER", "LINK", "SINCE"]
-        .map(str::to_owned)
-        .to_vec();
-    let rows = lines.iter().map(|line| {
-        let link = match (line.asked, line.link) {
-            (true, _) => "(this peer)".to_owned(),
-            (false, Some(link)) => link_text(link),
-            (false, None) => "-".to_owned(),
-        };
-        vec![
-            words::id(line.peer, full).to_owned(),
-            match line.why {
-                Some(why) => format!("{}: {why}", line.counts),
-                None => line.counts.to_owned(),
+            match (&peer.address, peer.path.as_deref()) {
+                (Some(relay), Some("relayed")) => format!("relayed by {relay}"),
+                (address, _) => address.clone().unwrap_or_else(|| "-".to_owned()),
             },
-            if line.leads { "yes" } else { "-" }.to_owned(),
-            link,
-            line.since.map_or_else(|| "-".to_owned(), words::time),
         ]
     });
     columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>())

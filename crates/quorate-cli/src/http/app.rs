@@ -98,7 +98,7 @@ impl App {
 
     /// Says why the group is stalled, if it is.
     pub(crate) fn why(&self) -> Option<String> {
-        crate::words::stall(&self.group.status())
+        crate::words::stall(&self.group.status(), None)
     }
 
     /// Takes a snapshot that is as fresh as `read` asks for.

@@ -8,6 +8,9 @@
 //!
 //! Beyond this machine a token is needed, and compared in constant time. A page cannot know the
 //! token, so a peer that has one accepts any `Host`, such as a service name or a proxy's.
+//!
+//! Load balancers and orchestrators have no token. The probe routes answer them with a status code
+//! and nothing else.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -19,7 +22,7 @@ use axum::{
 };
 use subtle::ConstantTimeEq as _;
 
-use super::error::ApiError;
+use super::{error::ApiError, health};
 
 /// What a request must show to be let in.
 #[derive(Debug)]
@@ -34,8 +37,13 @@ pub(crate) async fn check(
     request: Request,
     next: Next,
 ) -> Response {
+    let anonymous_probe = health::is_probe(request.uri().path())
+        && !request.headers().contains_key(header::AUTHORIZATION);
     match guard.admit(request.uri(), request.headers()) {
         Ok(()) => next.run(request).await,
+        Err(refused) if anonymous_probe && refused.status() == StatusCode::UNAUTHORIZED => {
+            health::bare(next.run(request).await.status())
+        }
         Err(refused) => {
             let unauthorized = refused.status() == StatusCode::UNAUTHORIZED;
             let mut response = refused.into_response();

@@ -1,14 +1,16 @@
-//! `GET /healthz`: whether a linearizable read could be served now.
+//! The probes: `GET /healthz` and `GET /readyz`.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     extract::{Request, State},
     http::StatusCode,
     response::Response,
 };
-use quorate::Read;
+use quorate::{Configuration, Member, Read};
 use serde_json::json;
+
+use crate::limits::SPARE_LAG;
 
 use super::{
     app::{App, mark},
@@ -16,15 +18,79 @@ use super::{
     params::Params,
 };
 
-/// Serves a linearizable read and says whether that worked.
+/// Returns true if `path` is a route that needs no token.
+pub(super) fn is_probe(path: &str) -> bool {
+    matches!(path, "/healthz" | "/readyz")
+}
+
+/// Returns a response that reveals only `status`.
+pub(super) fn bare(status: StatusCode) -> Response {
+    error::json(status, &json!({"ok": status.is_success()}))
+}
+
+/// Responds with 200 if this peer can serve a linearizable read.
 pub(crate) async fn healthz(
     State(app): State<Arc<App>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["timeout_ms"])?;
-    app.joined()?;
-    let snapshot = app.read(Read::Linearizable, params.timeout()?).await?;
-    let mut response = error::json(StatusCode::OK, &json!({"ok": true}));
+    serve_read(&app, params.timeout()?).await
+}
+
+/// Responds with 200 if this peer serves and has its place in the group.
+pub(crate) async fn readyz(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let params = Params::of(request.uri(), &["timeout_ms", "spare"])?;
+    let (timeout, spare) = (params.timeout()?, params.flag("spare")?);
+    // Probes usually give up after a second, so a known stall is reported without waiting.
+    if let Some(stall) = app.group.status().stall() {
+        return Err(not_ready(stall.to_string()));
+    }
+    // A linearizable read also proves that this peer has applied all that was committed.
+    let response = serve_read(&app, timeout).await?;
+    let membership = app.group.members().await;
+    let membership = membership.map_err(|error| not_ready(error.to_string()))?;
+    let status = app.group.status();
+    if membership.awaits_promotion {
+        return Err(not_ready(
+            "this peer is a learner that waits for a missing voter's place",
+        ));
+    }
+    if !spare {
+        return Ok(response);
+    }
+    if status.configuration.is_joint() || !status.configuration_committed {
+        return Err(not_ready("a membership change is in progress"));
+    }
+    let is_healthy = |voter: Member| {
+        let known = membership.members.iter().find(|it| it.member == voter);
+        let is_current = |lag| lag <= SPARE_LAG;
+        known.is_some_and(|it| it.reachable == Some(true) && it.lag.is_some_and(is_current))
+    };
+    if !tolerates_a_failure(&status.configuration, is_healthy) {
+        return Err(not_ready(
+            "the group would lose its quorum with one more voter",
+        ));
+    }
+    Ok(response)
+}
+
+/// Returns true if the healthy voters are a quorum without any one of them.
+fn tolerates_a_failure(configuration: &Configuration, healthy: impl Fn(Member) -> bool) -> bool {
+    let without = |lost: Member| configuration.quorum(|voter| voter != lost && healthy(voter));
+    configuration.all_voters().into_iter().all(without)
+}
+
+async fn serve_read(app: &App, timeout: Duration) -> Result<Response, ApiError> {
+    let snapshot = app.read(Read::Linearizable, timeout).await?;
+    let mut response = bare(StatusCode::OK);
     mark(&mut response, app.place(snapshot.cursor()));
     Ok(response)
+}
+
+fn not_ready(why: impl Into<String>) -> ApiError {
+    let hint = "wait, or run `quorate members` to see the state of each member";
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", why, hint)
 }

@@ -8,7 +8,9 @@ use axum::{
     response::Response,
 };
 use chrono::SecondsFormat;
-use quorate::{Cursor, Member, PeerStatus, SessionPhase, SessionProgress};
+use quorate::{
+    Cursor, Member, PeerStatus, SessionPhase, SessionProgress, discovery::DiscoveryStatus,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::words;
@@ -88,6 +90,12 @@ pub(crate) struct StatusBody {
     pub(crate) waiting: Vec<WaitingBody>,
     /// The other peers that this one knows of.
     pub(crate) peers: Vec<PeerBody>,
+    /// This peer's own addresses.
+    #[serde(default)]
+    pub(crate) addresses: Vec<String>,
+    /// The problems of discovery, each with a next step.
+    #[serde(default)]
+    pub(crate) problems: Vec<String>,
     /// Why the group is stalled, if it is.
     pub(crate) standstill: Option<String>,
     /// Another history of the group that is reachable, if both have user commands.
@@ -119,6 +127,12 @@ pub(crate) struct PeerBody {
     pub(crate) link: String,
     /// Since when, in the form of RFC 3339.
     pub(crate) since: String,
+    /// The address that the link uses, or else the last known one.
+    #[serde(default)]
+    pub(crate) address: Option<String>,
+    /// `direct` or `relayed`, while the link is up.
+    #[serde(default)]
+    pub(crate) path: Option<String>,
 }
 
 /// A learner that does not vote yet.
@@ -199,7 +213,7 @@ impl From<&SessionProgress> for SessionBody {
 }
 
 impl StatusBody {
-    pub(crate) fn of(app: &App) -> Self {
+    pub(crate) fn of(app: &App, discovery: Option<&DiscoveryStatus>) -> Self {
         let status = app.group.status();
         let checkpoints = app.group.checkpoints();
         let ids = |members: &[Member]| members.iter().map(|one| one.peer.to_string()).collect();
@@ -230,8 +244,14 @@ impl StatusBody {
                     why: words::learner_reason(*why).to_owned(),
                 })
                 .collect(),
-            peers: status.peers.iter().map(PeerBody::from).collect(),
-            standstill: words::stall(&status),
+            peers: status
+                .peers
+                .iter()
+                .map(|peer| PeerBody::of(peer, discovery))
+                .collect(),
+            addresses: discovery.map(|it| texts(&it.addresses)).unwrap_or_default(),
+            problems: discovery.map(|it| texts(&it.problems)).unwrap_or_default(),
+            standstill: words::stall(&status, discovery),
             conflict: status.conflict.map(|genesis| genesis.to_string()),
             diverged: status
                 .diverged
@@ -243,9 +263,17 @@ impl StatusBody {
     }
 }
 
-impl From<&PeerStatus> for PeerBody {
-    fn from(peer: &PeerStatus) -> Self {
+fn texts(items: &[impl fmt::Display]) -> Vec<String> {
+    items.iter().map(ToString::to_string).collect()
+}
+
+impl PeerBody {
+    fn of(peer: &PeerStatus, discovery: Option<&DiscoveryStatus>) -> Self {
+        let known = discovery.and_then(|it| it.peer(peer.peer));
+        let path = known.and_then(|it| it.path.as_ref());
         Self {
+            address: known.and_then(|it| it.address()).map(ToString::to_string),
+            path: path.map(|it| if it.is_relayed() { "relayed" } else { "direct" }.to_owned()),
             peer: peer.peer.to_string(),
             link: words::link(peer),
             since: peer.since.to_rfc3339_opts(SecondsFormat::Millis, true),
@@ -253,13 +281,14 @@ impl From<&PeerStatus> for PeerBody {
     }
 }
 
-/// Answers with the status; asks nobody, and never waits.
+/// Responds with the status, without contacting another peer.
 pub(crate) async fn status(
     State(app): State<Arc<App>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     Params::of(request.uri(), &[])?;
-    let mut response = json(StatusCode::OK, &StatusBody::of(&app));
+    let discovery = app.net.discovery().await;
+    let mut response = json(StatusCode::OK, &StatusBody::of(&app, discovery.as_ref()));
     mark(&mut response, app.position());
     Ok(response)
 }

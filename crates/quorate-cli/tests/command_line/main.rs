@@ -21,6 +21,7 @@ mod http_restart;
 mod http_terminal;
 mod http_watch;
 mod leftovers;
+mod operating;
 mod permissions;
 mod rot;
 mod simulate;

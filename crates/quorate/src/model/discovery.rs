@@ -45,6 +45,14 @@ pub struct KnownPeer {
     pub path: Option<PeerPath>,
 }
 
+impl KnownPeer {
+    /// Returns the address that the link uses, or else the one that is most likely to be current.
+    pub fn address(&self) -> Option<&Address> {
+        let in_use = self.path.as_ref().map(|path| &path.remote);
+        in_use.or_else(|| Some(&self.addresses.first()?.0))
+    }
+}
+
 /// The network path of a link.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]

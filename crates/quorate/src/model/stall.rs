@@ -10,7 +10,10 @@ use quorate_core::{
     Bootstrap, CloseCode, Cursor, DivergenceState, GenesisId, PeerId, Role, Versions,
 };
 
+use quorate_net::Address;
+
 use super::{
+    discovery::{DiscoveryStatus, Problem},
     peers::{LinkState, PeerStatus},
     progress::SessionPhase,
     status::GroupStatus,
@@ -33,6 +36,10 @@ pub struct Stall {
     pub refused: Option<(PeerId, CloseCode)>,
     /// The reasons for those of `missing` whose links are up.
     absent: Vec<(PeerId, Absence)>,
+    /// The addresses of those of `missing` that have one.
+    addresses: Vec<(PeerId, Address)>,
+    /// The discovery problem that explains the stall.
+    problem: Option<Problem>,
 }
 
 /// The reason why a voter takes no part although a link to its peer is up.
@@ -229,7 +236,31 @@ impl Stall {
             missing,
             refused,
             absent: status.absent.clone(),
+            addresses: Vec::new(),
+            problem: None,
         }
+    }
+
+    /// Adds what [`crate::Network::discovery`] knows to the `Display` text: the addresses of the
+    /// missing voters, and the reason why a peer to join cannot be reached.
+    #[must_use]
+    pub fn with_discovery(mut self, discovery: &DiscoveryStatus) -> Self {
+        let address =
+            |it: &PeerStatus| Some((it.peer, discovery.peer(it.peer)?.address()?.clone()));
+        self.addresses = self.missing.iter().filter_map(address).collect();
+        let mut problems = discovery.problems.iter();
+        // A local fault explains the failures to reach others, so it comes first.
+        let local = problems
+            .clone()
+            .find(|it| matches!(it, Problem::LoopbackOnly | Problem::RelayNeeded { .. }));
+        self.problem = match self.cause {
+            StallReason::NobodyInSight
+            | StallReason::Founding { .. }
+            | StallReason::NoGroup { .. } => local.or_else(|| problems.next()).cloned(),
+            StallReason::NoQuorum { .. } | StallReason::OnlyLearner { .. } => local.cloned(),
+            _ => None,
+        };
+        self
     }
 
     /// Returns the next step for an operator, as text.
@@ -425,25 +456,24 @@ impl fmt::Display for Stall {
         self.describe(f, now)?;
         for (at, peer) in self.missing.iter().enumerate() {
             let before = if at == 0 { " (" } else { ", " };
-            let absence = self.absent.iter().find(|(it, _)| *it == peer.peer);
-            if let Some((_, absence)) = absence {
-                let what = match absence {
-                    Absence::Silent => "does not respond",
-                    Absence::WithoutLog => "runs without this group's log",
-                };
-                write!(f, "{before}{} {what}", peer.peer.short())?;
-                continue;
+            write!(f, "{before}{}", peer.peer.short())?;
+            if let Some((_, address)) = self.addresses.iter().find(|it| it.0 == peer.peer) {
+                write!(f, " at {address}")?;
             }
-            let what = match (peer.said_goodbye(), peer.link) {
-                (true, _) => "stopped",
-                (_, LinkState::Down) => "disconnected",
-                _ => "unreachable",
-            };
             let ago = Ago(now - peer.since);
-            write!(f, "{before}{} {what} for {ago}", peer.peer.short())?;
+            match self.absent.iter().find(|it| it.0 == peer.peer) {
+                Some((_, Absence::Silent)) => write!(f, " does not respond")?,
+                Some((_, Absence::WithoutLog)) => write!(f, " runs without this group's log")?,
+                None if peer.said_goodbye() => write!(f, " stopped for {ago}")?,
+                None if peer.link == LinkState::Down => write!(f, " disconnected for {ago}")?,
+                None => write!(f, " unreachable for {ago}")?,
+            }
         }
         if !self.missing.is_empty() {
             write!(f, ")")?;
+        }
+        if let Some(problem) = &self.problem {
+            return write!(f, "; {problem}");
         }
         if let Some((peer, code)) = self.refused {
             write!(f, "; {} was refused: {}", peer.short(), code.reason())?;

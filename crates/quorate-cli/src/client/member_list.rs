@@ -1,0 +1,88 @@
+//! `members`.
+
+use clap::Args;
+
+use crate::{
+    http::{MemberBody, MembersBody},
+    outcome::{Failure, Outcome},
+    output::{self, Format, OutputArgs, columns},
+    words,
+};
+
+use super::{
+    Target,
+    call::{ApiRequest, Peer},
+    print, run,
+    status::{ask, link_text},
+};
+
+/// Options of `quorate members`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+PATH is direct or relayed. RTT is measured from the peer that answers. LAG is the number of the
+leader's entries that a member has not acknowledged.
+
+Examples:
+  quorate members
+  quorate members -o jsonl
+")]
+pub(crate) struct MembersArgs {
+    #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Prints the group's members.
+pub(crate) fn members(args: MembersArgs) -> Outcome {
+    run(async {
+        let peer = args.target.peer().await?;
+        let body = fetch(&peer, &args.target).await?;
+        let text = match args.output.format() {
+            Format::Table => table(&body.members, args.output.full_ids),
+            Format::Json => output::line(&body),
+            Format::Jsonl => body.members.iter().map(output::line).collect(),
+        };
+        print(&text).map(drop)
+    })
+}
+
+async fn fetch(peer: &Peer, target: &Target) -> Result<MembersBody, Failure> {
+    let request = ApiRequest::get("/v1/members", target.timeout_ms);
+    let answer = peer.ask_unjudged(request).await?;
+    // A peer of release 0.1.0 lacks the route.
+    if answer.status == hyper::StatusCode::NOT_FOUND {
+        return Ok(MembersBody::of(&ask(peer, target).await?));
+    }
+    answer.judged()?.json()
+}
+
+fn table(members: &[MemberBody], full: bool) -> String {
+    let head = [
+        "PEER", "NAME", "ROLE", "LEADER", "ADDRESS", "PATH", "RTT", "LAG", "LINK", "SINCE",
+    ];
+    let cell = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let rows = members.iter().map(|member| {
+        let link = match member.asked {
+            true => Some("(this peer)".to_owned()),
+            false => member.link.as_deref().map(link_text),
+        };
+        vec![
+            words::id(&member.peer, full).to_owned(),
+            cell(member.name.clone()),
+            match &member.why {
+                Some(why) => format!("{}: {why}", member.counts),
+                None => member.counts.clone(),
+            },
+            cell(member.leads.then(|| "yes".to_owned())),
+            cell(member.address.clone()),
+            cell(member.path.clone()),
+            cell(member.rtt_us.map(|us| format!("{:.1} ms", us as f64 / 1e3))),
+            cell(member.lag.map(|lag| lag.to_string())),
+            cell(link),
+            cell(member.since.as_deref().map(words::time)),
+        ]
+    });
+    let head = head.map(str::to_owned).to_vec();
+    columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
+}
