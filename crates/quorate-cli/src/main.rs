@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout)] // The only crate that prints; to stderr with `output::say`.
 
+mod backup;
 mod blob;
 mod checkpoint;
 mod client;
@@ -90,6 +91,8 @@ enum Command {
     Recover(recover::RecoverArgs),
     /// Make a stopped peer give up its history, so that it joins the group's other one.
     StepAside(recover::StepAsideArgs),
+    /// Inspect, verify and prune a backup.
+    Backup(backup::BackupArgs),
     /// Run a local demo: five peers replicate, and a sixth catches up from all of them.
     Demo(demo::DemoArgs),
     /// Run clusters in a deterministic simulator that injects faults and checks invariants.
@@ -118,6 +121,7 @@ fn main() -> ExitCode {
         Command::Checkpoint(args) => checkpoint::run(args),
         Command::Recover(args) => recover::recover(&args),
         Command::StepAside(args) => recover::step_aside(&args),
+        Command::Backup(args) => backup::run(args),
         Command::Demo(args) => demo::run(args, started),
         Command::Simulate(args) => simulate::run(&args),
         Command::Completions(args) => completions::run(&args),

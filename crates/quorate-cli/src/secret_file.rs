@@ -6,7 +6,7 @@
 //!
 //! A secret that others can read is none: such a file is refused, with the command that fixes it.
 
-mod create;
+pub(crate) mod create;
 
 use std::{
     fs::{self, File, OpenOptions},

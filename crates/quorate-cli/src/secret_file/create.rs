@@ -18,7 +18,7 @@ use crate::limits::{TURN, TURN_LOOK};
 use super::{make_directory, write_new};
 
 /// Creates `path` and its directory, durably. Returns false if the file already exists.
-pub(super) fn create(path: &Path, text: &str) -> io::Result<bool> {
+pub(crate) fn create(path: &Path, text: &str) -> io::Result<bool> {
     create_with(path, text, |from, to| fs::hard_link(from, to))
 }
 

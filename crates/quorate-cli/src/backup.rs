@@ -1,0 +1,105 @@
+//! `quorate backup`: commands that inspect and maintain a backup. They need no running peer.
+
+pub(crate) mod args;
+mod change;
+mod inspect;
+mod verify;
+
+use clap::{Args, Subcommand};
+use quorate::{backup::store::StoreError, with_causes};
+use serde::Serialize;
+
+use crate::{
+    client, escape,
+    outcome::{Code, Failure, Outcome},
+    output::{self, Format, OutputArgs},
+};
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate backup keygen backup.key
+  quorate backup status s3://bucket/shop --backup-key-file backup.key
+  quorate backup verify /mnt/backup/shop --deep --replay
+  quorate backup prune /mnt/backup/shop --keep-last 3 --keep-for 30d --dry-run
+";
+
+/// Options of `quorate backup`.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct BackupArgs {
+    #[command(subcommand)]
+    command: BackupCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum BackupCommand {
+    /// Create a key file for an encrypted backup.
+    Keygen(change::KeygenArgs),
+    /// Show the restorable ranges and the gaps.
+    Status(inspect::InspectArgs),
+    /// List the snapshots, segments, configuration records and pins.
+    List(inspect::InspectArgs),
+    /// Check every object, and report all problems.
+    ///
+    /// Exits with 6 if the backup is damaged or a replay does not match, and with 1 if the store is
+    /// unreachable.
+    Verify(verify::VerifyArgs),
+    /// Remove old snapshots and segments.
+    ///
+    /// A point stays if any rule keeps it. The newest snapshot, everything after it and all pinned
+    /// points always stay. Without a rule, only unreferenced objects are deleted.
+    Prune(change::PruneArgs),
+    /// Merge small segments, so that a restore needs fewer requests.
+    Compact(change::CompactArgs),
+    /// Keep an index restorable through every prune.
+    Pin(change::PinArgs),
+    /// Remove a pin.
+    Unpin(change::UnpinArgs),
+}
+
+/// Runs `quorate backup`.
+pub(crate) fn run(args: BackupArgs) -> Outcome {
+    match args.command {
+        BackupCommand::Keygen(args) => change::keygen(&args).into(),
+        BackupCommand::Status(args) => client::run(inspect::status(args)),
+        BackupCommand::List(args) => client::run(inspect::list(args)),
+        BackupCommand::Verify(args) => client::run(verify::verify(args)),
+        BackupCommand::Prune(args) => client::run(change::prune(args)),
+        BackupCommand::Compact(args) => client::run(change::compact(args)),
+        BackupCommand::Pin(args) => client::run(change::pin(args)),
+        BackupCommand::Unpin(args) => client::run(change::unpin(args)),
+    }
+}
+
+/// Returns the message, hint and exit code for an error of a backup store.
+pub(crate) fn failure(error: StoreError) -> Failure {
+    let code = match &error {
+        _ if error.is_damage() => Code::Damaged,
+        StoreError::Format { .. } | StoreError::OtherGroup { .. } => Code::Damaged,
+        StoreError::Location { .. } | StoreError::Key(_) | StoreError::EncryptionUndecided(_) => {
+            Code::Usage
+        }
+        StoreError::Unknown(_) => Code::NotFound,
+        _ => Code::Failed,
+    };
+    Failure::new(code, escape::inert(&with_causes(&error)), error.hint())
+}
+
+impl From<StoreError> for Failure {
+    fn from(error: StoreError) -> Self {
+        failure(error)
+    }
+}
+
+/// Prints `value` as JSON, or `text` for people.
+fn show(
+    output: OutputArgs,
+    value: &impl Serialize,
+    text: impl FnOnce() -> String,
+) -> Result<(), Failure> {
+    let text = match output.format() {
+        Format::Table => text(),
+        Format::Json | Format::Jsonl => output::line(value),
+    };
+    output::print(text.as_bytes()).map_err(|error| client::unprinted(&error))
+}
