@@ -38,7 +38,7 @@ pub(crate) struct View {
     #[serde(with = "shared")]
     pub(crate) catalog: Arc<Catalog>,
     /// The number of floors.
-    floors: u64,
+    pub(crate) floors: u64,
     /// The oldest record that is not truncated; 0 before the first truncation.
     pub(crate) floor: u64,
     /// The newest summary that is known to exist.
@@ -113,10 +113,17 @@ impl Journal {
     async fn read_floors(&self, view: &mut View) -> Result<()> {
         loop {
             let name = Name::numbered(Kind::Floor, view.floors + 1);
-            let Some(content) = self.objects.find(&name).await? else {
-                return Ok(());
+            let floor = match self.objects.find(&name).await {
+                Ok(Some(content)) => self.objects.parse(&name, &content)?,
+                Ok(None) => return Ok(()),
+                // A floor names a summary, so the newest summary is a safe upper bound.
+                Err(error) if error.is_damage() => {
+                    let summaries = self.objects.client.list(Kind::Summary, None).await?;
+                    summaries.last_key_value().ok_or(error)?.0.number
+                }
+                Err(error) => return Err(error),
             };
-            view.floor = view.floor.max(self.objects.parse(&name, &content)?);
+            view.floor = view.floor.max(floor);
             view.floors += 1;
         }
     }
@@ -296,15 +303,17 @@ impl Journal {
     pub(crate) async fn raise_floor(&mut self, summary: u64) -> Result<()> {
         for _ in 0..limits::ATTEMPTS {
             self.refresh(false).await?;
-            if self.view.floor >= summary {
-                return Ok(());
-            }
             let name = Name::numbered(Kind::Floor, self.view.floors + 1);
-            let stored = self.objects.seal(&name, json(&summary)?).await?;
-            self.objects
+            let floor = json(&summary.max(self.view.floor))?;
+            let stored = self.objects.seal(&name, floor).await?;
+            if self
+                .objects
                 .client
                 .create(&name.to_string(), stored)
-                .await?;
+                .await?
+            {
+                return self.refresh(false).await;
+            }
         }
         Err(StoreError::Conflict)
     }

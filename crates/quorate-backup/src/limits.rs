@@ -71,9 +71,6 @@ pub const LEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pins of one history.
 pub const PINS: usize = 1024;
 
-/// Bytes of a pin's name.
-pub const PIN_BYTES: usize = quorate_vault::limits::TEXT_BYTES;
-
 /// Bytes of an encoded mark: two varints.
 const MARK_BYTES: usize = 20;
 

@@ -168,13 +168,14 @@ impl Reader {
         let mut problems = Vec::from_iter(damage.map(|error| Problem::of(&error, role)));
         let client = &self.objects.client;
         let mut listed = BTreeSet::new();
-        for kind in [Kind::Journal, Kind::Summary, Kind::Floor] {
+        for kind in [Kind::Journal, Kind::Summary] {
             listed.extend(client.list(kind, None).await?.into_keys());
         }
         let records = view.floor.max(1)..=view.catalog.head;
         listed.extend(records.map(|number| Name::numbered(Kind::Journal, number)));
         listed.extend((view.floor > 0).then(|| Name::numbered(Kind::Summary, view.floor)));
-        listed.retain(|name| name.kind == Kind::Floor || name.number >= view.floor);
+        listed.retain(|name| name.number >= view.floor);
+        listed.extend((view.floors > 0).then(|| Name::numbered(Kind::Floor, view.floors)));
         let objects = self.objects.clone();
         let mut reads = prefetch(stream::iter(listed), objects.downloads, move |name| {
             let objects = objects.clone();

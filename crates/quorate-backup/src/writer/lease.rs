@@ -110,7 +110,8 @@ impl Writer {
             result => result?,
         }
         self.reader.save_cache().await;
-        Ok(())
+        // With a summary at its end, the backup of a stopped group survives a damaged record.
+        self.reader.lock().await.journal.summarize().await.map(drop)
     }
 
     fn observe(&self, lease: &Lease) -> (Duration, bool) {
