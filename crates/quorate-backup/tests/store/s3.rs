@@ -12,7 +12,8 @@ fn server(test: &str) -> Option<StoreConfig> {
     if config.is_none() {
         // The test harness would hide the output of `eprintln!`.
         let message = "no S3 server; run the tests through .ci/s3";
-        writeln!(std::io::stderr(), "skipped s3::{test}: {message}").unwrap();
+        let mut stderr = std::io::stderr();
+        writeln!(stderr, "skipped s3::{test}: {message}").unwrap();
     }
     config
 }

@@ -201,7 +201,7 @@ impl Peer {
                 )
             })?;
             request.headers_mut().insert(name, value);
-            Ok(())
+            Ok::<_, Failure>(())
         };
         header(HOST, name.unwrap_or(&address))?;
         if let Some(token) = &self.token {

@@ -6,6 +6,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod backup_maintenance;
 mod checkpoints;
 mod commands;
 mod data_dir;

@@ -108,6 +108,7 @@ impl World {
             .env("XDG_RUNTIME_DIR", self.runtime())
             .env("TMPDIR", self.directory.path())
             .env_remove("XDG_DATA_HOME")
+            .env_remove("XDG_CACHE_HOME")
             .env_remove("QUORATE_HTTP")
             .stdin(Stdio::null());
         command
