@@ -1,12 +1,13 @@
 //! The commands that talk to a running peer over HTTP.
 //!
-//! Each command talks to one peer: the one named by `--http` or `QUORATE_HTTP`,
-//! else a live peer of the network that the directory of this machine's peers knows.
+//! A command talks to a peer that `--http` names, or else to a peer that runs on this machine. If
+//! there are several, [`survey`] chooses one, and [`call`] fails over to the others.
 
 mod answer;
 mod call;
 mod cas;
 mod checkpoint;
+mod endpoint;
 mod export;
 mod find;
 mod import;
@@ -19,9 +20,12 @@ mod member_list;
 mod screen;
 mod sse;
 mod status;
+mod survey;
+mod target;
+mod tls;
 mod watch;
 
-use std::{future::Future, path::PathBuf, pin::Pin, time::Duration};
+use std::{future::Future, pin::Pin, time::Duration};
 
 use clap::Args;
 use quorate::Position;
@@ -29,13 +33,11 @@ use quorate::Position;
 use crate::{
     escape,
     limits::{LONGEST_TIMEOUT, TIMEOUT},
-    names::{GROUP, NETWORK, name},
     outcome::{Code, Failure, Outcome},
-    output, secret_file,
+    output,
     words::parse,
 };
 
-use call::Peer;
 pub(crate) use cas::{CasArgs, cas};
 pub(crate) use checkpoint::{CreateCheckpointArgs, create_checkpoint};
 pub(crate) use export::{ExportArgs, export};
@@ -46,47 +48,8 @@ pub(crate) use list::{ListArgs, list};
 pub(crate) use member::{MemberArgs, member};
 pub(crate) use member_list::{MembersArgs, members};
 pub(crate) use status::{StatusArgs, status};
+use target::Target;
 pub(crate) use watch::{WatchArgs, watch};
-
-/// Which peer to ask, and for how long.
-#[derive(Debug, Args)]
-pub(crate) struct Target {
-    /// The peer's HTTP address, as printed by `quorate up`.
-    ///
-    /// [default: a running peer on this machine]
-    #[arg(
-        long,
-        value_name = "ADDRESS",
-        env = "QUORATE_HTTP",
-        hide_env_values = true
-    )]
-    http: Option<String>,
-    /// The network in which to look for a local peer. Ignored with --http.
-    #[arg(long, value_name = "NAME", default_value = NETWORK, value_parser = name)]
-    network: String,
-    /// The group in which to look for a local peer. Ignored with --http.
-    #[arg(long, value_name = "NAME", default_value = GROUP, value_parser = name)]
-    group: String,
-    /// A file that contains the peer's bearer token.
-    #[arg(long, value_name = "FILE")]
-    http_token_file: Option<PathBuf>,
-    /// The timeout, in milliseconds or with a unit (30s). The command waits 3 s longer for a peer
-    /// that does not respond at all.
-    #[arg(long, value_name = "MS", default_value = "5000", value_parser = milliseconds)]
-    timeout_ms: Duration,
-}
-
-impl Target {
-    /// Finds the peer to ask.
-    async fn peer(&self) -> Result<Peer, Failure> {
-        let token = self.http_token_file.as_deref();
-        let token = token.map(secret_file::token).transpose()?;
-        match &self.http {
-            Some(address) => Peer::named(address, token),
-            None => find::live(&self.network, &self.group, token, self.timeout_ms).await,
-        }
-    }
-}
 
 /// How fresh a read must be.
 #[derive(Debug, Args)]

@@ -48,6 +48,7 @@ mod precondition;
 mod server;
 mod socket;
 mod status;
+mod tls;
 mod transfer_leader;
 mod watch;
 mod writer;
@@ -70,6 +71,7 @@ pub(crate) use member::ChangedBody;
 pub(crate) use member_list::{MemberBody, MembersBody};
 pub(crate) use server::serve;
 pub(crate) use status::{PeerBody, SessionBody, StatusBody};
+pub(crate) use tls::{Tls, TlsOptions};
 
 use app::{CURSOR, mark};
 use error::ApiError;

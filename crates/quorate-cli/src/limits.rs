@@ -129,5 +129,17 @@ pub(crate) const WATCH_RETRY: Duration = Duration::from_secs(30);
 /// Bytes of a key file or a token file: more is another kind of file.
 pub(crate) const SECRET_FILE: usize = 4 << 10;
 
+/// Bytes of a configuration file: hundreds of tickets.
+pub(crate) const CONFIG_FILE: usize = 256 << 10;
+
+/// Bytes of a PEM file: several times a system's bundle of root certificates.
+pub(crate) const PEM_FILE: usize = 4 << 20;
+
+/// How long a client may take for its TLS handshake, during which it holds a connection slot.
+pub(crate) const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
+
+/// Addresses in a client's `--http`. The client asks all of them at once.
+pub(crate) const ENDPOINTS: usize = 64;
+
 /// Letters of a network's or a group's name.
 pub(crate) const NAME: usize = 64;

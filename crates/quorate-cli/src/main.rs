@@ -23,9 +23,11 @@ mod log;
 mod names;
 mod outcome;
 mod output;
+mod pem;
 mod recover;
 mod secret_file;
 mod simulate;
+mod ticket;
 mod up;
 mod words;
 
@@ -83,6 +85,8 @@ enum Command {
     Member(client::MemberArgs),
     /// Remove a peer from its group and stop the peer.
     Leave(client::LeaveArgs),
+    /// Print the ticket of a peer on this machine.
+    Ticket(ticket::TicketArgs),
     /// Inspect or verify the write-ahead log in a data directory.
     Log(log::LogArgs),
     /// Create, list, verify and manage checkpoints.
@@ -103,7 +107,11 @@ enum Command {
 
 fn main() -> ExitCode {
     let started = Instant::now();
-    let outcome = match outcome::parse_arguments::<Cli>().command {
+    let command = match up::config::parse_arguments::<Cli>() {
+        Ok(cli) => cli.command,
+        Err(failure) => return outcome::Outcome::from(failure).report(),
+    };
+    let outcome = match command {
         Command::Up(args) => up::run(*args),
         Command::Put(args) => client::put(args),
         Command::Get(args) => client::get(args),
@@ -117,6 +125,7 @@ fn main() -> ExitCode {
         Command::Members(args) => client::members(args),
         Command::Member(args) => client::member(args),
         Command::Leave(args) => client::leave(args),
+        Command::Ticket(args) => ticket::run(&args),
         Command::Log(args) => log::run(&args),
         Command::Checkpoint(args) => checkpoint::run(args),
         Command::Recover(args) => recover::recover(&args),

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use crate::output;
 
-pub(crate) use redact::{looks_like_secret, parse_arguments};
+pub(crate) use redact::{looks_like_secret, parse_arguments, redact, without_secrets};
 
 /// How a command ended.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ impl Outcome {
             }
         };
         if let Some(error) = error {
-            output::say(format_args!("error: {}", redact::redact(&error)));
+            output::say(format_args!("error: {}", redact(&error)));
         }
         output::background::flush();
         ExitCode::from(code)

@@ -1,6 +1,7 @@
 //! Output of results, as text for people or as JSON for programs.
 
 pub(crate) mod background;
+pub(crate) mod log;
 
 use std::io::{IsTerminal as _, Write as _};
 
@@ -56,11 +57,17 @@ pub(crate) fn print_on(bytes: &[u8]) -> std::io::Result<bool> {
     }
 }
 
-/// Tells something beside the result, on stderr; a reader that has gone away has had enough.
+/// Writes a message to stderr, in the format of the [`log`]. A closed stderr is not an error.
 pub(crate) fn say(what: impl std::fmt::Display) {
+    if let Some(line) = log::message(&what.to_string()) {
+        write_stderr(line);
+    }
+}
+
+fn write_stderr(line: String) {
     match background::stderr() {
-        Some(queue) => queue.push(format!("{what}\n")),
-        None => writeln!(std::io::stderr().lock(), "{what}").unwrap_or_default(),
+        Some(queue) => queue.push(line),
+        None => write!(std::io::stderr().lock(), "{line}").unwrap_or_default(),
     }
 }
 

@@ -61,6 +61,15 @@ pub(crate) fn key(path: &Path, secret: Option<[u8; 32]>) -> Result<Key, Failure>
     read_or_create(path, secret)?.map_err(|error| not_created(path, &error))
 }
 
+/// Reads the key in `path`, and never creates the file.
+pub(crate) fn existing_key(path: &Path) -> Result<[u8; 32], Failure> {
+    match read(path) {
+        Ok(text) => parse_key(path, &text),
+        Err(ReadingError::Refused(failure)) => Err(failure),
+        Err(ReadingError::Io(error)) => Err(unreadable(path, &error)),
+    }
+}
+
 /// Reads or creates the user's default key of `network`.
 ///
 /// Returns `None` if the key does not exist and the user has no writable directory for it, as is
@@ -219,6 +228,23 @@ fn check_private(_: &Path, _: &File) -> Result<(), ReadingError> {
 }
 
 fn parse_key(path: &Path, text: &str) -> Result<[u8; 32], Failure> {
+    let (problem, hint) = match decode_key(text) {
+        Ok(key) => return Ok(key),
+        Err(_) if text.parse::<Ticket>().is_ok() => (
+            "holds a ticket, not a key".to_owned(),
+            "pass the ticket with --peer @FILE instead",
+        ),
+        Err(problem) => (
+            problem,
+            "copy it again from another peer; deleting the file starts a new, separate network",
+        ),
+    };
+    let message = format!("the key file {} {problem}", path.display());
+    Err(Failure::new(Code::Damaged, message, hint))
+}
+
+/// Decodes a key. The error is the predicate of a sentence, and does not repeat the text.
+pub(crate) fn decode_key(text: &str) -> Result<[u8; 32], String> {
     let text = text.trim().trim_matches(['"', '\'']);
     let lines: Vec<&str> = text.split_whitespace().collect();
     let is_twice = matches!(lines[..], [one, two] if one.len() == DIGITS && two.len() == DIGITS);
@@ -230,13 +256,8 @@ fn parse_key(path: &Path, text: &str) -> Result<[u8; 32], Failure> {
     };
     let key = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
     key.and_then(|key| key.try_into().ok()).ok_or_else(|| {
-        let mut hint =
-            "copy it again from another peer; deleting the file starts a new, separate network";
         let count = digits.len();
-        let problem = if text.parse::<Ticket>().is_ok() {
-            hint = "pass the ticket with --peer \"$(cat FILE)\" instead";
-            "holds a ticket, not a key".to_owned()
-        } else if is_twice {
+        if is_twice {
             "holds two lines that differ".to_owned()
         } else if !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             format!("is not a key: a key is {DIGITS} hexadecimal digits")
@@ -244,9 +265,7 @@ fn parse_key(path: &Path, text: &str) -> Result<[u8; 32], Failure> {
             format!("is truncated: {count} of {DIGITS} hexadecimal digits")
         } else {
             format!("is not a key: it has {count} hexadecimal digits, and a key has {DIGITS}")
-        };
-        let message = format!("the key file {} {problem}", path.display());
-        Failure::new(Code::Damaged, message, hint)
+        }
     })
 }
 

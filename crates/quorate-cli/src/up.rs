@@ -9,6 +9,7 @@
 //! blocked stdout or stderr stops neither the peer nor its shutdown: see [`output::background`].
 
 mod banner;
+pub(crate) mod config;
 mod default_dir;
 mod discovery;
 mod event_log;
@@ -16,6 +17,7 @@ mod options;
 mod policy;
 mod recovery;
 mod role;
+pub(crate) mod secret_variable;
 mod stop;
 pub(crate) mod stored_secret;
 
@@ -24,13 +26,13 @@ use std::{
     sync::Arc,
 };
 
-use quorate::{BuildError, Group, Network, OpenError, Ticket, with_causes};
+use quorate::{BuildError, Group, Network, NetworkBuilder, OpenError, Ticket, with_causes};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::{net::TcpListener, sync::watch, time::timeout};
 
 use crate::{
     data_dir,
-    http::{self, App, Guard},
+    http::{self, App, Guard, Tls},
     limits::STOP_TIME,
     outcome::{Code, Failure, Outcome},
     output, secret_file,
@@ -45,8 +47,12 @@ use stop::Signals;
 pub(crate) const HTTP_NOTE: &str = "http";
 pub(crate) const GROUP_NOTE: &str = "group";
 
+/// The note that holds the fingerprint of the peer's TLS certificate.
+pub(crate) const CERTIFICATE_NOTE: &str = "http-certificate";
+
 /// Runs a peer until it is told to stop.
 pub(crate) fn run(args: UpArgs) -> Outcome {
+    output::log::configure(args.log);
     // Looks at the sockets often: at tokio's default a busy runtime lets small frames wait.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .event_interval(7)
@@ -69,13 +75,14 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let name = args.network()?;
     let token = args.http_token_file.as_deref();
     let token = token.map(secret_file::token).transpose()?;
+    let tls = args.tls.load()?;
     let listener = bind(args.http).await?;
     let http = listener.local_addr();
     let http = http.map_err(|error| no_address(args.http, &error))?;
     let given = given_secret(&args)?;
     // The files above may be pipes, and a signal must end a process that waits for one.
     let mut signals = Signals::install()?;
-    let network = build(&args, &name, http, given.as_ref()).await?;
+    let network = build(&args, &name, http, tls.as_ref(), given.as_ref()).await?;
     let secret = match given {
         Some(secret) => secret,
         None => stored_secret::find(&network, &args.group)?,
@@ -89,7 +96,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let app = App::new(network.clone(), group.clone(), stopping.clone());
     let app = Arc::new(app);
     let router = http::router(Arc::clone(&app), Arc::new(Guard { token }));
-    let server = tokio::spawn(http::serve(listener, router, stopping, STOP_TIME / 2));
+    let server = tokio::spawn(http::serve(listener, tls, router, stopping, STOP_TIME / 2));
     network.wait_for_relay().await;
     banner::print(&args, &network, &network.ticket(secret), http)?;
 
@@ -157,6 +164,9 @@ fn given_secret(args: &UpArgs) -> Result<Option<[u8; 32]>, Failure> {
             "use tickets from one network only",
         ));
     }
+    if let Some(secret) = secret_variable::read_checked(of_tickets, args.key_file.as_deref())? {
+        return Ok(Some(secret));
+    }
     let Some(path) = &args.key_file else {
         return Ok(of_tickets);
     };
@@ -208,25 +218,35 @@ fn is_taken(error: &(dyn std::error::Error + 'static)) -> bool {
     })
 }
 
-async fn build(
-    args: &UpArgs,
-    name: &str,
-    http: SocketAddr,
-    secret: Option<&[u8; 32]>,
-) -> Result<Network, Failure> {
-    // Only processes on this machine read the rendezvous record.
-    let mut reach = http;
+/// Tells the clients on this machine where the peer serves HTTP, and with which certificate.
+fn note_http(builder: NetworkBuilder, mut http: SocketAddr, tls: Option<&Tls>) -> NetworkBuilder {
     if http.ip().is_unspecified() {
-        reach.set_ip(match http {
+        http.set_ip(match http {
             SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
             SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
         });
     }
+    match tls {
+        Some(tls) => builder
+            .note(HTTP_NOTE, &format!("https://{http}"))
+            .note(CERTIFICATE_NOTE, &tls.fingerprint),
+        None => builder.note(HTTP_NOTE, &http.to_string()),
+    }
+}
+
+async fn build(
+    args: &UpArgs,
+    name: &str,
+    http: SocketAddr,
+    tls: Option<&Tls>,
+    secret: Option<&[u8; 32]>,
+) -> Result<Network, Failure> {
     let builder = || {
         let builder = Network::builder(name)
             .tuning(args.profile.tuning())
-            .note(HTTP_NOTE, &reach.to_string())
             .note(GROUP_NOTE, &args.group);
+        let builder = note_http(builder, http, tls);
+        let builder = crate::ticket::note_secret(builder, args, name, secret);
         discovery::apply(args, builder)
     };
     let built = match &args.data_dir {

@@ -87,6 +87,15 @@ impl Answer {
         Err(body.failure(code))
     }
 
+    /// Returns true if the peer itself reports that it could not serve the request and changed
+    /// nothing. The same status from a proxy promises nothing.
+    pub(super) fn is_declined(&self) -> bool {
+        matches!(
+            self.status,
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS
+        ) && self.json::<ErrorBody>().is_ok()
+    }
+
     /// Returns where the answer stands in the log.
     pub(super) fn cursor(&self) -> Option<&str> {
         self.headers.get("quorate-cursor")?.to_str().ok()

@@ -1,39 +1,46 @@
-//! One HTTP request to one peer.
+//! Requests to a group, with failover between its peers.
+//!
+//! A read is repeated on another peer after any failure of the peer. A write is repeated only if it
+//! surely was not applied: no connection was made, or the peer answered 429 or 503. The command's
+//! writes carry no idempotency key, so any other failure leaves their outcome unknown.
 
 use std::{
     fmt,
-    net::{SocketAddr, ToSocketAddrs as _},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use bytes::Bytes;
-use http_body_util::Full;
-use hyper::{
-    Method, Request, Response, StatusCode,
-    body::Incoming,
-    client::conn::http1,
-    header::{AUTHORIZATION, HOST, HeaderMap, HeaderName},
-};
-use hyper_util::rt::TokioIo;
+use hyper::{Method, Response, body::Incoming, header::HeaderMap};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
-use tokio::{net::TcpStream, time::timeout};
+use tokio::time::Instant;
 
-use crate::{
-    limits::{ANSWER, ANSWER_TIME, CONNECT_TIME, KEY},
-    outcome::{Code, Failure},
+use crate::{limits::ANSWER_TIME, outcome::Failure, output};
+
+use super::{
+    answer::Answer,
+    endpoint::{CallError, Endpoint},
+    survey::Survey,
 };
 
-use super::answer::{self, Answer};
-
-/// A peer to ask.
-#[derive(Clone, Debug)]
+/// The peer that a command talks to, and the peers that may replace it.
+#[derive(Debug)]
 pub(super) struct Peer {
-    /// Host and port.
-    authority: String,
-    token: Option<String>,
+    current: Mutex<Endpoint>,
+    failover: Option<Failover>,
 }
 
-/// What to ask it.
+/// The peers to which a request may fail over.
+#[derive(Debug)]
+pub(super) struct Failover {
+    pub(super) endpoints: Vec<Endpoint>,
+    /// The history of the first peer. A request never moves to another history.
+    pub(super) genesis: String,
+    /// The command's timeout.
+    pub(super) timeout: Duration,
+}
+
+/// A request to the HTTP API.
 #[derive(Clone, Debug)]
 pub(super) struct ApiRequest {
     pub(super) method: Method,
@@ -60,187 +67,90 @@ impl ApiRequest {
 
 impl fmt::Display for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "http://{}", self.authority)
+        self.current().fmt(f)
     }
 }
 
 impl Peer {
-    /// Takes the address that a user gave: `HOST:PORT`, `http://HOST[:PORT]`, or a port of this
-    /// machine as `8080` or `:8080`.
-    pub(super) fn named(address: &str, token: Option<String>) -> Result<Self, Failure> {
-        let lower = address.trim().to_ascii_lowercase();
-        if lower.starts_with("https://") {
-            return Err(Failure::usage(
-                format!("{address:?} needs TLS, which this command does not support"),
-                "use the peer's own address, or a tunnel to it, such as --http 127.0.0.1:8080",
-            ));
-        }
-        let url = lower.strip_prefix("http://");
-        let bare = url.unwrap_or(&lower).trim_end_matches('/');
-        let (host, port) = match bare.rsplit_once(':').filter(|_| !bare.ends_with(']')) {
-            Some(("", port)) => ("127.0.0.1", port),
-            Some(parts) => parts,
-            None if url.is_some() => (bare, "80"),
-            None => ("127.0.0.1", bare),
-        };
-        if host.is_empty() || host.contains('/') || !matches!(port.parse::<u16>(), Ok(1..)) {
-            return Err(Failure::usage(
-                format!("{address:?} is not a valid HTTP address"),
-                "use the address that `quorate up` printed, such as --http 127.0.0.1:8080",
-            ));
-        }
-        Ok(Self {
-            authority: format!("{host}:{port}"),
-            token,
-        })
+    pub(super) fn new(endpoint: Endpoint, failover: Option<Failover>) -> Self {
+        let current = Mutex::new(endpoint);
+        Self { current, failover }
     }
 
-    /// Asks, and takes the whole answer; gives the peer a little longer than it has been given.
+    /// Sends a request and reads the whole response. Waits [`ANSWER_TIME`] longer than the peer may
+    /// take. An error status is a failure.
     pub(super) async fn ask(&self, call: ApiRequest) -> Result<Answer, Failure> {
         self.ask_unjudged(call).await?.judged()
     }
 
-    /// As [`Self::ask`], but an error status is an answer too.
+    /// Like [`Self::ask`], but returns a response with an error status.
     pub(super) async fn ask_unjudged(&self, mut call: ApiRequest) -> Result<Answer, Failure> {
         call.timeout = call.timeout.saturating_add(ANSWER_TIME);
-        self.exchange(call).await
+        let attempt = async |endpoint: &Endpoint| endpoint.exchange(call.clone()).await;
+        match self.with_failover(&call.method, attempt).await {
+            Ok(answer) => Ok(answer),
+            Err(CallError::Status(answer)) => Ok(*answer),
+            Err(error) => Err(error.failure()),
+        }
     }
 
-    /// Asks for a stream, and returns the head of a successful answer.
+    /// Requests a stream, and returns the head of a successful response.
     pub(super) async fn open(&self, call: ApiRequest) -> Result<Response<Incoming>, Failure> {
-        let time_limit = call.timeout;
-        let opened = timeout(time_limit, async {
-            let response = self.send(call).await?;
-            if response.status().is_success() {
-                return Ok(response);
-            }
-            let refused = answer::take(response, ANSWER).await?.judged();
-            refused.map(|_| unreachable!("an answer of success was taken above"))
-        });
-        let opened = opened.await;
-        opened.unwrap_or_else(|_| Err(self.silent(time_limit, false)))
+        let attempt = async |endpoint: &Endpoint| endpoint.open(call.clone()).await;
+        let opened = self.with_failover(&call.method, attempt).await;
+        opened.map_err(CallError::failure)
     }
 
-    /// Asks, and takes the whole answer in time.
+    /// Asks only the current peer, and waits no longer than the request's timeout.
     pub(super) async fn ask_once(&self, call: ApiRequest) -> Result<Answer, Failure> {
-        self.exchange(call).await?.judged()
+        let endpoint = self.current().clone();
+        endpoint.exchange(call).await.map_err(CallError::failure)
     }
 
-    async fn exchange(&self, call: ApiRequest) -> Result<Answer, Failure> {
-        let time_limit = call.timeout;
-        let changes = call.method != Method::GET;
-        let asked = timeout(time_limit, async {
-            let response = self.send(call).await?;
-            answer::take(response, ANSWER).await
-        });
-        let asked = asked.await;
-        asked.unwrap_or_else(|_| Err(self.silent(time_limit, changes)))
-    }
-
-    fn silent(&self, time_limit: Duration, changes: bool) -> Failure {
-        Failure::new(
-            Code::Timeout,
-            format!(
-                "{self} did not respond within {} ms",
-                time_limit.as_millis()
-            ),
-            if changes {
-                "the request may still take effect: before retrying, check the result on another \
-                 peer with --http ADDRESS"
-            } else {
-                "run `quorate status`, or ask another peer with --http"
-            },
-        )
-    }
-
-    /// Asks, and returns the beginning of the answer.
-    ///
-    /// A proxy may route by the name in `Host`, but only a peer with a token accepts a name, and
-    /// peers of release 0.1 never do. A 403 changes nothing, so the address is tried next.
-    async fn send(&self, call: ApiRequest) -> Result<Response<Incoming>, Failure> {
-        if self.token.is_some() && self.authority.parse::<SocketAddr>().is_err() {
-            let response = self.send_to(call.clone(), Some(&self.authority)).await?;
-            if response.status() != StatusCode::FORBIDDEN {
-                return Ok(response);
-            }
-        }
-        self.send_to(call, None).await
-    }
-
-    /// Sends one request. `Host` is `name`, or else the address that was connected to.
-    async fn send_to(
+    /// Runs `attempt` on one peer after another, and on each at most once.
+    async fn with_failover<T>(
         &self,
-        call: ApiRequest,
-        name: Option<&str>,
-    ) -> Result<Response<Incoming>, Failure> {
-        let stream = self.connect().await?;
-        let address = stream.peer_addr().map(|address| address.to_string());
-        let address = address.map_err(|error| self.unreachable(&error.to_string()))?;
-        // Answers are awaited one at a time.
-        stream.set_nodelay(true).unwrap_or_default();
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|error| self.broken(&error))?;
-        // Ends with the connection; what is wrong with it shows in the answer.
-        tokio::spawn(async move { connection.await.unwrap_or_default() });
-        let mut request = Request::new(Full::new(call.body));
-        *request.method_mut() = call.method;
-        *request.uri_mut() = call.path.parse().map_err(|_| {
-            Failure::usage(
-                format!("the key is too long: the limit is {KEY} bytes"),
-                "use a shorter key",
-            )
-        })?;
-        *request.headers_mut() = call.headers;
-        let mut header = |name: HeaderName, value: &str| {
-            // The value may be the token, so the error does not repeat it.
-            let value = value.parse().map_err(|_| {
-                Failure::usage(
-                    format!("the {name} header would contain a control character"),
-                    "check --http and --http-token-file",
-                )
-            })?;
-            request.headers_mut().insert(name, value);
-            Ok::<_, Failure>(())
+        method: &Method,
+        attempt: impl AsyncFn(&Endpoint) -> Result<T, CallError>,
+    ) -> Result<T, CallError> {
+        let mut endpoint = self.current().clone();
+        let Some(failover) = &self.failover else {
+            return attempt(&endpoint).await;
         };
-        header(HOST, name.unwrap_or(&address))?;
-        if let Some(token) = &self.token {
-            header(AUTHORIZATION, &format!("Bearer {token}"))?;
+        let mut untried = failover.endpoints.clone();
+        loop {
+            let began = Instant::now();
+            let error = match attempt(&endpoint).await {
+                Err(error) if may_repeat(method, &error) => error,
+                ended => return ended,
+            };
+            untried.retain(|other| *other != endpoint);
+            // Without this condition, a group without a quorum would cost one timeout per peer.
+            let needs_quorum = began.elapsed() >= failover.timeout;
+            let survey = Survey::take(&untried, failover.timeout).await;
+            let Some(next) = survey.replacement(&failover.genesis, needs_quorum) else {
+                return Err(error);
+            };
+            let why = error.failure().message;
+            output::say(format_args!("note: {why}; trying {next}"));
+            self.current().clone_from(next);
+            endpoint = next.clone();
         }
-        let answer = sender.send_request(request).await;
-        answer.map_err(|error| self.broken(&error))
     }
 
-    /// Opens a connection.
-    pub(super) async fn connect(&self) -> Result<TcpStream, Failure> {
-        let mut last = None;
-        let addresses = self.authority.to_socket_addrs();
-        let addresses = addresses.map_err(|error| self.unreachable(&error.to_string()))?;
-        for address in addresses {
-            match timeout(CONNECT_TIME, TcpStream::connect(address)).await {
-                Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(error)) => last = Some(error.to_string()),
-                Err(_) => last = Some("timed out".to_owned()),
-            }
+    fn current(&self) -> MutexGuard<'_, Endpoint> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn may_repeat(method: &Method, error: &CallError) -> bool {
+    match error {
+        CallError::NotSent(_) => true,
+        CallError::NoAnswer(_) => method == Method::GET,
+        CallError::Status(answer) => {
+            let is_gateway_error = matches!(answer.status.as_u16(), 502..=504);
+            answer.is_declined() || (method == Method::GET && is_gateway_error)
         }
-        Err(self.unreachable(&last.unwrap_or_else(|| "the host name has no address".to_owned())))
-    }
-
-    fn unreachable(&self, why: &str) -> Failure {
-        Failure::new(
-            Code::Failed,
-            format!("cannot connect to {self}: {why}"),
-            "start a peer with `quorate up`, or choose another with --http ADDRESS",
-        )
-    }
-
-    fn broken(&self, error: &hyper::Error) -> Failure {
-        Failure::new(
-            Code::Failed,
-            format!("the connection to {self} was lost: {error}"),
-            "retry, or choose another peer with --http ADDRESS; a write may or may not have been \
-             applied",
-        )
     }
 }
 
@@ -264,29 +174,5 @@ pub(super) fn segment(key: &str) -> String {
         "." => "%2E".to_owned(),
         ".." => "%2E%2E".to_owned(),
         _ => segment,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn addresses_are_taken_as_people_write_them() {
-        let named = |address| Peer::named(address, None).map(|peer| peer.authority);
-        for (address, authority) in [
-            ("127.0.0.1:8080\r\n", "127.0.0.1:8080"),
-            ("HTTP://Store-1:8080/", "store-1:8080"),
-            ("http://store", "store:80"),
-            ("http://[::1]", "[::1]:80"),
-            ("[::1]:8080", "[::1]:8080"),
-            (":8080", "127.0.0.1:8080"),
-            ("8080", "127.0.0.1:8080"),
-        ] {
-            assert_eq!(named(address).as_deref(), Ok(authority));
-        }
-        for address in ["", "store", "http://", "a:0", "a:1/v1", "https://a:1"] {
-            assert!(named(address).is_err(), "{address}");
-        }
     }
 }

@@ -1,85 +1,63 @@
-//! Finds a running peer on this machine. Each peer's record in the rendezvous directory names its
-//! group and its HTTP address.
+//! Finds the running peers on this machine. Each peer's record in the rendezvous directory names its
+//! group, its HTTP address and the fingerprint of its certificate.
 
-use std::time::Duration;
-
-use quorate::rendezvous;
+use quorate::{PeerId, rendezvous};
 
 use crate::{
-    http::StatusBody,
     names,
     outcome::{Code, Failure},
-    up::{GROUP_NOTE, HTTP_NOTE},
+    up::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE},
 };
 
-use super::call::{ApiRequest, Peer};
+use super::{endpoint::Endpoint, tls::Trust};
 
-/// How long a peer may take to say how it stands.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// A peer on this machine that serves HTTP.
+#[derive(Debug)]
+pub(super) struct LocalPeer {
+    pub(super) id: PeerId,
+    pub(super) pid: u32,
+    pub(super) endpoint: Endpoint,
+    group: String,
+}
 
-/// Returns a live peer of the group: the first that knows a leader, else the first that answers.
-///
-/// Costs a question for each that is asked in vain: one that hangs, or has not joined yet. If
-/// no peer answers quickly, one of them gets `time_limit`, because it may only be busy.
-pub(super) async fn live(
-    network: &str,
-    group: &str,
-    token: Option<String>,
-    time_limit: Duration,
-) -> Result<Peer, Failure> {
-    let found = rendezvous::live(network, None).map_err(|error| {
+/// Returns the running peers of `network`, sorted by id.
+pub(super) fn in_network(network: &str) -> Result<Vec<LocalPeer>, Failure> {
+    let records = rendezvous::live(network, None).map_err(|error| {
         Failure::new(
             Code::Failed,
             format!("cannot discover local peers: {error}"),
             "fix the directory, set XDG_RUNTIME_DIR to a private directory, or use --http ADDRESS",
         )
     })?;
-    let (mut leaderless, mut failed) = (None, None);
-    for (_, record) in found {
-        let serves = record
-            .notes
-            .get(GROUP_NOTE)
-            .is_some_and(|label| label == group);
-        let Some(http) = record.notes.get(HTTP_NOTE).filter(|_| serves) else {
-            continue;
-        };
-        let Ok(peer) = Peer::named(http, token.clone()) else {
-            continue;
-        };
-        match peer
-            .ask_once(ApiRequest::get("/v1/status", PROBE_TIMEOUT))
-            .await
-        {
-            Ok(answer) => match answer.json::<StatusBody>() {
-                Ok(status) if status.leader.is_some() => return Ok(peer),
-                _ => leaderless = leaderless.or(Some(peer)),
-            },
-            Err(failure) => failed = Some((peer, failure)),
+    let peers = records.into_iter().filter_map(|(id, mut record)| {
+        let mut endpoint = Endpoint::parse(record.notes.get(HTTP_NOTE)?).ok()?;
+        if let Some(fingerprint) = record.notes.remove(CERTIFICATE_NOTE) {
+            endpoint.trust = Some(Trust::pinned(fingerprint));
         }
+        Some(LocalPeer {
+            id,
+            pid: record.pid,
+            endpoint,
+            group: record.notes.remove(GROUP_NOTE)?,
+        })
+    });
+    Ok(peers.collect())
+}
+
+/// Returns the running peers of a group, sorted by id. Fails if there is none.
+pub(super) fn in_group(network: &str, group: &str) -> Result<Vec<LocalPeer>, Failure> {
+    let mut peers = in_network(network)?;
+    peers.retain(|peer| peer.group == group);
+    if !peers.is_empty() {
+        return Ok(peers);
     }
-    if let Some(peer) = leaderless {
-        return Ok(peer);
-    }
-    let failed = match failed {
-        // It answers, but with a refusal, which the command's own question will show.
-        Some((peer, failure)) if failure.code != Code::Timeout && peer.connect().await.is_ok() => {
-            return Ok(peer);
-        }
-        Some((peer, failure)) if failure.code == Code::Timeout => {
-            let answer = peer.ask_unjudged(ApiRequest::get("/v1/status", time_limit));
-            return answer.await.map(|_| peer.clone());
-        }
-        failed => failed.map(|(_, failure)| failure),
-    };
-    Err(failed.unwrap_or_else(|| {
-        Failure::new(
-            Code::Failed,
-            format!("no peer of group {group} in network {network} is running on this machine"),
-            format!(
-                "start one with `{}`, or use --http ADDRESS; discovery finds only peers with the \
-                 same user and XDG_RUNTIME_DIR",
-                names::up(network, group)
-            ),
-        )
-    }))
+    Err(Failure::new(
+        Code::Failed,
+        format!("no peer of group {group} in network {network} is running on this machine"),
+        format!(
+            "start one with `{}`, or use --http ADDRESS; discovery finds only peers with the same \
+             user and XDG_RUNTIME_DIR",
+            names::up(network, group)
+        ),
+    ))
 }

@@ -17,6 +17,8 @@ use super::{Target, call::ApiRequest, print, run};
 /// Options of `quorate leave`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+With several peers on this machine, name the one that leaves with --http.
+
 Examples:
   quorate leave --http 127.0.0.1:8080
   quorate leave --dissolve               end the group if this is its last voter
@@ -34,7 +36,7 @@ pub(crate) struct LeaveArgs {
 /// Has a peer leave.
 pub(crate) fn leave(args: LeaveArgs) -> Outcome {
     run(async {
-        let peer = args.target.peer().await?;
+        let peer = args.target.only_peer()?;
         let ms = args.target.timeout_ms.as_millis();
         let path = format!("/v1/leave?timeout_ms={ms}");
         let kind = HeaderValue::from_static("application/json");

@@ -36,7 +36,7 @@ pub(crate) struct MembersArgs {
 /// Prints the group's members.
 pub(crate) fn members(args: MembersArgs) -> Outcome {
     run(async {
-        let peer = args.target.peer().await?;
+        let peer = args.target.peer_to_diagnose().await?;
         let body = fetch(&peer, &args.target).await?;
         let text = match args.output.format() {
             Format::Table => table(&body.members, args.output.full_ids),

@@ -43,7 +43,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Prints how the group stands.
 pub(crate) fn status(args: StatusArgs) -> Outcome {
     run(async {
-        let peer = args.target.peer().await?;
+        let peer = args.target.peer_to_diagnose().await?;
         if args.watch {
             return watch(peer, &args).await;
         }
@@ -72,7 +72,7 @@ async fn watch(mut peer: Peer, args: &StatusArgs) -> Result<(), Failure> {
                 output::say(format_args!(
                     "{peer} is unreachable; looking for another peer"
                 ));
-                peer = args.target.peer().await?;
+                peer = args.target.peer_to_diagnose().await?;
                 ask(&peer, &args.target).await?
             }
         };

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, convert::Infallible, pin::Pin, sync::Arc, time:
 use axum::{
     Router,
     body::Body,
-    http::{HeaderValue, header},
+    http::{HeaderValue, StatusCode, header},
     response::IntoResponse as _,
 };
 use hyper::{
@@ -22,7 +22,7 @@ use hyper_util::{
 use rustix::process::{Resource, getrlimit};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpStream},
+    net::TcpListener,
     sync::{Semaphore, watch},
     task::{JoinHandle, spawn_blocking},
     time::{Instant, sleep, timeout},
@@ -34,11 +34,17 @@ use crate::{
     output,
 };
 
-use super::{add_common_headers, body, error::ApiError, socket::Socket};
+use super::{
+    add_common_headers, body,
+    error::ApiError,
+    socket::Socket,
+    tls::{self, Accepted, Stream, Tls},
+};
 
 /// Serves `router` until `stopping` says so; then ends what is under way, within `grace`.
 pub(crate) async fn serve(
     listener: TcpListener,
+    tls: Option<Tls>,
     router: Router,
     mut stopping: watch::Receiver<bool>,
     grace: Duration,
@@ -62,21 +68,28 @@ pub(crate) async fn serve(
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
+        let socket = Socket::new(stream, tls.is_some());
         let Ok(permit) = Arc::clone(&room).try_acquire_owned() else {
-            refusals.refuse(stream).await;
+            refusals.refuse(tls.clone(), socket).await;
             continue;
         };
-        let socket = Socket::new(stream);
-        let (io, router) = (patient(socket.clone()), router.clone());
-        let router = TowerToHyperService::new(router);
+        let handshake = tls::accept(tls.clone(), socket.clone());
+        let router = TowerToHyperService::new(router.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(socket.clone());
             router.call(request)
         });
-        let connection = graceful.watch(http.serve_connection(io, service));
+        let (http, watcher) = (http.clone(), graceful.watcher());
         tokio::spawn(async move {
-            // A client that breaks its connection off is its own affair.
-            connection.await.unwrap_or_default();
+            match handshake.await {
+                Accepted::Ready(stream) => {
+                    let connection = http.serve_connection(patient(stream), service);
+                    // A broken connection affects only its client.
+                    watcher.watch(connection).await.unwrap_or_default();
+                }
+                Accepted::NeedsTls(stream) => answer_once(stream, needs_tls()).await,
+                Accepted::Failed => {}
+            }
             drop(permit);
         });
     }
@@ -84,6 +97,31 @@ pub(crate) async fn serve(
     timeout(grace, graceful.shutdown())
         .await
         .unwrap_or_default();
+}
+
+/// Answers the first request with `error` and closes the connection, within [`DRAIN_TIME`].
+async fn answer_once(stream: Box<dyn Stream>, error: ApiError) {
+    let service = service_fn(move |request: Request<Incoming>| {
+        tokio::spawn(body::drain(Body::new(request.into_body())));
+        let mut response = error.clone().into_response();
+        let close = HeaderValue::from_static("close");
+        response.headers_mut().insert(header::CONNECTION, close);
+        async { Ok::<_, Infallible>(add_common_headers(response).await) }
+    });
+    let connection = http1::Builder::new()
+        .half_close(true)
+        .max_buf_size(HEAD_BYTES)
+        .serve_connection(TokioIo::new(stream), service);
+    drop(timeout(DRAIN_TIME, connection).await);
+}
+
+fn needs_tls() -> ApiError {
+    ApiError::new(
+        StatusCode::BAD_REQUEST,
+        "tls_required",
+        "this port serves HTTPS, but the request was plain HTTP",
+        "put https:// before the address",
+    )
 }
 
 /// Returns how many connections to serve, so that clients cannot take the files that the log needs.
@@ -113,7 +151,7 @@ impl Refusals {
         }
     }
 
-    async fn refuse(&mut self, stream: TcpStream) {
+    async fn refuse(&mut self, tls: Option<Tls>, socket: Socket) {
         self.warn();
         self.tasks.retain(|task| !task.is_finished());
         // Connections that send nothing must not delay the answer to one that does.
@@ -123,20 +161,14 @@ impl Refusals {
             oldest.abort();
             oldest.await.unwrap_or_default();
         }
-        let limit = self.limit;
-        let service = service_fn(move |request: Request<Incoming>| async move {
-            tokio::spawn(body::drain(Body::new(request.into_body())));
-            let mut response = ApiError::at_limit(limit, "open HTTP connections").into_response();
-            let close = HeaderValue::from_static("close");
-            response.headers_mut().insert(header::CONNECTION, close);
-            Ok::<_, Infallible>(add_common_headers(response).await)
-        });
-        let connection = http1::Builder::new()
-            .half_close(true)
-            .max_buf_size(HEAD_BYTES)
-            .serve_connection(TokioIo::new(stream), service);
-        let answered = async { drop(timeout(DRAIN_TIME, connection).await) };
-        self.tasks.push_back(tokio::spawn(answered));
+        let error = ApiError::at_limit(self.limit, "open HTTP connections");
+        self.tasks.push_back(tokio::spawn(async move {
+            match tls::accept(tls, socket).await {
+                Accepted::Ready(stream) => answer_once(stream, error).await,
+                Accepted::NeedsTls(stream) => answer_once(stream, needs_tls()).await,
+                Accepted::Failed => {}
+            }
+        }));
     }
 
     /// Tells the operator, on another thread because stderr may be blocked.

@@ -19,19 +19,31 @@ use tokio::{
 
 /// An accepted connection. It closes when the last clone is dropped.
 #[derive(Clone, Debug)]
-pub(super) struct Socket(Arc<TcpStream>);
+pub(super) struct Socket {
+    stream: Arc<TcpStream>,
+    has_tls: bool,
+}
 
 impl Socket {
-    pub(super) fn new(stream: TcpStream) -> Self {
+    pub(super) fn new(stream: TcpStream, has_tls: bool) -> Self {
         // Responses are small, and Nagle's algorithm would delay them by tens of milliseconds.
         stream.set_nodelay(true).unwrap_or_default();
-        Self(Arc::new(stream))
+        let stream = Arc::new(stream);
+        Self { stream, has_tls }
+    }
+
+    /// Waits for the next byte without consuming it. Returns `None` at the end. Cancel-safe.
+    pub(super) async fn first_byte(&self) -> Option<u8> {
+        let mut byte = [0];
+        let peeked = self.stream.peek(&mut byte).await;
+        matches!(peeked, Ok(1..)).then_some(byte[0])
     }
 
     /// Waits until the client has stopped sending. The client may still be reading: only a write
     /// can tell, because a closed socket answers it with a reset. Cancel-safe.
     pub(super) async fn end_of_input(&self) {
-        if let Ok(1..) = self.0.peek(&mut [0]).await {
+        // A TLS client ends its input with an alert, which is data on the socket.
+        if self.first_byte().await.is_some() && !self.has_tls {
             // A pipelined request hides the end of the input.
             pending().await
         }
@@ -39,7 +51,7 @@ impl Socket {
 
     /// Waits until the connection has been reset. Cancel-safe.
     pub(super) async fn reset(&self) {
-        drop(self.0.ready(Interest::ERROR).await);
+        drop(self.stream.ready(Interest::ERROR).await);
     }
 }
 
@@ -50,8 +62,8 @@ impl AsyncRead for Socket {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         loop {
-            ready!(self.0.poll_read_ready(cx))?;
-            match self.0.try_read_buf(buffer) {
+            ready!(self.stream.poll_read_ready(cx))?;
+            match self.stream.try_read_buf(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 read => return Poll::Ready(read.map(drop)),
             }
@@ -74,8 +86,8 @@ impl AsyncWrite for Socket {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         loop {
-            ready!(self.0.poll_write_ready(cx))?;
-            match self.0.try_write_vectored(slices) {
+            ready!(self.stream.poll_write_ready(cx))?;
+            match self.stream.try_write_vectored(slices) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 written => return Poll::Ready(written),
             }

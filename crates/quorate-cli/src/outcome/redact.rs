@@ -8,12 +8,14 @@
 //! - A key looks like a peer id or a hash, and a later line of a wrapped ticket looks like any long
 //!   word. Such a word is removed only if the user typed it where no such word belongs.
 
-use std::{process, sync::OnceLock};
+use std::{ffi::OsString, process, sync::OnceLock};
 
 use clap::{
     Arg, ArgMatches, Command, Parser,
     error::{ContextKind, ContextValue},
 };
+
+use super::Failure;
 
 const REDACTED: &str = "[redacted]";
 
@@ -32,19 +34,27 @@ const KEY_PART: usize = 32;
 /// The words on the command line that look like secrets.
 static TYPED: OnceLock<Vec<String>> = OnceLock::new();
 
-/// Parses the command line like [`Parser::parse`], but keeps secrets out of errors.
+/// Parses `arguments` like [`Parser::parse_from`], but keeps secrets out of errors.
 ///
-/// Exits after a usage error, `--help` or `--version`.
-pub(crate) fn parse_arguments<T: Parser>() -> T {
+/// Exits after `--help`, `--version`, or a usage error that `explain` does not replace.
+pub(crate) fn parse_arguments<T: Parser>(
+    arguments: Vec<OsString>,
+    explain: impl FnOnce(&clap::Error) -> Option<Failure>,
+) -> Result<T, Failure> {
     let mut command = T::command();
-    let matches = command.try_get_matches_from_mut(std::env::args_os());
-    let matches = matches.unwrap_or_else(|error| exit(error));
+    let matches = command.try_get_matches_from_mut(arguments);
+    let matches = matches.map_err(|error| explain(&error).unwrap_or_else(|| exit(error)))?;
     TYPED.get_or_init(|| typed_secrets(&command, &matches));
-    T::from_arg_matches(&matches).unwrap_or_else(|error| exit(error.format(&mut command)))
+    T::from_arg_matches(&matches).map_err(|error| exit(error.format(&mut command)))
 }
 
-/// Returns an error message without the secrets in it.
-pub(super) fn redact(message: &str) -> String {
+/// Removes every word that may be a secret, from text that has no reason to name an id or a hash.
+pub(crate) fn without_secrets(text: &str) -> String {
+    replace_words(text, may_be_secret)
+}
+
+/// Returns a message without the secrets in it.
+pub(crate) fn redact(message: &str) -> String {
     let typed = TYPED.get().into_iter().flatten();
     let message = replace_words(message, is_ticket);
     typed.fold(message, |message, word| message.replace(word, REDACTED))
@@ -66,7 +76,7 @@ fn exit(mut error: clap::Error) -> ! {
         error.insert(ContextKind::InvalidValue, hidden);
     }
     let message = error.to_string();
-    let redacted = replace_words(&message, may_be_secret);
+    let redacted = without_secrets(&message);
     if !error.use_stderr() || redacted == message {
         error.exit();
     }

@@ -45,7 +45,7 @@ pub(super) fn stderr() -> Option<&'static Queue> {
 
 /// Shows a status line below the log, or removes the line. Stderr must be a terminal.
 pub(crate) fn set_status(status: Option<String>) {
-    if let Some(queue) = stderr() {
+    if let Some(queue) = stderr().filter(|_| super::log::allows_progress()) {
         queue.update(|state| state.status = Some(status));
     }
 }
@@ -156,7 +156,8 @@ impl Queue {
             }
             if batch.dropped > 0 {
                 let lines = crate::words::count(batch.dropped, "line");
-                text += &format!("warning: stderr was blocked: {lines} of the log dropped\n");
+                let warning = format!("warning: stderr was blocked: {lines} of the log dropped");
+                text.extend(super::log::message(&warning));
             }
             text.extend(batch.lines);
             status = batch.status.unwrap_or(status);

@@ -21,13 +21,13 @@ pub(super) fn print(
     http: SocketAddr,
 ) -> Result<(), Failure> {
     let peer = ticket.peer.to_string();
-    let http = format!("http://{http}");
+    let http = format!("{}://{http}", args.tls.scheme());
     let listens: Vec<String> = ticket.addresses.iter().map(ToString::to_string).collect();
     let data = network.recovery();
     let data = data.map(|found| found.path.display().to_string());
     let durability = words::durability(network);
     let text = if args.json {
-        let object = json!({
+        let mut object = json!({
             "peer": peer,
             "network": ticket.network,
             "group": args.group,
@@ -37,6 +37,9 @@ pub(super) fn print(
             "durability": durability,
             "data_dir": data,
         });
+        if args.no_ticket {
+            object["ticket"].take();
+        }
         format!("{object}\n")
     } else {
         let group = format!("{} in network {}", args.group, ticket.network);
@@ -51,6 +54,7 @@ pub(super) fn print(
         if let Some(data) = data {
             lines.insert(3, ("data", data));
         }
+        lines.retain(|(name, _)| !(args.no_ticket && *name == "ticket"));
         let line = |(name, text): (&str, String)| vec![name.to_owned(), text];
         columns(&lines.into_iter().map(line).collect::<Vec<_>>())
     };

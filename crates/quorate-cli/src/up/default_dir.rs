@@ -27,6 +27,7 @@ use crate::{
     limits::{TURN, TURN_LOOK},
     outcome::{Code, Failure},
     secret_file::{self, user_data},
+    ticket,
 };
 
 use super::stored_secret;
@@ -79,7 +80,8 @@ pub(super) async fn build(
         if data_dir::is_in_use(&directory) {
             continue;
         }
-        match builder().data_dir(&directory).build().await {
+        let builder = ticket::note_file(builder(), &stored_secret::file(&directory));
+        match builder.data_dir(&directory).build().await {
             // Somebody named it by hand just now.
             Err(BuildError::DataDir(DataDirError::Locked { .. })) => {}
             built => {

@@ -17,7 +17,10 @@ use quorate::{
 };
 use tokio::time::timeout;
 
-use crate::{output, words};
+use crate::{
+    output::{self, log::Level},
+    words,
+};
 
 use super::UpArgs;
 
@@ -89,8 +92,12 @@ impl EventLog {
 
     /// Tells one thing.
     pub(super) fn line(&self, what: impl AsRef<str>) {
-        let now = chrono::Local::now().format("%H:%M:%S");
-        output::say(format_args!("{now}  {}", what.as_ref()));
+        output::log::event(Level::Info, what.as_ref());
+    }
+
+    /// Logs a condition that needs attention if it lasts.
+    pub(super) fn warn(&self, what: impl AsRef<str>) {
+        output::log::event(Level::Warn, what.as_ref());
     }
 
     /// Tells what happens until the peer has stopped.
@@ -114,7 +121,10 @@ impl EventLog {
             tokio::select! {
                 state = state => match state {
                     Some(state) => {
-                        self.line(&state.text);
+                        match words::stall(&self.group.status(), None) {
+                            Some(_) => self.warn(&state.text),
+                            None => self.line(&state.text),
+                        }
                         self.told = state;
                     }
                     None => return,
@@ -164,7 +174,7 @@ impl EventLog {
                     Some(CloseCode::Shutdown) => "has stopped",
                     _ => "is unreachable",
                 };
-                self.line(format!("peer {} {what}", self.words.peer(peer)));
+                self.warn(format!("peer {} {what}", self.words.peer(peer)));
             }
             Event::PeerRefused { peer, code } if !self.refused.contains(&(peer, code)) => {
                 if self.refused.len() >= REFUSED {
@@ -172,7 +182,7 @@ impl EventLog {
                 }
                 self.refused.insert((peer, code));
                 let (peer, why) = (self.words.peer(peer), code.reason());
-                self.line(format!("cannot connect to peer {peer}: {why}"));
+                self.warn(format!("cannot connect to peer {peer}: {why}"));
             }
             Event::Group { event, .. } => self.group_event(event),
             _ => {}

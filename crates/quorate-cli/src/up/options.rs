@@ -6,8 +6,10 @@ use clap::{Args, ValueEnum};
 use quorate::{Bootstrap, GroupProfile, Ticket, Tuning};
 
 use crate::{
+    http::TlsOptions,
     names::{self, GROUP, NETWORK, name},
     outcome::Failure,
+    output::log::LogOptions,
     words::parse::listen_address,
 };
 
@@ -52,7 +54,8 @@ pub(crate) struct UpArgs {
     pub(crate) profile: Profile,
     /// The file that holds the network's secret, such as DIR/key of another peer's data directory.
     ///
-    /// A missing file is created, with the ticket's secret or else with a new secret.
+    /// A missing file is created, with the ticket's secret or else with a new secret. The
+    /// variable QUORATE_SECRET can hold the secret instead, as 64 hexadecimal digits.
     ///
     /// [default: quorate/NETWORK/key in the user's data directory]
     #[arg(long, value_name = "FILE")]
@@ -100,6 +103,20 @@ pub(crate) struct UpArgs {
     /// a loopback address.
     #[arg(long, value_name = "FILE")]
     pub(crate) http_token_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) tls: TlsOptions,
+    /// Read options from a TOML file. Its keys are the flags without their leading dashes.
+    ///
+    /// Each option also has a variable, such as QUORATE_UP_DATA_DIR for --data-dir. A flag
+    /// overrides a variable, and a variable overrides the file. Relative paths in the file start at
+    /// the file's directory.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) log: LogOptions,
+    /// Do not print the ticket, which holds the network's secret. `quorate ticket` prints it later.
+    #[arg(long)]
+    pub(crate) no_ticket: bool,
     /// Print full ids instead of their first ten digits.
     #[arg(long)]
     pub(crate) full_ids: bool,

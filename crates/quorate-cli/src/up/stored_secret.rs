@@ -103,7 +103,8 @@ pub(super) fn keep(network: &Network, secret: &[u8; 32]) -> Result<(), Failure> 
     secret_file::replace(&path, &format!("{text}\n{text}\n"))
 }
 
-fn file(directory: &Path) -> PathBuf {
+/// Returns the path of the secret in a data directory.
+pub(crate) fn file(directory: &Path) -> PathBuf {
     directory.join("key")
 }
 

@@ -2,8 +2,11 @@
 //! out and the right exit code, and never by hanging.
 
 mod blocked_output;
+mod configuration;
+mod failover;
 mod secrets;
 mod spellings;
+mod tls;
 
 use std::{fs, net::TcpListener};
 
@@ -40,7 +43,7 @@ fn wrong_arguments_are_usage_errors_with_a_hint() {
         (&["put", "k"], "--file FILE"),
         (&["get", "k", "--timeout-ms", "0"], "from 1 to"),
         (
-            &["get", "k", "--http", "https://x:1"],
+            &["get", "k", "--http", "ftp://x:1"],
             "--http 127.0.0.1:8080",
         ),
     ];

@@ -34,8 +34,7 @@ pub(in crate::up) fn monitor(network: &Network, group: Group, policy: JoinPolicy
 }
 
 fn log(line: &str) {
-    let now = chrono::Local::now().format("%H:%M:%S");
-    output::say(format_args!("{now}  {line}"));
+    output::log::event(output::log::Level::Info, line);
 }
 
 async fn watch(network: Network, group: Group, policy: JoinPolicy) {

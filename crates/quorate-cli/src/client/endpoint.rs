@@ -1,0 +1,325 @@
+//! One HTTP request to one address.
+
+use std::{
+    fmt, io,
+    net::{SocketAddr, ToSocketAddrs as _},
+    sync::Arc,
+    time::Duration,
+};
+
+use http_body_util::Full;
+use hyper::{
+    Method, Request, Response, StatusCode,
+    body::Incoming,
+    client::conn::http1::{self, SendRequest},
+    header::{AUTHORIZATION, HOST, HeaderName},
+};
+use hyper_util::rt::TokioIo;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+    sync::oneshot,
+    time::{Instant, timeout, timeout_at},
+};
+
+use crate::{
+    limits::{ANSWER, CONNECT_TIME, KEY},
+    outcome::{Code, Failure},
+};
+
+use super::{
+    answer::{self, Answer},
+    call::ApiRequest,
+    tls::Trust,
+};
+
+type Sender = SendRequest<Full<bytes::Bytes>>;
+
+/// The address of a peer's HTTP API, with the credentials for it.
+#[derive(Clone, Debug)]
+pub(super) struct Endpoint {
+    /// A name, or an IP address as it appears in a URL.
+    host: String,
+    port: u16,
+    pub(super) token: Option<String>,
+    /// The accepted certificates, if the address starts with `https://`.
+    pub(super) trust: Option<Arc<Trust>>,
+}
+
+/// Why a request did not succeed, by what the peer may have seen of it.
+#[derive(Debug)]
+pub(super) enum CallError {
+    /// No byte of the request was sent.
+    NotSent(Failure),
+    /// The request may have reached the peer.
+    NoAnswer(Failure),
+    /// The response has an error status.
+    Status(Box<Answer>),
+}
+
+impl CallError {
+    pub(super) fn failure(self) -> Failure {
+        match self {
+            Self::NotSent(failure) | Self::NoAnswer(failure) => failure,
+            Self::Status(answer) => answer.judged().expect_err("the status is an error"),
+        }
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = self.trust.as_ref().map_or("http", |_| "https");
+        write!(f, "{scheme}://{}:{}", self.host, self.port)
+    }
+}
+
+impl PartialEq for Endpoint {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.host, self.port, self.trust.is_some())
+            == (&other.host, other.port, other.trust.is_some())
+    }
+}
+
+impl Endpoint {
+    /// Parses `HOST:PORT`, `http://HOST[:PORT]`, `https://HOST[:PORT]`, or a port of this machine
+    /// as `8080` or `:8080`. An `https` endpoint trusts the system's roots.
+    pub(super) fn parse(address: &str) -> Result<Self, Failure> {
+        let lower = address.trim().to_ascii_lowercase();
+        let (bare, default_port, has_tls) = match lower.split_once("://") {
+            Some(("http", rest)) => (rest, Some("80"), false),
+            Some(("https", rest)) => (rest, Some("443"), true),
+            _ => (lower.as_str(), None, false),
+        };
+        let bare = bare.trim_end_matches('/');
+        let parts = bare.rsplit_once(':').filter(|_| !bare.ends_with(']'));
+        let (host, port) = match (parts, default_port) {
+            (Some(("", port)), _) => ("127.0.0.1", port),
+            (Some(parts), _) => parts,
+            (None, Some(port)) => (bare, port),
+            (None, None) => ("127.0.0.1", bare),
+        };
+        match port.parse() {
+            Ok(port @ 1..) if !host.is_empty() && !host.contains('/') => Ok(Self {
+                host: host.to_owned(),
+                port,
+                token: None,
+                trust: has_tls.then(Trust::system),
+            }),
+            _ => Err(Failure::usage(
+                format!("{address:?} is not a valid HTTP address"),
+                "use the address that `quorate up` printed, such as --http 127.0.0.1:8080",
+            )),
+        }
+    }
+
+    /// Sends a request, and reads the whole of a successful response within the request's timeout.
+    pub(super) async fn exchange(&self, call: ApiRequest) -> Result<Answer, CallError> {
+        let deadline = Instant::now() + call.timeout;
+        let response = self.send(&call, deadline).await?;
+        let answer = self.read(response, &call, deadline).await?;
+        match answer.status.is_success() {
+            true => Ok(answer),
+            false => Err(CallError::Status(Box::new(answer))),
+        }
+    }
+
+    /// Sends a request, and returns the head of a successful response.
+    pub(super) async fn open(&self, call: ApiRequest) -> Result<Response<Incoming>, CallError> {
+        let deadline = Instant::now() + call.timeout;
+        let response = self.send(&call, deadline).await?;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let answer = self.read(response, &call, deadline).await?;
+        Err(CallError::Status(Box::new(answer)))
+    }
+
+    async fn read(
+        &self,
+        response: Response<Incoming>,
+        call: &ApiRequest,
+        deadline: Instant,
+    ) -> Result<Answer, CallError> {
+        let read = timeout_at(deadline, answer::take(response, ANSWER)).await;
+        let read = read.map_err(|_| self.unanswered(call))?;
+        read.map_err(CallError::NoAnswer)
+    }
+
+    /// Sends a request, and returns the head of the response.
+    ///
+    /// A proxy may route by the name in `Host`, but only a peer with a token accepts a name, and
+    /// peers of release 0.1 never do. A 403 changes nothing, so the address is tried next.
+    async fn send(
+        &self,
+        call: &ApiRequest,
+        deadline: Instant,
+    ) -> Result<Response<Incoming>, CallError> {
+        let authority = format!("{}:{}", self.host, self.port);
+        let is_name = authority.parse::<SocketAddr>().is_err();
+        if is_name && (self.token.is_some() || self.trust.is_some()) {
+            let response = self.send_to(call, Some(&authority), deadline).await?;
+            if response.status() != StatusCode::FORBIDDEN {
+                return Ok(response);
+            }
+        }
+        self.send_to(call, None, deadline).await
+    }
+
+    /// Sends one request. `Host` is `name`, or else the address that was connected to.
+    async fn send_to(
+        &self,
+        call: &ApiRequest,
+        name: Option<&str>,
+        deadline: Instant,
+    ) -> Result<Response<Incoming>, CallError> {
+        let connected = timeout_at(deadline, Box::pin(self.connect())).await;
+        let connected = connected.unwrap_or_else(|_| Err(self.silent(call.timeout, false)));
+        let (mut sender, address) = connected.map_err(CallError::NotSent)?;
+        let request = self.request(call.clone(), name.unwrap_or(&address.to_string()));
+        // Another peer would not help with a request that cannot be built.
+        let request = request.map_err(CallError::NoAnswer)?;
+        let response = timeout_at(deadline, sender.send_request(request)).await;
+        let response = response.map_err(|_| self.unanswered(call))?;
+        response.map_err(|error| CallError::NoAnswer(self.broken(&error)))
+    }
+
+    fn request(
+        &self,
+        call: ApiRequest,
+        host: &str,
+    ) -> Result<Request<Full<bytes::Bytes>>, Failure> {
+        let mut request = Request::new(Full::new(call.body));
+        *request.method_mut() = call.method;
+        *request.uri_mut() = call.path.parse().map_err(|_| {
+            Failure::usage(
+                format!("the key is too long: the limit is {KEY} bytes"),
+                "use a shorter key",
+            )
+        })?;
+        *request.headers_mut() = call.headers;
+        let mut header = |name: HeaderName, value: &str| {
+            // The value may be the token, so the error does not repeat it.
+            let value = value.parse().map_err(|_| {
+                Failure::usage(
+                    format!("the {name} header would contain a control character"),
+                    "check --http and --http-token-file",
+                )
+            })?;
+            request.headers_mut().insert(name, value);
+            Ok::<_, Failure>(())
+        };
+        header(HOST, host)?;
+        if let Some(token) = &self.token {
+            header(AUTHORIZATION, &format!("Bearer {token}"))?;
+        }
+        Ok(request)
+    }
+
+    /// Connects to the first address of the host that accepts, and completes the TLS handshake.
+    async fn connect(&self) -> Result<(Sender, SocketAddr), Failure> {
+        let host = self.host.trim_matches(['[', ']']);
+        let addresses = resolve(host, self.port).await;
+        let mut why = "the host name has no address".to_owned();
+        for address in addresses.map_err(|error| self.unreachable(&error.to_string()))? {
+            match timeout(CONNECT_TIME, TcpStream::connect(address)).await {
+                Ok(Ok(stream)) => {
+                    // Responses are awaited one at a time.
+                    stream.set_nodelay(true).unwrap_or_default();
+                    let sender = match &self.trust {
+                        Some(trust) => start(trust.connect(self, host, stream).await?).await,
+                        None => start(stream).await,
+                    };
+                    return Ok((sender.map_err(|error| self.broken(&error))?, address));
+                }
+                Ok(Err(error)) => why = error.to_string(),
+                Err(_) => "timed out".clone_into(&mut why),
+            }
+        }
+        Err(self.unreachable(&why))
+    }
+
+    fn unanswered(&self, call: &ApiRequest) -> CallError {
+        CallError::NoAnswer(self.silent(call.timeout, call.method != Method::GET))
+    }
+
+    fn silent(&self, time_limit: Duration, changes: bool) -> Failure {
+        Failure::new(
+            Code::Timeout,
+            format!(
+                "{self} did not respond within {} ms",
+                time_limit.as_millis()
+            ),
+            if changes {
+                "the request may still take effect: before retrying, check the result on another \
+                 peer with --http ADDRESS"
+            } else {
+                "run `quorate status`, or ask another peer with --http"
+            },
+        )
+    }
+
+    fn unreachable(&self, why: &str) -> Failure {
+        Failure::new(
+            Code::Failed,
+            format!("cannot connect to {self}: {why}"),
+            "start a peer with `quorate up`, or choose another with --http ADDRESS",
+        )
+    }
+
+    fn broken(&self, error: &hyper::Error) -> Failure {
+        Failure::new(
+            Code::Failed,
+            format!("the connection to {self} was lost: {error}"),
+            "retry, or choose another peer with --http ADDRESS; a write may or may not have been \
+             applied",
+        )
+    }
+}
+
+async fn start<S>(stream: S) -> hyper::Result<Sender>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
+    let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    // An error of the connection also fails the request.
+    tokio::spawn(async move { connection.await.unwrap_or_default() });
+    Ok(sender)
+}
+
+/// Resolves a name on a detached thread. The runtime would wait for its own blocking threads at
+/// exit, so one slow lookup would delay a command that another peer has served.
+async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(ip) = host.parse() {
+        return Ok(vec![SocketAddr::new(ip, port)]);
+    }
+    let (host, (sender, receiver)) = (host.to_owned(), oneshot::channel());
+    std::thread::Builder::new().spawn(move || {
+        drop(sender.send((host, port).to_socket_addrs().map(Iterator::collect)));
+    })?;
+    receiver.await.map_err(io::Error::other)?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_taken_as_people_write_them() {
+        for (address, url) in [
+            ("127.0.0.1:8080\r\n", "http://127.0.0.1:8080"),
+            ("HTTP://Store-1:8080/", "http://store-1:8080"),
+            ("http://store", "http://store:80"),
+            ("HTTPS://store/", "https://store:443"),
+            ("https://[::1]:8443", "https://[::1]:8443"),
+            ("http://[::1]", "http://[::1]:80"),
+            ("[::1]:8080", "http://[::1]:8080"),
+            (":8080", "http://127.0.0.1:8080"),
+            ("8080", "http://127.0.0.1:8080"),
+        ] {
+            assert_eq!(Endpoint::parse(address).unwrap().to_string(), url);
+        }
+        for address in ["", "store", "http://", "a:0", "a:1/v1", "ftp://a:1"] {
+            assert!(Endpoint::parse(address).is_err(), "{address}");
+        }
+    }
+}

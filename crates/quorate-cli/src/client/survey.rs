@@ -1,0 +1,166 @@
+//! Asks several peers for their status at once, to choose one and to detect a split brain.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use serde::Deserialize;
+use tokio::time::{Instant, timeout_at};
+
+use crate::{
+    escape,
+    limits::ANSWER_TIME,
+    outcome::{Code, Failure},
+    words,
+};
+
+use super::{
+    call::{ApiRequest, Failover, Peer},
+    endpoint::{CallError, Endpoint},
+};
+
+/// How long the other peers are awaited once one has answered. A peer that hangs costs this much.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// The fields of `/v1/status` that decide the choice.
+#[derive(Debug, Deserialize)]
+struct Status {
+    peer: String,
+    genesis: Option<String>,
+    leader: Option<String>,
+    standstill: Option<String>,
+    poisoned: Option<String>,
+    conflict: Option<String>,
+}
+
+impl Status {
+    fn is_available(&self) -> bool {
+        self.leader.is_some() && self.standstill.is_none() && self.poisoned.is_none()
+    }
+
+    /// A lower rank is better.
+    fn rank(&self) -> impl Ord + use<> {
+        (
+            !self.is_available(),
+            self.poisoned.is_some(),
+            self.leader.is_none(),
+            self.genesis.is_none(),
+        )
+    }
+}
+
+/// What each endpoint answered.
+#[derive(Debug)]
+pub(super) struct Survey<'a> {
+    endpoints: &'a [Endpoint],
+    /// In the order of `endpoints`. `None` if the endpoint was slower than [`GRACE`] allows.
+    results: Vec<Option<Result<Status, CallError>>>,
+}
+
+impl<'a> Survey<'a> {
+    /// Asks all endpoints. Costs one round trip if all of them answer or refuse the connection.
+    pub(super) async fn take(endpoints: &'a [Endpoint], timeout: Duration) -> Self {
+        let began = Instant::now();
+        let ask = async |(at, endpoint): (usize, &Endpoint)| {
+            let call = ApiRequest::get("/v1/status", timeout.saturating_add(ANSWER_TIME));
+            let answer = endpoint.exchange(call).await;
+            (
+                at,
+                answer.and_then(|it| it.json().map_err(CallError::NoAnswer)),
+            )
+        };
+        let mut pending: FuturesUnordered<_> = endpoints.iter().enumerate().map(ask).collect();
+        let mut results: Vec<_> = endpoints.iter().map(|_| None).collect();
+        let mut deadline = None;
+        loop {
+            let next = match deadline {
+                Some(deadline) => timeout_at(deadline, pending.next()).await.ok().flatten(),
+                None => pending.next().await,
+            };
+            let Some((at, result)) = next else {
+                return Self { endpoints, results };
+            };
+            if result.is_ok() {
+                // On a slow link, the other peers need about as long as the first one.
+                deadline.get_or_insert_with(|| Instant::now() + GRACE.max(began.elapsed()));
+            }
+            results[at] = Some(result);
+        }
+    }
+
+    /// Fails if the peers belong to different histories, or if one of them reports a conflict.
+    pub(super) fn check_histories(&self) -> Result<(), Failure> {
+        let mut histories: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for (endpoint, status) in self.answers() {
+            if let Some(genesis) = &status.genesis {
+                let peer = format!("{} at {endpoint}", words::id(&status.peer, false));
+                histories.entry(genesis).or_default().push(peer);
+            }
+        }
+        let mut problem = "the peers belong to different histories";
+        if histories.len() < 2 {
+            let mut answers = self.answers();
+            let Some(other) = answers.find_map(|(_, status)| status.conflict.as_deref()) else {
+                return Ok(());
+            };
+            problem = "the group has a second history";
+            let reported = "reported by the peers of the other history".to_owned();
+            histories.entry(other).or_default().push(reported);
+        }
+        let mut message = format!("split brain: {problem}");
+        for (genesis, peers) in histories {
+            let genesis = words::id(genesis, false);
+            message += &format!("\n  history {genesis}: {}", peers.join(", "));
+        }
+        Err(Failure::new(
+            Code::Damaged,
+            escape::inert(&message),
+            "name one peer with --http ADDRESS; compare the histories with `quorate status --http \
+             ADDRESS`",
+        ))
+    }
+
+    /// Returns the first of the best peers, with the others for failover.
+    pub(super) fn choose(self, timeout: Duration) -> Result<Peer, Failure> {
+        if let Some((endpoint, status)) = self.answers().min_by_key(|(_, status)| status.rank()) {
+            let failover = status.genesis.clone().map(|genesis| Failover {
+                endpoints: self.endpoints.to_vec(),
+                genesis,
+                timeout,
+            });
+            return Ok(Peer::new(endpoint.clone(), failover));
+        }
+        let mut failures = Vec::new();
+        for (endpoint, result) in self.endpoints.iter().zip(self.results) {
+            match result {
+                // The command's own request shows the refusal, or is retried like any other.
+                Some(Err(CallError::Status(_))) => return Ok(Peer::new(endpoint.clone(), None)),
+                Some(Err(error)) => failures.push(error.failure()),
+                _ => {}
+            }
+        }
+        let lines: Vec<&str> = failures.iter().map(|it| it.message.as_str()).collect();
+        let message = match lines[..] {
+            [only] => only.to_owned(),
+            _ => format!("no peer answered:\n  {}", lines.join("\n  ")),
+        };
+        let first = failures.into_iter().next();
+        let first = first.expect("there is an endpoint, and none was abandoned without an answer");
+        Err(Failure { message, ..first })
+    }
+
+    /// Returns the best peer of the history `genesis` that reports no conflict.
+    pub(super) fn replacement(&self, genesis: &str, needs_quorum: bool) -> Option<&'a Endpoint> {
+        let usable = self.answers().filter(|(_, status)| {
+            status.genesis.as_deref() == Some(genesis)
+                && status.conflict.is_none()
+                && (status.is_available() || !needs_quorum)
+        });
+        let best = usable.min_by_key(|(_, status)| status.rank());
+        best.map(|(endpoint, _)| endpoint)
+    }
+
+    fn answers(&self) -> impl Iterator<Item = (&'a Endpoint, &Status)> {
+        let all = self.endpoints.iter().zip(&self.results);
+        all.filter_map(|(endpoint, result)| Some((endpoint, result.as_ref()?.as_ref().ok()?)))
+    }
+}

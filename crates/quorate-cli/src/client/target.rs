@@ -1,0 +1,173 @@
+//! The options that say which peer a client command talks to.
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::Args;
+
+use crate::{
+    limits::ENDPOINTS,
+    names::{GROUP, NETWORK, name},
+    outcome::Failure,
+    output, secret_file,
+};
+
+use super::{call::Peer, endpoint::Endpoint, find, milliseconds, survey::Survey, tls::Trust};
+
+/// Which peer to ask, and for how long.
+#[derive(Debug, Args)]
+pub(crate) struct Target {
+    /// The peer's HTTP address, as printed by `quorate up`. For failover, repeat the flag or
+    /// separate several addresses with commas.
+    ///
+    /// [default: a running peer on this machine]
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        env = "QUORATE_HTTP",
+        hide_env_values = true
+    )]
+    http: Vec<String>,
+    /// The network in which to look for a local peer.
+    #[arg(long, value_name = "NAME", default_value = NETWORK, value_parser = name)]
+    network: String,
+    /// The group in which to look for a local peer. Ignored with --http.
+    #[arg(long, value_name = "NAME", default_value = GROUP, value_parser = name)]
+    group: String,
+    /// A file that contains the peer's bearer token.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "QUORATE_HTTP_TOKEN_FILE",
+        hide_env_values = true
+    )]
+    http_token_file: Option<PathBuf>,
+    /// A PEM file with the certificates to trust for HTTPS, in place of the system's roots.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "QUORATE_HTTP_CA_FILE",
+        hide_env_values = true
+    )]
+    http_ca_file: Option<PathBuf>,
+    /// The timeout, in milliseconds or with a unit (30s). The command waits 3 s longer for a peer
+    /// that does not respond at all.
+    #[arg(long, value_name = "MS", default_value = "5000", value_parser = milliseconds)]
+    pub(super) timeout_ms: Duration,
+}
+
+impl Target {
+    /// Chooses a peer. Fails if that would mean choosing between two histories.
+    pub(super) async fn peer(&self) -> Result<Peer, Failure> {
+        self.choose(Err).await
+    }
+
+    /// Like [`Self::peer`], but only warns about two histories, which an operator must inspect.
+    pub(super) async fn peer_to_diagnose(&self) -> Result<Peer, Failure> {
+        let warn = |Failure { message, hint, .. }| {
+            output::say(format_args!("warning: {message}\nhint: {hint}"));
+            Ok(())
+        };
+        self.choose(warn).await
+    }
+
+    /// Returns the peer of a command that acts on that peer itself. Never chooses or fails over.
+    pub(super) fn only_peer(&self) -> Result<Peer, Failure> {
+        if self.http.is_empty()
+            && let peers @ [first, _, ..] = &find::in_group(&self.network, &self.group)?[..]
+        {
+            let mut message = format!(
+                "this command acts on one peer, but {} peers of group {} run on this machine:",
+                peers.len(),
+                self.group
+            );
+            for peer in peers {
+                let (id, endpoint, pid) = (peer.id.short(), &peer.endpoint, peer.pid);
+                message += &format!("\n  {id}  {endpoint}  process {pid}");
+            }
+            let hint = format!("name one of them, such as --http {}", first.endpoint);
+            return Err(Failure::usage(message, hint));
+        }
+        match <[Endpoint; 1]>::try_from(self.endpoints()?) {
+            Ok([endpoint]) => Ok(Peer::new(endpoint, None)),
+            Err(several) => Err(Failure::usage(
+                format!(
+                    "this command acts on one peer, but {} addresses were given",
+                    several.len()
+                ),
+                "name exactly one with --http ADDRESS, which overrides QUORATE_HTTP",
+            )),
+        }
+    }
+
+    async fn choose(
+        &self,
+        on_conflict: impl FnOnce(Failure) -> Result<(), Failure>,
+    ) -> Result<Peer, Failure> {
+        let endpoints = self.endpoints()?;
+        if let [named] = &endpoints[..]
+            && !self.http.is_empty()
+        {
+            return Ok(Peer::new(named.clone(), None));
+        }
+        let survey = Survey::take(&endpoints, self.timeout_ms).await;
+        survey.check_histories().or_else(on_conflict)?;
+        survey.choose(self.timeout_ms)
+    }
+
+    /// Returns at least one endpoint: those of `--http`, or else those of the local peers.
+    fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
+        let token = self.http_token_file.as_deref();
+        let token = token.map(secret_file::token).transpose()?;
+        let mut endpoints = if self.http.is_empty() {
+            let peers = find::in_group(&self.network, &self.group)?;
+            peers.into_iter().map(|peer| peer.endpoint).collect()
+        } else {
+            self.with_trust(parse_list(&self.http)?)?
+        };
+        for endpoint in &mut endpoints {
+            endpoint.token.clone_from(&token);
+        }
+        Ok(endpoints)
+    }
+
+    fn with_trust(&self, mut endpoints: Vec<Endpoint>) -> Result<Vec<Endpoint>, Failure> {
+        let mut secure: Vec<_> = (endpoints.iter_mut().filter(|it| it.trust.is_some())).collect();
+        if let Some(path) = &self.http_ca_file {
+            let trust = Trust::file(path)?;
+            for endpoint in &mut secure {
+                endpoint.trust = Some(trust.clone());
+            }
+        } else if !secure.is_empty() {
+            // Errors advise the address of a local peer, which its certificate may not name.
+            for local in find::in_network(&self.network).unwrap_or_default() {
+                for endpoint in secure.iter_mut().filter(|it| ***it == local.endpoint) {
+                    endpoint.trust.clone_from(&local.endpoint.trust);
+                }
+            }
+        }
+        Ok(endpoints)
+    }
+}
+
+/// Parses addresses between commas and white space, and drops duplicates.
+fn parse_list(values: &[String]) -> Result<Vec<Endpoint>, Failure> {
+    let text = values.join(",");
+    let addresses = text.split(|c: char| c == ',' || c.is_whitespace());
+    let mut endpoints = Vec::new();
+    for address in addresses.filter(|address| !address.is_empty()) {
+        let endpoint = Endpoint::parse(address)?;
+        if !endpoints.contains(&endpoint) {
+            endpoints.push(endpoint);
+        }
+        if endpoints.len() > ENDPOINTS {
+            return Err(Failure::usage(
+                format!("--http has more than {ENDPOINTS} addresses"),
+                "the addresses of the voters are enough",
+            ));
+        }
+    }
+    match endpoints.is_empty() {
+        true => Endpoint::parse(&text).map(|endpoint| vec![endpoint]),
+        false => Ok(endpoints),
+    }
+}

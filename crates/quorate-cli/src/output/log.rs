@@ -1,0 +1,228 @@
+//! The level and the format of everything that `quorate up` writes to stderr.
+//!
+//! Three kinds of lines pass through here: messages from [`super::say`], the peer's event log, and
+//! the `tracing` events of the library and of iroh. The event log already reports what an operator
+//! needs from `tracing`, so those events appear only at the levels `debug` and `trace`.
+
+use std::{
+    fmt::{self, Write as _},
+    sync::OnceLock,
+};
+
+use chrono::{Local, SecondsFormat, Utc};
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+use serde_json::{Map, Value};
+use tracing::{
+    Subscriber,
+    field::{Field, Visit},
+};
+use tracing_subscriber::{
+    filter::Targets,
+    layer::{Context, Layer, SubscriberExt as _},
+};
+
+use crate::{escape, outcome::redact};
+
+use super::background;
+
+/// The target of the command's own lines.
+const TARGET: &str = "quorate::up";
+
+static OPTIONS: OnceLock<LogOptions> = OnceLock::new();
+
+/// The options that control the log.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct LogOptions {
+    /// The least severe level that is logged.
+    #[arg(long, value_name = "LEVEL", default_value = "info", ignore_case = true)]
+    log_level: Level,
+    /// The format of the log on stderr.
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        default_value = "text",
+        ignore_case = true
+    )]
+    log_format: Format,
+}
+
+/// The severity of a line.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Level {
+    /// Alarms, and the error that stops the peer.
+    Error,
+    /// Also outages, unreachable peers and refusals.
+    #[value(alias = "warning")]
+    Warn,
+    /// Also leader changes, membership changes and catch-ups.
+    Info,
+    /// Also the debug events of the library and of iroh.
+    Debug,
+    /// Also their trace events, which slow the peer down.
+    Trace,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum Format {
+    /// Lines for people.
+    Text,
+    /// One JSON object per line, with time, level, target and message.
+    Json,
+}
+
+/// A line of the JSON format.
+#[derive(Serialize)]
+struct Record<'a> {
+    time: String,
+    level: Level,
+    target: &'a str,
+    message: &'a str,
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    fields: Map<String, Value>,
+}
+
+/// Applies `options` to all later lines.
+pub(crate) fn configure(options: LogOptions) {
+    OPTIONS.get_or_init(|| options);
+    if is_json() {
+        std::panic::set_hook(Box::new(|panic| {
+            super::say(format_args!("error: {panic}"));
+            background::flush();
+        }));
+    }
+    let (ours, others) = match options.log_level {
+        Level::Debug => (tracing::Level::DEBUG, tracing::Level::WARN),
+        Level::Trace => (tracing::Level::TRACE, tracing::Level::DEBUG),
+        _ => return,
+    };
+    let targets = Targets::new().with_targets([("quorate", ours), ("iroh", ours)]);
+    let subscriber = tracing_subscriber::registry()
+        .with(Tracing)
+        .with(targets.with_default(others));
+    // Only a second call can fail, and the first subscriber then stays.
+    tracing::subscriber::set_global_default(subscriber).unwrap_or_default();
+}
+
+/// Returns true if a progress line may be drawn between the lines of the log.
+pub(super) fn allows_progress() -> bool {
+    !is_json() && is_enabled(Level::Info)
+}
+
+/// Logs an event of the peer with its time. A prefix such as `ALARM: ` overrides `level`.
+pub(crate) fn event(level: Level, text: &str) {
+    let (level, message) = classify(text).unwrap_or((level, text));
+    if !is_enabled(level) {
+        return;
+    }
+    super::write_stderr(match is_json() {
+        true => json(level, TARGET, message, Map::new()),
+        false => format!("{}  {}\n", Local::now().format("%H:%M:%S"), redact(text)),
+    });
+}
+
+/// Formats a message with its line feed. Returns `None` if the message's level is not logged.
+pub(super) fn message(text: &str) -> Option<String> {
+    let (level, message) = classify(text).unwrap_or((Level::Info, text));
+    is_enabled(level).then(|| match is_json() {
+        true => json(level, TARGET, message, Map::new()),
+        false => format!("{text}\n"),
+    })
+}
+
+/// Returns the level that the prefix of `text` stands for, and the message for JSON.
+fn classify(text: &str) -> Option<(Level, &str)> {
+    match text.split_once(": ")? {
+        // The word stays, because operators search for it.
+        ("ALARM", _) => Some((Level::Error, text)),
+        ("error", message) => Some((Level::Error, message)),
+        ("warning", message) => Some((Level::Warn, message)),
+        ("note", message) => Some((Level::Info, message)),
+        _ => None,
+    }
+}
+
+fn is_enabled(level: Level) -> bool {
+    OPTIONS.get().is_none_or(|it| level <= it.log_level)
+}
+
+fn is_json() -> bool {
+    OPTIONS
+        .get()
+        .is_some_and(|it| it.log_format == Format::Json)
+}
+
+fn json(level: Level, target: &str, message: &str, mut fields: Map<String, Value>) -> String {
+    let (message, hint) = message.split_once("\nhint: ").unwrap_or((message, ""));
+    if !hint.is_empty() {
+        fields.insert("hint".to_owned(), redact(hint).into());
+    }
+    escape::inert(&super::line(&Record {
+        time: Utc::now().to_rfc3339_opts(SecondsFormat::Millis, true),
+        level,
+        target,
+        message: &redact(message),
+        fields,
+    }))
+}
+
+/// Writes `tracing` events to the log.
+struct Tracing;
+
+impl<S: Subscriber> Layer<S> for Tracing {
+    fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+        let Fields { message, others } = fields;
+        let (level, target) = (*event.metadata().level(), event.metadata().target());
+        if is_json() {
+            let level = match level {
+                tracing::Level::ERROR => Level::Error,
+                tracing::Level::WARN => Level::Warn,
+                tracing::Level::INFO => Level::Info,
+                tracing::Level::DEBUG => Level::Debug,
+                tracing::Level::TRACE => Level::Trace,
+            };
+            return super::write_stderr(json(level, target, &message, others));
+        }
+        let now = Local::now().format("%H:%M:%S%.3f");
+        let mut line = format!("{now}  {level} {target}: {}", redact(&message));
+        for (name, value) in others {
+            write!(line, " {name}={value}").unwrap_or_default();
+        }
+        // An event may quote what another peer sent.
+        super::write_stderr(escape::inert(&line).replace('\n', "\\n") + "\n");
+    }
+}
+
+#[derive(Default)]
+struct Fields {
+    message: String,
+    others: Map<String, Value>,
+}
+
+impl Visit for Fields {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.record_str(field, &format!("{value:?}"));
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        match field.name() {
+            "message" => value.clone_into(&mut self.message),
+            name => drop(self.others.insert(name.to_owned(), redact(value).into())),
+        }
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.others.insert(field.name().to_owned(), value.into());
+    }
+
+    fn record_i64(&mut self, field: &Field, value: i64) {
+        self.others.insert(field.name().to_owned(), value.into());
+    }
+
+    fn record_bool(&mut self, field: &Field, value: bool) {
+        self.others.insert(field.name().to_owned(), value.into());
+    }
+}

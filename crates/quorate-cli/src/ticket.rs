@@ -1,0 +1,233 @@
+//! `quorate ticket`: builds the ticket of a local peer from files.
+//!
+//! A ticket holds the network's secret, so no HTTP route serves it. The peer's id and current
+//! addresses come from its rendezvous record. The record does not hold the secret either: its notes
+//! name the file that does, and give a hash by which the right secret is recognized.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use quorate::{
+    Address, NetworkBuilder, PeerId, Ticket,
+    rendezvous::{self, PeerRecord},
+};
+use serde_json::json;
+
+use crate::{
+    client::unprinted,
+    data_dir,
+    names::{self, GROUP, NETWORK, name},
+    outcome::{Code, Failure, Outcome},
+    output, secret_file,
+    up::{GROUP_NOTE, UpArgs, secret_variable, stored_secret},
+};
+
+/// The note that names the file with the peer's secret.
+const FILE_NOTE: &str = "secret-file";
+
+/// The note with the hash of the peer's secret, if the peer knew the secret when it registered.
+const HASH_NOTE: &str = "secret-hash";
+
+/// Options of `quorate ticket`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+A ticket holds the network's secret: anyone who has it can join, read and write. The command reads
+local files, so run it on the peer's machine as the peer's user.
+
+Examples:
+  quorate ticket
+  quorate ticket --data-dir /var/lib/quorate
+  (umask 077; quorate ticket > ticket)       for `quorate up --peer @ticket` on another machine
+")]
+pub(crate) struct TicketArgs {
+    /// The network in which to look for a running peer.
+    #[arg(long, value_name = "NAME", default_value = NETWORK, value_parser = name)]
+    network: String,
+    /// The group in which to look for a running peer.
+    #[arg(long, value_name = "NAME", default_value = GROUP, value_parser = name)]
+    group: String,
+    /// Print the ticket of the peer that has this data directory. The ticket of a stopped peer has
+    /// no addresses.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["network", "group", "key_file"])]
+    data_dir: Option<PathBuf>,
+    /// The file that holds the secret, for a peer that has it only in memory.
+    ///
+    /// [default: the peer's own copy, or else QUORATE_SECRET]
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// Print the ticket, the peer's id and its addresses as one line of JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Adds the notes by which this command finds the secret of a peer that starts with `args`.
+pub(crate) fn note_secret(
+    mut builder: NetworkBuilder,
+    args: &UpArgs,
+    network: &str,
+    given: Option<&[u8; 32]>,
+) -> NetworkBuilder {
+    if let Some(secret) = given {
+        builder = builder.note(HASH_NOTE, &hash(secret));
+    }
+    let stored = args.data_dir.as_deref().map(stored_secret::file);
+    let file = stored.or_else(|| args.key_file.clone());
+    match file.or_else(|| secret_file::default_key_path(network)) {
+        Some(file) => note_file(builder, &file),
+        None => builder,
+    }
+}
+
+/// Notes that the peer's secret is in `file`.
+pub(crate) fn note_file(builder: NetworkBuilder, file: &Path) -> NetworkBuilder {
+    let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+    builder.note(FILE_NOTE, &file.to_string_lossy())
+}
+
+fn hash(secret: &[u8; 32]) -> String {
+    let hash = blake3::derive_key("quorate 2026 secret in a rendezvous record", secret);
+    data_encoding::HEXLOWER.encode(&hash[..16])
+}
+
+/// Prints a ticket.
+pub(crate) fn run(args: &TicketArgs) -> Outcome {
+    let ticket = match &args.data_dir {
+        Some(directory) => of_directory(directory),
+        None => of_running_peer(args),
+    };
+    ticket.and_then(|ticket| print(&ticket, args.json)).into()
+}
+
+fn print(ticket: &Ticket, as_json: bool) -> Result<(), Failure> {
+    if ticket.addresses.is_empty() {
+        output::say(
+            "warning: the ticket has no address, because the peer is not running; a new peer also \
+             needs --peer HOST:PORT, --lan or --lookup",
+        );
+    } else if !is_remote(ticket) {
+        output::say(
+            "note: the ticket works only on this machine; for other machines, start the peer with \
+             --listen, --lan or --relay",
+        );
+    }
+    let addresses: Vec<String> = ticket.addresses.iter().map(ToString::to_string).collect();
+    let text = match as_json {
+        true => output::line(&json!({
+            "ticket": ticket.to_string(),
+            "peer": ticket.peer.to_string(),
+            "network": ticket.network,
+            "addresses": addresses,
+        })),
+        false => format!("{ticket}\n"),
+    };
+    output::print(text.as_bytes()).map_err(|error| unprinted(&error))
+}
+
+fn is_remote(ticket: &Ticket) -> bool {
+    let is_loopback = |it: &Address| matches!(it, Address::Ip(it) if it.ip().is_loopback());
+    !ticket.addresses.iter().all(is_loopback)
+}
+
+fn of_directory(directory: &Path) -> Result<Ticket, Failure> {
+    let found = quorate::data_dir::inspect(directory).map_err(|error| data_dir::failure(&error))?;
+    let secret = secret_file::existing_key(&stored_secret::file(directory))?;
+    let mut records = records(&found.network)?.into_iter();
+    let addresses = match records.find(|(peer, _)| *peer == found.peer) {
+        Some((_, record)) => record.addresses,
+        None if found.in_use => {
+            return Err(Failure::new(
+                Code::Failed,
+                format!(
+                    "a peer is using {}, but its rendezvous record was not found",
+                    directory.display()
+                ),
+                "run this command as the peer's user, with the peer's XDG_RUNTIME_DIR",
+            ));
+        }
+        None => Vec::new(),
+    };
+    Ok(Ticket {
+        network: found.network,
+        secret,
+        peer: found.peer,
+        addresses,
+    })
+}
+
+fn of_running_peer(args: &TicketArgs) -> Result<Ticket, Failure> {
+    let (network, group) = (&args.network, &args.group);
+    let mut records = records(network)?;
+    records.retain(|(_, record)| record.notes.get(GROUP_NOTE) == Some(group));
+    if records.is_empty() {
+        return Err(Failure::new(
+            Code::Failed,
+            format!("no peer of group {group} in network {network} is running on this machine"),
+            format!(
+                "start one with `{}`, or name a stopped peer with --data-dir DIR",
+                names::up(network, group)
+            ),
+        ));
+    }
+    let given = match &args.key_file {
+        Some(path) => Some(secret_file::existing_key(path)?),
+        None => secret_variable::read()?,
+    };
+    let (mut tickets, mut sources) = (Vec::new(), String::new());
+    for (peer, record) in records {
+        let Some((secret, source)) = secret_of(&record, given) else {
+            continue;
+        };
+        sources += &format!("\n  {}  {source}", peer.short());
+        tickets.push(Ticket {
+            network: network.clone(),
+            secret,
+            peer,
+            addresses: record.addresses,
+        });
+    }
+    if tickets.iter().any(|it| it.secret != tickets[0].secret) {
+        return Err(Failure::usage(
+            format!("the local peers of group {group} have different secrets:{sources}"),
+            "choose one with --data-dir DIR or --key-file FILE",
+        ));
+    }
+    let best = tickets.into_iter().min_by_key(|ticket| !is_remote(ticket));
+    best.ok_or_else(|| match given {
+        Some(_) => Failure::new(
+            Code::Damaged,
+            "no running peer is known to use the given secret",
+            "check --key-file and QUORATE_SECRET, or name a peer with --data-dir DIR",
+        ),
+        None => Failure::new(
+            Code::NotFound,
+            "no file is known to hold the secret of the running peer",
+            "supply the secret with --key-file FILE or QUORATE_SECRET, or use --data-dir DIR",
+        ),
+    })
+}
+
+/// Returns the peer's secret and where it was found. With `given`, only that secret counts.
+fn secret_of(record: &PeerRecord, given: Option<[u8; 32]>) -> Option<([u8; 32], &str)> {
+    let noted = record.notes.get(HASH_NOTE);
+    if let Some(secret) = given
+        && noted == Some(&hash(&secret))
+    {
+        return Some((secret, "the given secret"));
+    }
+    // The peer may have read its key from a pipe, which would block here.
+    let file = record.notes.get(FILE_NOTE)?;
+    let path = Some(Path::new(file)).filter(|path| path.is_file())?;
+    let secret = secret_file::existing_key(path).ok()?;
+    let matches = noted.is_none_or(|noted| *noted == hash(&secret));
+    (matches && given.is_none_or(|given| given == secret)).then_some((secret, file))
+}
+
+fn records(network: &str) -> Result<Vec<(PeerId, PeerRecord)>, Failure> {
+    rendezvous::live(network, None).map_err(|error| {
+        Failure::new(
+            Code::Failed,
+            format!("cannot discover local peers: {error}"),
+            "fix the directory, or set XDG_RUNTIME_DIR to the peer's",
+        )
+    })
+}
