@@ -97,7 +97,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let app = Arc::new(app);
     let router = http::router(Arc::clone(&app), Arc::new(Guard { token }));
     let server = tokio::spawn(http::serve(listener, tls, router, stopping, STOP_TIME / 2));
-    network.wait_for_relay().await;
+    signals.interruptible(network.wait_for_relay()).await;
     banner::print(&args, &network, &network.ticket(secret), http)?;
 
     let mut log = EventLog::new(group.clone(), &args, policy.reason.clone());

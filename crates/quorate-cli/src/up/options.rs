@@ -33,7 +33,7 @@ pub(crate) struct UpArgs {
     /// The UDP address on which to listen for other peers. Port 0 picks a free port.
     ///
     /// An address is IP:PORT, HOST:PORT, PORT for 127.0.0.1, or :PORT for every IPv4 interface.
-    /// `[::]:PORT` is every IPv4 and IPv6 interface. A data directory remembers the address and port.
+    /// `[::]:PORT` is every IPv4 and IPv6 interface. A data directory remembers this option.
     ///
     /// [default: 127.0.0.1:0, or `[::]:0` with --lan, --relay, --lookup or --advertise]
     #[arg(long, value_name = "ADDRESS", value_parser = listen_address)]

@@ -14,6 +14,8 @@ pub(super) struct Signals {
     interrupt: tokio::signal::unix::Signal,
     #[cfg(unix)]
     terminate: tokio::signal::unix::Signal,
+    /// True if a signal cut a wait short, and [`Self::asked`] has not reported it yet.
+    is_pending: bool,
 }
 
 impl Signals {
@@ -37,16 +39,28 @@ impl Signals {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
+            is_pending: false,
         })
     }
 
     #[cfg(not(unix))]
     fn try_install() -> io::Result<Self> {
-        Ok(Self {})
+        Ok(Self { is_pending: false })
+    }
+
+    /// Waits for `work`, or until a signal arrives, which the next [`Self::asked`] then reports.
+    pub(super) async fn interruptible(&mut self, work: impl Future) {
+        tokio::select! {
+            _ = work => {}
+            () = self.asked() => self.is_pending = true,
+        }
     }
 
     /// Waits until the process is asked to end; each time once.
     pub(super) async fn asked(&mut self) {
+        if std::mem::take(&mut self.is_pending) {
+            return;
+        }
         #[cfg(unix)]
         tokio::select! {
             _ = self.interrupt.recv() => {}

@@ -189,7 +189,7 @@ impl fmt::Display for Problem {
             ),
             Self::NoAnswer { host } => write!(
                 f,
-                "no peer answers at {host}; start it with --listen on that port, and allow UDP to it"
+                "no peer answers at {host}; start it with --listen on that port, and allow UDP"
             ),
             Self::Refused {
                 peer,
