@@ -53,6 +53,14 @@ pub const APPEND_BYTES: usize = 512 << 10;
 /// Entries in one frame.
 pub const APPEND_ENTRIES: usize = 8_192;
 
+/// Bytes of entries per second that a process serves to recoveries from history: about a quarter
+/// of a gigabit link, so that replication keeps most of it.
+pub const LOG_FETCH_RATE: usize = 32 << 20;
+
+/// Bytes waiting to be sent on a link above which a request for entries is refused as busy: far
+/// below the size at which the transport closes the link.
+pub const LOG_FETCH_QUEUE: usize = 8 << 20;
+
 /// A frame on an entries lane: one batch, or one largest command, and its header.
 pub const ENTRIES_FRAME: usize = APPEND_BYTES + COMMAND + (64 << 10);
 

@@ -14,6 +14,7 @@ mod flush;
 mod frames;
 mod keys;
 mod link;
+mod log_fetch;
 mod log_hold;
 mod members;
 mod round_trip;
@@ -46,6 +47,7 @@ use crate::{
     wire::Capabilities,
 };
 
+pub use self::log_fetch::LogFetchLimiter;
 pub use self::members::ChangeRequest;
 pub use crate::group::view::{GroupView, MemberView, SessionView};
 pub use crate::raft::status::{FollowerView, LearnerReason};

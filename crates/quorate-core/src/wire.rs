@@ -20,6 +20,7 @@ mod codec;
 mod control;
 mod control_frame;
 mod extension;
+mod log_fetch;
 mod membership;
 mod replication;
 
@@ -32,6 +33,7 @@ pub use control::{
 pub(crate) use control_frame::encode_control_in;
 pub use control_frame::{decode_control, decode_control_into, encode_control};
 pub(crate) use extension::Extension;
+pub use log_fetch::{LogFetch, LogReply, LogRequest};
 pub(crate) use membership::{MemberMessage, Report, Row};
 pub(crate) use replication::Encoder;
 pub use replication::{

@@ -19,6 +19,7 @@ pub(crate) mod group;
 mod inbound;
 mod link_reports;
 pub(crate) mod log;
+mod log_fetch;
 mod members;
 mod silence;
 mod trace;
@@ -89,6 +90,7 @@ pub(crate) struct Driver {
     /// The results of checkpoint tasks and blocking jobs.
     outcomes: (mpsc::Sender<GroupOutcome>, mpsc::Receiver<GroupOutcome>),
     waiters: Waiters<Waiter>,
+    log_fetches: log_fetch::LogFetches,
     /// Subscribers to the events of all groups.
     feed: Broadcast<Event, ()>,
     /// Work that is done, in order; inputs of the next round.
@@ -186,6 +188,7 @@ impl Driver {
             served_last: GroupId([0; 16]),
             outcomes: mpsc::channel(CHECKPOINT_RESULTS),
             waiters: Waiters::default(),
+            log_fetches: log_fetch::LogFetches::default(),
             feed: Broadcast::new(Limit {
                 items: SUBSCRIBER_EVENTS,
                 bytes: usize::MAX,

@@ -84,6 +84,10 @@ pub const SLICE_DIFFERENCES: usize = 1_024;
 /// Bytes of keys and values in one slice of differences or of replayed entries.
 pub const SLICE_BYTES: usize = 1 << 20;
 
+/// Requests for entries that wait for other peers, per network: enough for many recoveries from
+/// history at once. Further requests are retried later.
+pub const PENDING_LOG_FETCHES: usize = 256;
+
 /// Peers listed in a status, which equals the limit on links. The peer that has been unreachable
 /// longest is dropped first.
 pub const REMEMBERED_PEERS: usize = quorate_core::limits::PEERS;

@@ -3,6 +3,7 @@
 pub(crate) mod call;
 pub(crate) mod discovery;
 pub(crate) mod group_shared;
+pub(crate) mod log_fetch;
 pub(crate) mod members;
 pub(crate) mod queue;
 pub(crate) mod replay;

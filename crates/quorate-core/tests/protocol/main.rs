@@ -8,6 +8,7 @@ mod clients;
 mod closed_groups;
 mod elections;
 mod leading;
+mod log_fetch;
 mod long_ways;
 mod rare;
 mod three_peers;

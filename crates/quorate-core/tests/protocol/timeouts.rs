@@ -75,7 +75,7 @@ fn control(bytes: Bytes) -> Input {
 
 /// Returns two peers of which the first has authenticated the second. If `released`, the second
 /// greets as release 0.1.0 does.
-fn linked(released: bool) -> Wire {
+pub(crate) fn linked(released: bool) -> Wire {
     let mut wire = Wire::new(2, Bootstrap::Join);
     let mut hello = Vec::new();
     for number in 0..2 {

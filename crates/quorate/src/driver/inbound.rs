@@ -2,7 +2,7 @@
 //!
 //! Address announcements go to the `discovery` module instead, which also sees link changes.
 
-use quorate_core::{Input, Now};
+use quorate_core::{Input, Now, wire::LogFetch};
 
 use crate::{
     driver::{Driver, discovery::addresses::Addresses, trace},
@@ -27,6 +27,7 @@ impl Driver {
         match &event {
             quorate_net::Event::LinkUp { link, peer, .. } => self.peer_exchange.up(*link, *peer),
             quorate_net::Event::LinkDown { link, .. } => {
+                self.log_fetches.link_down(*link);
                 if let Some(peer) = self.peer_exchange.down(*link) {
                     self.left_rendezvous(peer);
                 }
@@ -41,6 +42,9 @@ impl Driver {
         }
         match event {
             quorate_net::Event::Introduced { link, peers } => self.on_introduction(link, peers),
+            quorate_net::Event::Frame { link, lane, bytes } if LogFetch::is_frame(lane, &bytes) => {
+                self.on_log_frame(now.time, link, &bytes);
+            }
             event => self.step(now, input_of(event, &self.addresses)),
         }
     }

@@ -332,6 +332,7 @@ impl Driver {
     /// Takes a request of those that the peer need not know of.
     fn take_watch(&mut self, request: Request) {
         match request {
+            Request::FetchLog(fetch) => self.fetch_log(*fetch),
             Request::Events { group, reply } => {
                 if let Some(subscriber) = self.subscribe(group) {
                     reply.send(subscriber).unwrap_or_default();

@@ -54,6 +54,9 @@ pub(crate) enum Request {
     },
     /// Query or extend discovery.
     Discovery(Box<super::discovery::DiscoveryRequest>),
+    /// Read committed entries from the log of this peer or of another peer.
+    #[cfg_attr(not(feature = "backup"), allow(dead_code))]
+    FetchLog(Box<super::log_fetch::FetchLog>),
     /// Subscribe to events: of one group, or of all.
     Events {
         group: Option<GroupId>,
