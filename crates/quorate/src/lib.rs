@@ -136,6 +136,7 @@
 //! | `quorate::link` | Connections to peers |
 //! | `quorate::sync` | Snapshots and catch-up |
 //! | `quorate::disk` | Data directories |
+//! | `quorate::history` | Recovery from history |
 //! | `quorate` | The rest of this crate |
 //! | `quorate_net` | The transport |
 //!
@@ -167,6 +168,8 @@ mod base;
 mod compat;
 pub mod data_dir;
 mod driver;
+#[cfg(feature = "backup")]
+pub mod history;
 pub mod limits;
 mod mailbox;
 mod model;

@@ -17,6 +17,7 @@ mod discovery;
 mod divergence;
 mod faults;
 mod formation;
+mod history;
 mod hostile;
 mod insider;
 mod leaving;

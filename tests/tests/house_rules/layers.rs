@@ -12,7 +12,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
     (
         "quorate",
         &[
-            "base", "data_dir", "model", "mailbox", "driver", "api", "backup", "testing",
+            "base", "data_dir", "model", "mailbox", "driver", "api", "backup", "history", "testing",
         ],
     ),
     (

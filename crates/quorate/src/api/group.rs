@@ -3,7 +3,7 @@
 use std::{fmt, future::Future, sync::Arc};
 
 use quorate_core::{ClientOp, Cursor, Digest, GroupId, PeerId};
-use quorate_state::{Collections, collections::Key};
+use quorate_state::{Collections, Machine, collections::Key};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{oneshot, watch};
 
@@ -40,6 +40,8 @@ pub struct Group<M = Collections> {
     pub(crate) group_shared: Arc<GroupShared>,
     /// Answers queries; the driver has its own handle to what applies commands.
     pub(crate) machine: Arc<M>,
+    /// The same machine in the form that applies commands, for replays.
+    pub(crate) runs: Arc<dyn Machine>,
 }
 
 /// The Merkle root of a group's state at one cursor. Peers with equal states have equal digests.
@@ -77,11 +79,13 @@ impl<M> Group<M> {
         shared: Arc<Shared>,
         group_shared: Arc<GroupShared>,
         machine: Arc<M>,
+        runs: Arc<dyn Machine>,
     ) -> Self {
         Self {
             shared,
             group_shared,
             machine,
+            runs,
         }
     }
 
@@ -221,6 +225,7 @@ impl<M> Clone for Group<M> {
             shared: Arc::clone(&self.shared),
             group_shared: Arc::clone(&self.group_shared),
             machine: Arc::clone(&self.machine),
+            runs: Arc::clone(&self.runs),
         }
     }
 }

@@ -259,7 +259,7 @@ impl<M> GroupBuilder<M> {
         };
         let group = open.key.group_id(&open.machine);
         let open = Box::new(open);
-        let (runs, accept_older) = (self.runs, self.accept_older);
+        let (runs, accept_older) = (Arc::clone(&self.runs), self.accept_older);
         let group_shared = request(&self.shared, |reply| Request::Open {
             group,
             open,
@@ -277,7 +277,12 @@ impl<M> GroupBuilder<M> {
                 .enter(request)
                 .map_err(|_| OpenError::Closed)?;
         }
-        Ok(Group::new(self.shared, group_shared, self.machine))
+        Ok(Group::new(
+            self.shared,
+            group_shared,
+            self.machine,
+            self.runs,
+        ))
     }
 
     /// Returns the versions that the machine runs.

@@ -21,6 +21,8 @@ use crate::{
     limits::{BUFFERED_CHANGE_BYTES, BUFFERED_CHANGES, SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
     model::changes::{Batch, ChangesError, ChangesSubscriber, Notification, Since},
 };
+#[cfg(feature = "backup")]
+pub(crate) use replay::load as load_checkpoint;
 pub(crate) use resume::{Pending, Recovery, Replays};
 
 /// What one change costs beyond its key and value.

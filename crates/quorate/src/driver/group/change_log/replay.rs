@@ -256,7 +256,7 @@ impl Work {
 }
 
 /// Loads a checkpoint into `replica`, and verifies it against its digest.
-async fn load(
+pub(crate) async fn load(
     replica: &mut Replica,
     vault: &Path,
     genesis: GenesisId,
