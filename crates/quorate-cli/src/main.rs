@@ -17,6 +17,7 @@ mod data_dir;
 mod demo;
 mod entry;
 mod escape;
+mod history;
 mod http;
 mod limits;
 mod log;
@@ -97,6 +98,8 @@ enum Command {
     StepAside(recover::StepAsideArgs),
     /// Inspect, verify and prune a backup.
     Backup(backup::BackupArgs),
+    /// Print the changes in a backup as JSON lines.
+    History(history::HistoryArgs),
     /// Run a local demo: five peers replicate, and a sixth catches up from all of them.
     Demo(demo::DemoArgs),
     /// Run clusters in a deterministic simulator that injects faults and checks invariants.
@@ -131,6 +134,7 @@ fn main() -> ExitCode {
         Command::Recover(args) => recover::recover(&args),
         Command::StepAside(args) => recover::step_aside(&args),
         Command::Backup(args) => backup::run(args),
+        Command::History(args) => history::run(args),
         Command::Demo(args) => demo::run(args, started),
         Command::Simulate(args) => simulate::run(&args),
         Command::Completions(args) => completions::run(&args),

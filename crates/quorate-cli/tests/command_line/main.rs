@@ -13,6 +13,7 @@ mod data_dir;
 mod demo;
 mod discovery;
 mod groups;
+mod history;
 mod http_clients;
 mod http_export;
 mod http_kv;
