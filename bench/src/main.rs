@@ -15,6 +15,7 @@ mod core_loop;
 mod delta;
 mod disturbance;
 mod durable;
+mod history;
 mod in_process;
 mod memory;
 mod mosaik;

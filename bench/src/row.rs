@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    catch_up, delta, disturbance, durable, in_process, memory, mosaik,
+    catch_up, delta, disturbance, durable, history, in_process, memory, mosaik,
     order::{self, Pair},
     providers, raw, restore_memory, snapshot, start, write,
 };
@@ -63,6 +63,8 @@ pub(crate) enum Row {
     Disturbed,
     /// How much faster a late peer is with four providers than with one.
     Providers,
+    /// How much faster a recovery from history is with prefetch than without.
+    HistoryPrefetch,
     /// Cutting a snapshot of 10,000,000 items.
     SnapshotCut,
     /// Hashing all of it.
@@ -108,7 +110,7 @@ pub(crate) enum Target {
     AtLeast(f64),
 }
 
-const ALL: [Row; 43] = [
+const ALL: [Row; 44] = [
     Row::CoreDepth1,
     Row::RaftRsDepth1,
     Row::CoreDepth256,
@@ -135,6 +137,7 @@ const ALL: [Row; 43] = [
     Row::DisturbedLimited,
     Row::Disturbed,
     Row::Providers,
+    Row::HistoryPrefetch,
     Row::SnapshotCut,
     Row::SnapshotDigest,
     Row::SnapshotDrop,
@@ -184,6 +187,7 @@ impl Row {
             Self::DisturbedLimited => "catchup.leader_p99_ratio_50mib",
             Self::Disturbed => "catchup.leader_p99_ratio_full",
             Self::Providers => "providers.4_over_1",
+            Self::HistoryPrefetch => "history.prefetch_speedup",
             Self::SnapshotCut => "snapshot.10m_us",
             Self::SnapshotDigest => "snapshot.first_digest_ms",
             Self::SnapshotDrop => "snapshot.drop_stall_us",
@@ -246,6 +250,7 @@ impl Row {
             | Self::DisturbedLimited
             | Self::Disturbed
             | Self::Providers
+            | Self::HistoryPrefetch
             | Self::SnapshotWrites
             | Self::Checkpoint => "x",
             Self::DeltaBytes | Self::LogEntry => "B",
@@ -340,6 +345,7 @@ impl Measured {
             Row::DisturbedLimited => Some(AtMost(1.1)),
             Row::Disturbed => Some(AtMost(3.0)),
             Row::Providers => Some(AtLeast(3.2)),
+            Row::HistoryPrefetch => Some(AtLeast(8.0)),
             Row::SnapshotCut => Some(AtMost(10.0)),
             Row::SnapshotDrop => Some(AtMost(1_000.0)),
             Row::SnapshotWrites => Some(AtLeast(0.5)),
@@ -423,6 +429,7 @@ async fn measure_alone(row: Row) -> anyhow::Result<f64> {
         Row::DisturbedLimited => disturbance::leader_p99_ratio(Some(50 << 20)).await,
         Row::Disturbed => disturbance::leader_p99_ratio(None).await,
         Row::Providers => providers::four_over_one().await,
+        Row::HistoryPrefetch => history::prefetch_speedup().await,
         Row::Memory => memory::growth_mb(),
         Row::Start => start::first_write_ms().await,
         Row::RawSync => durable::sync_us(),

@@ -13,6 +13,8 @@ mod cluster;
 mod core_loop;
 #[path = "../../bench/src/durable.rs"]
 mod durable;
+#[path = "../../bench/src/history.rs"]
+mod history;
 #[path = "../../bench/src/paced.rs"]
 mod paced;
 #[path = "../../bench/src/sample.rs"]
@@ -51,4 +53,9 @@ async fn a_late_peer_restores_what_was_loaded() {
     cluster::load(&cluster, 30_000).await.unwrap();
     catch_up::add_peer(&mut cluster).await.unwrap();
     cluster.close().await;
+}
+
+#[tokio::test]
+async fn the_measured_recoveries_deliver_every_change() {
+    history::speedup(1_500, 1).await.unwrap();
 }
