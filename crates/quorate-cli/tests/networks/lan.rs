@@ -1,57 +1,32 @@
-//! A LAN of hosts, each a network namespace with one interface on a bridge. Needs root.
+//! A LAN of hosts, each a network namespace with one interface on a bridge and no default route.
 
-use std::{
-    process::{Command, Stdio},
-    sync::atomic::{AtomicU32, Ordering},
-};
+use std::process::Command;
 
 use serde_json::Value;
 
-use crate::common::{Ran, Up, World, eventually, finish};
+use crate::{
+    common::{Ran, Request, Response, Up, World, finish, settles},
+    namespace::Namespace,
+};
 
 /// The address at which every peer serves HTTP within its own namespace.
 const HTTP: &str = "127.0.0.1:8080";
 
-/// Hosts on one bridge; dropping it removes their namespaces.
+/// The address of the switch, where tests run their servers.
+pub(crate) const SERVER: &str = "10.77.0.254";
+
+/// Hosts 10.77.0.1 to 10.77.0.3 on one bridge; dropping it removes their namespaces.
 pub(crate) struct Lan {
-    switch: Namespace,
+    pub(crate) switch: Namespace,
     pub(crate) hosts: Vec<Host>,
 }
 
 /// A machine with its own network, home and runtime directory.
 pub(crate) struct Host {
-    namespace: Namespace,
-    world: World,
-}
-
-struct Namespace(String);
-
-impl Namespace {
-    /// Returns `None` where this process may not create namespaces.
-    fn new() -> Option<Self> {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("quorate-{}-{number}", std::process::id());
-        let added = Command::new("ip").args(["netns", "add", &name]).output();
-        let namespace = added.ok()?.status.success().then(|| Self(name))?;
-        namespace.run("ip link set lo up");
-        Some(namespace)
-    }
-
-    /// Runs a command line without quoting in the namespace; returns its output.
-    fn run(&self, line: &str) -> Ran {
-        let mut command = Command::new("ip");
-        command
-            .args(["netns", "exec", &self.0])
-            .args(line.split(' '));
-        finish(command, b"").code(0)
-    }
-}
-
-impl Drop for Namespace {
-    fn drop(&mut self) {
-        drop(Command::new("ip").args(["netns", "del", &self.0]).output());
-    }
+    pub(crate) namespace: Namespace,
+    pub(crate) world: World,
+    /// The `quorate` program that it runs.
+    pub(crate) program: String,
 }
 
 impl Lan {
@@ -63,71 +38,124 @@ impl Lan {
             return None;
         };
         switch.run("ip link add br0 up type bridge");
-        let mut lan = Self {
-            switch,
-            hosts: Vec::new(),
-        };
+        switch.run(&format!("ip addr add {SERVER}/24 dev br0"));
+        let mut hosts = Vec::new();
         for number in 1..=3 {
-            let namespace = Namespace::new().unwrap();
-            let (port, name) = (format!("p{number}"), &namespace.0);
+            let host = Host::new();
+            let (port, name) = (format!("p{number}"), &host.namespace.name);
             let peer = format!("peer name eth0 mtu {mtu} netns {name}");
-            let switch = &lan.switch;
             switch.run(&format!("ip link add {port} mtu {mtu} type veth {peer}"));
             switch.run(&format!("ip link set {port} master br0 up"));
-            namespace.run(&format!("ip addr add 10.77.0.{number}/24 dev eth0"));
-            namespace.run("ip link set eth0 up");
-            let world = World::new();
-            lan.hosts.push(Host { namespace, world });
+            host.namespace.run("ip link set eth0 up");
+            host.set_address(&format!("10.77.0.{number}/24"));
+            hosts.push(host);
         }
-        Some(lan)
+        Some(Self { switch, hosts })
     }
 
-    /// Starts a peer on every host, and waits until all of them vote.
+    /// Starts a peer on every host, joined by a ticket, and waits until all of them vote.
     pub(crate) fn group(&self) -> Vec<Up> {
-        let first = self.hosts[0].up(&[]);
-        let head = first.wait_line(|line| line.starts_with('{'));
-        let head: Value = serde_json::from_str(&head).unwrap();
-        let ticket = head["ticket"].as_str().unwrap();
-        let mut peers = vec![first];
-        let others = self.hosts[1..].iter();
-        peers.extend(others.map(|host| host.up(&["--peer", ticket])));
-        for host in &self.hosts {
-            eventually("three voters and a leader", || {
-                let status = host.run(&["status", "--json"], b"");
-                let status: Value = serde_json::from_str(&status.out).ok()?;
-                let voters = status["voters"].as_array()?.len();
-                (voters == 3 && !status["leader"].is_null()).then_some(())
-            });
-        }
+        self.group_with("--memory --listen 0.0.0.0:7000")
+    }
+
+    /// Does what [`Self::group`] does, with these options.
+    pub(crate) fn group_with(&self, options: &str) -> Vec<Up> {
+        let mut peers = vec![self.hosts[0].up(options)];
+        let joining = format!("{options} --peer {}", ticket(&peers[0]));
+        peers.extend(self.hosts[1..].iter().map(|host| host.up(&joining)));
+        wait_for_group(&self.hosts);
         peers
+    }
+
+    /// Starts a peer with the same options on every host.
+    pub(crate) fn up_all(&self, options: &str) -> Vec<Up> {
+        self.hosts.iter().map(|host| host.up(options)).collect()
+    }
+
+    /// Moves the hosts to the addresses 10.77.0.`first` and up.
+    pub(crate) fn renumber(&self, first: usize) {
+        for (index, host) in self.hosts.iter().enumerate() {
+            host.set_address(&format!("10.77.0.{}/24", first + index));
+        }
     }
 }
 
 impl Host {
-    fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new("ip");
+    /// Makes a host without interfaces. Its home has the key file `secret`, the same on all hosts.
+    pub(crate) fn new() -> Self {
+        let (namespace, world) = (Namespace::new().unwrap(), World::new());
+        namespace.write_etc("resolv.conf", &format!("nameserver {SERVER}\n"));
+        world.secret("home/secret", &"5a".repeat(32));
+        Self {
+            namespace,
+            world,
+            program: env!("CARGO_BIN_EXE_quorate").to_owned(),
+        }
+    }
+
+    /// Replaces the global addresses of `eth0`. `address` has the notation of `ip addr add`.
+    pub(crate) fn set_address(&self, address: &str) {
+        self.namespace.run("ip addr flush dev eth0 scope global");
+        self.namespace
+            .run(&format!("ip addr add dev eth0 {address}"));
+    }
+
+    fn command(&self) -> Command {
+        let mut command = self.namespace.command(&self.program);
         command
-            .args(["netns", "exec", &self.namespace.0])
-            .arg(env!("CARGO_BIN_EXE_quorate"))
-            .args(arguments)
+            .current_dir(self.world.home())
             .env("HOME", self.world.home())
             .env("XDG_RUNTIME_DIR", self.world.runtime())
-            .env_remove("XDG_DATA_HOME")
-            .stdin(Stdio::piped());
+            .env("SSL_CERT_FILE", self.world.path("ca.pem"))
+            .env_remove("XDG_DATA_HOME");
         command
     }
 
-    fn up(&self, more: &[&str]) -> Up {
-        let listen = ["--listen", "0.0.0.0:7000", "--http", HTTP];
-        Up::start(self.command(&[&["up", "--memory", "--json"], &listen[..], more].concat()))
+    /// Starts `quorate up` with options that need no quoting. Does not wait for it.
+    pub(crate) fn up(&self, options: &str) -> Up {
+        let mut command = self.command();
+        command.args(["up", "--json", "--http", HTTP]);
+        command.args(options.split_whitespace());
+        Up::spawn(command)
     }
 
     /// Runs a client command against this host's peer.
     pub(crate) fn run(&self, arguments: &[&str], stdin: &[u8]) -> Ran {
-        finish(
-            self.command(&[arguments, &["--http", HTTP]].concat()),
-            stdin,
-        )
+        let mut command = self.command();
+        command.args(arguments).args(["--http", HTTP]);
+        finish(command, stdin)
+    }
+
+    /// Sends a request to this host's peer; returns `None` if the peer does not listen yet.
+    pub(crate) fn send(&self, request: &Request) -> Option<Response> {
+        self.namespace.enter(|| request.send(HTTP.parse().unwrap()))
+    }
+
+    /// Returns the JSON at `path`, or null if the peer does not listen yet.
+    pub(crate) fn get(&self, path: &str) -> Value {
+        let response = self.send(&Request::get(path));
+        response.map_or(Value::Null, |response| response.json())
+    }
+
+    /// Writes a key through this host's peer, and retries while the group is unavailable.
+    pub(crate) fn put(&self, key: &str, value: &[u8]) {
+        settles("a write is acknowledged", || {
+            match self.send(&Request::put(format!("/v1/kv/{key}"), value)) {
+                Some(response) if response.status == 200 => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        });
+    }
+
+    /// Waits until a linearizable read succeeds, and checks its value.
+    pub(crate) fn assert_value(&self, key: &str, value: &[u8]) {
+        let response = settles("a read is answered", || {
+            match self.send(&Request::get(format!("/v1/kv/{key}"))) {
+                Some(response) if response.status < 500 => Ok(response),
+                other => Err(format!("{other:?}")),
+            }
+        });
+        assert!(response.body == value, "{key}: HTTP {}", response.status);
     }
 
     /// Limits what the host sends to `rate`, in the notation of `tc`.
@@ -142,4 +170,37 @@ impl Host {
         let shown = self.namespace.run("tc -s -j qdisc show dev eth0");
         shown.json()[0]["bytes"].as_u64().unwrap()
     }
+}
+
+/// Waits for the ticket that a peer prints.
+pub(crate) fn ticket(peer: &Up) -> String {
+    let head = peer.wait_line(|line| line.starts_with('{'));
+    let head: Value = serde_json::from_str(&head).unwrap();
+    head["ticket"].as_str().unwrap().to_owned()
+}
+
+/// Waits until the peers of `hosts` are one group with a leader. Three peers must all vote.
+pub(crate) fn wait_for_group(hosts: &[Host]) {
+    for host in hosts {
+        settles("one group with a leader", || {
+            let status = host.get("/v1/status");
+            let count = |role: &str| status[role].as_array().map_or(0, Vec::len);
+            let learners = if hosts.len() < 3 {
+                count("learners")
+            } else {
+                0
+            };
+            let formed = count("voters") + learners == hosts.len() && !status["leader"].is_null();
+            formed.then_some(()).ok_or_else(|| status.to_string())
+        });
+    }
+}
+
+/// Waits for the group, and checks that a write at the first host is read at the last.
+pub(crate) fn assert_replicates(hosts: &[Host], key: &str) {
+    wait_for_group(hosts);
+    // The value spans many packets.
+    let value = key.repeat(10_000).into_bytes();
+    hosts[0].put(key, &value);
+    hosts[hosts.len() - 1].assert_value(key, &value);
 }

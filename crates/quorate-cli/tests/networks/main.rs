@@ -1,10 +1,19 @@
-//! Real peers on links with a small MTU or little bandwidth, in network namespaces of their own.
+//! Real peers in network namespaces: discovery, NAT, small MTUs and thin links.
 #![allow(clippy::unwrap_used)] // All of it is tests.
 
 #[path = "../common/mod.rs"]
 mod common;
 
 mod lan;
+#[cfg(all(feature = "dns-lookup", feature = "dht-lookup"))]
+mod lookups;
+#[cfg(feature = "mdns")]
+mod mdns;
+mod names;
+mod namespace;
+#[cfg(all(feature = "mdns", feature = "relay"))]
+mod nat;
+mod servers;
 
 use lan::Lan;
 

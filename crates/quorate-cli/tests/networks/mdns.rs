@@ -1,0 +1,140 @@
+//! `--lan`: discovery through mDNS.
+
+use std::{
+    fs,
+    net::{Ipv4Addr, UdpSocket},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    thread,
+    time::Duration,
+};
+
+use simple_dns::{
+    CLASS, Name, Packet, ResourceRecord,
+    rdata::{RData, TXT},
+};
+
+use crate::{
+    common::{PATIENCE, Up, eventually},
+    lan::{Lan, SERVER, assert_replicates},
+};
+
+const RECIPE: &str = "--lan --key-file secret --expect 3";
+const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
+
+#[test]
+fn three_hosts_form_one_group_and_find_it_again_at_new_addresses() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    let peers = lan.up_all(RECIPE);
+    assert_replicates(&lan.hosts, "first");
+
+    lan.renumber(11);
+    assert_replicates(&lan.hosts, "running");
+
+    drop(peers);
+    lan.renumber(21);
+    let _peers = lan.up_all("");
+    assert_replicates(&lan.hosts, "restarted");
+    lan.hosts[1].assert_value("first", "first".repeat(10_000).as_bytes());
+}
+
+#[test]
+fn a_lan_without_ipv4_works() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    if !fs::exists("/proc/net/if_inet6").unwrap() {
+        return;
+    }
+    for (index, host) in lan.hosts.iter().enumerate() {
+        host.set_address(&format!("fd00:77::{}/64 nodad", index + 1));
+    }
+    let _peers = lan.up_all(RECIPE);
+    assert_replicates(&lan.hosts, "key");
+}
+
+#[test]
+fn a_peer_with_another_secret_is_told_so_and_stays_outside() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    lan.hosts[2].world.secret("home/secret", &"c3".repeat(32));
+    let peers = lan.up_all("--lan --key-file secret --expect 2");
+    peers[2].wait_line(|line| line.contains("on the LAN with another secret"));
+    assert_replicates(&lan.hosts[..2], "key");
+    assert!(lan.hosts[2].get("/v1/status")["leader"].is_null());
+}
+
+#[test]
+fn an_announcement_has_neither_the_secret_nor_the_names() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    let socket = lan
+        .switch
+        .enter(|| UdpSocket::bind("0.0.0.0:5353").unwrap());
+    let interface = SERVER.parse().unwrap();
+    socket.join_multicast_v4(&GROUP, &interface).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    let _peer = lan.hosts[0].up(&format!("{RECIPE} --network payroll --group salaries"));
+    let mut packet = [0; 1_500];
+    let len = socket.recv(&mut packet).unwrap();
+    let text = String::from_utf8_lossy(&packet[..len]);
+    assert!(text.contains("a0=10.77.0.1:"), "{text}");
+    for hidden in ["payroll", "salaries", "5a5a5a5a", "ZZZZZZZZ"] {
+        assert!(!text.contains(hidden), "{text}");
+    }
+}
+
+#[test]
+fn a_flood_of_invented_announcements_hides_no_peer_and_takes_no_memory() {
+    const ANNOUNCEMENTS: u64 = 10_000;
+    let Some(lan) = Lan::new(1_500) else { return };
+    // Multicast leaves through the interface of the socket's address.
+    let socket = lan.switch.enter(|| UdpSocket::bind((SERVER, 0)).unwrap());
+    let (sent, done) = (AtomicU64::new(0), AtomicBool::new(false));
+    let deadline = std::time::Instant::now() + 3 * PATIENCE;
+    let flood = || {
+        while !done.load(Relaxed) && std::time::Instant::now() < deadline {
+            for _ in 0..20 {
+                let packet = invented(sent.fetch_add(1, Relaxed));
+                socket.send_to(&packet, (GROUP, 5353)).unwrap();
+            }
+            thread::park_timeout(Duration::from_millis(5));
+        }
+    };
+    thread::scope(|scope| {
+        scope.spawn(flood);
+        let first = lan.hosts[0].up(RECIPE);
+        let limit = "256 peers on the LAN with another secret";
+        first.wait_line(|line| line.contains(limit));
+        let (before, start) = (heap_kib(&first), sent.load(Relaxed));
+        eventually("the flood has been sent", || {
+            (sent.load(Relaxed) > start + ANNOUNCEMENTS).then_some(())
+        });
+        // A peer that kept the announcements would have grown by 10 MB.
+        let after = heap_kib(&first);
+        assert!(after < before + 5_000, "{before} KiB, then {after} KiB");
+
+        let _others = [lan.hosts[1].up(RECIPE), lan.hosts[2].up(RECIPE)];
+        assert_replicates(&lan.hosts, "key");
+        assert!(first.lines().len() < 100, "{:#?}", first.lines());
+        done.store(true, Relaxed);
+    });
+}
+
+/// Returns a well-formed announcement of 1 kB, with a new id and a wrong tag.
+fn invented(number: u64) -> Vec<u8> {
+    let mut attributes = vec![format!("id={number:064x}"), format!("t0={number:016x}")];
+    let address = |i| format!("a{i}=https://{SERVER}/{number:0220}");
+    attributes.extend((0..4).map(address));
+    let mut txt = TXT::new();
+    for attribute in &attributes {
+        txt.add_string(attribute).unwrap();
+    }
+    let name = format!("{number:032x}._quorate._udp.local");
+    let record = ResourceRecord::new(Name::new(&name).unwrap(), CLASS::IN, 15, RData::TXT(txt));
+    let mut packet = Packet::new_reply(0);
+    packet.answers.push(record);
+    packet.build_bytes_vec().unwrap()
+}
+
+fn heap_kib(peer: &Up) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", peer.pid())).unwrap();
+    let line = status.lines().find(|line| line.starts_with("RssAnon:"));
+    let kib = line.unwrap().split_whitespace().nth(1);
+    kib.unwrap().parse().unwrap()
+}
