@@ -5,9 +5,9 @@
 //! network's name, and it is valid for no other id or address. Only a peer with a valid tag is
 //! reported. Other peers are counted in a small table of their own.
 //!
-//! iroh's mDNS crate is not used, for three reasons. It stores every announced id without a limit.
-//! It announces less often as that table grows, so invented ids silence real peers. It also uses
-//! only the interface of the default route, which an isolated LAN does not have.
+//! The responder is Quorate's own, because three properties must hold whatever the LAN sends: a tag
+//! is checked before anything is stored, the announcement rate does not depend on other peers, and
+//! every interface is used, also on a host without a default route.
 
 #[cfg(feature = "mdns")]
 mod announcement;
