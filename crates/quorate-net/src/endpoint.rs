@@ -3,6 +3,8 @@
 //! The endpoint contacts only the servers that its options name. In particular, it resolves names
 //! through the system's name servers alone, although iroh would fall back to public resolvers.
 
+#[cfg(feature = "dht-lookup")]
+mod dht;
 mod lookup;
 mod relay;
 

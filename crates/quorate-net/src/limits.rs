@@ -149,8 +149,11 @@ pub const PORT_ATTEMPTS: usize = 16;
 /// Addresses that a lookup publishes. A signed record holds 1,000 bytes.
 pub const PUBLISHED_ADDRESSES: usize = 10;
 
-/// The time between publications to the DHT. A failed publication is not retried sooner.
-pub const DHT_REPUBLISH: Duration = Duration::from_secs(300);
+/// The time after which a publication to the DHT is first checked, and repeated if it has failed.
+pub const DHT_RETRY_MIN: Duration = Duration::from_secs(3);
+
+/// The longest backoff between attempts to publish to the DHT.
+pub const DHT_RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// Peers with a known key that LAN discovery tracks.
 pub const LAN_PEERS: usize = quorate_core::limits::PEERS;

@@ -142,7 +142,7 @@ impl Host {
         settles("a write is acknowledged", || {
             match self.send(&Request::put(format!("/v1/kv/{key}"), value)) {
                 Some(response) if response.status == 200 => Ok(()),
-                other => Err(format!("{other:?}")),
+                other => Err(body_of(other)),
             }
         });
     }
@@ -152,7 +152,7 @@ impl Host {
         let response = settles("a read is answered", || {
             match self.send(&Request::get(format!("/v1/kv/{key}"))) {
                 Some(response) if response.status < 500 => Ok(response),
-                other => Err(format!("{other:?}")),
+                other => Err(body_of(other)),
             }
         });
         assert!(response.body == value, "{key}: HTTP {}", response.status);
@@ -170,6 +170,11 @@ impl Host {
         let shown = self.namespace.run("tc -s -j qdisc show dev eth0");
         shown.json()[0]["bytes"].as_u64().unwrap()
     }
+}
+
+fn body_of(response: Option<Response>) -> String {
+    let body = response.map(|response| response.body).unwrap_or_default();
+    String::from_utf8_lossy(&body).into_owned()
 }
 
 /// Waits for the ticket that a peer prints.

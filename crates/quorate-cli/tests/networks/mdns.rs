@@ -3,7 +3,10 @@
 use std::{
     fs,
     net::{Ipv4Addr, UdpSocket},
-    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    sync::{
+        atomic::{AtomicU64, Ordering::Relaxed},
+        mpsc::{self, RecvTimeoutError::Timeout},
+    },
     thread,
     time::Duration,
 };
@@ -81,38 +84,39 @@ fn an_announcement_has_neither_the_secret_nor_the_names() {
 
 #[test]
 fn a_flood_of_invented_announcements_hides_no_peer_and_takes_no_memory() {
-    const ANNOUNCEMENTS: u64 = 10_000;
     let Some(lan) = Lan::new(1_500) else { return };
     // Multicast leaves through the interface of the socket's address.
     let socket = lan.switch.enter(|| UdpSocket::bind((SERVER, 0)).unwrap());
-    let (sent, done) = (AtomicU64::new(0), AtomicBool::new(false));
-    let deadline = std::time::Instant::now() + 3 * PATIENCE;
-    let flood = || {
-        while !done.load(Relaxed) && std::time::Instant::now() < deadline {
-            for _ in 0..20 {
-                let packet = invented(sent.fetch_add(1, Relaxed));
-                socket.send_to(&packet, (GROUP, 5353)).unwrap();
-            }
-            thread::park_timeout(Duration::from_millis(5));
-        }
-    };
+    let sent = &AtomicU64::new(0);
     thread::scope(|scope| {
-        scope.spawn(flood);
-        let first = lan.hosts[0].up(RECIPE);
-        let limit = "256 peers on the LAN with another secret";
-        first.wait_line(|line| line.contains(limit));
-        let (before, start) = (heap_kib(&first), sent.load(Relaxed));
-        eventually("the flood has been sent", || {
-            (sent.load(Relaxed) > start + ANNOUNCEMENTS).then_some(())
+        // The flood ends when the sender is dropped, also after a failed assertion.
+        let (_running, stopped) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            while stopped.recv_timeout(Duration::from_millis(5)) == Err(Timeout) {
+                for _ in 0..20 {
+                    let packet = invented(sent.fetch_add(1, Relaxed));
+                    socket.send_to(&packet, (GROUP, 5353)).unwrap();
+                }
+            }
         });
-        // A peer that kept the announcements would have grown by 10 MB.
+        let first = lan.hosts[0].up(RECIPE);
+        first.wait_line(|line| line.contains("on the LAN with another secret"));
+        let wait_for_flood = |announcements| {
+            let end = sent.load(Relaxed) + announcements;
+            eventually("the flood has been sent", || {
+                (sent.load(Relaxed) > end).then_some(())
+            });
+        };
+        wait_for_flood(2_000);
+        let before = heap_kib(&first);
+        // A peer that kept these announcements would grow by 20 MB.
+        wait_for_flood(20_000);
         let after = heap_kib(&first);
-        assert!(after < before + 5_000, "{before} KiB, then {after} KiB");
+        assert!(after < before + 10_000, "{before} KiB, then {after} KiB");
 
         let _others = [lan.hosts[1].up(RECIPE), lan.hosts[2].up(RECIPE)];
         assert_replicates(&lan.hosts, "key");
         assert!(first.lines().len() < 100, "{:#?}", first.lines());
-        done.store(true, Relaxed);
     });
 }
 

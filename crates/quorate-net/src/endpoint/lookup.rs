@@ -107,12 +107,12 @@ pub(super) fn configure(
         };
     }
     let nodes = options.lookups.iter().filter_map(|lookup| match lookup {
-        Lookup::DhtNode(node) => Some(node.as_str()),
+        Lookup::DhtNode(node) => Some(node.clone()),
         _ => None,
     });
-    let nodes: Vec<&str> = nodes.collect();
+    let nodes: Vec<String> = nodes.collect();
     if !nodes.is_empty() {
-        builder = add_dht(builder, Some(&nodes), filter.clone())?;
+        builder = add_dht(builder, Some(nodes), filter.clone())?;
     }
     if options.lookups.contains(&Lookup::Dht) {
         builder = add_dht(builder, None, filter)?;
@@ -140,24 +140,14 @@ fn published(options: &EndpointOptions) -> AddrFilter {
 #[cfg(feature = "dht-lookup")]
 fn add_dht(
     builder: Builder,
-    nodes: Option<&[&str]>,
+    nodes: Option<Vec<String>>,
     filter: AddrFilter,
 ) -> Result<Builder, BindError> {
-    let mut dht = n0_mainline::Dht::builder();
-    // The default port is BitTorrent's, which a client on this machine may need.
-    dht.port(0);
-    if let Some(nodes) = nodes {
-        dht.bootstrap(nodes);
-    }
-    let lookup = iroh_mainline_address_lookup::DhtAddressLookup::builder()
-        .dht_builder(dht)
-        .republish_delay(crate::limits::DHT_REPUBLISH)
-        .addr_filter(filter);
-    Ok(builder.address_lookup(lookup))
+    Ok(builder.address_lookup(super::dht::DhtOptions { nodes, filter }))
 }
 
 #[cfg(not(feature = "dht-lookup"))]
-fn add_dht(_: Builder, _: Option<&[&str]>, _: AddrFilter) -> Result<Builder, BindError> {
+fn add_dht(_: Builder, _: Option<Vec<String>>, _: AddrFilter) -> Result<Builder, BindError> {
     Err(missing_feature("dht-lookup"))
 }
 
