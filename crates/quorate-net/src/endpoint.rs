@@ -6,6 +6,7 @@
 #[cfg(feature = "dht-lookup")]
 mod dht;
 mod lookup;
+mod pkarr;
 mod relay;
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};

@@ -6,11 +6,11 @@
 use std::{borrow::Cow, fmt, str::FromStr};
 
 use iroh::{
-    address_lookup::{AddrFilter, DnsAddressLookup, PkarrPublisher, PkarrResolver},
+    address_lookup::{AddrFilter, DnsAddressLookup, N0_DNS_PKARR_RELAY_PROD},
     endpoint::Builder,
 };
 
-use super::{EndpointOptions, OptionError, http_url, missing_feature};
+use super::{EndpointOptions, OptionError, http_url, missing_feature, pkarr::PkarrOptions};
 use crate::{limits::PUBLISHED_ADDRESSES, presets::BindError};
 
 /// A service that publishes this peer's addresses under its id, and resolves the ids of others.
@@ -86,21 +86,21 @@ pub(super) fn configure(
     options: &EndpointOptions,
 ) -> Result<Builder, BindError> {
     let filter = published(options);
+    let pkarr = |url: &str| match http_url(url) {
+        Some(server) => Ok(PkarrOptions {
+            server,
+            filter: filter.clone(),
+        }),
+        None => Err(BindError::new(invalid(url))),
+    };
     for lookup in &options.lookups {
         builder = match lookup {
             Lookup::Dht | Lookup::DhtNode(_) => builder,
             _ if !cfg!(feature = "dns-lookup") => return Err(missing_feature("dns-lookup")),
             Lookup::Dns => builder
-                .address_lookup(PkarrPublisher::n0_dns().addr_filter(filter.clone()))
-                .address_lookup(PkarrResolver::n0_dns())
+                .address_lookup(pkarr(N0_DNS_PKARR_RELAY_PROD)?)
                 .address_lookup(DnsAddressLookup::n0_dns()),
-            Lookup::PkarrServer(url) => {
-                let url = http_url(url).ok_or_else(|| BindError::new(invalid(url)))?;
-                let publisher = PkarrPublisher::builder(url.clone().into());
-                builder
-                    .address_lookup(publisher.addr_filter(filter.clone()))
-                    .address_lookup(PkarrResolver::builder(url.into()))
-            }
+            Lookup::PkarrServer(url) => builder.address_lookup(pkarr(url)?),
             Lookup::DnsDomain(domain) => {
                 builder.address_lookup(DnsAddressLookup::builder(domain.clone()))
             }
