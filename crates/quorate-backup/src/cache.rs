@@ -109,7 +109,7 @@ impl Cache {
     fn report(&self, result: io::Result<()>) {
         if let Err(error) = result {
             let directory = self.directory.display();
-            tracing::debug!(target: "quorate::backup", %directory, %error, "cannot write the cache");
+            tracing::debug!(target: "quorate::backup", %directory, %error, "cache not written");
         }
     }
 }

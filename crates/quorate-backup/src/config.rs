@@ -275,8 +275,13 @@ fn cloud(url: &Url, options: &[(String, String)]) -> Result<Arc<dyn ObjectStore>
         ..RetryConfig::default()
     };
     macro_rules! build {
-        ($builder:ty) => {{
+        ($builder:ty, $variables:literal) => {{
             let mut builder = <$builder>::from_env().with_url(url.as_str());
+            if has_http_endpoint($variables, options)
+                && let Ok(name) = "allow_http".parse()
+            {
+                builder = builder.with_config(name, "true");
+            }
             for (name, value) in options {
                 let name = name
                     .parse()
@@ -289,8 +294,24 @@ fn cloud(url: &Url, options: &[(String, String)]) -> Result<Arc<dyn ObjectStore>
         }};
     }
     match url.scheme() {
-        "s3" => build!(AmazonS3Builder),
-        "gs" => build!(GoogleCloudStorageBuilder),
-        _ => build!(MicrosoftAzureBuilder),
+        "s3" => build!(AmazonS3Builder, "aws_"),
+        "gs" => build!(GoogleCloudStorageBuilder, "google_"),
+        _ => build!(MicrosoftAzureBuilder, "azure_"),
     }
+}
+
+/// Returns true if the user chose an `http://` endpoint and did not set `allow_http` either way.
+/// The clients would refuse that endpoint with an error that does not say why.
+#[cfg(feature = "cloud")]
+fn has_http_endpoint(prefix: &str, options: &[(String, String)]) -> bool {
+    let variables = std::env::vars_os().filter_map(|(name, value)| {
+        let name = name.to_str()?.to_ascii_lowercase();
+        Some((name, value.into_string().ok()?)).filter(|it| it.0.starts_with(prefix))
+    });
+    let settings: Vec<(String, String)> = variables.chain(options.to_vec()).collect();
+    let is_store = |name: &str| !name.contains("metadata") && !name.contains("msi");
+    let is_http = |(name, value): &(String, String)| {
+        name.contains("endpoint") && is_store(name) && value.starts_with("http://")
+    };
+    settings.iter().any(is_http) && !settings.iter().any(|it| it.0.ends_with("allow_http"))
 }

@@ -178,6 +178,9 @@ impl StoreError {
             Self::Request { source, .. } if is_denied(source.as_ref()) => {
                 "access was denied: check the credentials, and whether the store is read-only"
             }
+            Self::Request { source, .. } if is_read_only(source.as_ref()) => {
+                "the file system is read-only: mount it for writing"
+            }
             Self::Request { .. } => "check that the store is reachable, then try again",
             Self::Missing { .. } | Self::Damaged { .. } => {
                 "run `quorate backup verify --deep` on the backup to see all damage"
@@ -191,6 +194,12 @@ impl StoreError {
         };
         hint.to_owned()
     }
+}
+
+fn is_read_only(error: &(dyn std::error::Error + 'static)) -> bool {
+    let causes = std::iter::successors(Some(error), |&error| error.source());
+    let mut of_system = causes.filter_map(|cause| cause.downcast_ref::<io::Error>());
+    of_system.any(|error| error.kind() == io::ErrorKind::ReadOnlyFilesystem)
 }
 
 /// The result of an operation on a backup store.

@@ -29,7 +29,7 @@ impl BackupKey {
     }
 
     /// Parses the content of a key file: 64 hexadecimal digits, 32 bytes in base64, or 32 raw
-    /// bytes. Text may be UTF-8 or UTF-16, with a byte order mark, whitespace and `#` comment lines.
+    /// bytes. Text may be UTF-8 or UTF-16, with a byte order mark, whitespace and `#` comments.
     ///
     /// # Errors
     /// The content has none of these forms. A passphrase is not a key.
@@ -39,8 +39,7 @@ impl BackupKey {
         let text: String = lines.flat_map(str::split_whitespace).collect();
         let key = Hash::parse(&text).map(|hash| hash.0);
         let key = key.or_else(|| decode_base64(&text));
-        // 32 characters and a line break are a key only without the line break, which would make
-        // the key depend on the editor. Raw keys are therefore never trimmed.
+        // A raw key is never trimmed, because any of its bytes may look like whitespace.
         let key = key.or_else(|| content.try_into().ok());
         key.map(Self).ok_or_else(|| {
             StoreError::Key(format!(

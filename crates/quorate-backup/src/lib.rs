@@ -2,7 +2,7 @@
 //!
 //! A backup holds snapshots of a group's state, split into content-addressed parts like the
 //! checkpoints of `quorate-vault`, and the log between them, split into hash-chained segments. This
-//! crate sees only parts and entries. It knows nothing of a state's structure or of a running group.
+//! crate sees only parts and entries. It knows nothing of a state's structure or a running group.
 //!
 //! # Layout
 //!

@@ -7,7 +7,7 @@
 pub(crate) mod compact;
 pub(crate) mod prune;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{StreamExt, stream};
 use quorate_core::{GenesisId, Index};
@@ -82,7 +82,7 @@ impl Reader {
 
     /// Returns true if another process has invalidated the attempt that failed with `error`, which
     /// began in `generation`.
-    async fn was_overtaken(&self, error: &StoreError, generation: u64) -> Result<bool> {
+    pub(crate) async fn was_overtaken(&self, error: &StoreError, generation: u64) -> Result<bool> {
         if !matches!(error, StoreError::Conflict | StoreError::Missing { .. }) {
             return Ok(false);
         }
@@ -110,20 +110,33 @@ impl Reader {
         Ok(garbage)
     }
 
+    /// Starts a new generation. Returns the garbage at that very commit, and a summary before it.
+    ///
+    /// A later catalog could have more garbage. Deleting that would break a rule that readers rely
+    /// on: an object disappears only in a later generation than that of a catalog that needs it.
+    async fn start_generation(&self) -> Result<(BTreeMap<Name, u64>, u64)> {
+        let mut guard = self.lock().await;
+        // Two summaries stay, one on each side of the commit, so that one may be damaged.
+        let floor = guard.journal.summarize().await?;
+        guard.journal.commit(Change::Collect).await?;
+        guard.journal.summarize().await?;
+        let catalog = Arc::clone(&guard.journal.view.catalog);
+        drop(guard);
+        match self.garbage(&catalog, catalog.generation).await {
+            Ok(garbage) => Ok((garbage, floor)),
+            Err(error) if self.was_overtaken(&error, catalog.generation).await? => {
+                Err(StoreError::Conflict)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     /// Deletes unreferenced objects, and truncates the journal.
     async fn collect(&self) -> Result<Deleted> {
-        // Two summaries stay, one on each side of the commit, so that one may be damaged.
-        let floor = self.lock().await.journal.summarize().await?;
-        match self.commit(Change::Collect).await {
-            // A concurrent collection has started a new generation instead.
-            Ok(()) | Err(StoreError::Conflict) => {}
-            Err(error) => return Err(error),
-        }
-        self.lock().await.journal.summarize().await?;
-        let mut garbage = loop {
-            let catalog = self.catalog();
-            match self.garbage(&catalog, catalog.generation).await {
-                Err(error) if self.was_overtaken(&error, catalog.generation).await? => {}
+        let mut attempts = 1;
+        let (mut garbage, floor) = loop {
+            match Box::pin(self.start_generation()).await {
+                Err(StoreError::Conflict) if attempts < limits::ATTEMPTS => attempts += 1,
                 result => break result?,
             }
         };

@@ -170,6 +170,10 @@ impl Client {
                 Some(offset) => self.store.list_with_offset(Some(&prefix), offset),
                 None => self.store.list(Some(&prefix)),
             };
+            // A directory may hold a foreign file whose name is no valid path, such as `Icon\r`.
+            let listing = listing.filter(|object| {
+                std::future::ready(!matches!(object, Err(Error::InvalidPath { .. })))
+            });
             let own = listing.try_filter_map(move |object| {
                 let name = Name::parse(kind, object.location.as_ref());
                 std::future::ready(Ok(name.map(|name| (name, object.size))))

@@ -118,7 +118,13 @@ impl Reader {
                 plan.map_err(|_| error)
             }
             Err(error) => Err(error),
-            Ok(()) => self.plan_known(history, target).await,
+            Ok(()) => loop {
+                let generation = self.catalog().generation;
+                match self.plan_known(history, target).await {
+                    Err(error) if self.was_overtaken(&error, generation).await? => {}
+                    result => break result,
+                }
+            },
         }
     }
 

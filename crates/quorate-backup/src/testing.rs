@@ -37,7 +37,6 @@ pub fn s3(prefix: &str) -> Option<StoreConfig> {
     let options = [
         ("aws_endpoint", endpoint.as_str()),
         ("aws_endpoint_url_s3", endpoint.as_str()),
-        ("aws_allow_http", "true"),
         ("aws_region", "us-east-1"),
         ("aws_access_key_id", "test"),
         ("aws_secret_access_key", "test"),

@@ -56,7 +56,10 @@ async fn keep_writing(memory: &Memory, seed: u64) {
 
 async fn keep_maintaining(config: StoreConfig, prunes: bool, done: &Cell<bool>) -> u64 {
     let mut successes = 0;
+    let mut schedule = tokio::time::interval(Duration::from_secs(3));
+    schedule.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     while !done.get() || successes == 0 {
+        schedule.tick().await;
         let attempt = async {
             let reader = Reader::open(&config).await?;
             match prunes {
@@ -68,7 +71,6 @@ async fn keep_maintaining(config: StoreConfig, prunes: bool, done: &Cell<bool>) 
             Ok(()) => successes += 1,
             Err(error) => assert!(error.is_transient(), "{error}"),
         }
-        tokio::time::sleep(Duration::from_secs(2)).await;
     }
     successes
 }

@@ -16,6 +16,10 @@ async fn every_point_of_a_directory_restores() {
     let directory = tempfile::tempdir().unwrap();
     let config = StoreConfig::directory(directory.path().join("new/shop"));
     fill(&config, 50).await;
+    #[cfg(unix)]
+    for foreign in ["journal/Icon\r", "segment/Icon\r", "part/.DS_Store"] {
+        std::fs::write(directory.path().join("new/shop").join(foreign), "").unwrap();
+    }
     let reader = assert_all_points_restore(&config).await;
     assert_eq!(ranges(&reader), [(5, 50)]);
     let plan = reader.plan(None, Target::Index(Index(45))).await.unwrap();
