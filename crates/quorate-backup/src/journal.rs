@@ -270,9 +270,10 @@ impl Journal {
                 }
             }
             let Some(view) = self.confirm().await? else {
+                // The record may be real or under a freed number. Repeating a change is safe
+                // either way: the change is idempotent, or fails its check the second time.
                 self.reload().await?;
-                self.view.catalog.check(self.author, &change)?;
-                return Err(StoreError::Conflict);
+                continue;
             };
             self.view = view;
             Arc::make_mut(&mut self.view.catalog).apply(self.author, change, Hash::of(&content));

@@ -62,12 +62,12 @@ async fn pages_are_pruned_and_compacted() {
     assert_eq!(memory.names("segment/").await.len(), 60);
     assert_eq!(reader.compact(true).await.unwrap().merged_segments, 60);
     reader.compact(false).await.unwrap();
+    assert_eq!(memory.names("segment/").await.len(), 2);
     append(&writer, 301..=302).await.unwrap();
     assert_eq!(
         ranges(&assert_all_points_restore(&memory.config()).await),
         [(240, 302)]
     );
-    assert!(memory.names("segment/").await.len() <= 3);
 }
 
 #[tokio::test]
