@@ -93,7 +93,8 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     stored_secret::keep(&network, &secret)?;
 
     let (stop, stopping) = watch::channel(false);
-    let app = App::new(network.clone(), group.clone(), stopping.clone());
+    let mut app = App::new(network.clone(), group.clone(), stopping.clone());
+    app.join_reason.clone_from(&policy.reason);
     let app = Arc::new(app);
     let router = http::router(Arc::clone(&app), Arc::new(Guard { token }));
     let server = tokio::spawn(http::serve(listener, tls, router, stopping, STOP_TIME / 2));

@@ -213,9 +213,14 @@ fn lane(part: u64, whole: u64) -> String {
 fn alarms(status: &StatusBody, full: bool) -> Vec<(&'static str, String)> {
     let mut rows = Vec::new();
     if let Some(other) = &status.conflict {
+        let peers = status.conflict_peers.iter().map(|it| words::id(it, full));
+        let peers = match peers.collect::<Vec<_>>().join(", ") {
+            none if none.is_empty() => none,
+            some => format!(" on {some}"),
+        };
+        let other = words::id(other, full);
         let text = format!(
-            "split brain: history {} also has writes; {}",
-            words::id(other, full),
+            "split brain: the group also has history {other}{peers}; {}",
             words::CONFLICT
         );
         rows.push(("CONFLICT", text));

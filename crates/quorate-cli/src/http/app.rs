@@ -6,7 +6,10 @@ use axum::{
     http::{HeaderName, HeaderValue},
     response::Response,
 };
-use quorate::{Cursor, Group, Map, Network, Position, Read, ReadError, Snapshot, WriteError};
+use quorate::{
+    Cursor, Group, GroupStatus, Map, Network, Position, Read, ReadError, Snapshot, StallReason,
+    WriteError, discovery::DiscoveryStatus,
+};
 use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::{
@@ -42,6 +45,8 @@ pub(crate) struct App {
     pub(crate) stopping: watch::Receiver<bool>,
     /// Told once the peer has left the group.
     pub(crate) left: Notify,
+    /// Why this peer only joins, if its options do not make that obvious.
+    pub(crate) join_reason: Option<String>,
 }
 
 impl App {
@@ -58,6 +63,7 @@ impl App {
             exports: Arc::new(Semaphore::new(EXPORTS)),
             stopping,
             left: Notify::new(),
+            join_reason: None,
         }
     }
 
@@ -98,7 +104,24 @@ impl App {
 
     /// Says why the group is stalled, if it is.
     pub(crate) fn why(&self) -> Option<String> {
-        crate::words::stall(&self.group.status(), None)
+        self.stall(&self.group.status(), None)
+    }
+
+    /// Says why the group is stalled, with the addresses and problems in `discovery`.
+    pub(crate) fn stall(
+        &self,
+        status: &GroupStatus,
+        discovery: Option<&DiscoveryStatus>,
+    ) -> Option<String> {
+        let has_problem = discovery.is_some_and(|it| !it.problems.is_empty());
+        let waits_to_join = status.stall().is_some_and(|stall| {
+            use StallReason::{NoGroup, NobodyInSight};
+            matches!(stall.cause, NobodyInSight | NoGroup { .. })
+        });
+        match &self.join_reason {
+            Some(reason) if waits_to_join && !has_problem => Some(reason.clone()),
+            _ => crate::words::stall(status, discovery),
+        }
     }
 
     /// Takes a snapshot that is as fresh as `read` asks for.

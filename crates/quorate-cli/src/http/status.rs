@@ -101,6 +101,12 @@ pub(crate) struct StatusBody {
     /// Another history of the group that is reachable, if both have user commands.
     #[serde(default)]
     pub(crate) conflict: Option<String>,
+    /// The connected peers of that history.
+    #[serde(default)]
+    pub(crate) conflict_peers: Vec<String>,
+    /// The epoch of the history: 0, unless it began with a recovery or a restore.
+    #[serde(default)]
+    pub(crate) epoch: u64,
     /// Another peer that has other data, and at which cursor.
     #[serde(default)]
     pub(crate) diverged: Option<String>,
@@ -251,8 +257,10 @@ impl StatusBody {
                 .collect(),
             addresses: discovery.map(|it| texts(&it.addresses)).unwrap_or_default(),
             problems: discovery.map(|it| texts(&it.problems)).unwrap_or_default(),
-            standstill: words::stall(&status, discovery),
+            standstill: app.stall(&status, discovery),
             conflict: status.conflict.map(|genesis| genesis.to_string()),
+            conflict_peers: texts(&status.conflict_peers),
+            epoch: status.epoch,
             diverged: status
                 .diverged
                 .map(|(peer, at)| format!("peer {peer} has a different state at cursor {at}")),

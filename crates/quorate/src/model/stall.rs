@@ -40,6 +40,9 @@ pub struct Stall {
     addresses: Vec<(PeerId, Address)>,
     /// The discovery problem that explains the stall.
     problem: Option<Problem>,
+    /// Whether another history of the group is reachable.
+    conflict: bool,
+    stepped_aside: bool,
 }
 
 /// The reason why a voter takes no part although a link to its peer is up.
@@ -202,7 +205,7 @@ impl StallReason {
         match status.form {
             Bootstrap::Alone => Self::Founding { wanted: 1, here },
             Bootstrap::Expect(wanted) if here < wanted => Self::Founding { wanted, here },
-            _ if status.succeeds && in_sight == 0 => Self::EarlierLifeOver,
+            _ if status.succeeds && !status.stepped_aside && in_sight == 0 => Self::EarlierLifeOver,
             _ if in_sight == 0 => Self::NobodyInSight,
             _ => Self::NoGroup { in_sight },
         }
@@ -238,6 +241,8 @@ impl Stall {
             absent: status.absent.clone(),
             addresses: Vec::new(),
             problem: None,
+            conflict: status.conflict.is_some(),
+            stepped_aside: status.stepped_aside,
         }
     }
 
@@ -269,6 +274,14 @@ impl Stall {
             return "start all peers with the same network name and group key";
         }
         match self.cause {
+            StallReason::NoQuorum { .. } | StallReason::OnlyLearner { .. } if self.conflict => {
+                "the group has another history; if that is the one to keep, see `quorate \
+                 step-aside --help`"
+            }
+            StallReason::NobodyInSight | StallReason::NoGroup { .. } if self.stepped_aside => {
+                "this peer has stepped aside: start a peer of the other history, or give this peer \
+                 the address of one"
+            }
             StallReason::Closed => "open the network again",
             StallReason::Left => "restart this peer to rejoin as a new member",
             StallReason::Poisoned(_) => {
