@@ -17,6 +17,7 @@ mod history_recorder;
 mod ledger;
 mod matching;
 mod message_rate;
+mod new_history;
 mod order;
 pub(crate) mod promises;
 mod sessions;

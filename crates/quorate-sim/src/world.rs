@@ -6,6 +6,7 @@
 
 pub(crate) mod checkpoints;
 pub(crate) mod clients;
+pub(crate) mod disaster;
 pub(crate) mod events;
 pub(crate) mod faults;
 pub(crate) mod host;

@@ -1,6 +1,6 @@
 //! A store over files in memory: operations finish while they are submitted.
 
-use quorate_core::{Boot, DiskOp, Member, Recovered};
+use quorate_core::{Boot, DiskOp, GenesisId, GroupId, Member, Recovered};
 
 use crate::{
     memory::MemoryFiles,
@@ -71,6 +71,12 @@ impl MemoryStore {
     /// Ends the incarnation; see [`Store::end_incarnation`].
     pub fn end_incarnation(&mut self) {
         self.store.end_incarnation(&mut self.effects);
+        self.settle();
+    }
+
+    /// Gives up a history; see [`Store::step_aside`].
+    pub fn step_aside(&mut self, group: GroupId, genesis: GenesisId) {
+        self.store.step_aside(group, genesis, &mut self.effects);
         self.settle();
     }
 

@@ -27,6 +27,7 @@ mod maps;
 mod memory;
 mod metrics;
 mod movable;
+mod new_history;
 mod opaque;
 mod ranges;
 mod restart;

@@ -25,6 +25,7 @@ mod http_watch;
 mod leftovers;
 mod operating;
 mod permissions;
+mod recover;
 mod rot;
 mod simulate;
 mod usage;

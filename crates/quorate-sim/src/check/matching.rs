@@ -82,6 +82,12 @@ impl Matching {
         }
     }
 
+    /// Makes a recovered history's log start after `base`, with everything up to there committed.
+    pub(crate) fn start_at(&mut self, base: Cursor) {
+        self.links = vec![(base.term, 0); usize::try_from(base.index.0).unwrap_or(0)];
+        self.committed.clone_from(&self.links);
+    }
+
     /// Returns the last index that anybody committed.
     pub(crate) fn committed(&self) -> Index {
         Index(self.committed.len() as u64)

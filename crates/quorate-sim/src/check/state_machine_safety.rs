@@ -83,6 +83,16 @@ impl StateModel {
         }
     }
 
+    /// Replaces the empty state with the first state of a recovered history.
+    pub(crate) fn start_from(&mut self, first: &quorate_state::new_history::FirstState) {
+        let (state, index) = (first.state.clone(), first.state.anchor.index);
+        self.model.begin_from(first.genesis, Some(state), index);
+        self.states = VecDeque::from([self.model.clone()]);
+        (self.applied, self.fate) = (first.state.anchor, HistoryStatus::Used);
+        self.outcomes = vec![0; usize::try_from(index.0).unwrap_or(0)];
+        self.configurations = vec![(index, first.configuration.clone())];
+    }
+
     /// Returns how many digests were compared, and how many could not be.
     pub(crate) fn counts(&self) -> (u64, u64) {
         (self.compared, self.missed)

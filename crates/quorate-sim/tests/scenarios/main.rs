@@ -6,6 +6,7 @@ mod checkpoints;
 mod clients;
 mod cluster;
 mod copied;
+mod disaster;
 mod disks;
 mod divergence;
 mod formation;
