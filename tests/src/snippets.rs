@@ -24,3 +24,8 @@ pub struct Values;
 #[doc = include_str!("../../book/src/discovery.md")]
 #[derive(Debug)]
 pub struct Discovery;
+
+/// Disaster recovery.
+#[doc = include_str!("../../book/src/disaster-recovery.md")]
+#[derive(Debug)]
+pub struct DisasterRecovery;

@@ -72,8 +72,8 @@ fn a_survivor_continues_and_an_old_member_rejoins_after_stepping_aside() {
     fs::remove_dir_all(&data[1]).unwrap();
 
     let before = files(data[0].as_ref());
-    let plan = world.run(&["recover", &data[0]]);
-    let plan = plan.fails(2, "nothing was changed", "--accept-data-loss");
+    let plan = world.run(&["recover", &data[0]]).code(2);
+    assert!(plan.err.contains("--accept-data-loss"), "{}", plan.err);
     assert!(plan.out.contains("1 key,") && plan.out.contains("would lose"));
     assert!(files(data[0].as_ref()) == before);
     let done = world.run(&["recover", &data[0], "--accept-data-loss", "--json"]);

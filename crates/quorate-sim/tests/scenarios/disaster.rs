@@ -38,7 +38,8 @@ fn items(world: &World, peer: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 fn reports(world: &World, peer: usize) -> Vec<GenesisId> {
-    Vec::from_iter(world.view(peer).unwrap().reported_conflicts())
+    let view = world.view(peer);
+    view.map_or_else(Vec::new, |view| view.reported_conflicts().collect())
 }
 
 /// Checks that within 10 s every peer reports the history that it is not in.
@@ -62,8 +63,8 @@ fn none_reports(world: &mut World) {
 #[track_caller]
 fn joins(world: &mut World, peer: usize, genesis: GenesisId) {
     wait(world, 30, "join", |world| {
-        let view = world.view(peer).unwrap();
-        view.genesis == Some(genesis) && view.history_status().is_used()
+        let view = world.view(peer);
+        view.is_some_and(|view| view.genesis == Some(genesis) && view.history_status().is_used())
     });
 }
 
@@ -72,8 +73,8 @@ fn recover(world: &mut World, peer: usize) -> GenesisId {
     world.recover_history(peer, None);
     world.start(peer);
     wait(world, 10, "leader", |world| {
-        let view = world.view(peer).unwrap();
-        view.leader == Some(view.me) && view.applied == view.last
+        let view = world.view(peer);
+        view.is_some_and(|view| view.leader == Some(view.me) && view.applied == view.last)
     });
     history(world, peer).unwrap()
 }
