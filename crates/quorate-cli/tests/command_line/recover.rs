@@ -85,6 +85,7 @@ fn a_survivor_continues_and_an_old_member_rejoins_after_stepping_aside() {
     let (survivor, replacement) = (start(0), start(1));
     assert_eq!(get(&replacement, "colour"), "teal");
     assert_eq!(survivor.status()["genesis"], done["recovered"]["genesis"]);
+    assert_eq!(survivor.status()["epoch"], done["recovered"]["epoch"]);
     for path in ["watch?from=", "kv/colour?consistency=at_least:"] {
         let gone = Request::get(format!("/v1/{path}{cursor}")).send(survivor.http);
         assert_eq!(gone.unwrap().error(410), "gone");
@@ -99,6 +100,8 @@ fn a_survivor_continues_and_an_old_member_rejoins_after_stepping_aside() {
         has_conflicts(peer, 1);
         peer.wait_line(|line| line.contains("quorate step-aside DIR"));
     }
+    let ambiguous = world.run(&["get", "colour"]);
+    assert!(ambiguous.code != Some(0) && ambiguous.err.contains("--http"));
     put(&survivor, "shape", "round");
     returned.kill();
     world.run(&["step-aside", &data[2]]).code(0);

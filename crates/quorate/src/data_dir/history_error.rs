@@ -68,6 +68,14 @@ pub enum HistoryError {
         #[source]
         source: Box<dyn Error + Send + Sync>,
     },
+    /// The caller is root and the directory is another user's, who could not read the new files.
+    #[error("{} belongs to the user with id {owner}, not to root", path.display())]
+    OtherOwner {
+        /// The directory.
+        path: PathBuf,
+        /// The user id of its identity file.
+        owner: u32,
+    },
     /// The volume is full.
     #[error("no space is left on the volume of {}", path.display())]
     NoSpace {

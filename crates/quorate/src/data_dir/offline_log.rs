@@ -22,6 +22,26 @@ pub(super) fn store_options() -> StoreOptions {
     StoreOptions::new(Incarnation(random()), random(), random())
 }
 
+/// Refuses to let root create files that the directory's own user could not open.
+#[cfg(unix)]
+pub(super) fn check_owner(path: &Path) -> Result<(), HistoryError> {
+    use std::os::unix::fs::MetadataExt;
+    let mut copies = super::identity::NAMES.iter();
+    let owner = copies.find_map(|name| Some(path.join(name).metadata().ok()?.uid()));
+    match owner.filter(|owner| *owner != 0 && rustix::process::geteuid().is_root()) {
+        Some(owner) => Err(HistoryError::OtherOwner {
+            path: path.to_owned(),
+            owner,
+        }),
+        None => Ok(()),
+    }
+}
+
+#[cfg(not(unix))]
+pub(super) fn check_owner(_: &Path) -> Result<(), HistoryError> {
+    Ok(())
+}
+
 impl RecoveredLog {
     /// Calls `submit` on the store, and returns once its writes are durable.
     pub(super) fn write_now(

@@ -135,6 +135,7 @@ impl Recovery {
     pub async fn accept_data_loss(&self) -> Result<(Survivor, Bootstrapped), HistoryError> {
         let recovery = self.clone();
         run_blocking(&self.path, move |path, runtime| {
+            super::offline_log::check_owner(path)?;
             let directory = DataDir::open_existing(path)?;
             let (survivor, state) = recovery.load(runtime)?;
             let machine = recovery.machine.name();
@@ -163,6 +164,7 @@ impl Recovery {
             path: path.clone(),
             source,
         })?;
+        let configuration = space::configuration(&state.tree).unwrap_or_default();
         let survivor = Survivor {
             network: found.network,
             peer: found.peer,
@@ -170,7 +172,7 @@ impl Recovery {
             genesis,
             epoch: space::epoch(&state.tree),
             last: state.anchor,
-            configuration: space::configuration(&state.tree).unwrap_or_default(),
+            configuration: configuration.without_holds(),
             version: space::machine_version(&state.tree),
             items: View::new(&state.tree).count(&[]),
             bytes: state.tree.bytes(),

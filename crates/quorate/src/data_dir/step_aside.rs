@@ -42,6 +42,7 @@ pub struct SteppedAside {
 /// See [`HistoryError`].
 pub async fn step_aside(path: &Path, group: Option<GroupId>) -> Result<SteppedAside, HistoryError> {
     run_blocking(path, move |path, runtime| {
+        super::offline_log::check_owner(path)?;
         let directory = DataDir::open_existing(path)?;
         let (found, groups) = read_directory(path, &mut |_| None)?;
         let (log, genesis) = select(path, &groups, group)?;

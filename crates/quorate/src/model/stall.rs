@@ -203,8 +203,10 @@ impl StallReason {
             return Self::HistoryElsewhere { directory };
         }
         match status.form {
-            Bootstrap::Alone => Self::Founding { wanted: 1, here },
-            Bootstrap::Expect(wanted) if here < wanted => Self::Founding { wanted, here },
+            Bootstrap::Alone if !status.stepped_aside => Self::Founding { wanted: 1, here },
+            Bootstrap::Expect(wanted) if here < wanted && !status.stepped_aside => {
+                Self::Founding { wanted, here }
+            }
             _ if status.succeeds && !status.stepped_aside && in_sight == 0 => Self::EarlierLifeOver,
             _ if in_sight == 0 => Self::NobodyInSight,
             _ => Self::NoGroup { in_sight },
@@ -324,9 +326,9 @@ impl Stall {
             StallReason::Diverged { doubt, .. } => describe_divergence(doubt).1,
             StallReason::NoLeader => "an election is in progress",
             StallReason::LogCutShort => {
-                "start the other members; if there are none, stop this peer and start one with a \
-                 new data directory and `--bootstrap alone`, which begins empty (the old log is \
-                 kept in this data directory as lost-*)"
+                "start the other members; if there are none, stop this peer and see `quorate \
+                 recover --help`, which keeps the data before the damage (the old log is kept in \
+                 this data directory as lost-*)"
             }
             StallReason::NoState => {
                 "the state is loaded from a checkpoint or fetched from other peers; if this \

@@ -238,7 +238,7 @@ impl SplitBrainResolver {
     }
 
     /// Updates the reported conflicts, and emits an event for each one that begins or ends.
-    fn report(&mut self, now: Time, used: bool, out: &mut Outbox) {
+    fn report(&mut self, used: bool, out: &mut Outbox) {
         let mut ended: BTreeSet<GenesisId> = self.reported().collect();
         self.conflicts.clear();
         self.unresolved.clear();
@@ -246,7 +246,7 @@ impl SplitBrainResolver {
             let mark = if used && other.used {
                 self.conflicts.insert(*genesis);
                 "meeting.conflict"
-            } else if now.since(other.since) >= UNRESOLVED {
+            } else if other.heard.since(other.since) >= UNRESOLVED {
                 self.unresolved.insert(*genesis);
                 "meeting.unresolved"
             } else {
@@ -343,7 +343,7 @@ impl Group {
         }
         self.split_brain.expire(now);
         let is_used = self.history_status.is_used();
-        self.split_brain.report(now, is_used, out);
+        self.split_brain.report(is_used, out);
         let (Some(mine), Some(raft)) = (self.genesis, &self.raft) else {
             return;
         };
@@ -381,7 +381,8 @@ impl Group {
     fn share_other_histories(&self, now: Time, raft: &Raft, out: &mut Outbox) {
         let is_used = self.history_status.is_used();
         for (&genesis, other) in &self.split_brain.others {
-            let may_share = match other.announced {
+            let is_connected = !self.peers_in(genesis).is_empty();
+            let may_share = match other.announced.filter(|_| is_connected) {
                 Some((_, led)) => is_used || led,
                 None => is_used && raft.is_leader(),
             };
