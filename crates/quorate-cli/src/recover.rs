@@ -31,7 +31,7 @@ Writes that only the lost voters had are lost, even if they were acknowledged.
 
 Without --accept-data-loss, the command shows what the directory holds, changes nothing and exits
 with code 2. With it, the state becomes a new history in which this peer is the only voter. The old
-files are kept in DIR/retired. Other peers join with empty directories or after `quorate step-aside`.
+files are kept in DIR/retired. Other peers join when empty, or after `quorate step-aside`.
 
 Examples:
   quorate recover DIR

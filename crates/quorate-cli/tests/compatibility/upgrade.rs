@@ -81,6 +81,30 @@ fn a_rolling_upgrade_keeps_every_acknowledged_write() {
     println!("upgraded from {}: {acknowledged} writes", old.display());
 }
 
+#[test]
+fn a_released_directory_is_recovered_and_released_peers_join_it() {
+    let new = PathBuf::from(env!("CARGO_BIN_EXE_quorate"));
+    let old = env::var_os("QUORATE_UPGRADE_FROM").map_or_else(|| new.clone(), PathBuf::from);
+    let world = World::new();
+    let mut peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &old, nth)).collect();
+    peers[0].wait_ready();
+    eventually("a write", || {
+        let answer = Request::put("/v1/kv/k", "v").send(peers[0].http)?;
+        (answer.status == 200).then_some(())
+    });
+    peers.iter_mut().for_each(Up::kill);
+    let survivor = world.path("peer-0");
+    let recover = ["recover", survivor.to_str().unwrap(), "--accept-data-loss"];
+    world.run(&recover).code(0);
+
+    let (survivor, joiner) = (start(&world, &new, 0), start(&world, &old, PEERS));
+    eventually("the released peer has the recovered state", || {
+        let read = Request::get("/v1/kv/k").send(joiner.http)?;
+        let digest = |peer: &Up| Some(Request::get("/v1/digest").send(peer.http)?.json());
+        (read.body == b"v" && digest(&joiner)? == digest(&survivor)?).then_some(())
+    });
+}
+
 /// Prepares a command of `program` in the environment of `world`.
 fn command(world: &World, program: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(program);

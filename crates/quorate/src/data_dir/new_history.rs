@@ -97,7 +97,7 @@ impl NewHistory {
     /// Writes the history to the data directory at `path`, which is created if it is missing.
     ///
     /// An existing history of the group is replaced, and its files are kept in `retired/`. Other
-    /// groups in the directory are not affected. Cost: O(state size) in time, memory and disk space.
+    /// groups there are not affected. Cost: O(state size) in time, memory and disk space.
     ///
     /// After a crash the directory has the old history or the new one, and the call can be
     /// repeated. Dropping the future does not stop the work, which runs on a blocking thread.

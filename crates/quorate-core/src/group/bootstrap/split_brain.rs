@@ -12,9 +12,9 @@
 //! | used | empty | nothing: the other history dissolves |
 //! | used | used | a conflict: both continue, and both report it |
 //!
-//! Dissolving needs a leader on both sides, and a restarted peer without a leader does not know that
-//! its history is used. So any two histories that still coexist after [`UNRESOLVED`] are reported
-//! as a conflict too.
+//! Dissolving needs a leader on both sides, and a restarted peer without a leader does not know
+//! that its history is used. So any two histories that still coexist after [`UNRESOLVED`] are
+//! reported as a conflict too.
 //!
 //! **Reporting.** A member that is connected to the other history sends [`Message::Met`] to its
 //! fellow members, and the leader passes it on. No other member repeats second-hand news, so the
