@@ -69,7 +69,10 @@ impl Namespace {
             }
             task()
         };
-        std::thread::scope(|scope| scope.spawn(entered).join().unwrap())
+        let result = std::thread::scope(|scope| scope.spawn(entered).join().unwrap());
+        // The end of a scope unparks this thread, which would cancel the caller's next pause.
+        std::thread::park_timeout(std::time::Duration::ZERO);
+        result
     }
 }
 
