@@ -38,7 +38,7 @@ impl Configuration {
         }
     }
 
-    /// Returns the members of a configuration that was read from a log entry, a log base or a state.
+    /// Returns the members of a configuration from a log entry, a log base or a state.
     ///
     /// A stored configuration records each [`Hold`] as a pseudo-learner. The configurations in
     /// views and events never contain one.

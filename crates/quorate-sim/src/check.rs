@@ -16,6 +16,7 @@ mod election;
 mod history_recorder;
 mod ledger;
 mod matching;
+pub(crate) mod member_changes;
 mod message_rate;
 mod new_history;
 mod order;

@@ -9,6 +9,7 @@ pub(crate) mod extra_groups;
 pub(crate) mod fault;
 pub(crate) mod file;
 pub(crate) mod generate;
+pub(crate) mod member_op;
 pub(crate) mod network_plan;
 pub(crate) mod operation;
 pub(crate) mod packet_faults;

@@ -95,6 +95,7 @@ pub struct World {
     pub(crate) admin_ops: BTreeMap<u64, AdminOp>,
     pub(crate) next_admin_op: u64,
     pub(crate) granted: BTreeMap<u64, Reply>,
+    pub(crate) member_ops: clients::members::MemberOps,
     /// Disks as they once were.
     pub(crate) images: BTreeMap<u64, Image>,
     /// Who was copied, while the copy may not know of it.
@@ -228,6 +229,7 @@ impl World {
             admin_ops: BTreeMap::new(),
             next_admin_op: 0,
             granted: BTreeMap::new(),
+            member_ops: clients::members::MemberOps::default(),
             images: BTreeMap::new(),
             live_clone: None,
             killed_at: 0,
@@ -378,6 +380,13 @@ impl World {
     fn operate(&mut self, operation: &Operation) {
         let (peer, patience) = (operation.peer, operation.patience);
         let action = operation.action.clone();
+        if let Some((change, machine)) = action.member_change().filter(|_| self.tested.is_none()) {
+            let runs_it = |peer: &usize| self.scenario.machine(*peer) == machine;
+            if let Some(target) = (0..self.peers()).find(runs_it) {
+                self.change_member(peer, change, target, patience);
+            }
+            return;
+        }
         match operation.client.filter(|_| !action.is_read()) {
             Some(client) => self.ask_named(peer, client, action, patience),
             None => self.ask(peer, action, patience),

@@ -31,10 +31,11 @@ fn a_planted_bug_is_found_by_the_invariant_that_it_breaks() {
 
 /// `find_bug` also runs the seed without the bug, and counts it only if that run is clean.
 #[test]
-fn a_missing_term_check_is_found_within_a_few_dozen_seeds() {
+fn each_bug_outside_the_released_enum_is_found_within_a_few_dozen_seeds() {
     for (bug, invariant) in [
         (Bug::StaleVoteCounted, "elected-by-a-quorum"),
         (Bug::StaleLeaderAccepted, "follows-the-terms-leader"),
+        (Bug::RemovedPromoted, "held-stays-learner"),
     ] {
         let report = find_bug(bug, AnyFamily::exposing(bug), 0..36, SHORT).unwrap();
         assert_eq!(report.violations[0].invariant, invariant, "{}", bug.name());

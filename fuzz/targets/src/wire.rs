@@ -69,7 +69,24 @@ pub(crate) fn control_samples() -> Vec<(String, Vec<u8>)> {
             }
         }
     }
+    samples.extend(membership_samples());
     samples
+}
+
+/// One extension frame of each membership message, in the layout of `wire/membership.rs`.
+fn membership_samples() -> [(String, Vec<u8>); 5] {
+    let frame = |name: &str, kind: u8, fields: &[&[u8]]| {
+        let address = [1; 40];
+        let frame = [&[0x40, kind][..], &address, &fields.concat()].concat();
+        (format!("member-{name}"), frame)
+    };
+    [
+        frame("profile", 1, &[&[7, 4], b"db-1"]),
+        frame("change", 2, &[&[3, 9, 2], &[5; 32]]),
+        frame("outcome", 3, &[&[3, 9, 2], &[5; 32]]),
+        frame("query", 4, &[&[9]]),
+        frame("report", 5, &[&[9, 3, 1], &[6; 8], &[0x83, 2, 0, 0, 0]]),
+    ]
 }
 
 /// What only a large gap, or several late peers, have anybody say.

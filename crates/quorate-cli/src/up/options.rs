@@ -234,6 +234,7 @@ impl UpArgs {
 
     /// Checks what the options mean together.
     pub(crate) fn check(&self) -> Result<(), Failure> {
+        self.role.check(self.bootstrap())?;
         if !self.http.ip().is_loopback() && self.http_token_file.is_none() {
             return Err(Failure::usage(
                 format!("--http {} can be reached from other machines", self.http),

@@ -1,7 +1,9 @@
 //! The options of `quorate up` that set the peer's name and its role in the group.
 
 use clap::Args;
-use quorate::{GroupBuilder, MemberName, limits::VOTERS};
+use quorate::{Bootstrap, GroupBuilder, MemberName, limits::VOTERS};
+
+use crate::outcome::Failure;
 
 /// The peer's name and role.
 #[derive(Debug, Args)]
@@ -30,6 +32,17 @@ pub(crate) struct RoleArgs {
 }
 
 impl RoleArgs {
+    /// Refuses a reader that is told to bootstrap the group.
+    pub(crate) fn check(&self, mode: Option<Bootstrap>) -> Result<(), Failure> {
+        if self.reader && mode == Some(Bootstrap::Alone) {
+            return Err(Failure::usage(
+                "--reader conflicts with --bootstrap alone: a peer that bootstraps a group votes",
+                "bootstrap the group with another peer, and start this one with --reader only",
+            ));
+        }
+        Ok(())
+    }
+
     /// Applies the options. Call this after setting the profile and the bootstrap mode.
     pub(crate) fn apply(&self, mut builder: GroupBuilder) -> GroupBuilder {
         if let Some(name) = &self.name {

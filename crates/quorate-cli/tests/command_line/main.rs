@@ -23,6 +23,7 @@ mod http_restart;
 mod http_terminal;
 mod http_watch;
 mod leftovers;
+mod members;
 mod operating;
 mod permissions;
 mod recover;

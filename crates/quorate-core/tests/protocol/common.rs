@@ -111,6 +111,8 @@ pub struct Wire {
     pub isolated: BTreeSet<usize>,
     /// Peers from beyond the machine that nobody has told of.
     pub uninvited: BTreeSet<usize>,
+    /// Peers that announce no capabilities, like release 0.1.0.
+    pub released: BTreeSet<usize>,
     /// Peers whose disks have failed.
     pub diskless: BTreeSet<usize>,
     /// Peers whose disks take entries and never say so.
@@ -160,6 +162,7 @@ impl Wire {
             group: key().group_id("count"),
             isolated: BTreeSet::new(),
             uninvited: BTreeSet::new(),
+            released: BTreeSet::new(),
             diskless: BTreeSet::new(),
             hung: BTreeSet::new(),
             apart: None,
@@ -403,6 +406,12 @@ impl Wire {
         let grouped = |message: &Control| matches!(message, Control::Group(_));
         self.control.0 += 1;
         self.control.1 += messages.iter().filter(|one| grouped(one)).count() as u64;
+        if let (Some(Control::Hello(hello)), true) =
+            (messages.first_mut(), self.released.contains(&number))
+        {
+            hello.proofs.retain(|proof| proof.label != *b"quorate\0");
+        }
+        let is_extension = messages.is_empty();
         messages.retain(|message| match message {
             Control::Group(envelope) => {
                 let ack = matches!(envelope.message, Message::Ack { .. });
@@ -414,6 +423,10 @@ impl Wire {
         if let Some((a, b)) = self.links.get(&link) {
             let other = if *a == number { *b } else { *a };
             let inbox = &mut self.nodes[other].inbox;
+            if is_extension {
+                let (lane, bytes) = (Lane::Control, frame.clone());
+                inbox.push_back(Input::Frame { link, lane, bytes });
+            }
             encode_control(&messages, |bytes| {
                 let lane = Lane::Control;
                 inbox.push_back(Input::Frame { link, lane, bytes });

@@ -10,6 +10,7 @@ mod elections;
 mod leading;
 mod log_fetch;
 mod long_ways;
+mod members;
 mod rare;
 mod three_peers;
 mod timeouts;

@@ -72,11 +72,12 @@ impl Effective {
         let entries = view.entries.iter_from(skip);
         for (offset, entry) in (1..).zip(entries) {
             if let Body::Configuration(configuration) = &entry.body {
+                let configuration = configuration.without_holds();
                 let at = Cursor::new(entry.term, Index(from.0 + offset));
                 let last = self.known.last().map(|(index, last)| (*index, last));
                 let before = last.or_else(|| committed(view.base.index));
-                config_overlap.learn(before, at, configuration)?;
-                self.known.push((at.index, (**configuration).clone()));
+                config_overlap.learn(before, at, &configuration)?;
+                self.known.push((at.index, configuration));
             }
         }
         (self.base, self.read) = (view.base, view.last);

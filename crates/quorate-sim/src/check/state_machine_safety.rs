@@ -122,7 +122,7 @@ impl StateModel {
     pub(crate) fn commit(&mut self, cursor: Cursor, entry: &Entry) -> Result<Applied, Found> {
         if let Body::Configuration(configuration) = &entry.body {
             self.configurations
-                .push((cursor.index, (**configuration).clone()));
+                .push((cursor.index, configuration.without_holds()));
         }
         let done = self.model.execute(StateOp::Apply {
             first: cursor,
@@ -312,7 +312,7 @@ impl StateModel {
                 )?;
                 let expected = self.configuration_at(restored.anchor.index);
                 let expected = expected.map(|(_, configuration)| configuration);
-                if expected == Some(&restored.configuration) {
+                if expected == Some(&restored.configuration.without_holds()) {
                     return Ok(());
                 }
                 Err(Found::new(

@@ -1,6 +1,7 @@
 //! Generators that draw a scenario from a seed.
 
 pub(crate) mod families;
+mod members;
 pub(crate) mod planted;
 pub(crate) mod split_bootstrap;
 pub(crate) mod swarm;

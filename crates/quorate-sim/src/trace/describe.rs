@@ -73,7 +73,10 @@ pub(crate) fn frame(lane: Lane, frame: &Bytes) -> String {
     let decoded = match lane {
         Lane::Control => wire::decode_control(frame).map(|messages| {
             let texts: Vec<String> = messages.iter().map(Text::text).collect();
-            texts.join("; ")
+            match texts.is_empty() {
+                true => format!("extension message of {} bytes", frame.len()),
+                false => texts.join("; "),
+            }
         }),
         Lane::Entries(_) => wire::decode_replication(frame.clone()).map(|(_, it)| it.text()),
         Lane::Bulk => wire::decode_bulk(frame.clone())

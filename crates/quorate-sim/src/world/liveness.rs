@@ -161,7 +161,8 @@ impl World {
         for _ in 0..=self.peers() * 2 {
             let due = |world: &Self| world.old_binary().or_else(|| world.left_over());
             let ready = |world: &Self| {
-                let settled = !world.is_anyone_leaving() && world.divided().is_none();
+                let may_change = world.is_anyone_leaving() || world.at < world.member_ops.lapses_at;
+                let settled = !may_change && world.divided().is_none();
                 settled || due(world).is_some()
             };
             if !self.run_until(limit, ready) {
@@ -366,7 +367,12 @@ impl World {
         if !self.all_are_healed() {
             return None;
         }
-        let wanted = survivable::voters(peers - readers, self.scenario.profile.voters);
+        let held = |learner: &&Member| view.hold(learner.peer).is_some() && wants(learner);
+        let (held, target) = match learners.iter().filter(held).count() {
+            0 => (0, self.scenario.profile.voters),
+            held => (held, view.membership().target_voters),
+        };
+        let wanted = survivable::voters((peers - readers).saturating_sub(held), target);
         (voters.len() < wanted).then(|| format!("{} voters of {wanted}", voters.len()))
     }
 

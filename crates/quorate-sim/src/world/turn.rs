@@ -64,6 +64,7 @@ impl World {
         }
         idle &= self.let_settle(number, life, &mut effects) == 0;
         self.effects = effects;
+        self.take_member_replies(number);
         self.end_host_turns(number, life);
         let Some(living) = self.nodes[number].living(life) else {
             return;
@@ -235,7 +236,7 @@ impl World {
     }
 
     /// Looks at a peer after a step, and carries out what it wants.
-    fn stepped(&mut self, number: usize, life: u64, effects: &mut Effects) -> usize {
+    pub(crate) fn stepped(&mut self, number: usize, life: u64, effects: &mut Effects) -> usize {
         let spot = self.spot(number);
         if let Some(living) = self.nodes[number].life.as_ref()
             && let Some(view) = living.peer.view(self.group)

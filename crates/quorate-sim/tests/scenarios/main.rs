@@ -17,6 +17,7 @@ mod limits;
 mod machine_failure;
 mod meeting;
 mod membership;
+mod operators;
 mod quorum_alone;
 mod replay;
 mod slow_ways;

@@ -4,6 +4,7 @@
 //! ([`crate::configuration::holds`]). The leader answers when the final configuration is committed.
 //! A request that changes nothing still appends a configuration, so a deposed leader cannot
 //! confirm it. The next leader learns of an unanswered request from the requester's next attempt.
+//! A change that is already in effect is never refused, so a refusal covers the earlier attempts.
 //!
 //! | Change | Voters | Target number of voters |
 //! |---|---|---|
@@ -199,7 +200,7 @@ impl Raft {
         };
         let reached = |voter: Member| self.has_answered_since(now, voter, arrived);
         let living = || next.voters.iter().copied().filter(|voter| reached(*voter));
-        if !next.quorum(reached) {
+        if next.is_joint() && !next.quorum(reached) {
             return Err(MemberError::WouldLoseQuorum {
                 reachable: living().count(),
                 voters: next.voters.len(),
@@ -227,7 +228,9 @@ impl Raft {
     ) -> Result<Configuration, MemberError> {
         // Members that are down must not block each other's removal.
         let is_down = self.linked.iter().all(|it| it.peer != peer) && peer != self.me.peer;
-        self.check_releases(is_down)?;
+        if holds.get(peer) != Some(Hold::Removed) {
+            self.check_releases(is_down)?;
+        }
         holds.remove(peer);
         let mut current = self.configurations.latest().1.clone();
         current.learners.retain(|learner| learner.peer != peer);
@@ -242,13 +245,14 @@ impl Raft {
     }
 
     fn plan_demotion(&self, peer: PeerId, holds: &mut Holds) -> Result<Configuration, MemberError> {
-        self.check_releases(false)?;
         let current = self.configurations.latest().1;
         let leave = self.voters_of(peer)?;
+        if leave.is_empty() && holds.get(peer) == Some(Hold::Demoted) {
+            return Ok(current.clone());
+        }
+        self.check_releases(false)?;
         if leave.is_empty() {
-            if holds.get(peer) != Some(Hold::Demoted) {
-                holds.demote(peer, limits::VOTERS);
-            }
+            holds.demote(peer, limits::VOTERS);
             return Ok(current.clone());
         }
         holds.demote(peer, current.voters.len() - leave.len());

@@ -25,8 +25,8 @@ const PAUSE_TIMEOUTS: u32 = 120;
 /// The times that limit a leader's transfers by priority.
 #[derive(Clone, Hash, Debug, Default)]
 pub(in crate::raft) struct PriorityTimers {
-    /// The first heartbeat of the term.
-    leads_since: Option<Time>,
+    /// The first heartbeat of a term that began with a transfer.
+    transferred_at: Option<Time>,
     next_attempt: Time,
 }
 
@@ -36,12 +36,14 @@ impl Raft {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        let leads_since = *leader.priority.leads_since.get_or_insert(now);
+        if self.elected_by_transfer {
+            leader.priority.transferred_at.get_or_insert(now);
+        }
         let (index, configuration) = self.configurations.latest();
         if now < leader.priority.next_attempt || index > self.commit || configuration.is_joint() {
             return;
         }
-        let Some(target) = self.preferred_voter(now, leads_since) else {
+        let Some(target) = self.preferred_voter(now) else {
             return;
         };
         self.start_transfer(now, Some(target.peer), out)
@@ -55,7 +57,7 @@ impl Raft {
         }
     }
 
-    fn preferred_voter(&self, now: Time, leads_since: Time) -> Option<Member> {
+    fn preferred_voter(&self, now: Time) -> Option<Member> {
         let RoleState::Leader(leader) = &self.role else {
             return None;
         };
@@ -66,7 +68,7 @@ impl Raft {
             if priority <= self.directory.own.leader_priority {
                 return None;
             }
-            let paused = self.elected_by_transfer && contact.linked_at <= leads_since;
+            let paused = Some(contact.linked_at) <= leader.priority.transferred_at;
             let wait = if paused {
                 PAUSE_TIMEOUTS
             } else {

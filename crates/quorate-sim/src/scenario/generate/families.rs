@@ -9,9 +9,12 @@
 
 use std::time::Duration;
 
-use quorate_core::{Bootstrap, GroupProfile};
+use quorate_core::{
+    Bootstrap, GroupProfile,
+    MemberChange::{Demote, Promote, Remove},
+};
 
-use super::{split_bootstrap::Apart, swarm::Features};
+use super::{members, split_bootstrap::Apart, swarm::Features};
 use crate::{
     scenario::{
         Scenario, Storage,
@@ -109,13 +112,17 @@ pub enum AnyFamily {
     Family(Family),
     /// Frequent contested elections, and frames that are duplicated and delayed by several terms.
     LateTerms,
+    /// Operators remove running and stopped members, and promote some again, under faults.
+    RemoveMembers,
+    /// Operators promote, demote and remove members under faults.
+    ChangeVoters,
 }
 
 impl AnyFamily {
     /// Returns every family, starting with [`Family::ALL`].
     pub fn all() -> impl Iterator<Item = Self> {
         let families = Family::ALL.into_iter().map(Self::Family);
-        families.chain([Self::LateTerms])
+        families.chain([Self::LateTerms, Self::RemoveMembers, Self::ChangeVoters])
     }
 
     /// Returns the family's name.
@@ -123,6 +130,8 @@ impl AnyFamily {
         match self {
             Self::Family(family) => family.name(),
             Self::LateTerms => "late-terms",
+            Self::RemoveMembers => "remove-members",
+            Self::ChangeVoters => "change-voters",
         }
     }
 
@@ -134,6 +143,14 @@ impl AnyFamily {
                 let mut scenario = Scenario::draw(seed, nodes, seconds);
                 late_terms(&mut scenario, &mut Rng::new(seed, self.name(), 0));
                 finish(scenario)
+            }
+            Self::RemoveMembers | Self::ChangeVoters => {
+                let changes: &[_] = match self {
+                    Self::RemoveMembers => &[Remove, Promote],
+                    _ => &[Promote, Promote, Promote, Demote, Demote, Remove],
+                };
+                let rng = &mut Rng::new(seed, self.name(), 0);
+                finish(members::draw(seed, (nodes, seconds), changes, rng))
             }
         }
     }
@@ -150,7 +167,7 @@ fn finish(mut scenario: Scenario) -> Scenario {
     scenario
 }
 
-fn millis(rng: &mut Rng, low: u64, high: u64) -> Duration {
+pub(super) fn millis(rng: &mut Rng, low: u64, high: u64) -> Duration {
     Duration::from_millis(rng.scaled(low, high))
 }
 
@@ -174,7 +191,7 @@ fn add(
 }
 
 /// Adds faults of the kind called `name` as they are drawn anywhere, every `every` on average.
-fn add_named(scenario: &mut Scenario, rng: &mut Rng, name: &str, every: Duration) {
+pub(super) fn add_named(scenario: &mut Scenario, rng: &mut Rng, name: &str, every: Duration) {
     let peers = scenario.peers.len();
     add(scenario, rng, every, |rng, at| {
         vec![(at, FaultKind::draw(name, peers, rng))]
@@ -182,7 +199,7 @@ fn add_named(scenario: &mut Scenario, rng: &mut Rng, name: &str, every: Duration
 }
 
 /// Peers that find each other fast, on links that outlast a short cut.
-fn brisk(scenario: &mut Scenario, rng: &mut Rng) {
+pub(super) fn brisk(scenario: &mut Scenario, rng: &mut Rng) {
     let network = &mut scenario.network;
     network.discovery = DurationRange::micros(500, rng.scaled(1_000, 20_000));
     network.dial_timeout = DurationRange::micros(20_000, 100_000);
@@ -190,7 +207,7 @@ fn brisk(scenario: &mut Scenario, rng: &mut Rng) {
 }
 
 /// Single frames that are late by up to a second or two, as if they had waited somewhere.
-fn late_frames(scenario: &mut Scenario, rng: &mut Rng) {
+pub(super) fn late_frames(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.network.weather = PacketFaults {
         loss: 0,
         duplication: rng.scaled(10_000, 400_000) as u32,
@@ -200,7 +217,7 @@ fn late_frames(scenario: &mut Scenario, rng: &mut Rng) {
 }
 
 /// Starts all peers at once. The first `initial` bootstrap the group, and the others join.
-fn bootstrap_together(scenario: &mut Scenario, initial: usize) {
+pub(super) fn bootstrap_together(scenario: &mut Scenario, initial: usize) {
     let initial = initial.min(scenario.peers.len());
     for (number, peer) in scenario.peers.iter_mut().enumerate() {
         let form = match number {

@@ -10,6 +10,7 @@ impl AnyFamily {
         match bug {
             Bug::Canary(canary) => Self::Family(family_of(canary)),
             Bug::StaleVoteCounted | Bug::StaleLeaderAccepted => Self::LateTerms,
+            Bug::RemovedPromoted => Self::RemoveMembers,
             _ => Self::Family(Family::General),
         }
     }

@@ -22,7 +22,7 @@ pub(crate) const ADMIN_OPS: u64 = 1 << 62;
 const STOP_PATIENCE: Duration = Duration::from_millis(1_800);
 
 /// For how long a leader may still act on a wish that nobody repeats.
-const LAPSE: Duration = Duration::from_millis(2_500);
+pub(super) const LAPSE: Duration = Duration::from_millis(2_500);
 
 /// What an operator waits for.
 #[derive(Clone, Debug)]
@@ -163,6 +163,7 @@ impl World {
     /// Returns how many wishes at peers that are well wait for an answer.
     pub(crate) fn admin_ops(&self) -> usize {
         let peers = self.admin_ops.values().map(|admin_op| admin_op.peer);
+        let peers = peers.chain(self.member_ops.waiting());
         peers.filter(|peer| self.healed.contains(peer)).count()
     }
 

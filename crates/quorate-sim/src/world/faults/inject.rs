@@ -443,6 +443,7 @@ impl World {
         self.each_extra_group(|checkers| checkers.died(number));
         self.named_died(number);
         self.admin_ops.retain(|_, admin_op| !admin_op.is_at(number));
+        self.member_ops_died(number);
         self.free_lock(number);
         self.schedule_network();
     }

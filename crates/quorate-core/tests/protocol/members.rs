@@ -1,0 +1,129 @@
+//! Membership requests with released peers, untrusted peers and forged joins, and member lists.
+
+use std::time::Duration;
+
+use quorate_core::{
+    Bootstrap, ChangeRequest, Effects, Incarnation, Input, LearnerReason, Member, MemberChange,
+    MemberError, MemberProfile, Membership, Now, Peer, RequestId, wire::Message,
+};
+
+use crate::common::{Wire, member};
+
+const LONG: Duration = Duration::from_secs(5);
+
+/// Starts three voters, whose target is three, and one learner.
+fn group(prepare: impl FnOnce(&mut Wire)) -> Wire {
+    let mut wire = Wire::new(0, Bootstrap::Join);
+    wire.profile.voters = 3;
+    prepare(&mut wire);
+    for _ in 0..3 {
+        wire.add(Bootstrap::Expect(3));
+    }
+    assert!(wire.run(LONG, |wire| wire.leader().is_some()));
+    wire.add(Bootstrap::Join);
+    wire.run(Duration::from_secs(2), |_| false);
+    wire
+}
+
+fn call(wire: &mut Wire, at: usize, call: impl FnOnce(&mut Peer, Now, &mut Effects)) {
+    let mut effects = Effects::new();
+    call(&mut wire.nodes[at].peer, wire.now, &mut effects);
+    assert!(effects.is_empty());
+    wire.nodes[at].inbox.push_back(Input::Wake);
+    wire.quiet();
+}
+
+fn reply(wire: &mut Wire, at: usize) -> Result<(), MemberError> {
+    let answered = |wire: &Wire| !wire.nodes[at].peer.clone().take_member_replies().is_empty();
+    assert!(wire.run(LONG * 2, answered));
+    wire.nodes[at].peer.take_member_replies()[0].1
+}
+
+fn ask(wire: &mut Wire, at: usize, change: MemberChange, of: usize) -> Result<(), MemberError> {
+    let (group, peer) = (wire.group, member(of as u8).peer);
+    call(wire, at, |core, now, effects| {
+        let request = ChangeRequest::new(change, peer, now.time.after(LONG));
+        core.change_member(now, group, RequestId(1), request, effects);
+    });
+    reply(wire, at)
+}
+
+fn list(wire: &mut Wire, at: usize) -> Membership {
+    let group = wire.group;
+    call(wire, at, |core, now, effects| {
+        core.query_members(now, group, RequestId(1), effects);
+    });
+    let answered = reply(wire, at).is_ok();
+    let membership = wire.nodes[at].peer.view(group).unwrap().membership();
+    assert_eq!(membership.from_leader, answered);
+    membership
+}
+
+#[test]
+fn a_released_member_or_leader_is_named_in_the_refusal() {
+    let too_old = |number: usize| {
+        let peer = member(number as u8).peer;
+        Err(MemberError::TooOld { peer })
+    };
+    let mut wire = group(|wire| wire.released.extend([3]));
+    assert_eq!(ask(&mut wire, 0, MemberChange::Demote, 1), too_old(3));
+    assert_eq!(ask(&mut wire, 0, MemberChange::Remove, 3), too_old(3));
+    wire.kill(3);
+    assert_eq!(ask(&mut wire, 0, MemberChange::Demote, 1), too_old(3));
+    assert_eq!(ask(&mut wire, 0, MemberChange::Remove, 3), Ok(()));
+
+    let mut wire = group(|wire| wire.released.extend(0..3));
+    let leader = wire.leader().unwrap();
+    assert_eq!(ask(&mut wire, 3, MemberChange::Promote, 3), too_old(leader));
+    assert_eq!(list(&mut wire, 3).members.len(), 4);
+}
+
+#[test]
+fn an_untrusted_learner_changes_nothing_and_is_not_promoted() {
+    let mut wire = group(|wire| wire.uninvited.extend([3]));
+    let refused = ask(&mut wire, 3, MemberChange::Remove, 0);
+    assert_eq!(refused, Err(MemberError::Untrusted));
+    let reason = LearnerReason::Stranger;
+    let refused = ask(&mut wire, 0, MemberChange::Promote, 3);
+    assert_eq!(refused, Err(MemberError::NotReady { reason }));
+}
+
+#[test]
+fn a_join_with_a_reserved_incarnation_creates_no_hold() {
+    let mut wire = group(|_| {});
+    let leader = wire.leader().unwrap();
+    let index = |wire: &Wire| wire.nodes[leader].peer.view(wire.group).unwrap().last;
+    let before = index(&wire);
+    let member = Member {
+        incarnation: Incarnation(0xffff_ffff_ffff_0101),
+        ..member(3)
+    };
+    wire.inject(3, leader, Message::Join { member });
+    wire.run(Duration::from_secs(1), |_| false);
+    assert_eq!(index(&wire), before);
+}
+
+#[test]
+fn a_learner_lists_the_name_and_lag_of_a_dead_voter_and_awaits_its_place() {
+    let mut wire = group(|_| {});
+    let (leader, group) = (wire.leader().unwrap(), wire.group);
+    let dead = (leader + 1) % 3;
+    let mut profile = MemberProfile::default();
+    profile.name = "db".parse().ok();
+    call(&mut wire, dead, |core, now, effects| {
+        core.set_member_profile(now, group, profile, effects);
+    });
+    let before = list(&mut wire, 3);
+    assert_eq!((before.target_voters, before.awaits_promotion), (3, false));
+    assert_eq!(before.members[3].learner, Some(LearnerReason::Enough));
+    wire.kill(dead);
+    wire.write(leader, "one");
+    wire.write(leader, "two");
+    let after = list(&mut wire, 3);
+    let status = &after.members[dead];
+    assert_eq!(status.name.as_ref().unwrap().as_str(), "db");
+    assert_eq!((status.lag, status.reachable), (Some(2), Some(false)));
+    assert!(after.awaits_promotion);
+    assert_eq!(ask(&mut wire, 3, MemberChange::Demote, 3), Ok(()));
+    assert!(!list(&mut wire, 3).awaits_promotion);
+}

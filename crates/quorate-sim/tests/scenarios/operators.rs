@@ -1,0 +1,203 @@
+//! Operators remove, promote and demote members, and set leader priorities.
+
+use std::time::Duration;
+
+use quorate_core::{
+    Bootstrap, CheckpointPolicy, Hold, LearnerReason,
+    MemberChange::{self, Demote, Promote, Remove},
+    MemberError,
+};
+use quorate_sim::{AnyFamily, Keep, SHORT, Scenario, Storage, World, run_scenario};
+
+use crate::cluster::{restores, settle, sound, wait, world, write};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Starts `voters` voters, which is also the target, and `learners` learners, all with disks.
+fn group(voters: usize, learners: usize, change: impl FnOnce(&mut Scenario)) -> World {
+    let mut forms = vec![Bootstrap::Expect(voters); voters];
+    forms.extend(vec![Bootstrap::Join; learners]);
+    let mut world = world(7, &forms, |scenario| {
+        scenario.storage = Storage::Disk;
+        (scenario.profile.voters, scenario.profile.keep_log) = (voters, true);
+        scenario.profile.checkpoints = Some(CheckpointPolicy::ONLY_RESTORED);
+        change(scenario);
+    });
+    settle(&mut world);
+    world
+}
+
+#[track_caller]
+fn ask(world: &mut World, at: usize, change: MemberChange, of: usize) -> Result<(), MemberError> {
+    let number = world.change_member(at, change, of, SECOND * 5).unwrap();
+    wait(world, 6, "reply", |it| it.member_reply(number).is_some());
+    world.member_reply(number).unwrap()
+}
+
+/// Returns the running voters of the latest committed configuration.
+fn voters(world: &World) -> Vec<usize> {
+    let committed = world.configurations().pop().unwrap();
+    let votes = |peer: &usize| world.member(*peer).is_some_and(|it| committed.is_voter(it));
+    (0..world.peers()).filter(votes).collect()
+}
+
+/// Runs for longer than any automatic change takes.
+fn idle(world: &mut World) {
+    world.run_for(SECOND * 15);
+    sound(world);
+}
+
+#[test]
+fn dead_voters_are_removed_even_by_a_leader_that_never_met_them() {
+    let mut world = group(5, 0, |_| {});
+    (0..5).for_each(|peer| world.stop(peer));
+    (0..3).for_each(|peer| world.start(peer));
+    wait(&mut world, 10, "leader", |it| it.leader().is_some());
+    let refused = ask(&mut world, 0, Demote, 1);
+    assert!(matches!(refused, Err(MemberError::UnknownRelease { .. })));
+    assert_eq!(ask(&mut world, 0, Remove, 3), Ok(()));
+    assert_eq!(ask(&mut world, 1, Remove, 4), Ok(()));
+    assert_eq!(ask(&mut world, 2, Remove, 4), Ok(()), "a repetition");
+    assert_eq!(ask(&mut world, 2, Promote, 4), Err(MemberError::NotMember));
+    assert_eq!(world.configurations().pop().unwrap().members().len(), 3);
+}
+
+#[test]
+fn a_change_that_would_lose_the_quorum_is_refused() {
+    let mut world = group(3, 0, |_| {});
+    let leader = world.leader().unwrap();
+    let (dead, alive) = ((leader + 1) % 3, (leader + 2) % 3);
+    // The leader has heard from the dead voter a moment ago.
+    world.cut(&world.ways_of(dead));
+    let lost = Err(MemberError::WouldLoseQuorum {
+        reachable: 1,
+        voters: 2,
+    });
+    assert_eq!(ask(&mut world, leader, Remove, alive), lost);
+    assert_eq!(ask(&mut world, alive, Demote, leader), lost);
+    assert_eq!(ask(&mut world, alive, Remove, dead), Ok(()));
+    assert_eq!(ask(&mut world, alive, Demote, alive), Ok(()));
+    let last = ask(&mut world, alive, Remove, leader);
+    assert_eq!(last, Err(MemberError::LastVoter));
+    write(&mut world, alive, 0..5, 20);
+}
+
+#[test]
+fn a_running_leader_that_removes_itself_rejoins_once_and_stays_a_learner() {
+    let mut world = group(3, 0, |_| {});
+    let old = world.leader().unwrap();
+    assert_eq!(ask(&mut world, old, Remove, old), Ok(()));
+    settle(&mut world);
+    let stable = |it: &World| (it.configurations(), it.view(old).unwrap().ballot.term);
+    let before = stable(&world);
+    idle(&mut world);
+    assert_eq!(stable(&world), before);
+    assert!(voters(&world).len() == 2 && !voters(&world).contains(&old));
+    assert_eq!(ask(&mut world, old, Promote, old), Ok(()));
+    assert_eq!(voters(&world), [0, 1, 2]);
+}
+
+#[test]
+fn a_hold_survives_compaction_a_snapshot_restarts_and_a_new_leader() {
+    let mut world = group(5, 0, |scenario| {
+        scenario.profile.reserve_entries = 10;
+        scenario.profile.checkpoints = Some(CheckpointPolicy {
+            entries: Some(20),
+            ..CheckpointPolicy::default()
+        });
+    });
+    let removed = world.member(4).unwrap().peer;
+    (3..5).for_each(|peer| world.stop(peer));
+    assert_eq!(ask(&mut world, 0, Remove, 4), Ok(()));
+    write(&mut world, 0, 0..300, 20);
+    idle(&mut world);
+    world.start(3);
+    wait(&mut world, 30, "snapshot", |it| restores(it, 3) > 0);
+    idle(&mut world);
+    (0..4).for_each(|peer| world.stop(peer));
+    (0..5).for_each(|peer| world.start(peer));
+    settle(&mut world);
+    world.transfer(3, Some(3), SECOND * 5);
+    idle(&mut world);
+    assert_eq!(
+        (world.leader(), voters(&world)),
+        (Some(3), vec![0, 1, 2, 3])
+    );
+    for peer in 0..5 {
+        let view = world.view(peer).unwrap();
+        assert_eq!(view.hold(removed), Some(Hold::Removed));
+        assert_eq!(view.configuration.members().len(), 5);
+    }
+}
+
+#[test]
+fn automatic_promotion_undoes_no_promotion_or_demotion() {
+    let mut world = group(3, 2, |_| {});
+    for (change, peer, expected) in [
+        (Promote, 3, &[0, 1, 2, 3][..]),
+        // Above the target, no learner replaces a removed voter.
+        (Remove, 0, &[1, 2, 3]),
+        (Demote, 1, &[2, 3]),
+        (Promote, 1, &[1, 2, 3]),
+        (Remove, 2, &[1, 3, 4]),
+    ] {
+        assert_eq!(ask(&mut world, 3, change, peer), Ok(()));
+        idle(&mut world);
+        assert_eq!(voters(&world), expected, "after {change:?} {peer}");
+    }
+}
+
+#[test]
+fn a_reader_and_a_stopped_learner_are_not_promoted() {
+    let mut world = group(3, 2, |scenario| scenario.peers[3].reader = true);
+    world.stop(4);
+    for (peer, reason) in [(3, LearnerReason::Reader), (4, LearnerReason::NotSteady)] {
+        let refused = Err(MemberError::NotReady { reason });
+        assert_eq!(ask(&mut world, 0, Promote, peer), refused);
+    }
+}
+
+#[test]
+fn leadership_follows_priority_and_respects_a_manual_transfer_for_a_minute() {
+    let mut world = group(3, 0, |_| {});
+    let other = world.leader().unwrap();
+    let preferred = (other + 1) % 3;
+    assert!(world.set_leader_priority(preferred, 1));
+    let leads = |it: &World| it.leader() == Some(preferred);
+    wait(&mut world, 5, "preferred leader", leads);
+    world.transfer(other, Some(other), SECOND);
+    world.run_for(SECOND * 50);
+    assert_eq!(world.leader(), Some(other));
+    wait(&mut world, 15, "preferred leader", leads);
+    // A graceful restart transfers leadership too, but the leader returns without the pause.
+    world.transfer(other, Some(other), SECOND);
+    world.run_for(SECOND);
+    world.stop(preferred);
+    world.start(preferred);
+    world.run_for(SECOND);
+    assert!(world.set_leader_priority(preferred, 1));
+    wait(&mut world, 5, "preferred leader", leads);
+    assert!(world.set_leader_priority(other, 1));
+    let term = world.view(other).unwrap().ballot.term;
+    world.run_for(SECOND * 70);
+    assert_eq!(
+        world.view(other).unwrap().ballot.term,
+        term,
+        "equal priorities"
+    );
+}
+
+#[test]
+fn membership_changes_hold_under_faults() {
+    let seeds = 4;
+    for family in [AnyFamily::RemoveMembers, AnyFamily::ChangeVoters] {
+        let mut changed = 0;
+        for seed in 0..seeds {
+            let scenario = family.draw(seed, SHORT.0, SHORT.1);
+            let report = run_scenario(scenario, SHORT.1, Keep::LastEvents(40));
+            assert!(report.violations.is_empty(), "{}: {report}", family.name());
+            changed += report.marks.get("operator: member changed").unwrap_or(&0);
+        }
+        assert!(changed >= seeds, "{}: {changed} changes", family.name());
+    }
+}
