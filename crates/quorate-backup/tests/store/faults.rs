@@ -10,7 +10,7 @@ use quorate_core::Index;
 
 use crate::{maintenance::keep_last, model::*};
 
-const LAST: u64 = 60;
+const LAST: u64 = 40;
 
 fn connect(memory: &Memory, seed: u64, retries: usize) -> StoreConfig {
     let (store, config) = memory.faulty(seed);
