@@ -100,6 +100,7 @@ fn a_survivor_continues_and_an_old_member_rejoins_after_stepping_aside() {
         has_conflicts(peer, 1);
         peer.wait_line(|line| line.contains("quorate step-aside DIR"));
     }
+    returned.wait_line(|line| line.contains("no quorum") && line.contains("in another history"));
     let ambiguous = world.run(&["get", "colour"]);
     assert!(ambiguous.code != Some(0) && ambiguous.err.contains("--http"));
     put(&survivor, "shape", "round");

@@ -52,6 +52,8 @@ pub(crate) enum Absence {
     Silent,
     /// The peer has lost the voter's log, or has not opened the group.
     WithoutLog,
+    /// The peer is a member of another history, as the survivor is after a recovery.
+    OtherHistory,
 }
 
 /// The reason for a [`Stall`].
@@ -479,6 +481,7 @@ impl fmt::Display for Stall {
             match self.absent.iter().find(|it| it.0 == peer.peer) {
                 Some((_, Absence::Silent)) => write!(f, " does not respond")?,
                 Some((_, Absence::WithoutLog)) => write!(f, " runs without this group's log")?,
+                Some((_, Absence::OtherHistory)) => write!(f, " is in another history")?,
                 None if peer.said_goodbye() => write!(f, " stopped for {ago}")?,
                 None if peer.link == LinkState::Down => write!(f, " disconnected for {ago}")?,
                 None => write!(f, " unreachable for {ago}")?,

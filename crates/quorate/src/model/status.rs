@@ -133,11 +133,15 @@ pub(crate) struct Shown<'a> {
 impl Shown<'_> {
     /// Returns the voters that take no part although a link to their peers is up.
     fn absent(&self, group: &GroupView<'_>) -> Vec<(PeerId, Absence)> {
+        let others = group.reported_conflicts();
+        let elsewhere = Vec::from_iter(others.flat_map(|other| group.peers_in(other)));
         let absence = |view: &MemberView| {
             let peer = view.member.peer;
             let silent = group.leader.is_none() && self.silent.contains(&peer);
             let is_up = |it: &PeerStatus| it.peer == peer && it.link == LinkState::Up;
-            if view.linked {
+            if elsewhere.contains(&peer) {
+                Some((peer, Absence::OtherHistory))
+            } else if view.linked {
                 silent.then_some((peer, Absence::Silent))
             } else {
                 self.peers
