@@ -4,8 +4,7 @@
 //! QUIC client that accepts any key whose owner signs the handshake. It needs no second port and no
 //! new message, so it works with every release.
 //!
-//! The probe proves no group key and learns nothing but the id. The link that follows it checks the
-//! group key as usual.
+//! The probe proves no group key. The link that follows it checks the group key as usual.
 
 use std::{
     io,
@@ -125,6 +124,9 @@ fn client_config() -> Option<noq::ClientConfig> {
     // The default of 333 ms would leave time for only one retransmission.
     let mut transport = noq::TransportConfig::default();
     transport.initial_rtt(PROBE_TIME / 32);
+    // The probe uses neither extension, but an iroh endpoint warns of a connection without them.
+    transport.max_concurrent_multipath_paths(8);
+    transport.max_remote_nat_traversal_addresses(32);
     let mut config = noq::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).ok()?));
     config.transport_config(Arc::new(transport));
     Some(config)
