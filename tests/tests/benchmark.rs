@@ -57,5 +57,7 @@ async fn a_late_peer_restores_what_was_loaded() {
 
 #[tokio::test]
 async fn the_measured_recoveries_deliver_every_change() {
-    history::speedup(1_500, 1).await.unwrap();
+    // The benchmark spawns its rows, so their futures must be `Send`.
+    let measuring = tokio::spawn(history::speedup(1_500, 1));
+    measuring.await.unwrap().unwrap();
 }

@@ -4,4 +4,5 @@ mod application;
 mod from_backup;
 mod from_peers;
 mod saves;
+mod simulated_time;
 mod stored_log;

@@ -147,7 +147,10 @@ fn queues_are_bounded() {
 #[test]
 fn nobody_sleeps() {
     let mut violations = search(&rust_files(), &["thread::sleep"]);
-    violations.extend(search(&test_files(), &["time::sleep", "sleep_until"]));
+    // That file sleeps only on a paused clock, and checks that it is paused.
+    let mut tests = test_files();
+    tests.retain(|file| !file.path.ends_with("/history/simulated_time.rs"));
+    violations.extend(search(&tests, &["time::sleep", "sleep_until"]));
     report(
         "nobody sleeps and hopes",
         "wait for the condition itself, with a deadline around it",

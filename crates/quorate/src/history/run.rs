@@ -167,7 +167,7 @@ impl<'a, 'b, S: Store, H: Handler<Transaction = S::Transaction>> Run<'a, 'b, H, 
             tokio::task::coop::consume_budget().await;
         }
         self.record.stage = Stage::Log;
-        Ok(())
+        self.save_if_due().await
     }
 
     fn is_due(&self) -> bool {

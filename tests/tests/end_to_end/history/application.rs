@@ -9,6 +9,8 @@ use quorate::history::{
 };
 use tokio::{sync::watch, time::Instant};
 
+use super::simulated_time::elapse;
+
 /// The index, key and value of a change.
 pub(super) type Seen = (u64, u64, Option<u64>);
 
@@ -16,7 +18,7 @@ pub(super) type Seen = (u64, u64, Option<u64>);
 #[derive(Default)]
 pub(super) struct Recorder<const VERSION: u32 = 1> {
     pub(super) seen: Vec<Seen>,
-    /// The time that each change takes.
+    /// The simulated time that each change takes.
     pub(super) delay: Duration,
     pub(super) fails_in_pre_finalize: bool,
     /// The number of changes at the last save.
@@ -35,7 +37,7 @@ impl<const VERSION: u32> Handler for Recorder<VERSION> {
 
     async fn handle_change(&mut self, change: &Change) -> Result<(), BoxError> {
         if !self.delay.is_zero() {
-            tokio::time::sleep(self.delay).await;
+            elapse(self.delay).await;
         }
         let index = change.cursor().index.0;
         self.seen.push((index, change.key()?, change.value()?));

@@ -12,10 +12,11 @@ use quorate::{
     },
 };
 use quorate_core::{Body, Entry};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::{
     application::{Database, Recorder, recover},
+    simulated_time::elapse,
     stored_log::{GENESIS, StoredLog, docs, faulty_store, open_writer, write},
 };
 use crate::common::bank::Bank;
@@ -109,7 +110,7 @@ async fn an_outage_of_a_minute_is_shown_and_the_recovery_resumes_by_itself() {
             offline,
             ..Faults::default()
         });
-        sleep(Duration::from_secs(60)).await;
+        elapse(Duration::from_secs(60)).await;
         let during = progress.next().await.unwrap();
         store.set(Faults::default());
         during
@@ -149,7 +150,7 @@ async fn prefetch_hides_latency_and_stays_within_its_limits() {
     let before = store.counts().gets;
     tokio::select! {
         _ = docs(&reader).run(&mut handler, &mut database) => panic!("the handler is blocked"),
-        () = sleep(Duration::from_secs(60)) => {}
+        () = elapse(Duration::from_secs(60)) => {}
     }
     // The other requests read the catalog and the segment that the handler has.
     let gets = store.counts().gets - before;

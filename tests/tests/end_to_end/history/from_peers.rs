@@ -247,6 +247,26 @@ async fn a_peer_that_installs_a_snapshot_still_delivers_every_change() {
     }
 }
 
+#[tokio::test]
+async fn a_spawned_recovery_follows_until_the_network_closes() {
+    let (cluster, group) = alone(GroupProfile::lan()).await;
+    let (recovery, mut handler) = (docs(&group), Recorder::<1>::default());
+    let (mut committed, mut progress) = (handler.committed.subscribe(), recovery.progress());
+    let following = tokio::spawn(async move {
+        let mut database = Database::default();
+        let done = recovery.run(&mut handler, &mut database).await?;
+        done.follow(&mut handler, &mut database).await?;
+        Ok::<_, RecoveryError>(database.seen())
+    });
+    while soon(progress.next()).await.is_some() {}
+    let expected = write(&group, 0..20).await;
+    soon(committed.wait_for(|count| *count == 20))
+        .await
+        .unwrap();
+    cluster.close().await;
+    assert_eq!(soon(following).await.unwrap().unwrap(), expected);
+}
+
 /// Records the commands of the bank, with their outcomes and the tables that they changed.
 #[derive(Default)]
 struct Ledger(Vec<(Order, Paid, Vec<Option<u8>>)>);

@@ -11,6 +11,7 @@ use quorate::{
 
 use super::{
     application::{Database, Recorder},
+    simulated_time::elapse,
     stored_log::{GENESIS, StoredLog, docs, faulty_store, open_writer},
 };
 
@@ -153,7 +154,7 @@ async fn handled_commands_are_saved_while_the_source_is_down_and_a_cancelled_run
             offline: true,
             ..Faults::default()
         });
-        tokio::time::sleep(Duration::from_secs(10)).await;
+        elapse(Duration::from_secs(10)).await;
     };
     tokio::select! {
         _ = database.run(recovery) => panic!("the source is down"),
