@@ -1,5 +1,5 @@
-//! Finds the running peers on this machine. Each peer's record in the rendezvous directory names its
-//! group, its HTTP address and the fingerprint of its certificate.
+//! Finds the running peers on this machine. Each peer's record in the rendezvous directory names
+//! its group, its HTTP address and the fingerprint of its certificate.
 
 use quorate::{PeerId, rendezvous};
 

@@ -112,7 +112,8 @@ fn explain(error: &io::Error) -> (String, &'static str) {
         Some(Error::InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature | Bad::Other(_))) => {
             (
                 "its certificate is not from a trusted issuer".to_owned(),
-                "pass the issuer's certificate, or a self-signed one itself, with --http-ca-file FILE",
+                "pass the issuer's certificate, or a self-signed one itself, with \
+                 --http-ca-file FILE",
             )
         }
         Some(Error::InvalidCertificate(Bad::ApplicationVerificationFailure)) => (
