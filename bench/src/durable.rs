@@ -35,7 +35,7 @@ const RESTARTS: u64 = 3;
 /// may stand still for a tenth of a second now and then, whatever is asked of it.
 const IDLE: Duration = Duration::from_secs(12);
 /// How long a checkpoint may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// When peers keep their states unless they are told otherwise.
 const BY_DEFAULT: CheckpointPolicy = CheckpointPolicy {
@@ -189,19 +189,19 @@ pub(crate) async fn checkpoint_p99_ratio() -> anyhow::Result<f64> {
 }
 
 /// Three peers with data directories, over QUIC on loopback.
-struct Trio {
-    peers: Vec<Peer>,
+pub(crate) struct Trio {
+    pub(crate) peers: Vec<Peer>,
     // Removed last.
     _directory: Directory,
 }
 
-struct Peer {
-    net: Network,
-    group: Group,
+pub(crate) struct Peer {
+    pub(crate) net: Network,
+    pub(crate) group: Group,
 }
 
 impl Trio {
-    async fn start() -> anyhow::Result<Self> {
+    pub(crate) async fn start() -> anyhow::Result<Self> {
         Self::keeping(Some(BY_DEFAULT)).await
     }
 
@@ -218,13 +218,13 @@ impl Trio {
         })
     }
 
-    async fn at_leader(&self) -> anyhow::Result<Entries> {
+    pub(crate) async fn at_leader(&self) -> anyhow::Result<Entries> {
         let leader = self.peers[0].group.when().leader_elected().await?;
         let leading = self.peers.iter().find(|one| one.net.peer() == leader.peer);
         Ok(leading.context("the leader is one of the three")?.map())
     }
 
-    async fn close(self) {
+    pub(crate) async fn close(self) {
         for peer in &self.peers {
             peer.net.close().await;
         }
@@ -232,7 +232,7 @@ impl Trio {
 }
 
 impl Peer {
-    async fn start(place: &Path, meet: &Path, form: Bootstrap) -> anyhow::Result<Self> {
+    pub(crate) async fn start(place: &Path, meet: &Path, form: Bootstrap) -> anyhow::Result<Self> {
         Self::keeping(Some(BY_DEFAULT), place, meet, form).await
     }
 
@@ -249,16 +249,16 @@ impl Peer {
         Ok(Self { net, group })
     }
 
-    fn map(&self) -> Map<u64, String> {
+    pub(crate) fn map(&self) -> Map<u64, String> {
         self.group.map("entries")
     }
 }
 
 /// A directory of this run's own, removed with all that is in it.
-struct Directory(PathBuf);
+pub(crate) struct Directory(PathBuf);
 
 impl Directory {
-    fn make() -> anyhow::Result<Self> {
+    pub(crate) fn make() -> anyhow::Result<Self> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let nth = NEXT.fetch_add(1, Ordering::Relaxed);
         let name = format!("quorate-bench-{}-{nth}", std::process::id());
@@ -271,7 +271,7 @@ impl Directory {
         Ok(directory)
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
 }

@@ -9,6 +9,7 @@
 
 #![forbid(unsafe_code)]
 
+mod backup;
 mod catch_up;
 mod cluster;
 mod core_loop;
@@ -62,6 +63,9 @@ struct Arguments {
     /// Is the process that catches up with others that are written to, with this ticket.
     #[arg(long = disturbance::ARGUMENT, hide = true)]
     catch_up_from: Option<Ticket>,
+    /// Is the process that backs up this many entries.
+    #[arg(long = backup::ARGUMENT, hide = true)]
+    back_up: Option<u64>,
     /// How many bytes a second it takes.
     #[arg(long, hide = true)]
     rate: Option<u64>,
@@ -91,6 +95,10 @@ async fn measure(arguments: Arguments) -> anyhow::Result<()> {
     if let Some(ticket) = arguments.catch_up_from {
         let took = disturbance::catch_up_here(&ticket, arguments.rate).await?;
         println!("{took}");
+        return Ok(());
+    }
+    if let Some(items) = arguments.back_up {
+        println!("{}", backup::memory_here(items).await?);
         return Ok(());
     }
     let wanted = row::select(&arguments.only)?;

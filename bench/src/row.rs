@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    catch_up, delta, disturbance, durable, history, in_process, memory, mosaik,
+    backup, catch_up, delta, disturbance, durable, history, in_process, memory, mosaik,
     order::{self, Pair},
     providers, raw, restore_memory, snapshot, start, write,
 };
@@ -91,6 +91,18 @@ pub(crate) enum Row {
     Checkpoint,
     /// What an entry takes in the log.
     LogEntry,
+    /// Write throughput with a backup, relative to none.
+    BackupWrites,
+    /// A restore of 1,000,000 entries, relative to a restart.
+    BackupRestore,
+    /// The share of a snapshot that is uploaded after 1 % of adjacent keys have changed.
+    BackupAdjacent,
+    /// The same after scattered changes.
+    BackupScattered,
+    /// The memory that a backup of 1,000,000 entries needs.
+    BackupMemory,
+    /// The same for 10,000,000 entries.
+    BackupMemoryLarge,
     /// A fourth peer of the crate `mosaik` catches up on 100,000 entries.
     MosaikCatchUpSmall,
     /// The same on 1,000,000 entries; a single round, because it takes long.
@@ -110,7 +122,7 @@ pub(crate) enum Target {
     AtLeast(f64),
 }
 
-const ALL: [Row; 44] = [
+const ALL: [Row; 50] = [
     Row::CoreDepth1,
     Row::RaftRsDepth1,
     Row::CoreDepth256,
@@ -151,6 +163,12 @@ const ALL: [Row; 44] = [
     Row::Restart,
     Row::Checkpoint,
     Row::LogEntry,
+    Row::BackupWrites,
+    Row::BackupRestore,
+    Row::BackupAdjacent,
+    Row::BackupScattered,
+    Row::BackupMemory,
+    Row::BackupMemoryLarge,
     Row::MosaikCatchUpSmall,
     Row::MosaikCatchUpMillion,
     Row::MosaikWriteFollower,
@@ -201,6 +219,12 @@ impl Row {
             Self::Restart => "restart.1m_ms",
             Self::Checkpoint => "checkpoint.writer_p99_ratio",
             Self::LogEntry => "log.bytes_per_entry",
+            Self::BackupWrites => "backup.write_ratio",
+            Self::BackupRestore => "backup.restore_ratio",
+            Self::BackupAdjacent => "backup.adjacent_percent",
+            Self::BackupScattered => "backup.scattered_percent",
+            Self::BackupMemory => "backup.memory_1m_mb",
+            Self::BackupMemoryLarge => "backup.memory_10m_mb",
             Self::MosaikCatchUpSmall => "mosaik.catchup_100k_ms",
             Self::MosaikCatchUpMillion => "mosaik.catchup_1m_ms",
             Self::MosaikWriteFollower => "mosaik.write_follower_p50_us",
@@ -244,7 +268,9 @@ impl Row {
             | Self::Restart
             | Self::MosaikCatchUpSmall
             | Self::MosaikCatchUpMillion => "ms",
-            Self::Memory => "MB",
+            Self::Memory | Self::BackupMemory | Self::BackupMemoryLarge => "MB",
+            Self::BackupAdjacent | Self::BackupScattered => "%",
+            Self::BackupWrites | Self::BackupRestore => "x",
             Self::RestoreLarge
             | Self::RestoreSmall
             | Self::DisturbedLimited
@@ -357,6 +383,11 @@ impl Measured {
                 Some(AtMost(trip + syncs + 100.0))
             }
             Row::DurablePipelined => Some(AtLeast(50_000.0)),
+            Row::BackupWrites => Some(AtLeast(0.85)),
+            Row::BackupRestore => Some(AtMost(2.0)),
+            Row::BackupAdjacent => Some(AtMost(5.0)),
+            Row::BackupScattered | Row::BackupMemory => None,
+            Row::BackupMemoryLarge => Some(AtMost(128.0)),
             Row::Restart => Some(AtMost(2_000.0)),
             Row::Checkpoint => Some(AtMost(2.0)),
         })
@@ -400,6 +431,14 @@ async fn measure_together(row: Row) -> anyhow::Result<Option<Vec<(Row, f64)>>> {
                 (Row::SnapshotWrites, costs.write_ratio),
             ]
         }
+        Row::BackupRestore | Row::BackupAdjacent | Row::BackupScattered => {
+            let costs = backup::costs(1_000_000).await?;
+            vec![
+                (Row::BackupRestore, costs.restore_ratio),
+                (Row::BackupAdjacent, costs.adjacent_percent),
+                (Row::BackupScattered, costs.scattered_percent),
+            ]
+        }
         _ => return Ok(None),
     }))
 }
@@ -438,6 +477,9 @@ async fn measure_alone(row: Row) -> anyhow::Result<f64> {
         Row::DurablePipelined => durable::pipelined_per_s().await,
         Row::Restart => durable::restart_ms().await,
         Row::Checkpoint => durable::checkpoint_p99_ratio().await,
+        Row::BackupWrites => backup::write_ratio(500_000).await,
+        Row::BackupMemory => backup::memory_mb(1_000_000),
+        Row::BackupMemoryLarge => backup::memory_mb(10_000_000),
         Row::LogEntry => durable::bytes_per_entry().await,
         Row::MosaikCatchUpSmall
         | Row::MosaikCatchUpMillion

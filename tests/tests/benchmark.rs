@@ -5,6 +5,8 @@
 #![allow(clippy::unwrap_used)] // All of it is tests.
 #![allow(dead_code, reason = "what takes long is built and not run")]
 
+#[path = "../../bench/src/backup.rs"]
+mod backup;
 #[path = "../../bench/src/catch_up.rs"]
 mod catch_up;
 #[path = "../../bench/src/cluster.rs"]
@@ -15,8 +17,12 @@ mod core_loop;
 mod durable;
 #[path = "../../bench/src/history.rs"]
 mod history;
+#[path = "../../bench/src/memory.rs"]
+mod memory;
 #[path = "../../bench/src/paced.rs"]
 mod paced;
+#[path = "../../bench/src/process.rs"]
+mod process;
 #[path = "../../bench/src/sample.rs"]
 mod sample;
 #[path = "../../bench/src/summing.rs"]
@@ -60,4 +66,14 @@ async fn the_measured_recoveries_deliver_every_change() {
     // The benchmark spawns its rows, so their futures must be `Send`.
     let measuring = tokio::spawn(history::speedup(1_500, 1));
     measuring.await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn a_backup_is_written_restored_and_extended() {
+    assert!(backup::write_ratio(500).await.unwrap() > 0.0);
+    let costs = backup::costs(40_000).await.unwrap();
+    assert!(
+        costs.adjacent_percent < costs.scattered_percent,
+        "{costs:?}"
+    );
 }
