@@ -26,6 +26,7 @@
 //! that says what to do. The status code of a write says whether anything was changed.
 
 mod app;
+mod backup;
 mod body;
 mod cas;
 mod checkpoint;

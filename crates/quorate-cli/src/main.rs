@@ -26,6 +26,7 @@ mod outcome;
 mod output;
 mod pem;
 mod recover;
+mod restore;
 mod secret_file;
 mod simulate;
 mod ticket;
@@ -100,6 +101,8 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Print the changes in a backup as JSON lines.
     History(history::HistoryArgs),
+    /// Create a data directory from a backup, at its latest state or an earlier one.
+    Restore(restore::RestoreArgs),
     /// Run a local demo: five peers replicate, and a sixth catches up from all of them.
     Demo(demo::DemoArgs),
     /// Run clusters in a deterministic simulator that injects faults and checks invariants.
@@ -135,6 +138,7 @@ fn main() -> ExitCode {
         Command::StepAside(args) => recover::step_aside(&args),
         Command::Backup(args) => backup::run(args),
         Command::History(args) => history::run(args),
+        Command::Restore(args) => restore::run(&args),
         Command::Demo(args) => demo::run(args, started),
         Command::Simulate(args) => simulate::run(&args),
         Command::Completions(args) => completions::run(&args),

@@ -8,6 +8,7 @@
 //! Ctrl-C and SIGTERM stop it in good order within two seconds; a second Ctrl-C stops it at once. A
 //! blocked stdout or stderr stops neither the peer nor its shutdown: see [`output::background`].
 
+mod backup;
 mod banner;
 pub(crate) mod config;
 mod default_dir;
@@ -71,6 +72,7 @@ pub(crate) fn run(args: UpArgs) -> Outcome {
 async fn up(mut args: UpArgs) -> Result<(), Failure> {
     args.peer = args.discovery.load()?;
     args.check()?;
+    let backup = backup::prepare(&mut args)?;
     raise_open_files();
     let name = args.network()?;
     let token = args.http_token_file.as_deref();
@@ -91,11 +93,12 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let policy = JoinPolicy::new(&args, &network, &ticket, given.is_some());
     let group = open(&args, &network, &ticket, &policy).await?;
     stored_secret::keep(&network, &secret)?;
+    let backup = backup::start(backup, &group, &secret).await?;
 
     let (stop, stopping) = watch::channel(false);
     let mut app = App::new(network.clone(), group.clone(), stopping.clone());
     app.join_reason.clone_from(&policy.reason);
-    let app = Arc::new(app);
+    let app = Arc::new(app.with_backup(backup));
     let router = http::router(Arc::clone(&app), Arc::new(Guard { token }));
     let server = tokio::spawn(http::serve(listener, tls, router, stopping, STOP_TIME / 2));
     signals.interruptible(network.wait_for_relay()).await;
@@ -117,6 +120,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
         // What was asked before gets its answer as long as there is a peer. (A server that panicked
         // has ended too.)
         server.await.unwrap_or_default();
+        backup::stop(app.backup.as_deref()).await;
         network.close().await;
     });
     tokio::select! {

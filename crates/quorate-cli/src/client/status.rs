@@ -142,6 +142,7 @@ fn table(status: &StatusBody, full: bool) -> String {
         rows.push(("version", status.version.to_string()));
     }
     rows.push(("durability", status.durability.clone()));
+    rows.extend(status.backup.iter().map(|it| ("backup", it.describe())));
     if let Some(checkpoint) = &status.checkpoint {
         rows.push(("checkpoint", checkpoint.clone()));
     }

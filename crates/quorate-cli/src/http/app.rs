@@ -47,6 +47,8 @@ pub(crate) struct App {
     pub(crate) left: Notify,
     /// Why this peer only joins, if its options do not make that obvious.
     pub(crate) join_reason: Option<String>,
+    /// The group's backup on this peer.
+    pub(crate) backup: Option<Arc<quorate::backup::Backup>>,
 }
 
 impl App {
@@ -64,7 +66,13 @@ impl App {
             stopping,
             left: Notify::new(),
             join_reason: None,
+            backup: None,
         }
+    }
+
+    /// Adds the backup that the status reports.
+    pub(crate) fn with_backup(self, backup: Option<Arc<quorate::backup::Backup>>) -> Self {
+        Self { backup, ..self }
     }
 
     /// Returns where this peer's state stands, once it is part of a history.

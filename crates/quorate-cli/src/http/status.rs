@@ -75,6 +75,9 @@ pub(crate) struct StatusBody {
     /// Up to where the state is kept in a checkpoint, or what keeps it from that.
     #[serde(default)]
     pub(crate) checkpoint: Option<String>,
+    /// The progress of the backup, if this peer has a target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backup: Option<super::backup::BackupBody>,
     /// The version of the state machine in effect here.
     #[serde(default = "first_version")]
     pub(crate) version: u32,
@@ -236,6 +239,7 @@ impl StatusBody {
             applied: status.applied.index.0,
             base: status.base.index.0,
             durability: words::durability(&app.net).to_owned(),
+            backup: app.backup.as_ref().map(|backup| backup.status().into()),
             checkpoint: checkpoints.and_then(|kept| words::checkpoint(&kept, &status)),
             version: status.version,
             items: status.items,

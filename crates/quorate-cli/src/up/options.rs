@@ -127,6 +127,8 @@ pub(crate) struct UpArgs {
     pub(crate) discovery: DiscoveryArgs,
     #[command(flatten)]
     pub(crate) role: super::role::RoleArgs,
+    #[command(flatten)]
+    pub(super) backup: super::backup::BackupFlags,
 }
 
 /// The values of `--bootstrap`.

@@ -22,6 +22,14 @@ use crate::{
     words::encoding::without_bom,
 };
 
+/// The name of the file in a data directory.
+pub(crate) const FILE: &str = "key";
+
+/// Returns the contents of the file.
+pub(crate) fn text(secret: &[u8; 32]) -> String {
+    format!("{0}\n{0}\n", HEXLOWER.encode(secret))
+}
+
 /// What a directory's file says.
 #[derive(PartialEq, Eq, Debug)]
 enum Stored {
@@ -99,13 +107,12 @@ pub(super) fn keep(network: &Network, secret: &[u8; 32]) -> Result<(), Failure> 
     if matches!(read(&path), Ok(Stored::Secret(kept)) if kept == *secret) {
         return Ok(());
     }
-    let text = HEXLOWER.encode(secret);
-    secret_file::replace(&path, &format!("{text}\n{text}\n"))
+    secret_file::replace(&path, &text(secret))
 }
 
 /// Returns the path of the secret in a data directory.
 pub(crate) fn file(directory: &Path) -> PathBuf {
-    directory.join("key")
+    directory.join(FILE)
 }
 
 fn read(path: &Path) -> Result<Stored, DataDirError> {

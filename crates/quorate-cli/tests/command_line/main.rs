@@ -27,6 +27,7 @@ mod members;
 mod operating;
 mod permissions;
 mod recover;
+mod restore;
 mod rot;
 mod simulate;
 mod usage;

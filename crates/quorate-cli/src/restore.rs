@@ -1,0 +1,200 @@
+//! `quorate restore`: creates a data directory from a point in a backup.
+
+mod destination;
+pub(crate) mod origin;
+mod report;
+mod time;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use quorate::{
+    Index,
+    backup::{Restore, RestoreError, RestoreStage, Restored, store::Target},
+    with_causes,
+};
+
+use self::{
+    destination::Destination,
+    report::{Planned, Report},
+    time::Typed,
+};
+use crate::{
+    backup::{
+        self,
+        args::{HistoryArg, StoreArgs},
+    },
+    escape,
+    names::name,
+    outcome::{Code, Failure, Outcome},
+    output,
+    up::stored_secret,
+};
+
+/// Options of `quorate restore`.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct RestoreArgs {
+    #[command(flatten)]
+    store: StoreArgs,
+    /// The data directory to create. It must be missing or empty, or hold an interrupted restore.
+    #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
+    data_dir: Option<PathBuf>,
+    /// Restore the state after the log entry at this index.
+    ///
+    /// [default: the latest restorable index]
+    #[arg(long, value_name = "N", conflicts_with = "to_time")]
+    to_index: Option<u64>,
+    /// Restore the latest state that is known to have been committed by this time.
+    ///
+    /// Examples: "2027-01-05 14:00", 2027-01-05T14:00:00Z, "14:00 +02:00", "yesterday 23:30",
+    /// "10m ago". A time without a zone is local.
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
+    to_time: Option<Typed>,
+    #[command(flatten)]
+    history: HistoryArg,
+    /// The network of the restored group. Another name than the original makes a separate group,
+    /// which cannot disturb the original.
+    ///
+    /// [default: the original network, or a new name if the group is running on this machine]
+    #[arg(long, value_name = "NAME", value_parser = name)]
+    network: Option<String>,
+    /// The file that holds the network's secret.
+    ///
+    /// [default: the secret in an encrypted backup, or else this user's default key]
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// Print the plan and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Print the plan and the result as one line of JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+const EXAMPLES: &str = "\
+The result is a new history with one voter. `quorate up --data-dir DIR` starts it, and other peers
+join it with empty directories. A restore only reads the backup. If it is interrupted, run it again:
+it reuses its downloads.
+
+Examples:
+  quorate restore /mnt/backup --data-dir new
+  quorate restore /mnt/backup --data-dir new --to-time \"10m ago\" --dry-run
+  quorate restore /mnt/backup --data-dir drill --network drill
+  quorate restore s3://bucket/shop --backup-key-file backup.key --data-dir new --to-index 1500
+";
+
+/// Runs the restore.
+pub(crate) fn run(args: &RestoreArgs) -> Outcome {
+    match tokio::runtime::Runtime::new() {
+        Ok(runtime) => runtime.block_on(restore(args)).into(),
+        Err(error) => Outcome::Failed(error.into()),
+    }
+}
+
+async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
+    if let Some(dir) = &args.data_dir {
+        Restore::check_directory(dir).map_err(failure)?;
+    }
+    let reader = args.store.open().await?;
+    let target = match (args.to_index, args.to_time) {
+        (Some(index), _) => Target::Index(Index(index)),
+        (None, Some(typed)) => Target::Time(typed.time.to_utc()),
+        (None, None) => Target::Latest,
+    };
+    let history = args.history.resolve(&reader.catalog())?;
+    let plan = reader.plan(history, target).await;
+    let plan = plan.map_err(|error| explain_zone(backup::failure(error), args.to_time))?;
+    let catalog = reader.catalog();
+    let source = catalog.history(Some(plan.history.id));
+    let source = source.map_err(backup::failure)?;
+
+    let restore = Restore::new(&reader, plan.clone());
+    let (network, key_file) = (args.network.as_deref(), args.key_file.as_deref());
+    let destination = Destination::choose(&plan.history, restore.group(), network, key_file)?;
+    let mut report = Report::new(&Planned {
+        location: reader.location(),
+        catalog: &catalog,
+        plan: &plan,
+        time: args.to_time,
+        dir: args.data_dir.as_deref(),
+        destination: &destination,
+    });
+    if !args.json {
+        print(report.plan())?;
+    }
+    if let Some(dir) = args.data_dir.as_deref().filter(|_| !args.dry_run) {
+        let (secret, key) = destination.keys()?;
+        let restore = restore
+            .into_group(&destination.network, &key)
+            .file(stored_secret::FILE, stored_secret::text(&secret))
+            .file(origin::FILE, output::line(&destination.origin(source)));
+        report.finish(&with_progress(restore, dir).await.map_err(failure)?);
+    }
+    match args.json {
+        true => print(&output::line(&report)),
+        false => print(&report.result()),
+    }
+}
+
+/// Runs a restore with a progress bar, which is drawn only if stderr is a terminal.
+async fn with_progress(restore: Restore, dir: &Path) -> Result<Restored, RestoreError> {
+    let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
+    let style = ProgressStyle::with_template("{msg:9} [{bar:30}] {pos}/{len} objects, {elapsed}");
+    bar.set_style(style.map_or(ProgressStyle::default_bar(), |it| it.progress_chars("=> ")));
+    let shown = bar.clone();
+    let restore = restore.on_progress(move |progress| {
+        shown.set_length(progress.total);
+        shown.set_position(progress.objects);
+        shown.set_message(match progress.stage {
+            RestoreStage::Snapshot => "snapshot",
+            RestoreStage::Log => "log",
+            _ => "writing",
+        });
+    });
+    let restored = restore.run(dir).await;
+    bar.finish_and_clear();
+    restored
+}
+
+fn print(text: &str) -> Result<(), Failure> {
+    output::print(text.as_bytes()).map_err(|error| {
+        let message = format!("cannot write to stdout: {error}");
+        Failure::new(Code::Failed, message, "check where the output goes")
+    })
+}
+
+/// Adds the assumed zone to an error, which shows all times in UTC.
+fn explain_zone(mut failure: Failure, time: Option<Typed>) -> Failure {
+    if let Some(typed) = time.filter(|typed| typed.is_local) {
+        let zone = typed.time.offset();
+        failure.hint += &format!("; --to-time assumed the local time zone UTC{zone}");
+    }
+    failure
+}
+
+fn failure(error: RestoreError) -> Failure {
+    let (code, hint) = match error {
+        RestoreError::Store(error) => return backup::failure(error),
+        RestoreError::NotEmpty { .. } => (
+            Code::Failed,
+            "give --data-dir a new or empty directory; a restore never overwrites data",
+        ),
+        RestoreError::Locked { .. } => (Code::Locked, "wait for the other restore, or stop it"),
+        RestoreError::OtherMachine { .. } => (
+            Code::Failed,
+            "restore it from the application that has this machine: see quorate::backup::Restore",
+        ),
+        RestoreError::MachineVersion { .. } => (Code::Failed, "use a newer version of quorate"),
+        _ if error.is_damage() => (
+            Code::Damaged,
+            "run `quorate backup verify --deep --replay`, or choose an earlier --to-index",
+        ),
+        _ => (
+            Code::Failed,
+            "fix the cause and run the same command again, which reuses the downloads",
+        ),
+    };
+    Failure::new(code, escape::inert(&with_causes(&error)), hint)
+}
