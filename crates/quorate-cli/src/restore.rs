@@ -62,7 +62,7 @@ pub(crate) struct RestoreArgs {
     network: Option<String>,
     /// The file that holds the network's secret.
     ///
-    /// [default: the secret in an encrypted backup, or else this user's default key]
+    /// [default: QUORATE_SECRET, the secret in an encrypted backup, or this user's default key]
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// Print the plan and change nothing.

@@ -18,6 +18,7 @@ use crate::{
     names,
     outcome::{Code, Failure},
     secret_file,
+    up::secret_variable,
 };
 
 /// The group that a restore creates.
@@ -37,6 +38,7 @@ pub(super) struct Destination {
 #[serde(rename_all = "snake_case")]
 pub(super) enum SecretSource {
     KeyFile,
+    Variable,
     Backup,
     DefaultKey,
     /// The original secret is not available.
@@ -70,6 +72,8 @@ impl Destination {
         };
         let (secret_source, secret) = if let Some(path) = key_file {
             (SecretSource::KeyFile, Some(read_key(path)?))
+        } else if let Some(secret) = secret_variable::read()? {
+            (SecretSource::Variable, Some(secret))
         } else if let Some(secret) = stored.filter(is_original) {
             (SecretSource::Backup, Some(secret))
         } else if let Some(secret) = default() {

@@ -174,6 +174,7 @@ impl SecretSource {
     fn describe(self) -> &'static str {
         match self {
             Self::KeyFile => "from --key-file",
+            Self::Variable => "from QUORATE_SECRET",
             Self::Backup => "the original, from the backup",
             Self::DefaultKey => "the original, from this user's default key",
             Self::New => "new, so old tickets will not work; pass --key-file to keep the original",
