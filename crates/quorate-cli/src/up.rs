@@ -93,7 +93,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let policy = JoinPolicy::new(&args, &network, &ticket, given.is_some());
     let group = open(&args, &network, &ticket, &policy).await?;
     stored_secret::keep(&network, &secret)?;
-    let backup = backup::start(backup, &group, &secret).await?;
+    let backup = backup::start(backup, &args, &network, &group, &secret).await?;
 
     let (stop, stopping) = watch::channel(false);
     let mut app = App::new(network.clone(), group.clone(), stopping.clone());

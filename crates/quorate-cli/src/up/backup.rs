@@ -6,7 +6,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
 use quorate::{
-    Group,
+    Group, GroupId, Network,
     backup::{
         Backup, BackupError, BackupOptions,
         store::{BackupKey, StoreConfig},
@@ -58,38 +58,55 @@ pub(crate) struct BackupFlags {
     backup_max_lag: Option<Duration>,
 }
 
+/// The subdirectory of a data directory that remembers the store's metadata. With it, a restarted
+/// peer reports an emptied or unmounted store instead of starting a new backup there.
+const CACHE: &str = "backup-cache";
+
+/// A checked backup target.
+pub(super) struct Target {
+    store: StoreConfig,
+    /// The owner of the store that the data directory was restored from.
+    original: Option<GroupId>,
+}
+
 /// Checks the backup options, and takes the names of a restored data directory as defaults.
-pub(super) fn prepare(args: &mut UpArgs) -> Result<Option<BackupOptions>, Failure> {
-    let options = args.backup.options()?;
-    let Some(dir) = &args.data_dir else {
-        return Ok(options);
-    };
-    let Some(origin) = Origin::read(dir)? else {
-        return Ok(options);
-    };
-    origin.admit(dir)?;
-    if args.peer.is_empty() {
-        args.network.get_or_insert_with(|| origin.network.clone());
+pub(super) fn prepare(args: &mut UpArgs) -> Result<Option<Target>, Failure> {
+    let store = args.backup.store()?;
+    let mut original = None;
+    if let Some(dir) = &args.data_dir
+        && let Some(origin) = Origin::read(dir)?
+    {
+        origin.admit(dir)?;
+        original = origin.store_group();
+        if args.peer.is_empty() {
+            args.network.get_or_insert(origin.network);
+        }
+        if args.group == names::GROUP {
+            args.group = origin.group;
+        }
     }
-    if args.group == names::GROUP {
-        args.group.clone_from(&origin.group);
-    }
-    Ok(options.map(|options| match origin.store_group() {
-        Some(original) => options.successor_of(original),
-        None => options,
-    }))
+    Ok(store.map(|store| Target { store, original }))
 }
 
 /// Starts the backup, if there is one. An encrypted backup includes the network's secret.
 pub(super) async fn start(
-    options: Option<BackupOptions>,
+    target: Option<Target>,
+    args: &UpArgs,
+    network: &Network,
     group: &Group,
     secret: &[u8; 32],
 ) -> Result<Option<Arc<Backup>>, Failure> {
-    let Some(options) = options else {
+    let Some(mut target) = target else {
         return Ok(None);
     };
-    let started = Backup::start(group, options.secret(*secret)).await;
+    if let Some(found) = network.recovery() {
+        target.store = target.store.cache_dir(found.path.join(CACHE));
+    }
+    let mut options = args.backup.options(target.store).secret(*secret);
+    if let Some(original) = target.original {
+        options = options.successor_of(original);
+    }
+    let started = Backup::start(group, options).await;
     let backup = started.map_err(failure)?;
     tokio::spawn(log::run(backup.watch()));
     Ok(Some(Arc::new(backup)))
@@ -103,7 +120,7 @@ pub(super) async fn stop(backup: Option<&Backup>) {
 }
 
 impl BackupFlags {
-    fn options(&self) -> Result<Option<BackupOptions>, Failure> {
+    fn store(&self) -> Result<Option<StoreConfig>, Failure> {
         let Some(url) = &self.backup else {
             return Ok(None);
         };
@@ -114,6 +131,11 @@ impl BackupFlags {
         if self.backup_plaintext {
             store = store.plaintext();
         }
+        self.options(store.clone()).check().map_err(failure)?;
+        Ok(Some(store))
+    }
+
+    fn options(&self, store: StoreConfig) -> BackupOptions {
         let mut options = BackupOptions::new(store);
         if let Some(entries) = self.backup_segment {
             options = options.segment(entries);
@@ -124,8 +146,7 @@ impl BackupFlags {
         if let Some(lag) = self.backup_max_lag {
             options = options.max_lag(lag);
         }
-        options.check().map_err(failure)?;
-        Ok(Some(options))
+        options
     }
 }
 
