@@ -1,4 +1,4 @@
-//! What operators and orchestrators ask a group: the probes, the members and the cause of an outage.
+//! What operators ask a group: the probes, the members and the cause of an outage.
 
 use std::fs;
 
