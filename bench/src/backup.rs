@@ -110,7 +110,7 @@ pub(crate) async fn costs(items: u64) -> anyhow::Result<Costs> {
     })
 }
 
-/// Measures by how much the peak memory of a process grows while it backs up `items` entries, in MB.
+/// Measures the growth of the peak RSS while a process backs up `items` entries, in MB.
 pub(crate) fn memory_mb(items: u64) -> anyhow::Result<f64> {
     process::number_from(process::this()?.arg(format!("--{ARGUMENT}={items}")))
 }

@@ -70,9 +70,9 @@ impl Downloads {
     }
 
     /// Runs each download as a task, so that downloads continue while the consumer applies.
-    fn in_order<T: Send + 'static>(
+    fn in_order<T: Send + 'static, F: Future<Output = Result<T, RestoreError>> + Send + 'static>(
         &self,
-        downloads: impl Iterator<Item: Future<Output = Result<T, RestoreError>> + Send> + Send + 'static,
+        downloads: impl Iterator<Item = F> + Send + 'static,
     ) -> Downloaded<T> {
         let spawned = downloads.map(|download| async move {
             // Dropping the set aborts the task.
