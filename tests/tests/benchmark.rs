@@ -77,13 +77,3 @@ async fn a_backup_is_written_restored_and_extended() {
         "{costs:?}"
     );
 }
-
-#[tokio::test]
-async fn a_backup_is_written_restored_and_extended() {
-    assert!(backup::write_ratio(500).await.unwrap() > 0.0);
-    let costs = backup::costs(40_000).await.unwrap();
-    assert!(
-        costs.adjacent_percent < costs.scattered_percent,
-        "{costs:?}"
-    );
-}
