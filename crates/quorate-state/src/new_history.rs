@@ -67,21 +67,23 @@ impl Origin {
 }
 
 impl FirstState {
-    /// Rebuilds `old` as the first state of a new history. Cost: O(state size) in time and memory.
+    /// Rebuilds `old` as the first state of a new history. Cost: O(state size) in time.
+    ///
+    /// The old state is freed as it is copied, unless the caller keeps a clone of it.
     ///
     /// # Errors
     /// The machine cannot serialize its opaque state.
-    pub fn new(old: &Fork, origin: Origin) -> io::Result<Self> {
+    pub fn new(old: Fork, origin: Origin) -> io::Result<Self> {
         let genesis = Genesis {
             group: origin.group,
             nonce: origin.nonce,
             voters: vec![origin.voter],
         };
         let (configuration, genesis) = (genesis.configuration(), genesis.id());
-        let written = old.tree.written()?;
+        let old = old.written()?;
         let mut builder = Builder::new(salt(genesis));
-        for (key, value) in written.iter() {
-            if !space::is_client_table(key) {
+        for leaf in old.tree.into_leaves() {
+            for (key, value) in leaf.iter().filter(|(key, _)| !space::is_client_table(key)) {
                 let pushed = builder.push(key, &value.in_one_piece());
                 pushed.expect("the items of a tree are ordered and within its limits");
             }

@@ -48,7 +48,7 @@ impl World {
             incarnation: recovered.incarnation,
         };
         let origin = Origin::new(group, voter, node.rng.lives.draw(), self.at / 1_000_000);
-        let first = FirstState::new(&state, origin).expect("the state can be serialized");
+        let first = FirstState::new(state, origin).expect("the state can be serialized");
         self.checkers.recovered_history(voter, &first);
 
         let op = DiskOp {

@@ -72,7 +72,7 @@ fn a_new_history_keeps_the_machines_state_and_nothing_of_the_old_group() {
     assert!(old.tree.iter().any(|(key, _)| space::is_client_table(key)));
     assert_eq!(space::epoch(&old.tree), 0);
 
-    let first = FirstState::new(&old, Origin::new(GROUP, member(2), 7, 1_000)).unwrap();
+    let first = FirstState::new(old, Origin::new(GROUP, member(2), 7, 1_000)).unwrap();
     let tree = &first.state.tree;
     assert_eq!(first.state.anchor, Cursor::new(Term(3), Index(5)));
     assert_eq!(tree.salt(), salt(first.genesis));
@@ -87,7 +87,7 @@ fn a_new_history_keeps_the_machines_state_and_nothing_of_the_old_group() {
     assert_eq!(epoch_of(b"a")[..], 0_u64.to_be_bytes());
     assert_eq!(epoch_of(b"b")[..], 1_000_u64.to_be_bytes());
 
-    let slow_clock = FirstState::new(&next, Origin::new(GROUP, member(2), 8, 3)).unwrap();
+    let slow_clock = FirstState::new(next, Origin::new(GROUP, member(2), 8, 3)).unwrap();
     assert_eq!(slow_clock.epoch, 1_001);
 }
 

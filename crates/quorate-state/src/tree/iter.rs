@@ -30,6 +30,24 @@ impl Tree {
         self.range(0..self.len())
     }
 
+    /// Splits the tree into one tree per leaf, in key order.
+    ///
+    /// A leaf that no clone shares is freed with its tree, so the caller can copy all items without
+    /// holding them twice. The trees are only for reading.
+    pub(crate) fn into_leaves(self) -> impl Iterator<Item = Self> {
+        let (salt, mut stack) = (self.salt, vec![self.root]);
+        std::iter::from_fn(move || {
+            loop {
+                let root = stack.pop()?;
+                let Kind::Inner(inner) = &root.node.kind else {
+                    let opaque = None;
+                    return Some(Self { salt, root, opaque });
+                };
+                stack.extend(inner.children.iter().rev().cloned());
+            }
+        })
+    }
+
     /// Iterates over the items with these ranks, clamped to what there is.
     ///
     /// Costs O(log n) to begin and O(1) per item.

@@ -130,9 +130,8 @@ impl NewHistory {
         let now = u64::try_from(clock::today().timestamp_millis()).unwrap_or(0);
         let voter = Member { peer, incarnation };
         let origin = Origin::new(self.group, voter, random(), now.max(self.least_epoch));
-        let first = FirstState::new(&self.state, origin);
+        let first = FirstState::new(self.state, origin);
         let first = first.map_err(|error| HistoryError::checkpoint(&path, error))?;
-        drop(self.state);
 
         let vault = path.join(CHECKPOINTS).join(first.genesis.to_string());
         if let Err(error) = runtime.block_on(write_checkpoint(&vault, &self.machine, &first.state))
