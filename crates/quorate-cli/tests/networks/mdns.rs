@@ -90,7 +90,7 @@ fn a_flood_of_invented_announcements_hides_no_peer_and_takes_no_memory() {
     let sent = &AtomicU64::new(0);
     thread::scope(|scope| {
         // The flood ends when the sender is dropped, also after a failed assertion.
-        let (_running, stopped) = mpsc::channel::<()>();
+        let (_running, stopped) = mpsc::sync_channel::<()>(0);
         scope.spawn(move || {
             while stopped.recv_timeout(Duration::from_millis(5)) == Err(Timeout) {
                 for _ in 0..20 {

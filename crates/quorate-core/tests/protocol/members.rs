@@ -54,7 +54,8 @@ fn list(wire: &mut Wire, at: usize) -> Membership {
         core.query_members(now, group, RequestId(1), effects);
     });
     let answered = reply(wire, at).is_ok();
-    let membership = wire.nodes[at].peer.view(group).unwrap().membership();
+    let view = wire.nodes[at].peer.view(group).expect("the group is open");
+    let membership = view.membership();
     assert_eq!(membership.from_leader, answered);
     membership
 }

@@ -29,14 +29,15 @@ fn group(voters: usize, learners: usize, change: impl FnOnce(&mut Scenario)) -> 
 
 #[track_caller]
 fn ask(world: &mut World, at: usize, change: MemberChange, of: usize) -> Result<(), MemberError> {
-    let number = world.change_member(at, change, of, SECOND * 5).unwrap();
+    let number = world.change_member(at, change, of, SECOND * 5);
+    let number = number.expect("the peer is running");
     wait(world, 6, "reply", |it| it.member_reply(number).is_some());
-    world.member_reply(number).unwrap()
+    world.member_reply(number).expect("the request is answered")
 }
 
 /// Returns the running voters of the latest committed configuration.
 fn voters(world: &World) -> Vec<usize> {
-    let committed = world.configurations().pop().unwrap();
+    let committed = world.configurations().pop().expect("a configuration");
     let votes = |peer: &usize| world.member(*peer).is_some_and(|it| committed.is_voter(it));
     (0..world.peers()).filter(votes).collect()
 }
