@@ -198,6 +198,11 @@ fn notes(directory: &Path, inspection: &Inspection) -> Vec<String> {
     if inspection.bad_identity {
         notes.push("one copy of the identity is damaged; the other is intact".to_owned());
     }
+    if inspection.bad_options {
+        let text = "the saved discovery options are damaged or too new: give --listen and the \
+            other discovery options at the next start";
+        notes.push(text.to_owned());
+    }
     if stored_secret::is_damaged(directory) {
         let text = "the stored network secret is damaged: the next start uses this user's default \
             key, or asks for the secret";

@@ -30,6 +30,8 @@ pub struct Inspection {
     pub in_use: bool,
     /// Whether one copy of the identity is damaged or missing. The next start rewrites it.
     pub bad_identity: bool,
+    /// Whether the saved discovery options cannot be used. The next start ignores them.
+    pub bad_options: bool,
     /// The contents and the condition of the log.
     pub log: quorate_store::Inspection,
 }
@@ -88,6 +90,7 @@ pub(super) fn read_directory(
         peer: identity.peer(),
         in_use,
         bad_identity: bad.is_some(),
+        bad_options: super::DiscoveryOptions::read(path).is_err(),
         log: found,
     };
     Ok((inspection, groups))

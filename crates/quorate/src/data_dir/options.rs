@@ -104,19 +104,23 @@ impl DiscoveryOptions {
 
     /// Reads the options of a data directory. A file that cannot be used is logged and ignored.
     pub(crate) fn load(directory: &Path) -> Self {
-        let path = directory.join(NAME);
-        let mut text = String::new();
-        let read = File::open(&path).and_then(|it| it.take(OPTIONS_FILE).read_to_string(&mut text));
-        let loaded = match read {
-            Ok(_) => Self::parse(&text),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::default()),
-            Err(_) => Err("the file cannot be read"),
-        };
-        loaded.unwrap_or_else(|why| {
+        Self::read(directory).unwrap_or_else(|why| {
+            let path = directory.join(NAME);
             let path = path.display();
             tracing::warn!(target: "quorate::disk", %path, why, "ignoring the saved options");
             Self::default()
         })
+    }
+
+    /// Reads the options of a data directory, or returns why its file cannot be used.
+    pub(super) fn read(directory: &Path) -> Result<Self, &'static str> {
+        let mut text = String::new();
+        let file = File::open(directory.join(NAME));
+        match file.and_then(|it| it.take(OPTIONS_FILE).read_to_string(&mut text)) {
+            Ok(_) => Self::parse(&text),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::default()),
+            Err(_) => Err("the file cannot be read"),
+        }
     }
 
     /// Replaces the file atomically. Blocks for two fsyncs.
