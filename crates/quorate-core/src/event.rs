@@ -66,11 +66,6 @@ pub enum GroupEvent {
         /// The other history.
         other: GenesisId,
     },
-    /// The other history of a [`Self::Conflict`] is gone or no longer reachable.
-    ConflictEnded {
-        /// The other history.
-        other: GenesisId,
-    },
     /// The leader has changed, or is no longer known.
     LeaderChanged {
         /// The current term.
@@ -238,6 +233,11 @@ pub enum GroupEvent {
     Poisoned {
         /// The cause.
         reason: &'static str,
+    },
+    /// The other history of a [`Self::Conflict`] is gone or no longer reachable.
+    ConflictEnded {
+        /// The other history.
+        other: GenesisId,
     },
 }
 

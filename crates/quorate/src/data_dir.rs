@@ -130,12 +130,6 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
     },
-    /// A restore, or another use of [`NewHistory::create`], was interrupted and must be repeated.
-    #[error("{} is incomplete: a restore into it has not finished", path.display())]
-    Unfinished {
-        /// The directory.
-        path: PathBuf,
-    },
     /// A newer release wrote the file.
     #[error(
         "{} has format {found}, but this release reads formats up to {known}: use the release \
@@ -176,6 +170,12 @@ pub enum DataDirError {
         /// The cause.
         #[source]
         source: RecoveryError,
+    },
+    /// A restore, or another use of [`NewHistory::create`], was interrupted and must be repeated.
+    #[error("{} is incomplete: a restore into it has not finished", path.display())]
+    Unfinished {
+        /// The directory.
+        path: PathBuf,
     },
 }
 

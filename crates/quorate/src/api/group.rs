@@ -1,6 +1,6 @@
 //! [`Group`], the handle to one Raft group.
 
-use std::{fmt, future::Future, sync::Arc};
+use std::{fmt, future::Future, panic::AssertUnwindSafe, sync::Arc};
 
 use quorate_core::{ClientOp, Cursor, Digest, GroupId, PeerId};
 use quorate_state::{Collections, Machine, collections::Key};
@@ -40,8 +40,9 @@ pub struct Group<M = Collections> {
     pub(crate) group_shared: Arc<GroupShared>,
     /// Answers queries; the driver has its own handle to what applies commands.
     pub(crate) machine: Arc<M>,
-    /// The same machine in the form that applies commands, for replays.
-    pub(crate) runs: Arc<dyn Machine>,
+    /// The same machine in the form that applies commands, for replays. A replay catches the
+    /// machine's panics and works on its own state, so the handle stays unwind-safe.
+    pub(crate) runs: AssertUnwindSafe<Arc<dyn Machine>>,
 }
 
 /// The Merkle root of a group's state at one cursor. Peers with equal states have equal digests.
@@ -85,7 +86,7 @@ impl<M> Group<M> {
             shared,
             group_shared,
             machine,
-            runs,
+            runs: AssertUnwindSafe(runs),
         }
     }
 
@@ -225,7 +226,7 @@ impl<M> Clone for Group<M> {
             shared: Arc::clone(&self.shared),
             group_shared: Arc::clone(&self.group_shared),
             machine: Arc::clone(&self.machine),
-            runs: Arc::clone(&self.runs),
+            runs: AssertUnwindSafe(Arc::clone(&self.runs.0)),
         }
     }
 }

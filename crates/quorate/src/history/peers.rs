@@ -47,7 +47,12 @@ impl Peers {
     pub(super) fn of<M>(group: &Group<M>) -> Self {
         let (shared, group_shared) = (Arc::clone(&group.shared), Arc::clone(&group.group_shared));
         Self {
-            group: Group::new(shared, group_shared, Arc::new(()), Arc::clone(&group.runs)),
+            group: Group::new(
+                shared,
+                group_shared,
+                Arc::new(()),
+                Arc::clone(&group.runs.0),
+            ),
             silent: Arc::default(),
         }
     }

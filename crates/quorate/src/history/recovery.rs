@@ -67,7 +67,7 @@ impl Recovery {
     /// Reads the logs of this peer and of the group's other members. The first run needs a quorum,
     /// to learn the end.
     pub fn from_peers<M>(group: &Group<M>) -> Self {
-        let mut recovery = Self::new(Arc::clone(&group.runs));
+        let mut recovery = Self::new(Arc::clone(&group.runs.0));
         recovery.options.peers = Some(Peers::of(group));
         recovery
     }
