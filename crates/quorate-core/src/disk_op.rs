@@ -165,6 +165,18 @@ pub struct RecoveredGroup {
 }
 
 impl RecoveredGroup {
+    /// Returns the last configuration in the log, committed or not. Cost: O(entries).
+    pub fn latest_configuration(&self) -> &Configuration {
+        let mut bodies = self.entries.iter().rev().map(|entry| &entry.body);
+        let latest = bodies.find_map(|body| match body {
+            Body::Configuration(configuration) => Some(&**configuration),
+            _ => None,
+        });
+        latest.unwrap_or(&self.configuration)
+    }
+}
+
+impl RecoveredGroup {
     /// Returns the latest configuration that the log has; an empty one if it has none.
     pub(crate) fn members(&self) -> Configuration {
         let mut in_log = self.entries.iter().rev();

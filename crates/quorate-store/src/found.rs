@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_core::{Body, Canary, Cursor, GroupId, Index, Planted, RecoveredGroup};
+use quorate_core::{Canary, Cursor, GroupId, Index, Planted, RecoveredGroup};
 
 use crate::{
     file::{FileOp, FileRequest, Requests},
@@ -186,15 +186,7 @@ impl Found {
     /// Tells whether some group's log is nowhere else, for all that is known: its peer votes alone.
     pub(crate) fn has_the_only_copy(&self) -> bool {
         self.recovered.iter().any(|group| {
-            let later = group
-                .entries
-                .iter()
-                .rev()
-                .find_map(|entry| match &entry.body {
-                    Body::Configuration(configuration) => Some(&**configuration),
-                    _ => None,
-                });
-            let latest = later.unwrap_or(&group.configuration);
+            let latest = group.latest_configuration();
             match group.genesis {
                 // Without any voter, what the log says of them is what was damaged.
                 Some(_) => latest.voters.len().max(latest.outgoing.len()) <= 1,

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_core::{Body, GenesisId, GroupId, PeerId, RecoveredGroup};
+use quorate_core::{GenesisId, GroupId, PeerId, RecoveredGroup};
 use quorate_store::recover_with;
 
 use super::{
@@ -75,14 +75,6 @@ pub async fn step_aside(path: &Path, group: Option<GroupId>) -> Result<SteppedAs
 
 /// Returns true if the group's latest configuration has no quorum without `peer`.
 fn depends_on(log: &RecoveredGroup, peer: PeerId) -> bool {
-    let latest = log
-        .entries
-        .iter()
-        .rev()
-        .find_map(|entry| match &entry.body {
-            Body::Configuration(configuration) => Some(&**configuration),
-            _ => None,
-        });
-    let latest = latest.unwrap_or(&log.configuration);
+    let latest = log.latest_configuration();
     !latest.voters.is_empty() && !latest.quorum(|voter| voter.peer != peer)
 }

@@ -17,9 +17,9 @@
 //! reported as a conflict too.
 //!
 //! **Reporting.** A member that is connected to the other history sends [`Message::Met`] to its
-//! fellow members, and the leader passes it on. No other member repeats second-hand news, so the
-//! report ends when the last link to the other history does. `Met` implies that the other history
-//! has a leader. Only a used history, which cannot dissolve, sends it regardless.
+//! fellow members, and the leader forwards the message. No other member forwards it, so the report
+//! ends when the last link to the other history does. `Met` implies that the other history has a
+//! leader. Only a used history, which cannot dissolve, sends it regardless.
 //!
 //! **Stepping aside.** An operator ends a conflict by making each peer of one history give it up.
 //! Such a peer has a new incarnation and a tombstone with [`STEPPED_ASIDE`]. The tombstone keeps it
