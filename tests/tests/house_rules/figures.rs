@@ -18,11 +18,7 @@ fn the_book_lists_every_row_of_the_benchmarks() {
     let measured: BTreeSet<&str> = literals.filter(|text| is_row(text)).collect();
     assert!(measured.len() >= 10, "the rows were not found");
     let figures = figures();
-    let mut listed: BTreeSet<&str> = figures.keys().map(String::as_str).collect();
-    // A row without a figure must say so.
-    let page = text_of("book/src/benchmarks.md");
-    let rows = page.lines().filter(|row| row.contains("| not measured |"));
-    listed.extend(rows.filter_map(|row| row.split('`').nth(1)));
+    let listed: BTreeSet<&str> = figures.keys().map(String::as_str).collect();
     assert_eq!(listed, measured, "the book and bench/src/row.rs differ");
 }
 
