@@ -138,7 +138,7 @@ impl Restore {
 
     /// Downloads and verifies the plan's objects, and writes the data directory `dir`.
     ///
-    /// The state must fit into memory. Cancel-safe, and safe against a crash: no peer opens
+    /// The state must fit into memory twice. Cancel-safe, and safe against a crash: no peer opens
     /// `dir` before the restore is complete, and the next restore into `dir` reuses the downloads.
     ///
     /// # Errors
