@@ -17,11 +17,13 @@ const LAYERS: [(&str, &[&str]); 11] = [
     ("quorate-store", &["quorate-core"]),
     ("quorate-vault", &["quorate-core"]),
     ("quorate-backup", &["quorate-core", "quorate-vault"]),
+    ("quorate-mesh", &["quorate-core", "quorate-net"]),
     ("quorate-net", &["quorate-core"]),
     (
         "quorate",
         &[
             "quorate-backup",
+            "quorate-mesh",
             "quorate-core",
             "quorate-net",
             "quorate-state",

@@ -1,0 +1,1 @@
+//! The catalog of peers, streams and functions: communication between peers outside any group.
