@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::repository::{LOWER, files, report, root};
 
 /// What each crate depends on within the workspace: all of it, and nothing else.
-const LAYERS: [(&str, &[&str]); 11] = [
+const LAYERS: [(&str, &[&str]); 12] = [
     ("quorate-core", &[]),
     ("quorate-state", &["quorate-core"]),
     ("quorate-store", &["quorate-core"]),
