@@ -95,6 +95,18 @@ pub enum Bug {
     StaleLeaderAccepted,
     /// The leader promotes a removed peer that has returned, without an operator's request.
     RemovedPromoted,
+    /// A transaction with several conditions ignores the last one.
+    LastConditionSkipped,
+    /// An attempt to lock without waiting takes a lock that another lease holds.
+    LockStolen,
+    /// A fencing token omits the history's epoch, so tokens can fall after a recovery.
+    TokenWithoutEpoch,
+    /// Each new leader gives every lease a full TTL, so frequent elections keep it alive.
+    ElectionRenewsLeases,
+    /// A stalled former leader expires leases that were renewed through its successor.
+    StaleLeaderExpires,
+    /// Time without a quorum counts against leases, although nobody can renew them then.
+    ExpiresWithoutQuorum,
 }
 
 /// The bug that is planted in one peer, if any.
@@ -114,13 +126,15 @@ impl Planted {
         false
     }
 
+    /// Returns true if `bug` is planted. Always false without the feature `canary`.
     #[cfg(feature = "canary")]
-    pub(crate) fn has_bug(self, bug: Bug) -> bool {
+    pub fn has_bug(self, bug: Bug) -> bool {
         self.0 == Some(bug)
     }
 
+    /// Returns true if `bug` is planted. Always false without the feature `canary`.
     #[cfg(not(feature = "canary"))]
-    pub(crate) const fn has_bug(self, _: Bug) -> bool {
+    pub const fn has_bug(self, _: Bug) -> bool {
         false
     }
 }
@@ -148,6 +162,12 @@ impl Bug {
             Self::StaleVoteCounted,
             Self::StaleLeaderAccepted,
             Self::RemovedPromoted,
+            Self::LastConditionSkipped,
+            Self::LockStolen,
+            Self::TokenWithoutEpoch,
+            Self::ElectionRenewsLeases,
+            Self::StaleLeaderExpires,
+            Self::ExpiresWithoutQuorum,
         ])
     }
 

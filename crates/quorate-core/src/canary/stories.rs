@@ -37,7 +37,7 @@ const fn published(
     }
 }
 
-static CATALOG: [Description; 62] = [
+static CATALOG: [Description; 68] = [
     own(
         Bug::Canary(Canary::AckBeforeSync),
         "ack-before-sync",
@@ -405,5 +405,38 @@ static CATALOG: [Description; 62] = [
         Bug::RemovedPromoted,
         "removed-promoted",
         "The leader promotes a removed peer that has returned, without an operator's request.",
+    ),
+    own(
+        Bug::LastConditionSkipped,
+        "last-condition-skipped",
+        "A transaction with several conditions ignores the last one.",
+    ),
+    own(
+        Bug::LockStolen,
+        "lock-stolen",
+        "An attempt to lock without waiting takes a lock that another lease holds.",
+    ),
+    own(
+        Bug::TokenWithoutEpoch,
+        "token-without-epoch",
+        "A fencing token omits the history's epoch, so tokens can fall after a recovery.",
+    ),
+    published(
+        Bug::ElectionRenewsLeases,
+        "etcd-9888",
+        "Each new leader gives every lease a full TTL, so frequent elections keep it alive.",
+        "https://github.com/etcd-io/etcd/issues/9888",
+    ),
+    published(
+        Bug::StaleLeaderExpires,
+        "etcd-15247",
+        "A stalled former leader expires leases that were renewed through its successor.",
+        "https://github.com/etcd-io/etcd/issues/15247",
+    ),
+    published(
+        Bug::ExpiresWithoutQuorum,
+        "etcd-2660",
+        "Time without a quorum counts against leases, although nobody can renew them then.",
+        "https://github.com/etcd-io/etcd/issues/2660",
     ),
 ];
