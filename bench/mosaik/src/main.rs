@@ -11,6 +11,7 @@ mod peers;
 mod relay;
 #[path = "../../src/sample.rs"]
 mod sample;
+mod stream;
 mod write;
 
 use std::{
@@ -65,6 +66,7 @@ async fn measure(row: &str) -> anyhow::Result<f64> {
         "mosaik.catchup_1m_ms" => catch_up::entries_ms(1_000_000, 1).await,
         "mosaik.write_follower_p50_us" => write::follower_p50_us().await,
         "mosaik.pipelined_per_s" => write::pipelined_per_s().await,
+        "mosaik.stream_100b_per_s" => stream::items_per_s().await,
         _ => anyhow::bail!("no row is named {row}"),
     }
 }

@@ -39,14 +39,19 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// Starts three peers and waits until each can write.
-    pub(crate) async fn start() -> anyhow::Result<Self> {
-        let mut peers = Self {
+    /// Starts only the relay. `connect` adds peers.
+    pub(crate) async fn empty() -> anyhow::Result<Self> {
+        Ok(Self {
             relay: Relay::start().await?,
             addresses: MemoryLookup::new(),
             networks: Vec::new(),
             maps: Vec::new(),
-        };
+        })
+    }
+
+    /// Starts three peers and waits until each can write.
+    pub(crate) async fn start() -> anyhow::Result<Self> {
+        let mut peers = Self::empty().await?;
         for _ in 0..3 {
             peers.connect().await?;
         }
