@@ -255,6 +255,9 @@ pub struct MemberStatus {
     pub learner: Option<LearnerReason>,
     /// The operator's decision that keeps the member a learner.
     pub hold: Option<Hold>,
+    /// Whether the member is known to run an older program than other members: release 0.1.0, or a
+    /// state machine that lacks their newest version.
+    pub outdated: bool,
 }
 
 #[cfg(test)]

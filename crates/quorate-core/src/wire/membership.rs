@@ -35,6 +35,7 @@ pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=REPORT;
 
 const ROW_BYTES: usize = 13;
 const REACHABLE: u8 = 0x80;
+const OUTDATED: u8 = 0x40;
 
 const _: () =
     assert!(128 + ROW_BYTES * (limits::LEARNERS + 2 * limits::VOTERS) <= limits::CONTROL_FRAME);
@@ -109,6 +110,8 @@ pub(crate) struct Row {
     /// [`Row::key_of`] the member. Whole ids would not fit into one control frame.
     pub(crate) key: [u8; 8],
     pub(crate) reachable: bool,
+    /// Whether another member supports a newer state machine version.
+    pub(crate) outdated: bool,
     pub(crate) learner: Option<LearnerReason>,
     /// [`Row::UNKNOWN_LAG`] if the member has acknowledged nothing to this leader.
     pub(crate) lag: u32,
@@ -258,7 +261,8 @@ fn put_report(out: &mut Vec<u8>, report: &Report) {
     for row in &report.rows {
         let reason = row.learner.map_or(0, |it| 1 + code(&REASONS, &it));
         out.extend_from_slice(&row.key);
-        out.push(reason | if row.reachable { REACHABLE } else { 0 });
+        let flag = |is_set, bit| if is_set { bit } else { 0 };
+        out.push(reason | flag(row.reachable, REACHABLE) | flag(row.outdated, OUTDATED));
         out.extend_from_slice(&row.lag.to_le_bytes());
     }
 }
@@ -275,7 +279,8 @@ fn take_report(reader: &mut Reader) -> Result<Report, Malformed> {
         rows.push(Row {
             key,
             reachable: flags & REACHABLE != 0,
-            learner: reason_of(flags & !REACHABLE),
+            outdated: flags & OUTDATED != 0,
+            learner: reason_of(flags & !(REACHABLE | OUTDATED)),
             lag: u32::from_le_bytes(reader.array()?),
         });
     }

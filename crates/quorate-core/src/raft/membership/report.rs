@@ -31,6 +31,12 @@ impl Raft {
             return None;
         };
         let configuration = self.configurations.latest().1;
+        let supported = |member: Member| match leader.followers.get(&member) {
+            _ if member == self.me => Some(self.active_version.versions.last()),
+            follower => Some(follower?.versions?.last()),
+        };
+        let members = configuration.members();
+        let newest = members.iter().copied().map(supported).max().flatten();
         let row = |member: Member| {
             let matched = match leader.followers.get(&member) {
                 _ if member == self.me => Some(self.commit),
@@ -43,13 +49,14 @@ impl Raft {
             Row {
                 key: Row::key_of(member),
                 reachable: member == self.me || self.reaches(now, member),
+                outdated: supported(member).is_some_and(|last| Some(last) < newest),
                 learner: learner.filter(|_| configuration.is_learner(member)),
                 lag: lag.unwrap_or(Row::UNKNOWN_LAG),
             }
         };
         Some(Report {
             target_voters: self.target_voters(),
-            rows: configuration.members().into_iter().map(row).collect(),
+            rows: members.into_iter().map(row).collect(),
         })
     }
 
@@ -84,6 +91,8 @@ impl Raft {
                 reachable: row.map(|it| it.reachable),
                 learner: row.and_then(|it| it.learner).filter(|_| !voter),
                 hold: self.configurations.holds().get(member.peer),
+                outdated: row.is_some_and(|it| it.outdated)
+                    || self.directory.is_too_old(member.peer),
             }
         };
         let mut membership = Membership {

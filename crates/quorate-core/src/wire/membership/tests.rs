@@ -41,6 +41,7 @@ fn samples() -> Vec<MemberMessage> {
     let row = Row {
         key: [7; 8],
         reachable: true,
+        outdated: true,
         learner: Some(LearnerReason::Next),
         lag: 9,
     };
