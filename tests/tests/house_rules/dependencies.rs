@@ -17,7 +17,10 @@ const LAYERS: [(&str, &[&str]); 12] = [
     ("quorate-store", &["quorate-core"]),
     ("quorate-vault", &["quorate-core"]),
     ("quorate-backup", &["quorate-core", "quorate-vault"]),
-    ("quorate-mesh", &["quorate-core", "quorate-net"]),
+    (
+        "quorate-mesh",
+        &["quorate-core", "quorate-net", "quorate-state"],
+    ),
     ("quorate-net", &["quorate-core"]),
     (
         "quorate",
