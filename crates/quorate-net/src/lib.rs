@@ -37,6 +37,8 @@ pub mod limits;
 mod link;
 mod memory;
 mod memory_link;
+#[cfg(feature = "mesh")]
+pub mod mesh;
 mod outlet;
 pub mod presets;
 mod probe;

@@ -183,6 +183,18 @@ pub const LAN_MIN_INTERVAL: Duration = Duration::from_millis(250);
 /// How long an announcement is valid: several in a row may be lost.
 pub const LAN_EXPIRY: Duration = Duration::from_secs(15);
 
+/// Authenticated mesh connections of one peer, over all protocols and both directions.
+pub const MESH_CONNECTIONS: usize = 4_096;
+
+/// Open streams on one mesh connection. The dialer waits for a further one.
+pub const MESH_STREAMS: usize = 1_024;
+
+/// Bytes of one gossip message: the largest catalog record, with room for the headers.
+pub const GOSSIP_MESSAGE: usize = 17 << 10;
+
+/// Hops of one broadcast. No path through the overlay is longer than the number of peers.
+pub const GOSSIP_HOPS: u16 = 4_096;
+
 const _: () = assert!(HELLO_FRAME + 64 <= HANDSHAKE_WINDOW as usize);
 const _: () = assert!(CONTROL_FRAME <= COALESCE_FRAME);
 const _: () = assert!(CONTROL_FRAME + FRAME_OVERHEAD <= CONTROL_INBOX);

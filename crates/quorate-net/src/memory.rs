@@ -82,6 +82,10 @@ struct Inner {
     /// Peers that there are to be no links to.
     blocked: Blocked,
     stopping: AtomicBool,
+    #[cfg(feature = "mesh")]
+    mesh: crate::mesh::Slot,
+    #[cfg(feature = "mesh")]
+    secret_key: SecretKey,
 }
 
 impl MemoryNetwork {
@@ -116,6 +120,10 @@ impl MemoryNetwork {
             dials: Arc::new(Semaphore::new(DIALS)),
             blocked: Blocked::default(),
             stopping: AtomicBool::new(false),
+            #[cfg(feature = "mesh")]
+            mesh: crate::mesh::Slot::default(),
+            #[cfg(feature = "mesh")]
+            secret_key: SecretKey::from_bytes(secret_key),
         });
         let attached = Attached {
             transport: Arc::downgrade(&inner),
@@ -288,6 +296,8 @@ impl MemoryTransport {
     /// As [`crate::Transport::block_peers`].
     pub fn block_peers(&self, peers: BTreeSet<PeerId>) {
         self.inner.blocked.set(peers);
+        #[cfg(feature = "mesh")]
+        self.inner.mesh.abort_blocked(&self.inner.blocked);
         for link_end in &self.inner.links {
             self.abort_if_blocked(&link_end);
         }
@@ -317,6 +327,8 @@ impl MemoryTransport {
     fn stop(&self, closing: Closing, reason: &str) {
         self.inner.stopping.store(true, Ordering::Release);
         self.inner.detach();
+        #[cfg(feature = "mesh")]
+        self.inner.mesh.stop();
         for link_end in &self.inner.links {
             link_end.close(closing, reason.to_owned());
         }
@@ -407,6 +419,30 @@ impl MemoryTransport {
         };
         // Nobody to tell: the driver is gone.
         self.inner.inbox.end(down).await.unwrap_or_default();
+    }
+}
+
+#[cfg(feature = "mesh")]
+impl MemoryTransport {
+    /// Returns the transport of another peer of this network.
+    pub(crate) fn find(&self, peer: PeerId) -> Option<Self> {
+        self.inner.memory.find(self.inner.network, peer)
+    }
+
+    pub(crate) fn mesh(&self) -> &crate::mesh::Slot {
+        &self.inner.mesh
+    }
+
+    pub(crate) fn blocked(&self) -> &Blocked {
+        &self.inner.blocked
+    }
+
+    pub(crate) fn secret_key(&self) -> &SecretKey {
+        &self.inner.secret_key
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.inner.stopping.load(Ordering::Acquire)
     }
 }
 

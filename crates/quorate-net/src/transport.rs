@@ -31,6 +31,8 @@ use tokio::{
 };
 use tracing::{debug, error};
 
+#[cfg(feature = "mesh")]
+use crate::mesh;
 use crate::{
     address::Address,
     blocked::Blocked,
@@ -75,6 +77,11 @@ struct Inner {
     /// Peers that there are to be no links to.
     blocked: Blocked,
     stopping: AtomicBool,
+    #[cfg(feature = "mesh")]
+    mesh: mesh::Slot,
+    /// Whether the router is the one of [`Transport::serve`].
+    #[cfg(feature = "mesh")]
+    has_own_router: AtomicBool,
 }
 
 /// The limit of concurrent dials is reached.
@@ -105,6 +112,10 @@ impl Transport {
             dials: Arc::new(Semaphore::new(DIALS)),
             blocked: Blocked::default(),
             stopping: AtomicBool::new(false),
+            #[cfg(feature = "mesh")]
+            mesh: mesh::Slot::default(),
+            #[cfg(feature = "mesh")]
+            has_own_router: AtomicBool::new(false),
         };
         (
             Self {
@@ -118,8 +129,11 @@ impl Transport {
     /// and [`Router::shutdown`] also shuts the transport down and closes the endpoint.
     #[must_use = "dropping the router stops accepting links"]
     pub fn serve(&self) -> Router {
-        self.install(Router::builder(self.inner.endpoint.clone()))
-            .spawn()
+        let router = Router::builder(self.inner.endpoint.clone());
+        #[cfg(feature = "mesh")]
+        return self.serve_with_mesh(router);
+        #[cfg(not(feature = "mesh"))]
+        self.install(router).spawn()
     }
 
     /// Adds the transport to a router that the application builds on the same endpoint.
@@ -268,6 +282,8 @@ impl Transport {
     /// set. Simulates a network partition in tests.
     pub fn block_peers(&self, peers: BTreeSet<PeerId>) {
         self.inner.blocked.set(peers);
+        #[cfg(feature = "mesh")]
+        self.inner.mesh.abort_blocked(&self.inner.blocked);
         for link in &self.inner.links {
             self.abort_if_blocked(&link);
         }
@@ -283,6 +299,8 @@ impl Transport {
     /// open.
     pub fn crash(&self) {
         self.inner.stopping.store(true, Ordering::Release);
+        #[cfg(feature = "mesh")]
+        self.inner.mesh.stop();
         for link in &self.inner.links {
             link.close(Closing::Aborted, ABORTED.to_owned());
         }
@@ -294,6 +312,8 @@ impl Transport {
     /// Cancel-safe: another call continues the shutdown.
     pub async fn shutdown(&self) {
         self.inner.stopping.store(true, Ordering::Release);
+        #[cfg(feature = "mesh")]
+        self.inner.mesh.stop();
         let links: Vec<_> = self
             .inner
             .links
@@ -318,12 +338,13 @@ impl Transport {
         }
     }
 
-    /// Connects and opens the control stream.
-    async fn connect(
+    /// Makes a QUIC connection, with the limits for an unauthenticated peer.
+    pub(crate) async fn connect_quic(
         &self,
         peer: PeerId,
         addresses: Vec<Address>,
-    ) -> Result<(Connection, SendStream, RecvStream), String> {
+        alpn: &[u8],
+    ) -> Result<Connection, String> {
         let id = EndpointId::from_bytes(&peer.0)
             .map_err(|_| "the peer id is not a valid public key".to_owned())?;
         let addr = EndpointAddr::from_parts(id, addresses.into_iter().map(Into::into));
@@ -331,12 +352,18 @@ impl Transport {
         let connecting = self
             .inner
             .endpoint
-            .connect_with_opts(addr, ALPN, options)
+            .connect_with_opts(addr, alpn, options)
             .await;
-        let connection = connecting
-            .map_err(with_causes)?
-            .await
-            .map_err(with_causes)?;
+        connecting.map_err(with_causes)?.await.map_err(with_causes)
+    }
+
+    /// Connects and opens the control stream.
+    async fn connect(
+        &self,
+        peer: PeerId,
+        addresses: Vec<Address>,
+    ) -> Result<(Connection, SendStream, RecvStream), String> {
+        let connection = self.connect_quic(peer, addresses, ALPN).await?;
         let (mut send, recv) = connection.open_bi().await.map_err(with_causes)?;
         // The other side does not see a stream before something is written to it.
         send.write_all(&[CONTROL_TAG]).await.map_err(with_causes)?;
@@ -345,6 +372,10 @@ impl Transport {
 
     /// Admits a connection that a peer made.
     async fn admit(&self, connection: Connection) {
+        #[cfg(feature = "mesh")]
+        if let Some(protocol) = mesh::Protocol::from_alpn(connection.alpn()) {
+            return mesh::accept(self, connection, protocol).await;
+        }
         if self
             .inner
             .blocked
@@ -414,6 +445,47 @@ impl Transport {
         };
         // Nobody to tell: the driver is gone.
         inner.inbox.end(down).await.unwrap_or_default();
+    }
+}
+
+#[cfg(feature = "mesh")]
+impl Transport {
+    /// Like [`Self::install`], and also routes the ALPNs of the catalog, streams and functions.
+    pub fn install_with_mesh(&self, router: RouterBuilder) -> RouterBuilder {
+        let accept = |router: RouterBuilder, alpn| router.accept(alpn, self.clone());
+        mesh::ALPNS.into_iter().fold(self.install(router), accept)
+    }
+
+    /// A router's protocols are fixed when it starts, but a peer may join the mesh later. So the
+    /// mesh ALPNs are routed now, and offered in TLS handshakes only from then on.
+    fn serve_with_mesh(&self, router: RouterBuilder) -> Router {
+        let router = self.install_with_mesh(router).spawn();
+        self.inner.endpoint.set_alpns(vec![ALPN.to_vec()]);
+        self.inner.has_own_router.store(true, Ordering::Release);
+        router
+    }
+
+    pub(crate) fn offer_mesh_alpns(&self) {
+        if self.inner.has_own_router.load(Ordering::Acquire) {
+            let alpns = [ALPN].into_iter().chain(mesh::ALPNS).map(Vec::from);
+            self.inner.endpoint.set_alpns(alpns.collect());
+        }
+    }
+
+    pub(crate) fn mesh(&self) -> &mesh::Slot {
+        &self.inner.mesh
+    }
+
+    pub(crate) fn blocked(&self) -> &Blocked {
+        &self.inner.blocked
+    }
+
+    pub(crate) fn tuning(&self) -> &Tuning {
+        &self.inner.tuning
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.inner.stopping.load(Ordering::Acquire)
     }
 }
 

@@ -1,0 +1,136 @@
+//! The mesh state that a transport holds: the key, the open connections and the accept queue.
+//!
+//! The transport owns this state and the state never refers to the transport, so there is no
+//! reference cycle that would keep the endpoint's port.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use quorate_core::{GroupId, GroupKey, NetworkId};
+use tokio::sync::{Semaphore, mpsc, watch};
+
+use super::{
+    AlreadyJoined, Connection,
+    connection::{SHUT_DOWN, WeakConnection},
+};
+use crate::{
+    blocked::Blocked,
+    limits::{MESH_CONNECTIONS, UNAUTHENTICATED_LINKS},
+    transport::ABORTED,
+};
+
+/// The mesh of a transport, if it has joined one.
+#[derive(Debug, Default)]
+pub(crate) struct Slot(Mutex<Option<Arc<Registry>>>);
+
+#[derive(Debug)]
+pub(super) struct Registry {
+    key: GroupKey,
+    network: NetworkId,
+    pub(super) handshakes: Semaphore,
+    accepted: mpsc::Sender<Connection>,
+    connections: Mutex<Vec<WeakConnection>>,
+    pub(super) stopped: watch::Sender<bool>,
+}
+
+impl Slot {
+    /// Fills the slot, and returns its state with the queue of accepted connections.
+    pub(super) fn fill(
+        &self,
+        network: NetworkId,
+        key: GroupKey,
+    ) -> Result<(Arc<Registry>, mpsc::Receiver<Connection>), AlreadyJoined> {
+        let mut slot = lock(&self.0);
+        if slot.as_ref().is_some_and(|it| !it.is_stopped()) {
+            return Err(AlreadyJoined);
+        }
+        let (accepted, queue) = mpsc::channel(MESH_CONNECTIONS);
+        let registry = Arc::new(Registry {
+            key,
+            network,
+            handshakes: Semaphore::new(UNAUTHENTICATED_LINKS),
+            accepted,
+            connections: Mutex::default(),
+            stopped: watch::Sender::new(false),
+        });
+        *slot = Some(Arc::clone(&registry));
+        Ok((registry, queue))
+    }
+
+    pub(super) fn get(&self) -> Option<Arc<Registry>> {
+        lock(&self.0).clone().filter(|it| !it.is_stopped())
+    }
+
+    /// Closes the connections to blocked peers.
+    pub(crate) fn abort_blocked(&self, blocked: &Blocked) {
+        let open = self.get().map(|it| it.open()).unwrap_or_default();
+        for connection in open.iter().filter(|it| blocked.holds(it.peer())) {
+            connection.close(ABORTED);
+        }
+    }
+
+    /// Closes all connections, and accepts no more.
+    pub(crate) fn stop(&self) {
+        if let Some(registry) = self.get() {
+            registry.stop();
+        }
+    }
+}
+
+impl Registry {
+    /// Returns one side's proof of the key for the session with this keying material.
+    pub(super) fn proof(&self, exporter: &[u8; 32], is_dialer: bool) -> blake3::Hash {
+        // `Hash` compares in constant time.
+        let network = GroupId(self.network.0);
+        self.key.proof(network, exporter, is_dialer).into()
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        *self.stopped.borrow()
+    }
+
+    /// Tracks an authenticated connection, or closes it and returns the reason.
+    pub(super) fn add(
+        &self,
+        connection: &Connection,
+        blocked: &Blocked,
+    ) -> Result<(), &'static str> {
+        // The checks are under the lock, so a concurrent stop or block sees the connection.
+        let mut connections = lock(&self.connections);
+        connections.retain(WeakConnection::is_alive);
+        let refusal = if self.is_stopped() {
+            SHUT_DOWN
+        } else if blocked.holds(connection.peer()) {
+            ABORTED
+        } else if connections.len() >= MESH_CONNECTIONS {
+            "too many mesh connections"
+        } else {
+            connections.push(connection.downgrade());
+            return Ok(());
+        };
+        connection.close(refusal);
+        Err(refusal)
+    }
+
+    /// Queues a connection that [`Self::add`] has taken. Without a receiver it closes.
+    pub(super) fn deliver(&self, connection: Connection) {
+        drop(self.accepted.try_send(connection));
+    }
+
+    /// Returns the open connections.
+    pub(super) fn open(&self) -> Vec<Connection> {
+        let connections = lock(&self.connections);
+        let alive = connections.iter().filter_map(WeakConnection::upgrade);
+        alive.filter(|it| !it.is_closed()).collect()
+    }
+
+    pub(super) fn stop(&self) {
+        self.stopped.send_replace(true);
+        for connection in self.open() {
+            connection.close(SHUT_DOWN);
+        }
+    }
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
