@@ -53,6 +53,36 @@ pub const SWEEP_SLICE: usize = 256;
 /// Nodes of a snapshot that are looked for in the state in one slice: some hundred microseconds.
 pub const WEIGH_SLICE: usize = 256;
 
+// The next four limits decide what is applied, so they change only with the machine's version.
+
+/// The longest TTL of a lease or a key: ten years.
+pub const MAX_TTL: Duration = Duration::from_secs(3_650 * 24 * 60 * 60);
+
+/// Timers or attachments in one batch of expiry work, which takes about a millisecond. One entry
+/// runs at most six batches.
+pub const EXPIRY_BATCH: usize = 512;
+
+/// Bytes of the value that a lock's contender announces: enough for a name and some addresses.
+pub const LOCK_VALUE: usize = 4 << 10;
+
+/// Waiters for one lock or election, besides the holder.
+pub const LOCK_WAITERS: u64 = 4_096;
+
+/// The shortest time between two ticks of the lease clock, unless there is a backlog. An expiry is
+/// late by up to twice this time.
+pub const MIN_TICK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The longest time between two ticks while a timer runs, and so the most that one election adds to
+/// a TTL besides its own duration.
+pub const MAX_TICK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The delay of a tick, beyond the usual commit latency, that still counts against leases. A longer
+/// delay is taken for an outage.
+pub const TICK_TOLERANCE: Duration = Duration::from_millis(100);
+
+/// The time after which the leader proposes an uncommitted tick again.
+pub const TICK_RESEND: Duration = Duration::from_millis(500);
+
 // The limits of a sequence's pages decide what is written: with others, digests would differ.
 
 /// Lines of a page at most: some 250 bytes to write anew, and four heights for a million items.
