@@ -1,49 +1,125 @@
 //! Typed collections: many of them, by name, in one group.
 //!
-//! All collections of a group live in one log and one tree, so that one command can change several
-//! of them or none, and one snapshot holds all at one cursor. A collection is its kind and its
-//! name; it exists as long as it has items, and nothing has to create it. Its items lie together:
+//! All collections of a group live in one log and one tree, so one command can change several of
+//! them atomically, and one snapshot holds all at one cursor. A collection exists from its first
+//! write until it is dropped, and its name then belongs to its kind. Its items lie together:
 //!
 //! ```text
 //! kind  name-length  name  key      (within the machine's own keys)
 //! ```
 //!
-//! The kind is part of the key, so a map and a set of one name are two collections, and a peer
-//! never has to agree with another on what a name stands for.
+//! Machine version 1 has only maps, with insert, remove and compare-and-exchange. Version 2 adds
+//! everything else. It keeps its bookkeeping in hidden keys (see `layout.rs`), so the items of a
+//! map have the same bytes in both versions.
 
+mod cell;
 mod command;
+mod condition;
+mod event;
+mod execute;
 mod key;
+mod layout;
+pub mod lease;
+mod list;
+pub mod lock;
 mod map;
+mod op;
+mod priority_queue;
+mod queue;
+mod registry;
+mod revision;
+mod set;
 #[cfg(test)]
 mod tests;
+mod version_1;
 
-use std::ops::RangeInclusive;
+use std::{fmt, ops::RangeInclusive};
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
-pub use command::{Command, MapOp, MapOutcome, Op, OpOutcome, Outcome, OutcomeError, Raw, Refusal};
+pub use cell::{CellView, CounterView, OnceView};
+pub use command::{Command, Outcome, OutcomeError, Raw, Refusal};
+pub use condition::{Compare, Condition, Test};
+pub use event::{Cause, Event, collection_of, concerns, event, is_note};
 pub(crate) use key::encode_lookup_after;
 pub use key::{Key, KeyReader, KeyWriter, Lookup, decode_key, encode_key, encode_lookup};
+pub use list::ListView;
 pub use map::MapView;
+pub use op::{
+    CellOp, CounterOp, End, Job, ListOp, MapOp, MapOutcome, Metadata, OnceOp, Op, OpOutcome,
+    Prioritized, PriorityQueueOp, QueueOp, RawRange, SetOp,
+};
+pub use priority_queue::PriorityQueueView;
+pub use queue::QueueView;
+pub use registry::{CollectionInfo, check_kind, kind_of, list, modified};
+pub use revision::{ParseRevisionError, Revision};
+pub use set::SetView;
 
 pub use crate::value::{ValueError, decode_value, encode_value};
 use crate::{
     limits,
-    machine::{ApplyContext, Machine},
-    space::MACHINE,
+    machine::{ApplyContext, Machine, View},
 };
+use layout::Collection;
+use lease::LeaseId;
 
 /// The machine that runs collections.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Collections;
 
 /// The kind of a collection. Numbers are part of the tree's keys: they are never re-used.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[repr(u8)]
 #[non_exhaustive]
 pub enum Kind {
     /// Keys and values, ordered by the keys' encodings.
     Map = 1,
+    /// Keys, ordered by their encodings.
+    Set = 2,
+    /// Values by index.
+    List = 3,
+    /// One optional value.
+    Cell = 4,
+    /// One value that is written at most once.
+    Once = 5,
+    /// A signed 64-bit number.
+    Counter = 6,
+    /// Keys and values, ordered by priority.
+    PriorityQueue = 7,
+    /// Jobs that workers claim under a lease.
+    Queue = 8,
+}
+
+impl Kind {
+    fn from_number(number: u8) -> Option<Self> {
+        Some(match number {
+            1 => Self::Map,
+            2 => Self::Set,
+            3 => Self::List,
+            4 => Self::Cell,
+            5 => Self::Once,
+            6 => Self::Counter,
+            7 => Self::PriorityQueue,
+            8 => Self::Queue,
+            _ => return None,
+        })
+    }
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Map => "map",
+            Self::Set => "set",
+            Self::List => "list",
+            Self::Cell => "cell",
+            Self::Once => "write-once cell",
+            Self::Counter => "counter",
+            Self::PriorityQueue => "priority queue",
+            Self::Queue => "queue",
+        })
+    }
 }
 
 impl Machine for Collections {
@@ -52,82 +128,57 @@ impl Machine for Collections {
     }
 
     fn versions(&self) -> RangeInclusive<u32> {
-        1..=1
+        1..=2
     }
 
     fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes {
-        match Command::decode(command) {
-            Ok(command) => execute(cx, &command),
-            Err(refusal) => Outcome::Refused(refusal).encode(),
-        }
+        self.apply_as(cx, cx.version(), command)
     }
 }
 
-fn execute(cx: &mut ApplyContext<'_>, command: &Command<'_>) -> Bytes {
-    match command {
-        Command::One(op) => match one(cx, op) {
-            Ok(_) if !cx.wants_outcome() => Bytes::new(),
-            Ok(done) => Outcome::One(done.outcome()).encode(),
-            Err(refusal) => Outcome::Refused(refusal).encode(),
-        },
-        Command::All(ops) => {
-            let all = cx.transaction(|cx| {
-                ops.iter()
-                    .enumerate()
-                    .map(|(at, op)| match one(cx, op) {
-                        Ok(done) if done.holds() => Ok(done),
-                        Ok(_) => Err(Refusal::Mismatch { at: at as u32 }),
-                        Err(refusal) => Err(refusal),
-                    })
-                    .collect::<Result<Vec<_>, _>>()
-            });
-            match all {
-                Ok(_) if !cx.wants_outcome() => Bytes::new(),
-                Ok(all) => Outcome::All(all.iter().map(map::Done::outcome).collect()).encode(),
-                Err(refusal) => Outcome::Refused(refusal).encode(),
-            }
-        }
+impl Collections {
+    /// Applies a command as `version` would, for simulated machines with versions of their own.
+    #[doc(hidden)]
+    pub fn apply_as(&self, cx: &mut ApplyContext<'_>, version: u32, command: &[u8]) -> Bytes {
+        let result = match version {
+            ..2 => version_1::apply(cx, command),
+            2.. => Command::decode(command).and_then(|command| execute::command(cx, &command)),
+        };
+        result.unwrap_or_else(|refusal| Outcome::Refused(refusal).encode())
     }
 }
 
-fn one(cx: &mut ApplyContext<'_>, op: &Op<'_>) -> Result<map::Done, Refusal> {
-    match op {
-        Op::Map { name, op } => map::apply(cx, name, op),
+/// Returns true if the map key or the job with this machine key belongs to `lease`.
+///
+/// Clearing a collection does not detach its items, so a lease can list an item that is gone or
+/// has been written again.
+fn is_attached(view: View<'_>, lease: LeaseId, item: &[u8]) -> bool {
+    let owner = split_key(item).and_then(|(kind, name, key)| match kind {
+        Kind::Map => map::metadata(view, Collection { kind, name }, key).lease,
+        Kind::Queue => queue::holder(view, Collection { kind, name }, key),
+        _ => None,
+    });
+    owner == Some(lease)
+}
+
+/// Removes a map key as expired, or releases a job, if it belongs to `lease`.
+fn expire_item(cx: &mut ApplyContext<'_>, lease: LeaseId, item: &[u8]) {
+    match split_key(item).filter(|_| is_attached(cx.view(), lease, item)) {
+        Some((kind @ Kind::Map, name, key)) => map::expire(cx, Collection { kind, name }, key),
+        Some((kind @ Kind::Queue, name, key)) => queue::expire(cx, Collection { kind, name }, key),
+        _ => {}
     }
 }
 
 /// Returns the beginning of all keys of a collection, unless its name is too long.
 pub fn prefix(kind: Kind, name: &str) -> Option<Vec<u8>> {
-    begin(&[], kind, name, 32)
-}
-
-/// Returns the tree's own key of an item, unless the collection's name is too long.
-fn own(kind: Kind, name: &str, key: &[u8]) -> Option<Vec<u8>> {
-    // Room to the byte: it becomes the key of a change as it is.
-    let mut own = begin(&[MACHINE], kind, name, key.len())?;
-    own.extend_from_slice(key);
-    Some(own)
-}
-
-/// Begins a key: what it lies in, the collection, and `room` for more.
-fn begin(within: &[u8], kind: Kind, name: &str, room: usize) -> Option<Vec<u8>> {
-    if name.len() > limits::NAME {
-        return None;
-    }
-    let mut key = Vec::with_capacity(within.len() + 2 + name.len() + room);
-    key.extend_from_slice(within);
-    key.extend_from_slice(&[kind as u8, name.len() as u8]);
-    key.extend_from_slice(name.as_bytes());
-    Some(key)
+    Some(Collection::new(kind, name).ok()?.item_key(&[]))
 }
 
 /// Splits the key of a machine's item into the collection's kind and name and the item's own key.
 pub fn split_key(key: &[u8]) -> Option<(Kind, &str, &[u8])> {
     let (&kind, rest) = key.split_first()?;
-    let kind = match kind {
-        1 => Kind::Map,
-        _ => return None,
-    };
+    let kind = Kind::from_number(kind)?;
     let (&len, rest) = rest.split_first()?;
     let (name, key) = rest.split_at_checked(len.into())?;
     Some((kind, std::str::from_utf8(name).ok()?, key))

@@ -40,6 +40,28 @@ pub const NAME: usize = 128;
 /// hostile command says.
 pub const TRANSACTION: usize = 4_096;
 
+// The next five limits decide what is applied, so changing one needs a new machine version.
+
+/// Keys and values in the lists of one command, such as `extend`: some 20 ms of work.
+pub const COMMAND_ITEMS: usize = 16_384;
+
+/// Bytes of the outcomes of one transaction or range read. The client table can remember that much
+/// for a retry, with the outcome's header.
+pub const OUTCOME: usize = CLIENT_OUTCOME_BYTES as usize - 16;
+
+/// Keys that the range conditions of one transaction cover: a few milliseconds of work.
+pub const SCANNED_KEYS: u64 = 65_536;
+
+/// Values on each side of an insert that a list moves at most, to keep its keys short.
+pub const LIST_MOVES: u64 = 1_024;
+
+/// Bytes of the values that a list moves for one insert.
+pub const LIST_MOVED_BYTES: u64 = 4 << 20;
+
+/// Changes of one command up to which a range removal reports each key. A larger removal is
+/// reported as one range, because listing a million keys would stall the group.
+pub const REPORTED_REMOVALS: u64 = 4_096;
+
 /// Levels of nesting in a `Cbor` value: as many as `serde_json` parses, and few enough for the
 /// stack. The limit decides which rows decode, so all peers must use the same.
 pub const CBOR_DEPTH: usize = 128;

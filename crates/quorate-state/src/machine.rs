@@ -11,9 +11,10 @@
 use std::ops::{Range, RangeInclusive};
 
 use bytes::{Buf as _, Bytes};
-use quorate_core::Cursor;
+use quorate_core::{Cursor, Planted};
 
 use crate::{
+    collections::{Refusal, Revision},
     compat::UndecodableRows,
     space::MACHINE,
     tree::{Difference, InsertError, Iter, Opaque, OpaqueKind, Tree, Value, ValueRef},
@@ -105,6 +106,16 @@ impl<'a> View<'a> {
         crate::space::epoch(self.tree)
     }
 
+    /// Returns the version of the machine that is in effect in this state; O(log n).
+    pub fn version(&self) -> u32 {
+        crate::space::machine_version(self.tree)
+    }
+
+    /// Returns the whole tree, including hidden keys.
+    pub(crate) fn tree(&self) -> &'a Tree {
+        self.tree
+    }
+
     /// Returns how many items the tree has, whoever owns them; O(1).
     pub(crate) fn all_items(&self) -> u64 {
         self.tree.len()
@@ -176,7 +187,7 @@ impl<'a> View<'a> {
         from: &[u8],
     ) -> impl Iterator<Item = Difference<'a>> + use<'a> {
         let differences = self.tree.differences_from(newer.tree, &own(from));
-        differences.filter_map(|difference| match difference.key.split_first() {
+        differences.map_while(|difference| match difference.key.split_first() {
             Some((&MACHINE, key)) => Some(Difference { key, ..difference }),
             _ => None,
         })
@@ -222,8 +233,17 @@ pub struct ApplyContext<'a> {
     version: u32,
     /// Where changes are reported, if anybody watches.
     feed: Option<&'a mut Vec<Change>>,
+    /// The length of the feed before this command.
+    feed_start: usize,
+    /// The changes of this command up to which a range removal reports each key.
+    removal_limit: u64,
     wants_outcome: bool,
     undecodable: UndecodableRows,
+    /// The tree's epoch, if the replica has passed it in.
+    epoch: Option<u64>,
+    planted: Planted,
+    /// Ranges that were cut out of the tree. The replica frees them in slices.
+    removed: Vec<Tree>,
 }
 
 impl<'a> ApplyContext<'a> {
@@ -240,10 +260,35 @@ impl<'a> ApplyContext<'a> {
             tree,
             cursor,
             version,
+            feed_start: feed.as_ref().map_or(0, |feed| feed.len()),
             feed,
+            removal_limit: crate::limits::REPORTED_REMOVALS,
             wants_outcome: true,
             undecodable: UndecodableRows::default(),
+            epoch: None,
+            planted: Planted::default(),
+            removed: Vec::new(),
         }
+    }
+
+    /// Passes in a replica's settings, and its copy of the epoch, which saves a lookup.
+    pub(crate) fn in_replica(self, epoch: u64, planted: Planted, removal_limit: u64) -> Self {
+        Self {
+            removal_limit,
+            epoch: Some(epoch),
+            planted,
+            ..self
+        }
+    }
+
+    /// Returns the bug that a simulation has planted.
+    pub(crate) fn planted(&self) -> Planted {
+        self.planted
+    }
+
+    /// Returns the ranges that the command has cut out of the tree.
+    pub(crate) fn into_removed(self) -> Vec<Tree> {
+        self.removed
     }
 
     /// Says that nobody is told the command's outcome.
@@ -274,7 +319,12 @@ impl<'a> ApplyContext<'a> {
 
     /// Returns the epoch of the group's history; see [`View::epoch`].
     pub fn epoch(&self) -> u64 {
-        self.view().epoch()
+        self.epoch.unwrap_or_else(|| self.view().epoch())
+    }
+
+    /// Returns the command's place among the commands of all histories of the group.
+    pub(crate) fn revision(&self) -> Revision {
+        Revision::new(self.epoch(), self.cursor)
     }
 
     /// Takes the opaque state out, to be put back.
@@ -360,6 +410,52 @@ impl<'a> ApplyContext<'a> {
     /// Returns the value of the tree's own key.
     pub(crate) fn get_own(&self, own: &[u8]) -> Option<ValueRef<'_>> {
         self.tree.get(own)
+    }
+
+    /// Writes the tree's own key without reporting a change.
+    pub(crate) fn put_hidden(&mut self, own: &[u8], value: &[u8]) -> Result<(), Refusal> {
+        Ok(self.tree.put(own, value, &mut |_| {})?)
+    }
+
+    /// As [`Self::update_own`], without reporting a change.
+    pub(crate) fn update_hidden(
+        &mut self,
+        own: &[u8],
+        change: impl FnOnce(Option<ValueRef<'_>>) -> Vec<u8>,
+    ) -> Result<(), Refusal> {
+        self.tree.update(own, |value| Some(change(value)))?;
+        Ok(())
+    }
+
+    /// Removes the tree's own key without reporting a change. Returns true if it existed.
+    pub(crate) fn remove_hidden(&mut self, own: &[u8]) -> bool {
+        let mut existed = false;
+        self.tree.take_out(own, &mut |_| existed = true);
+        existed
+    }
+
+    /// Removes the tree's items with these ranks in O(log n), without reporting changes.
+    pub(crate) fn remove_ranks(&mut self, ranks: Range<u64>) {
+        self.removed.extend(self.tree.remove_ranks(ranks));
+    }
+
+    /// Returns how many more keys a range removal may report one by one, or `None` if nobody
+    /// watches.
+    pub(crate) fn reportable_removals(&self) -> Option<u64> {
+        let reported = self.feed.as_ref()?.len() - self.feed_start;
+        Some(self.removal_limit.saturating_sub(reported as u64))
+    }
+
+    /// Reports the machine's key and the value that `change` returns, if anybody watches.
+    pub(crate) fn report_with(&mut self, change: impl FnOnce() -> (Vec<u8>, Option<Vec<u8>>)) {
+        if let Some(feed) = &mut self.feed {
+            let (key, value) = change();
+            feed.push(Change {
+                cursor: self.cursor,
+                key: key.into(),
+                value: value.map(Bytes::from),
+            });
+        }
     }
 
     /// Does all of `work` or, if it fails, nothing.

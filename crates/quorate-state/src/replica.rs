@@ -65,6 +65,8 @@ pub struct Replica {
     drop_queue: DropQueue,
     /// Changes since they were last taken, if anybody watches.
     changes: Option<Vec<Change>>,
+    /// The changes of one command up to which a range removal reports each key.
+    removal_limit: u64,
     /// Whether the machine failed: until a history begins, nothing is done.
     failed: bool,
     planted: Planted,
@@ -99,6 +101,7 @@ impl Clone for Replica {
             jobs: self.jobs.clone(),
             drop_queue: DropQueue::default(),
             changes: self.changes.clone(),
+            removal_limit: self.removal_limit,
             failed: self.failed,
             planted: self.planted,
         }
@@ -125,6 +128,7 @@ impl Replica {
             jobs: BlockingJobs::default(),
             drop_queue: DropQueue::default(),
             changes: None,
+            removal_limit: limits::REPORTED_REMOVALS,
             failed: false,
             planted: Planted::default(),
         }
@@ -200,6 +204,16 @@ impl Replica {
             (false, _) => self.changes = None,
             (true, Some(_)) => {}
         }
+    }
+
+    /// Makes a range removal report each key, however many there are. Such a removal then costs
+    /// O(keys), so this is for replays and not for a group's own replica.
+    pub fn report_every_removal(&mut self, on: bool) {
+        self.removal_limit = if on {
+            u64::MAX
+        } else {
+            limits::REPORTED_REMOVALS
+        };
     }
 
     /// Takes the changes collected since the last call, in order.
@@ -392,11 +406,16 @@ impl Replica {
 
     fn run(&mut self, cursor: Cursor, command: &[u8], wants_outcome: bool) -> Bytes {
         let feed = self.changes.as_mut();
-        let mut cx = ApplyContext::new(self.state.machines_mut(), cursor, self.version, feed);
+        let mut cx = ApplyContext::new(self.state.machines_mut(), cursor, self.version, feed)
+            .in_replica(self.epoch, self.planted, self.removal_limit);
         if !wants_outcome {
             cx = cx.without_outcome();
         }
-        self.machine.apply(&mut cx, command)
+        let outcome = self.machine.apply(&mut cx, command);
+        for removed in cx.into_removed() {
+            self.drop_queue.defer_drop(removed);
+        }
+        outcome
     }
 
     fn apply_named(&mut self, cursor: Cursor, named: &SessionCommand) -> Applied {

@@ -12,6 +12,7 @@
 //! 0 10 number    the blocks of a machine's opaque state, where it is written
 //! 0 11           the history's epoch; absent means 0
 //! 1 key          the machine's items
+//! 2 key          the bookkeeping of collections, which views and changes do not show
 //! ```
 
 use quorate_core::{Configuration, GenesisId, HistoryStatus};
@@ -20,6 +21,9 @@ use crate::tree::Tree;
 
 /// The first byte of every key of the machine.
 pub(crate) const MACHINE: u8 = 1;
+
+/// The first byte of every hidden key of [`crate::Collections`].
+pub(crate) const INDEX: u8 = 2;
 
 const CONFIGURATION: [u8; 2] = [0, 1];
 const VERSION: [u8; 2] = [0, 2];

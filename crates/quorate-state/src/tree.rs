@@ -26,6 +26,7 @@ pub mod assembly;
 pub mod build;
 pub mod chunk;
 mod codec;
+mod cut;
 mod diff;
 mod digest;
 mod digesting;

@@ -1,15 +1,16 @@
 //! Commands and what they answer, as bytes: a version, then postcard.
 //!
-//! All types borrow from the bytes they were decoded from, so decoding allocates at most a list of
-//! operations. What does not decode is refused by an outcome, the same on every peer.
+//! All types borrow from the bytes they were decoded from, so decoding allocates only
+//! lists. What does not decode is refused by an outcome, the same on every peer.
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::limits;
+use super::{Condition, Kind, Op, OpOutcome, lease::LeaseRefusal};
+use crate::{limits, tree::InsertError};
 
 /// The version of these encodings.
-const VERSION: u8 = 1;
+pub(super) const VERSION: u8 = 1;
 
 /// A write.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -21,46 +22,17 @@ pub enum Command<'a> {
     /// All of these operations, in order, or none of them: a compare that does not hold or an
     /// operation that is refused undoes those before it.
     All(#[serde(deserialize_with = "bounded")] Vec<Op<'a>>),
-}
-
-/// An operation on one collection.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Op<'a> {
-    /// On the map of this name.
-    Map {
-        /// The collection's name.
-        name: &'a str,
-        /// What to do.
-        op: MapOp<'a>,
-    },
-}
-
-/// An operation on a map.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum MapOp<'a> {
-    /// Puts a value in the place of the key's.
-    Insert {
-        /// The key's encoding.
-        #[serde(borrow)]
-        key: Raw<'a>,
-        /// The value's encoding.
-        value: Raw<'a>,
-    },
-    /// Removes a key.
-    Remove {
-        /// The key's encoding.
-        key: Raw<'a>,
-    },
-    /// Puts a value in the place of the key's, if that is the expected one.
-    CompareExchange {
-        /// The key's encoding.
-        key: Raw<'a>,
-        /// The value that must be there; nothing if the key must be absent.
-        expect: Option<Raw<'a>>,
-        /// The value to put there; nothing to remove the key.
-        value: Option<Raw<'a>>,
+    /// Runs one of two lists of operations, atomically. A refused operation undoes the others.
+    Transaction {
+        /// The conditions, which are tested before any operation runs.
+        #[serde(deserialize_with = "bounded")]
+        conditions: Vec<Condition<'a>>,
+        /// The operations to run if all conditions hold.
+        #[serde(deserialize_with = "bounded")]
+        then: Vec<Op<'a>>,
+        /// The operations to run if a condition does not hold.
+        #[serde(deserialize_with = "bounded")]
+        otherwise: Vec<Op<'a>>,
     },
 }
 
@@ -75,29 +47,12 @@ pub enum Outcome<'a> {
     All(Vec<OpOutcome<'a>>),
     /// Nothing was changed.
     Refused(Refusal),
-}
-
-/// What an operation on a collection did.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum OpOutcome<'a> {
-    /// On a map.
-    #[serde(borrow)]
-    Map(MapOutcome<'a>),
-}
-
-/// What an operation on a map did.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum MapOutcome<'a> {
-    /// Of an insert or a remove: the value that was there.
-    Previous(#[serde(borrow)] Option<Raw<'a>>),
-    /// Of a compare and exchange.
-    Exchanged {
-        /// Whether the expected value was there.
-        swapped: bool,
-        /// The value that is there now.
-        current: Option<Raw<'a>>,
+    /// The outcome of a transaction.
+    Transaction {
+        /// The position of the first condition that did not hold, or `None` if all held.
+        failed: Option<u32>,
+        /// The outcomes of the branch that ran, in order.
+        outcomes: Vec<OpOutcome<'a>>,
     },
 }
 
@@ -120,7 +75,7 @@ pub enum Refusal {
     /// The value is longer than [`limits::VALUE`].
     #[error("the value is too long")]
     Value,
-    /// There are more operations than [`limits::TRANSACTION`].
+    /// There are more operations or conditions than [`limits::TRANSACTION`].
     #[error(
         "the transaction has too many operations (at most {}): split it",
         limits::TRANSACTION
@@ -132,6 +87,68 @@ pub enum Refusal {
         /// The position of the operation.
         at: u32,
     },
+    /// The name belongs to a collection of another kind.
+    #[error("the name belongs to a {found}: use another name, or drop that collection")]
+    WrongKind {
+        /// The kind of the existing collection.
+        found: Kind,
+    },
+    /// The list is too short.
+    #[error("index {index} is out of range: the list has length {len}")]
+    OutOfRange {
+        /// The requested index.
+        index: u64,
+        /// The length of the list.
+        len: u64,
+    },
+    /// The counter would leave the range of an `i64`.
+    #[error("the counter is at {value} and would overflow")]
+    Overflow {
+        /// The counter's value.
+        value: i64,
+    },
+    /// The counter would leave its bounds.
+    #[error("the counter is at {value} and would leave its bounds")]
+    OutOfBounds {
+        /// The counter's value.
+        value: i64,
+    },
+    /// The priority queue is at its capacity.
+    #[error("the priority queue is full (capacity: {capacity}): remove an item first")]
+    Full {
+        /// The capacity.
+        capacity: u64,
+    },
+    /// The lease has no claim on the job.
+    #[error("job {id} is not claimed under this lease: it was finished or given back")]
+    NotClaimed {
+        /// The job's id.
+        id: u64,
+    },
+    /// The lists of the command have more than [`limits::COMMAND_ITEMS`] items together.
+    #[error(
+        "the write has too many items (at most {}): split it",
+        limits::COMMAND_ITEMS
+    )]
+    TooManyItems,
+    /// The outcome would be longer than [`limits::OUTCOME`].
+    #[error(
+        "the outcome would be too large (at most {} bytes): read or replace fewer values at once",
+        limits::OUTCOME
+    )]
+    OutcomeTooLarge,
+    /// The conditions cover more than [`limits::SCANNED_KEYS`] keys.
+    #[error(
+        "the transaction depends on too many keys (at most {}): read smaller ranges",
+        limits::SCANNED_KEYS
+    )]
+    ScanTooLarge,
+    /// This kind of collection does not have the operation.
+    #[error("this kind of collection does not support the operation")]
+    Unsupported,
+    /// A lease, a TTL or a lock was refused.
+    #[error("{0}")]
+    Lease(LeaseRefusal),
 }
 
 /// The bytes are not an outcome that this version knows.
@@ -142,23 +159,52 @@ pub struct OutcomeError;
 impl<'a> Command<'a> {
     /// Encodes the command.
     pub fn encode(&self) -> Bytes {
-        let content = match self {
-            Self::One(op) => op.content(),
-            Self::All(ops) => ops.iter().map(Op::content).sum(),
-        };
-        encode(self, content)
+        encode(self)
     }
 
-    /// Decodes a command; allocates at most in proportion to its operations.
+    /// Decodes a command of any machine version; allocates at most in proportion to its length.
     ///
     /// # Errors
     ///
-    /// Refuses unknown versions, malformed bytes and too many operations.
+    /// Refuses unknown versions, malformed bytes, and too many operations, conditions or items.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Refusal> {
-        let command = decode(bytes)?;
-        match &command {
-            Self::All(ops) if ops.len() > limits::TRANSACTION => Err(Refusal::TooMany),
-            _ => Ok(command),
+        let command: Self = decode(bytes)?;
+        let conditions = match &command {
+            Self::Transaction { conditions, .. } => conditions.len(),
+            _ => 0,
+        };
+        if command.ops().count().max(conditions) > limits::TRANSACTION {
+            return Err(Refusal::TooMany);
+        }
+        if command.ops().map(Op::items).sum::<usize>() > limits::COMMAND_ITEMS {
+            return Err(Refusal::TooManyItems);
+        }
+        Ok(command)
+    }
+
+    /// Iterates over the command's operations on collections, in both branches of a transaction.
+    pub fn ops(&self) -> impl Iterator<Item = &Op<'a>> {
+        let (first, second): (&[_], &[_]) = match self {
+            Self::One(op) => (std::slice::from_ref(op), &[]),
+            Self::All(ops) => (ops, &[]),
+            Self::Transaction {
+                then, otherwise, ..
+            } => (then, otherwise),
+        };
+        first.iter().chain(second)
+    }
+
+    /// Returns true if one of the command's operations names this collection.
+    pub fn names(&self, name: &str) -> bool {
+        self.ops().any(|op| op.name() == Some(name))
+    }
+
+    /// Returns the lowest machine version that has the command. Earlier versions refuse it as
+    /// [`Refusal::Malformed`].
+    pub fn version(&self) -> u32 {
+        match self {
+            Self::One(_) | Self::All(_) => self.ops().map(Op::version).max().unwrap_or(1),
+            _ => 2,
         }
     }
 }
@@ -166,12 +212,7 @@ impl<'a> Command<'a> {
 impl<'a> Outcome<'a> {
     /// Encodes the outcome.
     pub fn encode(&self) -> Bytes {
-        let content = match self {
-            Self::One(outcome) => outcome.content(),
-            Self::All(outcomes) => outcomes.iter().map(OpOutcome::content).sum(),
-            Self::Refused(_) => 0,
-        };
-        encode(self, content)
+        encode(self)
     }
 
     /// Decodes an outcome.
@@ -184,44 +225,43 @@ impl<'a> Outcome<'a> {
     }
 }
 
-impl Op<'_> {
-    /// Bytes that the operation carries, roughly what its encoding takes.
-    fn content(&self) -> usize {
-        let Self::Map { name, op } = self;
-        let optional = |value: &Option<Raw<'_>>| value.map_or(0, |value| value.0.len());
-        HEAD + name.len()
-            + match op {
-                MapOp::Insert { key, value } => key.0.len() + value.0.len(),
-                MapOp::Remove { key } => key.0.len(),
-                MapOp::CompareExchange { key, expect, value } => {
-                    key.0.len() + optional(expect) + optional(value)
-                }
-            }
+impl From<InsertError> for Refusal {
+    fn from(error: InsertError) -> Self {
+        match error {
+            InsertError::KeyTooLong { .. } => Self::Key,
+            InsertError::ValueTooLong { .. } => Self::Value,
+        }
     }
 }
 
-impl OpOutcome<'_> {
-    /// Bytes that the outcome carries, roughly what its encoding takes.
-    fn content(&self) -> usize {
-        let Self::Map(MapOutcome::Previous(value) | MapOutcome::Exchanged { current: value, .. }) =
-            self;
-        HEAD + value.map_or(0, |value| value.0.len())
-    }
+const ALWAYS_ENCODES: &str = "numbers, lists, texts and bytes always encode";
+
+/// Returns the length of the encoding of `value`, without copying its bytes.
+pub(super) fn encoded_len(value: &impl Serialize) -> usize {
+    postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default())
+        .expect(ALWAYS_ENCODES)
 }
 
-/// Bytes of an operation's tags and lengths, at most but for the largest.
-const HEAD: usize = 16;
+/// Appends the encoding of `value` to `buffer`.
+pub(super) fn append(buffer: &mut Vec<u8>, value: &impl Serialize) {
+    *buffer = postcard::to_extend(value, std::mem::take(buffer)).expect(ALWAYS_ENCODES);
+}
 
-/// Encodes a message that carries about `content` bytes, which saves growing the buffer.
-fn encode(message: &impl Serialize, content: usize) -> Bytes {
-    let mut buffer = Vec::with_capacity(HEAD + content);
+/// Returns the encoding of `value`, without a version.
+pub(super) fn to_vec(value: &impl Serialize) -> Vec<u8> {
+    let mut buffer = Vec::with_capacity(encoded_len(value));
+    append(&mut buffer, value);
+    buffer
+}
+
+pub(super) fn encode(message: &impl Serialize) -> Bytes {
+    let mut buffer = Vec::with_capacity(1 + encoded_len(message));
     buffer.push(VERSION);
-    postcard::to_extend(message, buffer)
-        .expect("lists, texts and bytes always encode")
-        .into()
+    append(&mut buffer, message);
+    buffer.into()
 }
 
-fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Refusal> {
+pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Refusal> {
     match bytes.split_first() {
         Some((&VERSION, rest)) => match postcard::take_from_bytes(rest) {
             Ok((message, [])) => Ok(message),
@@ -232,30 +272,36 @@ fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Refusal> {
     }
 }
 
-/// Decodes a list of operations, keeping one more than may be in it at most.
-fn bounded<'de: 'a, 'a, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Op<'a>>, D::Error> {
-    struct Ops<'a>(std::marker::PhantomData<Op<'a>>);
+/// Decodes a list, and keeps at most one element more than any list of a command may have.
+pub(super) fn bounded<'de, T, D>(deserializer: D) -> Result<Vec<T>, D::Error>
+where
+    T: Deserialize<'de>,
+    D: Deserializer<'de>,
+{
+    struct Elements<T>(std::marker::PhantomData<T>);
 
-    impl<'de: 'a, 'a> de::Visitor<'de> for Ops<'a> {
-        type Value = Vec<Op<'a>>;
+    impl<'de, T: Deserialize<'de>> de::Visitor<'de> for Elements<T> {
+        type Value = Vec<T>;
 
         fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("operations")
+            f.write_str("a list")
         }
 
         fn visit_seq<A: de::SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
-            let mut ops = Vec::new();
-            while let Some(op) = seq.next_element()? {
-                if ops.len() <= limits::TRANSACTION {
-                    ops.push(op);
+            let mut elements = Vec::new();
+            while let Some(element) = seq.next_element()? {
+                if elements.len() <= limits::COMMAND_ITEMS {
+                    elements.push(element);
                 }
             }
-            Ok(ops)
+            Ok(elements)
         }
     }
 
-    deserializer.deserialize_seq(Ops(std::marker::PhantomData))
+    deserializer.deserialize_seq(Elements(std::marker::PhantomData))
 }
+
+const _: () = assert!(limits::TRANSACTION <= limits::COMMAND_ITEMS);
 
 /// Bytes, encoded and decoded as such and not one by one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]

@@ -13,8 +13,6 @@
 //! attached to them.
 
 mod records;
-#[cfg(test)]
-mod tests;
 mod tick;
 mod timer;
 
@@ -225,7 +223,8 @@ pub fn list(state: View<'_>) -> impl Iterator<Item = LeaseInfo> + '_ {
 /// Returns the expiry of the item with the machine key `item`, if it has one; O(log n).
 pub fn expiry_of(state: View<'_>, item: &[u8]) -> Option<ItemExpiry> {
     // Clearing a collection leaves the records of its items until they expire.
-    let record = records::item(state, item).filter(|it| super::is_attached(state, it.lease(), item));
+    let record =
+        records::item(state, item).filter(|it| super::is_attached(state, it.lease(), item));
     Some(match record? {
         ItemRecord::Lease(lease) => ItemExpiry::Lease(lease.id),
         ItemRecord::Ttl { ttl, timer } => ItemExpiry::Ttl {

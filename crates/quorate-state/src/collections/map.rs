@@ -1,128 +1,256 @@
 //! Maps: keys and values, ordered by the keys' encodings.
+//!
+//! A key's revisions and lease are a hidden item of their own. A header in the value would be
+//! cheaper, but could not be told apart from a value that was written under machine version 1.
 
-use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::{
-    Kind,
-    command::{MapOp, MapOutcome, OpOutcome, Raw, Refusal},
-    own, prefix,
+    Cause, Collection, End, Kind, MapOp, MapOutcome, Metadata, OpOutcome, Raw, RawRange, Refusal,
+    Revision,
+    command::to_vec,
+    event::Note,
+    execute::Outcomes,
+    layout::{CollectionView, Index, count, record},
+    lease::{self, LeaseId},
+    registry::Open,
 };
 use crate::{
+    limits,
     machine::{ApplyContext, Items, View},
-    tree::{InsertError, Value, ValueRef},
+    tree::{Value, ValueRef},
 };
 
-/// What an operation did, with the values it found.
-pub(super) enum Done {
-    Previous(Option<Bytes>),
-    Exchanged {
-        swapped: bool,
-        current: Option<Bytes>,
-    },
+/// The stored form of [`Metadata`].
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Stored {
+    pub(super) modified: Revision,
+    created: Created,
+    lease: Option<LeaseId>,
 }
 
-impl Done {
-    pub(super) fn outcome(&self) -> OpOutcome<'_> {
-        OpOutcome::Map(match self {
-            Self::Previous(value) => MapOutcome::Previous(value.as_deref().map(Raw)),
-            Self::Exchanged { swapped, current } => MapOutcome::Exchanged {
-                swapped: *swapped,
-                current: current.as_deref().map(Raw),
-            },
-        })
-    }
+#[derive(Clone, Copy, Serialize, Deserialize)]
+enum Created {
+    /// By the last write, which saves storing its revision twice.
+    WhenModified,
+    At(Revision),
+    UnderVersion1,
+}
 
-    /// Tells whether a transaction may go on after this.
-    pub(super) fn holds(&self) -> bool {
-        !matches!(self, Self::Exchanged { swapped: false, .. })
+impl Stored {
+    fn created(self) -> Option<Revision> {
+        match self.created {
+            Created::WhenModified => Some(self.modified),
+            Created::At(revision) => Some(revision),
+            Created::UnderVersion1 => None,
+        }
     }
 }
 
-/// Does `op` on the map called `name`.
+/// The lease that a write gives to its key.
+#[derive(Clone, Copy)]
+enum NewLease {
+    Keep,
+    Set(Option<LeaseId>),
+}
+
 pub(super) fn apply(
     cx: &mut ApplyContext<'_>,
-    name: &str,
+    open: &mut Open<'_>,
     op: &MapOp<'_>,
-) -> Result<Done, Refusal> {
-    let (MapOp::Insert { key, .. } | MapOp::Remove { key } | MapOp::CompareExchange { key, .. }) =
-        op;
-    let own = own(Kind::Map, name, key.0).ok_or(Refusal::Name)?;
-    match op {
-        MapOp::Insert { value, .. } if !cx.wants_outcome() => {
-            cx.put_own(own, value.0).map_err(refusal)?;
-            Ok(Done::Previous(None))
+    out: &mut Outcomes,
+) -> Result<(), Refusal> {
+    let map = open.collection;
+    match *op {
+        MapOp::Insert { key, value } => {
+            push_previous(out, put(cx, open, key, value, NewLease::Set(None))?)
         }
-        MapOp::Insert { value, .. } => {
-            let previous = cx.insert_own(own, value.0).map_err(refusal)?;
-            Ok(Done::Previous(previous.map(Value::into_bytes)))
+        MapOp::Put {
+            key,
+            value,
+            expiry,
+            if_absent,
+        } => {
+            if if_absent && let Some(existing) = map.get(cx.view(), key.0) {
+                return push_previous(out, Some(existing.to_value()));
+            }
+            // The write must not fail after the key is attached. `attach` checks the key.
+            if value.0.len() as u64 > limits::VALUE {
+                return Err(Refusal::Value);
+            }
+            let lease = expiry.map(|expiry| lease::attach(cx, expiry, &map.item_key(key.0)));
+            let lease = NewLease::Set(lease.transpose()?);
+            push_previous(out, put(cx, open, key, value, lease)?)
         }
-        MapOp::Remove { .. } => Ok(Done::Previous(cx.remove_own(own).map(Value::into_bytes))),
-        MapOp::CompareExchange { expect, value, .. } => exchange(cx, own, *expect, *value),
+        MapOp::Remove { key } => push_previous(out, remove(cx, open, key)),
+        MapOp::CompareExchange { key, expect, value } => {
+            if out.push_if_unexpected(map.get(cx.view(), key.0), expect)? {
+                return Ok(());
+            }
+            match value {
+                Some(value) => put(cx, open, key, value, NewLease::Keep)?,
+                None => remove(cx, open, key),
+            };
+            out.push_swapped(value)
+        }
+        MapOp::Extend(ref items) => {
+            let mut new = 0;
+            for &(key, value) in items {
+                new += u64::from(put(cx, open, key, value, NewLease::Set(None))?.is_none());
+            }
+            out.push(&OpOutcome::Count(new))
+        }
+        MapOp::RemoveMany(ref keys) => {
+            let removed = keys.iter().filter_map(|key| remove(cx, open, *key));
+            out.push(&OpOutcome::Count(removed.count() as u64))
+        }
+        MapOp::RemoveRange(range) => {
+            cx.remove_ranks(map.index_ranks(cx.view(), Index::Metadata, range));
+            let count = map.remove_range(cx, range, Cause::Removed);
+            open.changed = count > 0;
+            out.push(&OpOutcome::Count(count))
+        }
+        MapOp::Get(key) => {
+            let value = map.get(cx.view(), key.0).map(|value| value.in_one_piece());
+            let entry = |value| (Raw(value), metadata(cx.view(), map, key.0));
+            out.push(&OpOutcome::Entry(value.as_deref().map(entry)))
+        }
+        MapOp::Range { range, from, limit } => read_range(cx.view(), map, range, from, limit, out),
     }
 }
 
-fn exchange(
+fn push_previous(out: &mut Outcomes, previous: Option<Value>) -> Result<(), Refusal> {
+    let previous = previous.filter(|_| out.needs_values());
+    let previous = previous.map(Value::into_bytes);
+    out.push(&OpOutcome::Map(MapOutcome::Previous(
+        previous.as_deref().map(Raw),
+    )))
+}
+
+/// Writes a key and returns its previous value. The caller has attached it to its new lease.
+fn put(
     cx: &mut ApplyContext<'_>,
-    own: Vec<u8>,
-    expect: Option<Raw<'_>>,
-    value: Option<Raw<'_>>,
-) -> Result<Done, Refusal> {
-    let current = cx.get_own(&own);
-    let swapped = match (current, expect) {
-        (Some(current), Some(expected)) => current == *expected.0,
-        (current, expected) => current.is_none() && expected.is_none(),
-    };
-    if !swapped {
-        let current = current.map(|value| value.to_bytes());
-        return Ok(Done::Exchanged { swapped, current });
+    open: &mut Open<'_>,
+    Raw(key): Raw<'_>,
+    Raw(value): Raw<'_>,
+    new_lease: NewLease,
+) -> Result<Option<Value>, Refusal> {
+    let map = open.collection;
+    let previous = cx.insert_own(map.own(key), value)?;
+    open.changed = true;
+    let (modified, mut old_lease) = (cx.revision(), None);
+    cx.update_hidden(&map.index_key(Index::Metadata, key), |old| {
+        let old = old.and_then(record::<Stored>);
+        old_lease = old.and_then(|old| old.lease);
+        let created = match old.and_then(Stored::created) {
+            Some(revision) => Created::At(revision),
+            None if previous.is_some() => Created::UnderVersion1,
+            None => Created::WhenModified,
+        };
+        let lease = match new_lease {
+            NewLease::Keep => old_lease,
+            NewLease::Set(lease) => lease,
+        };
+        to_vec(&Stored {
+            modified,
+            created,
+            lease,
+        })
+    })?;
+    if let (NewLease::Set(None), Some(lease)) = (new_lease, old_lease) {
+        lease::detach(cx, lease, &map.item_key(key));
     }
-    match value {
-        Some(value) => {
-            cx.put_own(own, value.0).map_err(refusal)?;
-        }
-        None => {
-            cx.remove_own(own);
-        }
-    }
-    Ok(Done::Exchanged {
-        swapped,
-        current: value.map(|value| Bytes::copy_from_slice(value.0)),
-    })
+    Ok(previous)
 }
 
-fn refusal(error: InsertError) -> Refusal {
-    match error {
-        InsertError::KeyTooLong { .. } => Refusal::Key,
-        InsertError::ValueTooLong { .. } => Refusal::Value,
+fn remove(cx: &mut ApplyContext<'_>, open: &mut Open<'_>, Raw(key): Raw<'_>) -> Option<Value> {
+    let map = open.collection;
+    let previous = cx.remove_own(map.own(key))?;
+    open.changed = true;
+    if let Some(lease) = metadata(cx.view(), map, key).lease {
+        lease::detach(cx, lease, &map.item_key(key));
     }
+    cx.remove_hidden(&map.index_key(Index::Metadata, key));
+    Some(previous)
+}
+
+/// Removes a key as expired.
+pub(super) fn expire(cx: &mut ApplyContext<'_>, map: Collection<'_>, key: &[u8]) {
+    map.note(cx, &Note::Cause(Cause::Expired, Raw(&map.item_key(key))));
+    cx.remove_own(map.own(key));
+    cx.remove_hidden(&map.index_key(Index::Metadata, key));
+}
+
+fn read_range(
+    view: View<'_>,
+    map: Collection<'_>,
+    range: RawRange<'_>,
+    from: End,
+    limit: u32,
+    out: &mut Outcomes,
+) -> Result<(), Refusal> {
+    let (mut items, mut room) = (Vec::new(), limits::OUTCOME as u64);
+    let found = map.items_from(view, map.ranks(view, range), from);
+    for (key, value) in found.take(limit as usize) {
+        // Each of the two lengths takes at most three bytes.
+        let size = key.len() as u64 + value.len() + 6;
+        room = room.checked_sub(size).ok_or(Refusal::OutcomeTooLarge)?;
+        items.push((key, value.in_one_piece()));
+    }
+    let items = items.iter().map(|(key, value)| (Raw(key), Raw(value)));
+    out.push(&OpOutcome::Items(items.collect()))
+}
+
+/// Returns a key's metadata, which is empty if the key is absent or from machine version 1.
+pub(super) fn metadata(view: View<'_>, map: Collection<'_>, key: &[u8]) -> Metadata {
+    let stored = view.get_own(&map.index_key(Index::Metadata, key));
+    let stored = stored.and_then(record::<Stored>);
+    stored.map_or_else(Metadata::default, |stored| Metadata {
+        created: stored.created(),
+        modified: Some(stored.modified),
+        lease: stored.lease,
+    })
 }
 
 /// One map, to read.
 #[derive(Clone, Debug)]
-pub struct MapView<'a> {
-    state: View<'a>,
-    prefix: Vec<u8>,
-}
+pub struct MapView<'a>(CollectionView<'a>);
 
 impl<'a> MapView<'a> {
     /// Looks at the map called `name`; nothing if no map can have that name.
     pub fn new(state: View<'a>, name: &str) -> Option<Self> {
-        prefix(Kind::Map, name).map(|prefix| Self { state, prefix })
+        CollectionView::new(state, Kind::Map, name).map(Self)
     }
 
     /// Returns the value of `key`; O(log n).
     pub fn get(&self, key: &[u8]) -> Option<ValueRef<'a>> {
-        self.state.get(&[&self.prefix, key].concat())
+        self.0.get(key)
+    }
+
+    /// Returns true if the map has `key`; O(log n).
+    pub fn contains_key(&self, key: &[u8]) -> bool {
+        self.get(key).is_some()
+    }
+
+    /// Returns the revisions and the lease of `key`, or `None` if it is absent; O(log n).
+    pub fn metadata(&self, key: &[u8]) -> Option<Metadata> {
+        self.get(key)?;
+        Some(metadata(self.0.state, self.0.collection(), key))
     }
 
     /// Returns the number of items; O(log n).
     pub fn len(&self) -> u64 {
-        self.state.count(&self.prefix)
+        self.0.len()
     }
 
     /// Tells whether there is no item.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Returns the number of items in [`Self::range`]; O(log n).
+    pub fn count(&self, start: &[u8], end: Option<&[u8]>) -> u64 {
+        count(&self.0.ranks(start, end))
     }
 
     /// Iterates over all items in the order of their keys' encodings.
@@ -132,23 +260,20 @@ impl<'a> MapView<'a> {
 
     /// Iterates over the items whose keys' encodings begin with `prefix`.
     pub fn prefix(&self, prefix: &[u8]) -> Items<'a> {
-        self.state
-            .prefix(&[&self.prefix, prefix].concat())
-            .strip(self.prefix.len())
+        let (state, map) = (self.0.state, self.0.collection());
+        map.items(state, state.tree().prefix_ranks(&map.own(prefix)))
     }
 
     /// Iterates over the items whose keys' encodings are `from` or greater.
     pub fn from_key(&self, from: &[u8]) -> Items<'a> {
-        self.state
-            .prefix_from(&self.prefix, from)
-            .strip(self.prefix.len())
+        self.range(from, None)
     }
 
     /// Iterates over the items whose encoded keys are at least `start` and less than `end`, in
     /// ascending order. Costs O(log n) to start and O(1) per item.
     pub fn range(&self, start: &[u8], end: Option<&[u8]>) -> Items<'a> {
-        let ranks = self.state.ranks(&self.prefix, start, end);
-        self.state.at_ranks(ranks).strip(self.prefix.len())
+        let ranks = self.0.ranks(start, end);
+        self.0.collection().items(self.0.state, ranks)
     }
 
     /// Iterates over the same items as [`Self::range`], in descending order.
@@ -157,17 +282,6 @@ impl<'a> MapView<'a> {
         start: &[u8],
         end: Option<&[u8]>,
     ) -> impl Iterator<Item = (&'a [u8], ValueRef<'a>)> + use<'a> {
-        let (state, prefix) = (self.state, self.prefix.len());
-        let mut ranks = state.ranks(&self.prefix, start, end);
-        // The tree only iterates forwards, so runs are taken from the end and reversed. Each run is
-        // twice as long as the last, which bounds both the lookups and the unused items.
-        let mut length = 8_u64;
-        let runs = std::iter::from_fn(move || {
-            length = length.saturating_mul(2);
-            let run = ranks.end.saturating_sub(length).max(ranks.start)..ranks.end;
-            ranks.end = run.start;
-            (!run.is_empty()).then(|| state.at_ranks(run).strip(prefix).collect::<Vec<_>>())
-        });
-        runs.flat_map(|run| run.into_iter().rev())
+        self.0.items(self.0.ranks(start, end), End::Back)
     }
 }

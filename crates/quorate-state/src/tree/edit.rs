@@ -165,7 +165,7 @@ fn put_first(leaf: &mut Leaf, salt: &Salt, draft: Draft<'_>) -> Put {
 }
 
 /// Raises the root so that `right`, which begins with a key of `level`, stands beside it.
-fn grow(root: &mut Child, key: &[u8], level: u8, mut right: Child) {
+pub(super) fn grow(root: &mut Child, key: &[u8], level: u8, mut right: Child) {
     let mut left = root.clone();
     for height in root.node.height() + 1..level {
         left = Child::inner(height, Packed::default(), vec![left]);
@@ -179,6 +179,11 @@ fn grow(root: &mut Child, key: &[u8], level: u8, mut right: Child) {
 /// Removes `key`, which must be in the tree under `root`; shows its value to `last`.
 pub(super) fn remove(root: &mut Child, key: &[u8], last: Last<'_>) {
     take_out(root, key, last);
+    shrink(root);
+}
+
+/// Lowers the root until it is a leaf or has several children.
+pub(super) fn shrink(root: &mut Child) {
     loop {
         let only = match &root.node.kind {
             Kind::Inner(Inner { children, .. }) if children.len() == 1 => children[0].clone(),

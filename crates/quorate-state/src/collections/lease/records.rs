@@ -157,7 +157,11 @@ fn under<'a>(
 }
 
 pub(super) fn clock(state: View<'_>) -> Clock {
-    state.tree().get(&CLOCK).and_then(decode).unwrap_or_default()
+    state
+        .tree()
+        .get(&CLOCK)
+        .and_then(decode)
+        .unwrap_or_default()
 }
 
 pub(super) fn put_clock(cx: &mut ApplyContext<'_>, clock: Clock) {
@@ -262,7 +266,11 @@ pub(in crate::collections) fn attach_lock(
     put(cx, &lock_key(lease, queue), &place);
 }
 
-pub(in crate::collections) fn detach_lock(cx: &mut ApplyContext<'_>, lease: LeaseKey, queue: &[u8]) {
+pub(in crate::collections) fn detach_lock(
+    cx: &mut ApplyContext<'_>,
+    lease: LeaseKey,
+    queue: &[u8],
+) {
     cx.remove_hidden(&lock_key(lease, queue));
 }
 
@@ -312,7 +320,13 @@ fn timer_key(class: Class, timer: Timer, target: &[u8]) -> Vec<u8> {
         Timer::Pending { index } => (PENDING, index),
         Timer::Running { deadline } => (RUNNING, deadline),
     };
-    [&TIMERS[..], &[class as u8, phase], &at.to_be_bytes(), target].concat()
+    [
+        &TIMERS[..],
+        &[class as u8, phase],
+        &at.to_be_bytes(),
+        target,
+    ]
+    .concat()
 }
 
 pub(super) fn remove_timer(cx: &mut ApplyContext<'_>, class: Class, timer: Timer, target: &[u8]) {

@@ -1,0 +1,159 @@
+//! The registry: which name belongs to which kind of collection.
+//!
+//! The first write to a collection adds its record. A map that was only written under machine
+//! version 1 has no record, and exists as long as it has items.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Collection, Kind, Refusal, Revision,
+    command::to_vec,
+    layout::{REGISTRY, record},
+    split_key,
+};
+use crate::{
+    limits,
+    machine::{ApplyContext, View},
+    space::MACHINE,
+};
+
+/// A collection of a group.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct CollectionInfo {
+    /// The collection's name.
+    pub name: String,
+    /// The collection's kind.
+    pub kind: Kind,
+    /// The number of items. A cell or a counter has one item once it is set.
+    pub len: u64,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Record {
+    kind: Kind,
+    /// The last write. A map records its first write instead, because each of its keys has a
+    /// revision, and a third write per insert would slow it down.
+    modified: Revision,
+    /// The id of a queue's next job.
+    pub(super) next_id: u64,
+    /// The lowest id of a queue that has never been claimed.
+    pub(super) unclaimed_from: u64,
+}
+
+/// A collection during one operation.
+pub(super) struct Open<'a> {
+    pub(super) collection: Collection<'a>,
+    pub(super) record: Record,
+    /// Set by an operation that writes.
+    pub(super) changed: bool,
+}
+
+/// Runs an operation on a collection unless its name belongs to another kind, and records a write.
+pub(super) fn with(
+    cx: &mut ApplyContext<'_>,
+    kind: Kind,
+    name: &str,
+    operation: impl FnOnce(&mut ApplyContext<'_>, &mut Open<'_>) -> Result<(), Refusal>,
+) -> Result<(), Refusal> {
+    let collection = Collection::new(kind, name)?;
+    let existing = checked(cx.view(), collection)?;
+    let mut open = Open {
+        collection,
+        record: existing.unwrap_or(Record {
+            kind,
+            modified: Revision::ZERO,
+            next_id: 0,
+            unclaimed_from: 0,
+        }),
+        changed: false,
+    };
+    operation(cx, &mut open)?;
+    if open.changed && (kind != Kind::Map || existing.is_none()) {
+        open.record.modified = cx.revision();
+        with_key(name, |key| cx.put_hidden(key, &to_vec(&open.record)))?;
+    }
+    Ok(())
+}
+
+pub(super) fn remove(cx: &mut ApplyContext<'_>, collection: Collection<'_>) {
+    with_key(collection.name, |key| cx.remove_hidden(key));
+}
+
+/// Builds the record's key on the stack, because every operation needs it.
+fn with_key<T>(name: &str, work: impl FnOnce(&[u8]) -> T) -> T {
+    let mut key = [0; REGISTRY.len() + limits::NAME];
+    let key = &mut key[..REGISTRY.len() + name.len()];
+    let (head, rest) = key.split_at_mut(REGISTRY.len());
+    head.copy_from_slice(&REGISTRY);
+    rest.copy_from_slice(name.as_bytes());
+    work(key)
+}
+
+fn get(view: View<'_>, name: &str) -> Option<Record> {
+    Collection::new(Kind::Map, name).ok()?;
+    record(with_key(name, |key| view.get_own(key))?)
+}
+
+fn has_map_items(view: View<'_>, name: &str) -> bool {
+    Collection::new(Kind::Map, name).is_ok_and(|map| view.tree().first(&map.own(&[])).is_some())
+}
+
+fn checked(view: View<'_>, collection: Collection<'_>) -> Result<Option<Record>, Refusal> {
+    match get(view, collection.name) {
+        Some(record) if record.kind != collection.kind => {
+            Err(Refusal::WrongKind { found: record.kind })
+        }
+        None if collection.kind != Kind::Map && has_map_items(view, collection.name) => {
+            Err(Refusal::WrongKind { found: Kind::Map })
+        }
+        record => Ok(record),
+    }
+}
+
+/// Checks that `name` is unused or belongs to a collection of this kind; O(log n).
+///
+/// # Errors
+///
+/// [`Refusal::Name`] or [`Refusal::WrongKind`].
+pub fn check_kind(view: View<'_>, kind: Kind, name: &str) -> Result<(), Refusal> {
+    checked(view, Collection::new(kind, name)?).map(|_| ())
+}
+
+/// Returns the kind of the collection with this name, if there is one; O(log n).
+pub fn kind_of(view: View<'_>, name: &str) -> Option<Kind> {
+    let registered = get(view, name).map(|record| record.kind);
+    registered.or_else(|| has_map_items(view, name).then_some(Kind::Map))
+}
+
+/// Returns the last write to a collection; O(log n). Returns `None` if the collection does not
+/// exist or is a map, whose keys have their own revisions.
+pub fn modified(view: View<'_>, name: &str) -> Option<Revision> {
+    let record = get(view, name).filter(|record| record.kind != Kind::Map)?;
+    Some(record.modified)
+}
+
+/// Returns all collections, ordered by name; O(log n) for each.
+pub fn list(view: View<'_>) -> Vec<CollectionInfo> {
+    let tree = view.tree();
+    let registered = tree.prefix(&REGISTRY).filter_map(|(key, value)| {
+        let name = std::str::from_utf8(&key[REGISTRY.len()..]).ok()?;
+        Some((name, record::<Record>(value)?.kind))
+    });
+    let mut kinds: BTreeMap<&str, Kind> = registered.collect();
+    let mut maps = tree.prefix_ranks(&[MACHINE, Kind::Map as u8]);
+    while let Some((key, _)) = view.at_ranks(maps.clone()).next()
+        && let Some((kind, name, _)) = split_key(key)
+    {
+        kinds.insert(name, kind);
+        maps.start += Collection { kind, name }.len(view);
+    }
+    let info = |(name, kind): (&str, Kind)| CollectionInfo {
+        name: name.to_owned(),
+        kind,
+        len: Collection { kind, name }.len(view),
+    };
+    kinds.into_iter().map(info).collect()
+}
