@@ -2,7 +2,23 @@
 
 #![forbid(unsafe_code)]
 
+mod catalog;
+#[cfg(test)]
+mod fixture;
 mod frame;
+#[doc(hidden)]
+pub mod host;
+pub mod limits;
+mod mesh;
 mod value;
 
+#[doc(hidden)]
+pub use catalog::fuzzing::{receive_catalog_frames, sample_catalog_frames};
+pub use catalog::{
+    Catalog, CatalogEvent, CatalogEvents, CatalogSnapshot, PeerFilter, PeerInfo, RecordError,
+    check_name, check_tag,
+};
+pub use host::JoinError;
+pub use mesh::{Mesh, MeshClosed};
+pub use quorate_net::mesh::{ALPNS, ConnectError};
 pub use value::PayloadError;

@@ -33,8 +33,15 @@ use crate::{address::Address, limits::LAN_KEYS, transport::Transport};
 /// one of its group keys. Dropping it stops both.
 #[derive(Debug)]
 pub struct LanDiscovery {
-    keys: watch::Sender<Vec<GroupKey>>,
+    keys: watch::Sender<Keys>,
     status: watch::Receiver<LanStatus>,
+}
+
+/// The keys that a peer announces.
+#[derive(Clone, Debug, Default)]
+struct Keys {
+    groups: Vec<GroupKey>,
+    mesh: Option<GroupKey>,
 }
 
 /// A change among the peers on the LAN that share a group key with this peer.
@@ -52,6 +59,13 @@ pub enum LanEvent {
     Lost {
         /// The peer.
         peer: PeerId,
+    },
+    /// Like [`Self::Found`], for a peer that shares the mesh key and no group key.
+    FoundInMesh {
+        /// The peer, which is never this one.
+        peer: PeerId,
+        /// All of its announced addresses.
+        addresses: Vec<Address>,
     },
 }
 
@@ -104,7 +118,7 @@ impl LanDiscovery {
     /// Announces `key`, and looks for peers that have it. A known key changes nothing. Keys beyond
     /// [`LAN_KEYS`] are left out with a warning.
     pub fn add_key(&self, key: &GroupKey) {
-        self.keys.send_if_modified(|keys| {
+        self.keys.send_if_modified(|Keys { groups: keys, .. }| {
             // Keys that differ only in their labels have the same tag.
             let id = key.group_id("");
             if keys.iter().any(|known| known.group_id("") == id) {
@@ -121,6 +135,12 @@ impl LanDiscovery {
             keys.push(key.clone());
             true
         });
+    }
+
+    /// Announces the key of the mesh, and looks for peers that have it. The key is left out of
+    /// announcements while there are [`LAN_KEYS`] group keys.
+    pub fn set_mesh_key(&self, key: &GroupKey) {
+        self.keys.send_modify(|keys| keys.mesh = Some(key.clone()));
     }
 
     /// Returns the current counts; O(1).

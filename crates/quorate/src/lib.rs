@@ -117,6 +117,12 @@
 //! # }
 //! ```
 //!
+//! # Catalog, streams and functions
+//!
+//! [`Network::mesh`] joins the [`mesh`], in which peers find each other by their tags, publish and
+//! subscribe, and call each other's functions. It needs no group, and is behind the feature `mesh`,
+//! which is on by default.
+//!
 //! # Shutdown
 //!
 //! [`Network::close`] transfers leadership and closes all links within two seconds. A peer without
@@ -138,6 +144,7 @@
 //! | `quorate::disk` | Data directories |
 //! | `quorate::history` | Recovery from history |
 //! | `quorate` | The rest of this crate |
+//! | `quorate_mesh` | The catalog, streams and functions |
 //! | `quorate_net` | The transport |
 //!
 //! # Futures, limits and tests
@@ -172,6 +179,8 @@ mod driver;
 pub mod history;
 pub mod limits;
 mod mailbox;
+#[cfg(feature = "mesh")]
+pub mod mesh;
 mod model;
 pub mod prelude;
 pub mod rendezvous;

@@ -10,21 +10,21 @@ use tokio::{
 use tracing::warn;
 
 use super::{
-    LanDiscovery, LanEvents, LanStatus,
+    Keys, LanDiscovery, LanEvents, LanStatus,
     announcement::{self, Announcement, Message},
     sockets::Sockets,
     table::Table,
 };
 use crate::{
     address::Address,
-    limits::{LAN_INTERVAL, LAN_MIN_INTERVAL, LAN_PACKET, SIGHTINGS},
+    limits::{LAN_INTERVAL, LAN_KEYS, LAN_MIN_INTERVAL, LAN_PACKET, SIGHTINGS},
     transport::Transport,
 };
 
 struct Responder {
     peer: PeerId,
     network: NetworkId,
-    keys: Vec<GroupKey>,
+    keys: Keys,
     addresses: Vec<Address>,
     sockets: Sockets,
     table: Table,
@@ -35,13 +35,13 @@ struct Responder {
 
 pub(super) fn spawn(transport: &Transport, network: NetworkId) -> (LanDiscovery, LanEvents) {
     let (event_sender, events) = mpsc::channel(SIGHTINGS);
-    let (keys, key_changes) = watch::channel(Vec::new());
+    let (keys, key_changes) = watch::channel(Keys::default());
     let (status_sender, status) = watch::channel(LanStatus::default());
     let (addresses, now) = (transport.addresses(), Instant::now());
     let responder = Responder {
         peer: transport.peer(),
         network,
-        keys: Vec::new(),
+        keys: Keys::default(),
         sockets: Sockets::open(&addresses),
         addresses,
         table: Table::new(event_sender),
@@ -58,7 +58,7 @@ impl Responder {
     /// Runs until the [`LanDiscovery`] or the endpoint is dropped.
     async fn run(
         mut self,
-        mut keys: watch::Receiver<Vec<GroupKey>>,
+        mut keys: watch::Receiver<Keys>,
         mut addresses: BoxStream<'static, Vec<Address>>,
     ) {
         let mut buffer = vec![0; LAN_PACKET];
@@ -94,15 +94,18 @@ impl Responder {
     }
 
     fn on_packet(&mut self, packet: &[u8]) {
-        if self.keys.is_empty() {
+        if self.announced_keys().next().is_none() {
             return;
         }
         match announcement::decode(packet) {
             Some(Message::Query) => self.next_send = self.last_sent + LAN_MIN_INTERVAL,
             Some(Message::Announcement(heard)) if heard.peer != self.peer => {
                 let now = Instant::now();
-                if heard.matches(self.network, &self.keys) {
+                if heard.matches(self.network, &self.keys.groups) {
                     self.table.insert(heard.peer, heard.addresses(), now);
+                } else if heard.matches(self.network, self.keys.mesh.as_slice()) {
+                    self.table
+                        .insert_in_mesh(heard.peer, heard.addresses(), now);
                 } else {
                     self.table.insert_other(heard.peer, now);
                 }
@@ -120,12 +123,18 @@ impl Responder {
     fn announce(&mut self) {
         self.last_sent = Instant::now();
         self.next_send = self.last_sent + LAN_INTERVAL;
-        self.send(Announcement::new(self.peer, &self.addresses, self.network, &self.keys).encode());
+        let keys: Vec<_> = self.announced_keys().cloned().collect();
+        self.send(Announcement::new(self.peer, &self.addresses, self.network, &keys).encode());
+    }
+
+    fn announced_keys(&self) -> impl Iterator<Item = &GroupKey> {
+        let Keys { groups, mesh } = &self.keys;
+        groups.iter().chain(mesh).take(LAN_KEYS)
     }
 
     fn send(&self, packet: simple_dns::Result<Vec<u8>>) {
         match packet {
-            Ok(_) if self.keys.is_empty() => {}
+            Ok(_) if self.announced_keys().next().is_none() => {}
             Ok(packet) => self.sockets.send(&packet),
             Err(error) => warn!(%error, "cannot encode an mDNS packet"),
         }

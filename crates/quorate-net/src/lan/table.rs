@@ -16,7 +16,7 @@ use crate::{
 
 pub(super) struct Table {
     /// Peers with a valid tag: their addresses, and when they were last heard.
-    peers: BTreeMap<PeerId, (Vec<Address>, Instant)>,
+    peers: BTreeMap<PeerId, (LanEvent, Instant)>,
     /// Peers without a valid tag, and when they were last heard.
     others: BTreeMap<PeerId, Instant>,
     events: mpsc::Sender<LanEvent>,
@@ -33,23 +33,32 @@ impl Table {
 
     /// Returns the numbers of peers with and without a valid tag.
     pub(super) fn counts(&self) -> (usize, usize) {
-        (self.peers.len(), self.others.len())
+        let shares_group = |(found, _): &&_| matches!(found, LanEvent::Found { .. });
+        (
+            self.peers.values().filter(shares_group).count(),
+            self.others.len(),
+        )
     }
 
     /// Records an announcement with a valid tag.
     pub(super) fn insert(&mut self, peer: PeerId, addresses: Vec<Address>, now: Instant) {
+        self.report(peer, LanEvent::Found { peer, addresses }, now);
+    }
+
+    /// Like [`Self::insert`], for a peer that shares only the mesh key.
+    pub(super) fn insert_in_mesh(&mut self, peer: PeerId, addresses: Vec<Address>, now: Instant) {
+        self.report(peer, LanEvent::FoundInMesh { peer, addresses }, now);
+    }
+
+    fn report(&mut self, peer: PeerId, found: LanEvent, now: Instant) {
         self.others.remove(&peer);
         let full = self.peers.len() >= LAN_PEERS;
         match self.peers.get_mut(&peer) {
-            Some((known, heard)) if *known == addresses => *heard = now,
+            Some((known, heard)) if *known == found => *heard = now,
             None if full => {}
             _ => {
-                let found = LanEvent::Found {
-                    peer,
-                    addresses: addresses.clone(),
-                };
-                if self.events.try_send(found).is_ok() {
-                    self.peers.insert(peer, (addresses, now));
+                if self.events.try_send(found.clone()).is_ok() {
+                    self.peers.insert(peer, (found, now));
                 }
             }
         }

@@ -4,6 +4,8 @@ mod builder;
 mod discovery;
 mod endpoint;
 mod error;
+#[cfg(feature = "mesh")]
+mod mesh;
 
 use std::{
     collections::BTreeSet,
@@ -27,6 +29,8 @@ use crate::{
 };
 pub use builder::NetworkBuilder;
 pub use error::{AddPeerError, BuildError};
+#[cfg(feature = "mesh")]
+pub use mesh::MeshBuilder;
 
 /// A handle to one running peer of a network. Clones refer to the same peer.
 ///
@@ -50,6 +54,8 @@ struct Inner {
     restored: Vec<String>,
     /// What was found in the data directory, if there is one.
     recovery: Option<RecoveryReport>,
+    #[cfg(feature = "mesh")]
+    mesh: std::sync::Mutex<Option<quorate_mesh::Mesh>>,
 }
 
 impl Inner {
@@ -181,11 +187,13 @@ impl Network {
 
     /// Shuts this peer down gracefully, within about two seconds.
     ///
-    /// The peer transfers leadership, closes its links and unlocks its data directory. A peer with
-    /// a data directory stays a member of its groups. A peer without one cannot return as the same
-    /// member, so it leaves its groups, which then shrink instead of missing a voter. The last
-    /// voter of a group does not leave, and the group ends with it. Without a quorum, neither a
-    /// transfer nor a removal is possible, and the effect is that of a crash.
+    /// The peer transfers leadership, leaves the mesh, closes its links and unlocks its data
+    /// directory.
+    ///
+    /// A peer with a data directory stays a member of its groups. A peer without one cannot return
+    /// as the same member, so it leaves its groups, which then shrink instead of missing a voter.
+    /// The last voter of a group does not leave, and the group ends with it. Without a quorum,
+    /// neither a transfer nor a removal is possible, and the effect is that of a crash.
     ///
     /// Writes that are still unanswered fail with [`crate::WriteError::Unknown`]. An endpoint or
     /// router that the application owns stays open. The port is released when every clone of this
@@ -194,10 +202,17 @@ impl Network {
     /// Closing twice is harmless. Cancel-safe: steps that have started continue, and another call
     /// waits for the rest.
     pub fn close(&self) -> impl Future<Output = ()> + Send + use<> {
-        let inner = Arc::clone(&self.inner);
+        let network = self.clone();
         async move {
+            let inner = &network.inner;
+            let leaving_mesh = async {
+                #[cfg(feature = "mesh")]
+                if let Some(mesh) = network.joined_mesh() {
+                    mesh.close().await;
+                }
+            };
             let stopping = async {
-                inner.leave().await;
+                tokio::join!(inner.leave(), leaving_mesh);
                 request(&inner.shared, |done| Request::Stop { done }).await;
                 // It is never given a permit: it ends by being closed.
                 inner

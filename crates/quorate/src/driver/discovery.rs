@@ -6,6 +6,7 @@
 pub(crate) mod addresses;
 pub(crate) mod bootstrap_guard;
 pub(crate) mod bootstrap_lock;
+pub(crate) mod catalog;
 pub(crate) mod peer_exchange;
 pub(crate) mod sources;
 mod status;
@@ -19,7 +20,7 @@ use quorate_net::{
     rendezvous::{DiscoveryEvent, DiscoveryEvents, PeerRecord, Registration, Rendezvous},
 };
 
-use self::peer_exchange::PeerAddrs;
+use self::{catalog::MESH_ONLY_NOTE, peer_exchange::PeerAddrs};
 use super::Driver;
 use crate::{
     base::clock::Clock,
@@ -104,6 +105,7 @@ impl Driver {
         self.sources.is_stale = true;
         self.peer_table.found(peer, Clock::date(self.now));
         self.done.push_back(Input::Found(peer));
+        self.update_seed(peer);
     }
 
     fn remove_addresses(&mut self, peer: PeerId, sources: &[Source]) {
@@ -112,6 +114,7 @@ impl Driver {
             self.peer_table.lost(peer, Clock::date(self.now));
             self.done.push_back(Input::Lost(peer));
         }
+        self.update_seed(peer);
     }
 
     /// Stores the addresses that a linked peer sent, and forwards that peer's own.
@@ -136,16 +139,23 @@ impl Driver {
 
     pub(super) fn take_discovery_events(&mut self) {
         match self.discovered.take() {
+            Some(DiscoveryEvent::Found(found)) if found.card.notes.contains_key(MESH_ONLY_NOTE) => {
+                self.set_mesh_only(found.peer, Some(found.card.addresses));
+            }
             Some(DiscoveryEvent::Found(found)) => {
                 self.peer_exchange.discovered(found.peer);
                 self.set_addresses(found.peer, Source::Rendezvous, found.card.addresses);
                 // The record is the peer's own announcement, and it is removed when the peer stops.
                 self.remove_addresses(found.peer, &EXCHANGED);
+                self.remove_addresses(found.peer, &[Source::Catalog]);
             }
-            Some(DiscoveryEvent::Lost(peer)) if self.peer_exchange.lost(peer) => {
-                self.left_rendezvous(peer);
+            Some(DiscoveryEvent::Lost(peer)) => {
+                self.set_mesh_only(peer, None);
+                if self.peer_exchange.lost(peer) {
+                    self.left_rendezvous(peer);
+                }
             }
-            _ => {}
+            None => {}
         }
         self.take_source_updates();
     }
@@ -162,6 +172,8 @@ impl Driver {
                 let added = self.transport.transport().is_none() || self.sources.add_host(host);
                 reply.send(added).unwrap_or_default();
             }
+            #[cfg(feature = "mesh")]
+            DiscoveryRequest::UseMesh(mesh, key) => self.use_mesh(mesh, &key),
         }
     }
 }

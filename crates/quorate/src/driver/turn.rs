@@ -557,7 +557,7 @@ impl Driver {
                 self.sources.has_lan(),
             );
         }
-        self.sources.open(&open.key);
+        self.sources.open(group, &open.key);
         self.hosts.insert(group, host);
         self.step(now, Input::Open(open));
         self.note_found(group);

@@ -12,4 +12,7 @@ pub(crate) enum DiscoveryRequest {
     Status(oneshot::Sender<DiscoveryStatus>),
     AddPeer(PeerId, Vec<Address>, oneshot::Sender<bool>),
     AddHost(HostPort, oneshot::Sender<bool>),
+    /// This peer has joined the mesh with this key.
+    #[cfg(feature = "mesh")]
+    UseMesh(quorate_mesh::Mesh, quorate_core::GroupKey),
 }

@@ -92,6 +92,8 @@ pub enum Source {
     Stored,
     /// DNS or the DHT. The endpoint looks the peer up at each dial, so the book holds no address.
     Lookup,
+    /// The mesh's catalog, which lists the peer with one of this peer's groups.
+    Catalog,
 }
 
 impl fmt::Display for Source {
@@ -106,6 +108,7 @@ impl fmt::Display for Source {
             Self::Static => "static",
             Self::Stored => "stored",
             Self::Lookup => "lookup",
+            Self::Catalog => "catalog",
         })
     }
 }

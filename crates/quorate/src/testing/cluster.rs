@@ -73,6 +73,8 @@ pub struct ClusterBuilder {
     profile: GroupProfile,
     timeout: Option<Duration>,
     memory: bool,
+    #[cfg(feature = "mesh")]
+    mesh: bool,
 }
 
 /// A cluster could not be started, or a wait on it failed.
@@ -110,6 +112,10 @@ pub enum ClusterError {
         /// The digest of the first peer.
         at: StateDigest,
     },
+    /// A peer could not join the mesh.
+    #[cfg(feature = "mesh")]
+    #[error(transparent)]
+    Mesh(#[from] quorate_mesh::JoinError),
 }
 
 impl Cluster {
@@ -140,6 +146,8 @@ impl Cluster {
             profile: GroupProfile::lan(),
             timeout: None,
             memory: false,
+            #[cfg(feature = "mesh")]
+            mesh: false,
         }
     }
 
@@ -159,6 +167,16 @@ impl Cluster {
     /// If peer `i` does not exist or is not running.
     pub fn peer(&self, i: usize) -> &ClusterPeer {
         self.peers[i].running.as_ref().expect("the peer runs")
+    }
+
+    /// Returns the mesh of running peer `i`. [`Self::pause`] does not suspend it.
+    ///
+    /// # Panics
+    /// If peer `i` does not exist or is not running, or without [`ClusterBuilder::mesh`].
+    #[cfg(feature = "mesh")]
+    pub fn mesh(&self, i: usize) -> quorate_mesh::Mesh {
+        let mesh = self.peer(i).net.joined_mesh();
+        mesh.expect("the cluster was built with a mesh")
     }
 
     /// Takes the stream of peer `i`'s events since its start.
@@ -459,6 +477,13 @@ impl ClusterBuilder {
         self
     }
 
+    /// Makes every peer join the mesh; see [`Cluster::mesh`]. Kills and partitions apply to it too.
+    #[cfg(feature = "mesh")]
+    pub fn mesh(mut self) -> Self {
+        self.mesh = true;
+        self
+    }
+
     /// Starts the initial peers and waits until all of them know the leader.
     ///
     /// # Errors
@@ -506,6 +531,14 @@ impl ClusterBuilder {
         let net = net.build().await?;
         // Before there is a group, and so before it dials.
         net.block_peers(blocked);
+        #[cfg(feature = "mesh")]
+        if self.mesh {
+            let secret = blake3::derive_key(
+                "quorate 2026 test cluster's secret",
+                &self.seed.to_le_bytes(),
+            );
+            net.mesh(secret).join().await?;
+        }
         let events = net.events().await?;
         let group = net
             .group(self.key.clone())

@@ -264,6 +264,13 @@ impl NetworkBuilder {
         self
     }
 
+    /// Tells the other peers on this machine that this peer joins only the mesh, so that their
+    /// groups neither dial it nor list it. Do not open a group on such a peer.
+    #[cfg(feature = "mesh")]
+    pub fn mesh_only(self) -> Self {
+        self.note(driver::MESH_ONLY_NOTE, "yes")
+    }
+
     /// Sets the default timeout of reads, writes and admin requests. The default is 5 seconds.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -294,6 +301,9 @@ impl NetworkBuilder {
     /// [`Self::listen`], [`Self::relay`] and [`Self::restore_options`] have no effect.
     /// [`Self::lookup`] only makes the peer dial members through the endpoint's own lookups.
     /// [`Network::close`] leaves the endpoint and the router open.
+    ///
+    /// A peer that joins the mesh adds the handler with `protocol.install_with_mesh(router)`
+    /// instead, which also routes the mesh's ALPNs.
     ///
     /// The endpoint needs no special settings. [`crate::presets`] and [`Tuning::quic`] detect dead
     /// peers sooner than iroh's defaults, and leave streams and datagrams to other protocols.
@@ -513,6 +523,8 @@ impl NetworkBuilder {
             relays: self.options.relays,
             restored: bound.restored,
             recovery: started.report,
+            #[cfg(feature = "mesh")]
+            mesh: std::sync::Mutex::default(),
         };
         Ok(Network {
             inner: Arc::new(inner),

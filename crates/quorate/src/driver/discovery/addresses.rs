@@ -80,6 +80,11 @@ impl Addresses {
         Some(self.peers.get(&peer)?.get(&source)?)
     }
 
+    #[cfg(feature = "mesh")]
+    pub(super) fn has(&self, peer: PeerId) -> bool {
+        self.peers.contains_key(&peer)
+    }
+
     pub(in crate::driver) fn peers(&self) -> impl Iterator<Item = PeerId> + '_ {
         self.peers.keys().copied()
     }

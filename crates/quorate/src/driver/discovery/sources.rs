@@ -12,14 +12,17 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-use quorate_core::{Event, GroupEvent, GroupKey, NetworkId, PeerId};
+use quorate_core::{Event, GroupEvent, GroupId, GroupKey, NetworkId, PeerId};
 use quorate_net::{Address, AnyTransport, LanDiscovery, LanError, LanEvent};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
 };
 
-use super::tasks::{self, Update};
+use super::{
+    catalog::MeshSource,
+    tasks::{self, Update},
+};
 use crate::{
     base::host_port::HostPort,
     data_dir::DiscoveryOptions,
@@ -41,6 +44,7 @@ pub(crate) struct Sources {
     /// Whether links, memberships or addresses have changed since `targets` was computed.
     pub(super) is_stale: bool,
     pub(super) lan: Option<LanDiscovery>,
+    pub(super) catalog: MeshSource,
     pub(super) hosts: BTreeMap<HostPort, HostStatus>,
     pub(super) unadvertised: Vec<(HostPort, String)>,
     /// The peers from tickets and `add_peer` whose last dial failed.
@@ -69,6 +73,7 @@ impl Sources {
             targets,
             is_stale: false,
             lan: None,
+            catalog: MeshSource::default(),
             hosts: BTreeMap::new(),
             unadvertised: Vec::new(),
             unreachable: BTreeSet::new(),
@@ -115,8 +120,18 @@ impl Sources {
         self.hosts.contains_key(&host)
     }
 
-    /// Announces a group that is being opened on the LAN.
-    pub(in crate::driver) fn open(&mut self, key: &GroupKey) {
+    /// Starts a task that reports through the given sender.
+    #[cfg(feature = "mesh")]
+    pub(super) fn spawn<T>(&mut self, task: impl FnOnce(mpsc::Sender<Update>) -> T)
+    where
+        T: Future<Output = Option<()>> + Send + 'static,
+    {
+        self.tasks.spawn(task(self.sender.clone()));
+    }
+
+    /// Announces a group that is being opened, on the LAN and in the catalog.
+    pub(in crate::driver) fn open(&mut self, group: GroupId, key: &GroupKey) {
+        self.catalog.add_group(group, key.label());
         self.is_stale = true;
         if let Some(lan) = &self.lan {
             lan.add_key(key);
@@ -182,11 +197,20 @@ impl Driver {
             Update::Lan(LanEvent::Found { peer, addresses }) => {
                 self.set_addresses(peer, Source::Lan, addresses);
             }
-            Update::Lan(LanEvent::Lost { peer }) => self.remove_addresses(peer, &[Source::Lan]),
+            Update::Lan(LanEvent::FoundInMesh { peer, addresses }) => {
+                self.set_mesh_only(peer, Some(addresses));
+                self.remove_addresses(peer, &[Source::Lan]);
+            }
+            Update::Lan(LanEvent::Lost { peer }) => {
+                self.set_mesh_only(peer, None);
+                self.remove_addresses(peer, &[Source::Lan]);
+            }
             Update::Lan(_) => {}
             Update::Host(status) => self.on_host(status),
             Update::Probed(address, peer) => self.on_probed(address, peer),
             Update::Unadvertised(failed) => self.sources.unadvertised = failed,
+            #[cfg(feature = "mesh")]
+            Update::Catalog(peer, addresses) => self.on_catalog(peer, addresses),
         }
     }
 

@@ -28,6 +28,9 @@ pub(in crate::driver) enum Update {
     Probed(SocketAddr, PeerId),
     /// The names to advertise that do not resolve, with the resolver's errors.
     Unadvertised(Vec<(HostPort, String)>),
+    /// The catalog's addresses of a peer that shares a group, or `None` if it no longer lists one.
+    #[cfg(feature = "mesh")]
+    Catalog(PeerId, Option<Vec<Address>>),
 }
 
 type Updates = mpsc::Sender<Update>;

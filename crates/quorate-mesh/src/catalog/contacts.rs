@@ -1,0 +1,128 @@
+//! [`Contacts`]: when to join the overlay through which peer, sans-IO.
+//!
+//! HyParView never merges two overlays by itself. So a peer keeps joining through *candidates*:
+//! the peers that it knows of, but does not hear from through gossip. A join evicts neighbors
+//! elsewhere, so joins are rate-limited, and the backoff grows with the time that a candidate has
+//! been missing. A partition therefore heals within a quarter of its duration.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use quorate_core::PeerId;
+use tokio::time::Instant;
+
+use crate::limits::{CATALOG_TICK, JOIN_BACKOFF, JOINS_PER_TICK};
+
+/// The spread of the first attempt per peer in the overlay. All of them discover a new peer at the
+/// same moment, and usually its record arrives before any has to dial it.
+const SPREAD_PER_PEER: Duration = Duration::from_millis(50);
+
+#[derive(Debug)]
+pub(super) struct Contacts {
+    attempts: BTreeMap<PeerId, Attempt>,
+    /// The start of the current rate-limit window, and the joins in it.
+    window: (Instant, usize),
+}
+
+#[derive(Debug)]
+struct Attempt {
+    since: Instant,
+    due: Instant,
+    count: u32,
+}
+
+impl Contacts {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            attempts: BTreeMap::new(),
+            window: (now, 0),
+        }
+    }
+
+    /// Returns the candidates to join through now. `reached` is the number of other peers in this
+    /// peer's overlay.
+    pub(super) fn select(
+        &mut self,
+        candidates: &BTreeSet<PeerId>,
+        reached: usize,
+        now: Instant,
+        mut random: impl FnMut() -> u64,
+    ) -> Vec<PeerId> {
+        self.attempts.retain(|peer, _| candidates.contains(peer));
+        for peer in candidates {
+            self.attempts.entry(*peer).or_insert_with(|| {
+                let spread = SPREAD_PER_PEER * reached as u32;
+                let delay = match reached {
+                    0 => Duration::ZERO,
+                    _ => CATALOG_TICK + spread * (random() % 1_000) as u32 / 1_000,
+                };
+                Attempt {
+                    since: now,
+                    due: now + delay,
+                    count: 0,
+                }
+            });
+        }
+        if now >= self.window.0 + CATALOG_TICK {
+            self.window = (now, 0);
+        }
+        let due = self.attempts.iter_mut().filter(|(_, it)| it.due <= now);
+        let mut due: Vec<_> = due.collect();
+        // New candidates go first, so that many dead ones do not delay a live one.
+        due.sort_by_cached_key(|(_, attempt)| (attempt.count, random()));
+        due.truncate(JOINS_PER_TICK - self.window.1);
+        self.window.1 += due.len();
+        let start = |(peer, attempt): (&PeerId, &mut Attempt)| {
+            attempt.count = attempt.count.saturating_add(1);
+            attempt.due = now + ((now - attempt.since) / 4).clamp(CATALOG_TICK, JOIN_BACKOFF);
+            *peer
+        };
+        due.into_iter().map(start).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn peers(numbers: impl IntoIterator<Item = u8>) -> BTreeSet<PeerId> {
+        numbers.into_iter().map(|n| PeerId([n; 32])).collect()
+    }
+
+    #[test]
+    fn joins_are_rate_limited_and_a_new_candidate_goes_first() {
+        let now = Instant::now();
+        let mut contacts = Contacts::new(now);
+        assert_eq!(contacts.select(&peers(0..3), 0, now, || 0).len(), 3);
+        assert_eq!(contacts.select(&peers(0..4), 0, now, || 0), []);
+        let later = contacts.select(&peers(0..4), 0, now + CATALOG_TICK, || 0);
+        assert_eq!((later.len(), later[0]), (JOINS_PER_TICK, PeerId([3; 32])));
+    }
+
+    #[test]
+    fn a_peer_in_an_overlay_waits_for_a_new_peer_to_join_by_itself() {
+        let now = Instant::now();
+        let mut contacts = Contacts::new(now);
+        let mut select = |after| contacts.select(&peers([1]), 100, now + after, || 500);
+        assert_eq!(select(Duration::ZERO), []);
+        assert_eq!(select(Duration::from_secs(2)), []);
+        assert_eq!(select(Duration::from_secs(3)).len(), 1);
+    }
+
+    #[test]
+    fn the_backoff_grows_to_its_limit() {
+        let start = Instant::now();
+        let mut contacts = Contacts::new(start);
+        let ticks = (0..4_000).map(|tick| start + CATALOG_TICK * tick);
+        let is_due = |now: &Instant| !contacts.select(&peers([1]), 0, *now, || 0).is_empty();
+        let attempts: Vec<_> = ticks.filter(is_due).collect();
+        let gaps: Vec<_> = attempts.windows(2).map(|it| it[1] - it[0]).collect();
+        assert!(gaps.is_sorted());
+        assert_eq!(
+            (gaps[0], gaps[gaps.len() - 1]),
+            (CATALOG_TICK, JOIN_BACKOFF)
+        );
+    }
+}

@@ -1,0 +1,120 @@
+//! Every limit of the mesh, with the reason for its value.
+
+use std::time::Duration;
+
+/// Peers in a catalog, including this peer and the peers that are remembered as gone.
+pub const CATALOG_PEERS: usize = quorate_core::limits::PEERS;
+
+/// Bytes of all signed records in a catalog: 4 KiB for each of [`CATALOG_PEERS`].
+pub const CATALOG_BYTES: usize = 4 << 20;
+
+/// Bytes of one signed record.
+pub const RECORD_BYTES: usize = 16 << 10;
+
+/// Bytes of a record's name, tags, streams and functions. The rest of [`RECORD_BYTES`] is reserved
+/// for addresses and groups, so that neither can make a record too large.
+pub const RECORD_OFFER_BYTES: usize = 8 << 10;
+
+/// Streams, subscriptions and functions in one record, together.
+pub const RECORD_OFFERS: usize = 256;
+
+/// Addresses in one record. Relays come first, and further addresses are left out.
+pub const RECORD_ADDRESSES: usize = 16;
+
+/// Bytes of an address in a record. A longer relay URL is left out.
+pub const RECORD_ADDRESS_BYTES: usize = 128;
+
+/// Groups in one record. Further groups are left out.
+pub const RECORD_GROUPS: usize = 64;
+
+/// Bytes of a group's name in a record. A longer name is cut.
+pub const RECORD_GROUP_NAME_BYTES: usize = 64;
+
+/// Tags of one peer.
+pub const TAGS: usize = 64;
+
+/// Bytes of the name of a peer, a stream or a function, and of a tag's key.
+pub const NAME_BYTES: usize = 128;
+
+/// Bytes of a tag's value.
+pub const TAG_VALUE_BYTES: usize = 256;
+
+/// The shortest time between two versions of a peer's record. Changes within it share a version.
+pub const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The shortest lifetime of a record. Its peer renews it after a third of the lifetime.
+pub const RECORD_LIFETIME: Duration = Duration::from_secs(60);
+
+/// The lifetime of a record per peer in the catalog, if that exceeds [`RECORD_LIFETIME`]. A peer
+/// thus receives at most one renewal per second, whatever the size of the network.
+pub const RECORD_LIFETIME_PER_PEER: Duration = Duration::from_secs(3);
+
+/// How long a suspected peer has to publish a new record before it expires.
+pub const SUSPICION_TIME: Duration = Duration::from_secs(5);
+
+/// How long a peer that is gone is remembered, to reject its old records and to redial it.
+pub const TOMBSTONE_TIME: Duration = Duration::from_secs(3_600);
+
+/// The time between digests to the neighbors, which repair what gossip has lost.
+pub const DIGEST_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The delay of the digest that passes repaired records on, so that one digest covers many.
+pub const DIGEST_DELAY: Duration = Duration::from_millis(100);
+
+/// The time between checks for expired records and for peers to join through.
+pub const CATALOG_TICK: Duration = Duration::from_millis(250);
+
+/// Joins that may start in one [`CATALOG_TICK`]. One join finds all peers that its contact knows.
+pub const JOINS_PER_TICK: usize = 3;
+
+/// The longest backoff between attempts to join through one peer.
+pub const JOIN_BACKOFF: Duration = Duration::from_secs(30);
+
+/// Peers with a catalog session. Only 5 are neighbors, and the others close after
+/// [`SESSION_LINGER`].
+pub const SESSIONS: usize = 256;
+
+/// How long a session with a peer that is not a neighbor stays open.
+pub const SESSION_LINGER: Duration = Duration::from_secs(5);
+
+/// Bytes of one catalog message: a summary of [`CATALOG_PEERS`] peers.
+pub const SESSION_MESSAGE_BYTES: usize = 64 << 10;
+
+/// Bytes that wait to be sent on one session: a whole catalog, and the gossip meanwhile. A peer
+/// that falls further behind loses the session.
+pub const SESSION_QUEUE_BYTES: usize = CATALOG_BYTES + (1 << 20);
+
+/// The least that a message counts towards a session's limits, which bounds their number too.
+pub const SESSION_MESSAGE_COST: usize = 256;
+
+/// Bytes per second that are read from one session. Gossip keeps each message for 30 seconds.
+pub const SESSION_RATE: usize = 1 << 20;
+
+/// Received catalog messages that wait to be handled, over all sessions.
+pub const SESSION_INBOX: usize = 256;
+
+/// How long a closing peer waits for its neighbors to receive its departure.
+pub const DEPARTURE_TIME: Duration = Duration::from_millis(500);
+
+/// How long a connection for streams or functions stays open without being used.
+pub const CONNECTION_IDLE: Duration = Duration::from_secs(60);
+
+/// The time between readings of the RTT of open connections, and between failed RTT probes.
+pub const RTT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The age at which the RTT of an unconnected peer is measured again, if it is read.
+pub const RTT_AGE: Duration = Duration::from_secs(300);
+
+/// RTT probes in progress. Each costs one handshake.
+pub const RTT_PROBES: usize = 16;
+
+const _: () = assert!(RECORD_BYTES + 256 <= quorate_net::limits::GOSSIP_MESSAGE);
+const _: () = assert!(quorate_net::limits::GOSSIP_MESSAGE < SESSION_MESSAGE_BYTES);
+const _: () = assert!(CATALOG_PEERS * 52 + 16 <= SESSION_MESSAGE_BYTES);
+const _: () = assert!(
+    RECORD_OFFER_BYTES
+        + RECORD_ADDRESSES * (RECORD_ADDRESS_BYTES + 2)
+        + RECORD_GROUPS * (RECORD_GROUP_NAME_BYTES + 17)
+        + 256
+        <= RECORD_BYTES
+);
