@@ -6,6 +6,7 @@ mod catalog;
 #[cfg(test)]
 mod fixture;
 mod frame;
+mod function;
 #[doc(hidden)]
 pub mod host;
 pub mod limits;
@@ -17,6 +18,12 @@ pub use catalog::fuzzing::{receive_catalog_frames, sample_catalog_frames};
 pub use catalog::{
     Catalog, CatalogEvent, CatalogEvents, CatalogSnapshot, PeerFilter, PeerInfo, RecordError,
     check_name, check_tag,
+};
+#[doc(hidden)]
+pub use function::reencode_call_frame;
+pub use function::{
+    AllReplies, CallContext, CallError, Caller, Function, Handler, HandlerBuilder, Replies,
+    ServeError, UnavailableCause, UnknownCause,
 };
 pub use host::JoinError;
 pub use mesh::{Mesh, MeshClosed};

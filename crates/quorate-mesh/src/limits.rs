@@ -118,3 +118,55 @@ const _: () = assert!(
         + 256
         <= RECORD_BYTES
 );
+
+/// Bytes of an encoded request, reply or application error.
+pub const CALL_PAYLOAD: usize = 4 << 20;
+
+/// The default time from the start of a call to its deadline.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The longest timeout of a call. A longer one is shortened to this.
+pub const LONGEST_CALL: Duration = Duration::from_secs(365 * 24 * 3_600);
+
+/// The default number of calls that a handler runs at a time.
+pub const CALL_CONCURRENCY: u32 = 64;
+
+/// The highest concurrency limit of a handler. A higher one is lowered to this.
+pub const CALL_SLOTS: u32 = 1 << 20;
+
+/// Calls that wait at a handler for a slot. Further calls wait at their callers.
+pub const CALL_QUEUE: usize = 64;
+
+/// How long a call waits at one handler for a slot before its caller chooses again.
+pub const CALL_QUEUE_TIME: Duration = Duration::from_millis(500);
+
+/// Streamed replies that a caller has not consumed. Well below the number of unread packets at
+/// which QUIC fails a connection.
+pub const CALL_WINDOW: u32 = 256;
+
+/// Bytes of a panic message or another description that a handler sends.
+pub(crate) const CALL_DETAIL: usize = 1 << 10;
+
+/// Idle streams that the callers of one peer keep open to each other peer.
+pub(crate) const CALL_IDLE_STREAMS: usize = 64;
+
+/// The pause before a call tries the same handler again.
+pub(crate) const CALL_BACKOFF: Duration = Duration::from_millis(100);
+
+/// A call is not sent to the same handler again this close to its deadline.
+pub(crate) const CALL_RETRY_MARGIN: Duration = Duration::from_millis(200);
+
+/// How long a call waits for a dial, beyond four round trips, before it tries other handlers.
+pub(crate) const CALL_DIAL_WAIT: Duration = Duration::from_millis(250);
+
+/// The pause between two dials to an unreachable handler.
+pub(crate) const CALL_REDIAL: Duration = Duration::from_millis(500);
+
+/// How long the load that a handler reported counts.
+pub(crate) const CALL_LOAD_AGE: Duration = Duration::from_secs(1);
+
+/// The least time that a handler's shutdown takes, so that its last replies leave.
+pub(crate) const CALL_LINGER: Duration = Duration::from_millis(100);
+
+/// The resolution at which the round trips of handlers are compared.
+pub(crate) const RTT_STEP: Duration = Duration::from_millis(5);
