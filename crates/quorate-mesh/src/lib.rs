@@ -5,12 +5,12 @@
 mod catalog;
 #[cfg(test)]
 mod fixture;
-mod frame;
 mod function;
 #[doc(hidden)]
 pub mod host;
 pub mod limits;
 mod mesh;
+mod stream;
 mod value;
 
 #[doc(hidden)]
@@ -28,4 +28,13 @@ pub use function::{
 pub use host::JoinError;
 pub use mesh::{Mesh, MeshClosed};
 pub use quorate_net::mesh::{ALPNS, ConnectError};
+#[doc(hidden)]
+pub use stream::fuzzing::{
+    stream_reply, stream_reply_samples, stream_request, stream_request_samples,
+};
+pub use stream::{
+    Consumer, ConsumerBuilder, ConsumerInfo, ConsumerStats, Message, OpenStreamError, Producer,
+    ProducerBuilder, ProducerId, ProducerStats, RecvError, SendError, SlowConsumer, SubjectError,
+    SubjectFilter, Topic, check_subject,
+};
 pub use value::PayloadError;

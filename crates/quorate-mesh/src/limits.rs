@@ -170,3 +170,41 @@ pub(crate) const CALL_LINGER: Duration = Duration::from_millis(100);
 
 /// The resolution at which the round trips of handlers are compared.
 pub(crate) const RTT_STEP: Duration = Duration::from_millis(5);
+
+/// Bytes of one encoded stream item. A receiver holds a whole item in memory before it decodes it.
+pub const STREAM_ITEM: usize = 4 << 20;
+
+/// Bytes of an item's subject or of a subject filter: the length fits in one byte.
+pub const SUBJECT_BYTES: usize = 255;
+
+/// Subject filters of one consumer. A producer evaluates them for every item.
+pub const STREAM_FILTERS: usize = 16;
+
+/// Bytes at which a batch of items ends: large enough that the cost per frame is negligible.
+pub const STREAM_BATCH: usize = 64 << 10;
+
+/// Default bytes of a producer's buffer: several times [`STREAM_QUEUE`], so that a consumer that
+/// keeps up never counts as slow.
+pub const STREAM_BUFFER: usize = 8 << 20;
+
+/// Bytes that an item takes in a producer's buffer, beyond its subject and its value.
+pub const STREAM_ITEM_OVERHEAD: usize = 96;
+
+/// Default bytes that a consumer queues for each producer: about one QUIC stream window.
+pub const STREAM_QUEUE: usize = 1 << 20;
+
+/// Consumers of one producer, including those that may still reconnect. Further consumers wait.
+pub const STREAM_CONSUMERS: usize = 1_024;
+
+/// Producers whose positions one consumer remembers. A new producer replaces the disconnected one
+/// that was tried longest ago, or waits if there is none.
+pub const STREAM_PRODUCERS: usize = 1_024;
+
+/// Default time for which a producer waits for a consumer that lost its connection.
+pub const STREAM_RECONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a flush waits for consumers that the catalog lists and that have not connected.
+pub const STREAM_CONNECT_GRACE: Duration = Duration::from_secs(3);
+
+/// How long a producer's peer waits for the first frame of a consumer's QUIC stream.
+pub const STREAM_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
