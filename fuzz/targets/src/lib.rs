@@ -11,6 +11,7 @@
 
 #![forbid(unsafe_code)]
 
+mod call;
 mod cluster;
 mod disk;
 mod limits;
@@ -64,7 +65,7 @@ impl Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 13] = [
+pub const TARGETS: [Target; 14] = [
     new("control", wire::control, wire::control_samples),
     new("entries", wire::entries, wire::entries_samples),
     new("bulk", wire::bulk, wire::bulk_samples),
@@ -74,6 +75,7 @@ pub const TARGETS: [Target; 13] = [
         link::introduction,
         link::introduction_samples,
     ),
+    new("call", call::call, call::call_samples),
     new("record", disk::record, disk::record_samples),
     new("superblock", disk::superblock, disk::superblock_samples),
     new("log", disk::log, disk::log_samples),

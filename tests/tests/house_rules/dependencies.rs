@@ -44,6 +44,7 @@ const LAYERS: [(&str, &[&str]); 12] = [
         "quorate-fuzz-targets",
         &[
             "quorate-core",
+            "quorate-mesh",
             "quorate-net",
             "quorate-state",
             "quorate-store",
@@ -53,6 +54,7 @@ const LAYERS: [(&str, &[&str]); 12] = [
     (
         "quorate-bench-components",
         &[
+            "quorate",
             "quorate-core",
             "quorate-net",
             "quorate-sim",

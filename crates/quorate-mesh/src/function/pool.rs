@@ -161,6 +161,13 @@ impl Pool {
     }
 }
 
+#[cfg(test)]
+impl Pool {
+    pub(super) fn idle_streams(&self, peer: PeerId) -> usize {
+        lock(&self.state).remotes[&peer].idle.len()
+    }
+}
+
 impl Remote {
     /// Forgets a closed connection, and everything about an earlier run of the peer.
     fn refresh(&mut self, instance: u64) {

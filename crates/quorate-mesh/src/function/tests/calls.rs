@@ -44,6 +44,17 @@ async fn a_call_waits_for_a_handler_until_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn consecutive_calls_of_any_caller_share_one_stream() {
+    let fixture = Fixture::memory(2).await;
+    let (mesh, _handler) = (fixture.mesh(0), serve_who(&fixture, 1));
+    for _ in 0..10 {
+        assert_eq!(mesh.caller(&WHO).call(&()).await, Ok(1));
+    }
+    let pool = &mesh.service::<Functions>().pool;
+    assert_eq!(pool.idle_streams(fixture.mesh(1).peer()), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn closing_the_peer_ends_a_waiting_call() {
     let fixture = Fixture::memory(1).await;
     let caller = fixture.mesh(0).caller(&WHO).timeout(Duration::MAX);
