@@ -81,7 +81,7 @@ fn cursor(text: &str) -> String {
 
 /// Prints formatted text or JSON. On a terminal, control characters are escaped. Returns false if
 /// nobody reads stdout any more.
-fn print(text: &str) -> Result<bool, Failure> {
+pub(crate) fn print(text: &str) -> Result<bool, Failure> {
     let printed = match output::is_terminal() {
         true => output::print_on(escape::inert(text).as_bytes()),
         false => output::print_on(text.as_bytes()),

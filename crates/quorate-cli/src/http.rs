@@ -45,6 +45,7 @@ mod member;
 mod member_list;
 mod metrics;
 mod params;
+mod peers;
 mod precondition;
 mod server;
 mod socket;
@@ -70,6 +71,7 @@ pub(crate) use checkpoint::{CheckpointBody, CreatedBody};
 pub(crate) use guard::Guard;
 pub(crate) use member::ChangedBody;
 pub(crate) use member_list::{MemberBody, MembersBody};
+pub(crate) use peers::{CatalogPeer, PeersBody};
 pub(crate) use server::serve;
 pub(crate) use status::{PeerBody, SessionBody, StatusBody};
 pub(crate) use tls::{Tls, TlsOptions};
@@ -122,6 +124,7 @@ pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
             "/v1/members",
             get(member_list::list).fallback(method("GET")),
         )
+        .route("/v1/peers", get(peers::list).fallback(method("GET")))
         .route("/v1/digest", get(digest::digest).fallback(method("GET")))
         .route("/healthz", get(health::healthz).fallback(method("GET")))
         .route("/readyz", get(health::readyz).fallback(method("GET")))

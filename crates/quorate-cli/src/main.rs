@@ -21,6 +21,7 @@ mod history;
 mod http;
 mod limits;
 mod log;
+mod mesh;
 mod names;
 mod outcome;
 mod output;
@@ -87,6 +88,8 @@ enum Command {
     Member(client::MemberArgs),
     /// Remove a peer from its group and stop the peer.
     Leave(client::LeaveArgs),
+    /// List the network's peers, with their tags, groups, streams and functions.
+    Peers(mesh::peers::PeersArgs),
     /// Print the ticket of a peer on this machine.
     Ticket(ticket::TicketArgs),
     /// Inspect or verify the write-ahead log in a data directory.
@@ -131,6 +134,7 @@ fn main() -> ExitCode {
         Command::Members(args) => client::members(args),
         Command::Member(args) => client::member(args),
         Command::Leave(args) => client::leave(args),
+        Command::Peers(args) => mesh::peers::run(args),
         Command::Ticket(args) => ticket::run(&args),
         Command::Log(args) => log::run(&args),
         Command::Checkpoint(args) => checkpoint::run(args),

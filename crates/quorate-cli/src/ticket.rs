@@ -123,7 +123,7 @@ fn print(ticket: &Ticket, as_json: bool) -> Result<(), Failure> {
     output::print(text.as_bytes()).map_err(|error| unprinted(&error))
 }
 
-fn is_remote(ticket: &Ticket) -> bool {
+pub(crate) fn is_remote(ticket: &Ticket) -> bool {
     let is_loopback = |it: &Address| matches!(it, Address::Ip(it) if it.ip().is_loopback());
     !ticket.addresses.iter().all(is_loopback)
 }

@@ -24,6 +24,7 @@ pub(crate) mod stored_secret;
 
 use std::{
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::Path,
     sync::Arc,
 };
 
@@ -39,10 +40,11 @@ use crate::{
     output, secret_file,
 };
 
+pub(crate) use discovery::DiscoveryArgs;
 use discovery::JoinPolicy;
 use event_log::EventLog;
-pub(crate) use options::UpArgs;
-use stop::Signals;
+pub(crate) use options::{Profile, UpArgs, network_name};
+pub(crate) use stop::Signals;
 
 /// The notes in a peer's rendezvous record that hold its HTTP address and its group.
 pub(crate) const HTTP_NOTE: &str = "http";
@@ -54,12 +56,7 @@ pub(crate) const CERTIFICATE_NOTE: &str = "http-certificate";
 /// Runs a peer until it is told to stop.
 pub(crate) fn run(args: UpArgs) -> Outcome {
     output::log::configure(args.log);
-    // Looks at the sockets often: at tokio's default a busy runtime lets small frames wait.
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .event_interval(7)
-        .enable_all()
-        .build();
-    let runtime = match runtime {
+    let runtime = match runtime() {
         Ok(runtime) => runtime,
         Err(error) => return Outcome::Failed(error.into()),
     };
@@ -67,6 +64,15 @@ pub(crate) fn run(args: UpArgs) -> Outcome {
     // What still runs has had its time.
     runtime.shutdown_background();
     ended.into()
+}
+
+/// Builds the runtime of a peer.
+pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    // At tokio's default event interval, a busy runtime lets small frames wait in the sockets.
+    tokio::runtime::Builder::new_multi_thread()
+        .event_interval(7)
+        .enable_all()
+        .build()
 }
 
 async fn up(mut args: UpArgs) -> Result<(), Failure> {
@@ -81,7 +87,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let listener = bind(args.http).await?;
     let http = listener.local_addr();
     let http = http.map_err(|error| no_address(args.http, &error))?;
-    let given = given_secret(&args)?;
+    let given = given_secret(&args.peer, args.key_file.as_deref())?;
     // The files above may be pipes, and a signal must end a process that waits for one.
     let mut signals = Signals::install()?;
     let network = build(&args, &name, http, tls.as_ref(), given.as_ref()).await?;
@@ -91,6 +97,8 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     };
     let ticket = network.ticket(secret);
     let policy = JoinPolicy::new(&args, &network, &ticket, given.is_some());
+    let member_name = args.role.name.as_ref().map(|name| name.as_str());
+    crate::mesh::join_as(&network, secret, member_name, &args.tags).await?;
     let group = open(&args, &network, &ticket, &policy).await?;
     stored_secret::keep(&network, &secret)?;
     let backup = backup::start(backup, &args, &network, &group, &secret).await?;
@@ -156,10 +164,12 @@ fn raise_open_files() {
 }
 
 /// Returns the network's secret as the key file or the tickets have it, if there are any.
-fn given_secret(args: &UpArgs) -> Result<Option<[u8; 32]>, Failure> {
-    let of_tickets = args.peer.first().map(|ticket| ticket.secret);
-    if args
-        .peer
+pub(crate) fn given_secret(
+    tickets: &[Ticket],
+    key_file: Option<&Path>,
+) -> Result<Option<[u8; 32]>, Failure> {
+    let of_tickets = tickets.first().map(|ticket| ticket.secret);
+    if tickets
         .iter()
         .any(|ticket| Some(ticket.secret) != of_tickets)
     {
@@ -169,10 +179,10 @@ fn given_secret(args: &UpArgs) -> Result<Option<[u8; 32]>, Failure> {
             "use tickets from one network only",
         ));
     }
-    if let Some(secret) = secret_variable::read_checked(of_tickets, args.key_file.as_deref())? {
+    if let Some(secret) = secret_variable::read_checked(of_tickets, key_file)? {
         return Ok(Some(secret));
     }
-    let Some(path) = &args.key_file else {
+    let Some(path) = key_file else {
         return Ok(of_tickets);
     };
     let key = secret_file::key(path, of_tickets)?;
@@ -272,11 +282,7 @@ async fn build(
             discovery::cannot_listen(args, &error),
             "choose another port, or any free one with --listen 127.0.0.1:0",
         ),
-        BuildError::Rendezvous(error) => Failure::new(
-            Code::Failed,
-            format!("cannot discover local peers: {}", with_causes(&error)),
-            "fix the directory, or set XDG_RUNTIME_DIR to a private directory",
-        ),
+        BuildError::Rendezvous(error) => no_rendezvous(&error),
         BuildError::DataDir(error) => data_dir::failure(&error),
         in_use @ BuildError::IdentityInUse { .. } => Failure::new(
             Code::Locked,
@@ -285,6 +291,15 @@ async fn build(
         ),
         other => Failure::new(Code::Failed, with_causes(&other), "try again"),
     })
+}
+
+/// Describes a rendezvous directory that cannot be used.
+pub(crate) fn no_rendezvous(error: &impl std::error::Error) -> Failure {
+    Failure::new(
+        Code::Failed,
+        format!("cannot discover local peers: {}", with_causes(error)),
+        "fix the directory, or set XDG_RUNTIME_DIR to a private directory",
+    )
 }
 
 async fn open(

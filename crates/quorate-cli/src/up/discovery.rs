@@ -1,4 +1,5 @@
-//! The discovery options of `quorate up`: how a peer finds the peers on other machines.
+//! The discovery options of `quorate up` and of the mesh commands: how a peer finds the peers on
+//! other machines.
 
 mod join_policy;
 mod monitor;
@@ -19,7 +20,7 @@ pub(super) use join_policy::JoinPolicy;
 pub(super) use monitor::monitor;
 use peer_source::PeerSource;
 
-const HEADING: &str = "Discovery";
+pub(super) const HEADING: &str = "Discovery";
 
 /// The options that select discovery sources.
 #[derive(Debug, Args)]
@@ -31,8 +32,8 @@ pub(crate) struct DiscoveryArgs {
     /// The name is resolved again every few seconds, all its records are tried, and they may
     /// include this peer.
     ///
-    /// Without --expect or --bootstrap, a peer with this option only joins and never bootstraps a
-    /// group.
+    /// Without --expect or --bootstrap, `quorate up` with this option only joins and never
+    /// bootstraps a group.
     #[arg(
         long,
         value_name = "TICKET|HOST:PORT|@FILE",
@@ -59,10 +60,6 @@ pub(crate) struct DiscoveryArgs {
     /// repeated.
     #[arg(long, value_name = "HOST:PORT", help_heading = HEADING)]
     advertise: Vec<HostPort>,
-    /// Forget the --listen and discovery options that the data directory remembers from earlier
-    /// starts, and use only those given now.
-    #[arg(long, help_heading = HEADING)]
-    reset_discovery: bool,
     /// The hosts from --peer, once [`Self::load`] has read its files.
     #[arg(skip)]
     hosts: Vec<HostPort>,
@@ -70,7 +67,7 @@ pub(crate) struct DiscoveryArgs {
 
 impl DiscoveryArgs {
     /// Checks the options and reads the files that --peer names. Returns the tickets.
-    pub(super) fn load(&mut self) -> Result<Vec<Ticket>, Failure> {
+    pub(crate) fn load(&mut self) -> Result<Vec<Ticket>, Failure> {
         self.check_features()?;
         let mut tickets = Vec::new();
         for source in std::mem::take(&mut self.peer) {
@@ -116,6 +113,32 @@ impl DiscoveryArgs {
         }
     }
 
+    /// Applies all options except the tickets, which [`Self::load`] has returned.
+    pub(crate) fn apply(&self, mut builder: NetworkBuilder) -> NetworkBuilder {
+        if self.lan {
+            builder = builder.lan();
+        }
+        builder = fold(builder, &self.hosts, NetworkBuilder::add_host);
+        builder = fold(builder, &self.relay, NetworkBuilder::relay);
+        builder = fold(builder, &self.lookup, NetworkBuilder::lookup);
+        fold(builder, &self.advertise, NetworkBuilder::advertise)
+    }
+
+    /// Returns true if any option names a peer or a source. Call it before [`Self::load`].
+    pub(crate) fn has_sources(&self) -> bool {
+        !self.peer.is_empty() || self.is_remote()
+    }
+
+    /// Returns true if an option other than a ticket reaches beyond this machine.
+    pub(crate) fn is_remote(&self) -> bool {
+        let is_local = |host: String| match host.parse::<std::net::SocketAddr>() {
+            Ok(address) => address.ip().is_loopback(),
+            Err(_) => host.starts_with("localhost:"),
+        };
+        let has_server = !self.relay.is_empty() || !self.lookup.is_empty();
+        self.lan || has_server || !self.hosts.iter().map(HostPort::to_string).all(is_local)
+    }
+
     /// Returns the flags that another peer needs to find this one, each after a space.
     pub(super) fn shared_flags(&self) -> String {
         let lan = self.lan.then(|| " --lan".to_owned());
@@ -129,21 +152,14 @@ impl DiscoveryArgs {
 
 /// Applies --listen and the discovery options.
 pub(super) fn apply(args: &UpArgs, mut builder: NetworkBuilder) -> NetworkBuilder {
-    let options = &args.discovery;
-    if options.lan {
-        builder = builder.lan();
-    }
-    if !options.reset_discovery {
+    if !args.reset_discovery {
         builder = builder.restore_options();
     }
     for ticket in &args.peer {
         builder = join_policy::note(builder.ticket(ticket), ticket, &args.group);
     }
     builder = fold(builder, args.listen.as_slice(), NetworkBuilder::listen);
-    builder = fold(builder, &options.hosts, NetworkBuilder::add_host);
-    builder = fold(builder, &options.relay, NetworkBuilder::relay);
-    builder = fold(builder, &options.lookup, NetworkBuilder::lookup);
-    fold(builder, &options.advertise, NetworkBuilder::advertise)
+    args.discovery.apply(builder)
 }
 
 /// Describes a failure to bind the endpoint.

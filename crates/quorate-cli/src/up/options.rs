@@ -124,7 +124,13 @@ pub(crate) struct UpArgs {
     #[arg(long)]
     pub(crate) json: bool,
     #[command(flatten)]
+    pub(crate) tags: crate::mesh::TagArgs,
+    #[command(flatten)]
     pub(crate) discovery: DiscoveryArgs,
+    /// Forget the --listen and discovery options that the data directory remembers from earlier
+    /// starts, and use only those given now.
+    #[arg(long, help_heading = super::discovery::HEADING)]
+    pub(crate) reset_discovery: bool,
     #[command(flatten)]
     pub(crate) role: super::role::RoleArgs,
     #[command(flatten)]
@@ -159,7 +165,7 @@ impl Profile {
     }
 
     /// Returns the QUIC settings.
-    pub(super) fn tuning(self) -> Tuning {
+    pub(crate) fn tuning(self) -> Tuning {
         match self {
             Self::Lan => Tuning::lan(),
             Self::Wan => Tuning::wan(),
@@ -201,20 +207,7 @@ impl UpArgs {
     /// # Errors
     /// They do not agree.
     pub(crate) fn network(&self) -> Result<String, Failure> {
-        let mut names = self.peer.iter().map(|ticket| &ticket.network);
-        let Some(first) = self.network.as_ref().or_else(|| names.next()) else {
-            return Ok(NETWORK.to_owned());
-        };
-        match self.peer.iter().find(|ticket| ticket.network != *first) {
-            Some(other) => Err(Failure::usage(
-                format!(
-                    "the ticket is for network {:?}, not {first:?}",
-                    other.network
-                ),
-                "omit --network, or use a ticket for that network",
-            )),
-            None => Ok(name(first).unwrap_or_else(|_| first.clone())),
-        }
+        network_name(self.network.as_ref(), &self.peer)
     }
 
     /// Returns the command that starts another peer of the same group.
@@ -244,6 +237,24 @@ impl UpArgs {
             ));
         }
         Ok(())
+    }
+}
+
+/// Returns the given network name, else that of the tickets, else the default.
+pub(crate) fn network_name(given: Option<&String>, tickets: &[Ticket]) -> Result<String, Failure> {
+    let mut names = tickets.iter().map(|ticket| &ticket.network);
+    let Some(first) = given.or_else(|| names.next()) else {
+        return Ok(NETWORK.to_owned());
+    };
+    match tickets.iter().find(|ticket| ticket.network != *first) {
+        Some(other) => Err(Failure::usage(
+            format!(
+                "the ticket is for network {:?}, not {first:?}",
+                other.network
+            ),
+            "omit --network, or use a ticket for that network",
+        )),
+        None => Ok(name(first).unwrap_or_else(|_| first.clone())),
     }
 }
 

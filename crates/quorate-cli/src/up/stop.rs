@@ -9,7 +9,7 @@ use crate::{
 
 /// The signals that ask a process to end.
 #[derive(Debug)]
-pub(super) struct Signals {
+pub(crate) struct Signals {
     #[cfg(unix)]
     interrupt: tokio::signal::unix::Signal,
     #[cfg(unix)]
@@ -22,7 +22,7 @@ impl Signals {
     /// Takes the signals over from the system, which would end the process.
     ///
     /// From then on a blocked write would keep the process alive, so stderr moves to a thread.
-    pub(super) fn install() -> Result<Self, Failure> {
+    pub(crate) fn install() -> Result<Self, Failure> {
         let installed = output::background::start().and_then(|()| Self::try_install());
         installed.map_err(|error| {
             Failure::new(
@@ -57,7 +57,7 @@ impl Signals {
     }
 
     /// Waits until the process is asked to end; each time once.
-    pub(super) async fn asked(&mut self) {
+    pub(crate) async fn asked(&mut self) {
         if std::mem::take(&mut self.is_pending) {
             return;
         }

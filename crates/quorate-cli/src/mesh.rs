@@ -1,0 +1,116 @@
+//! The peer that `peers`, `pub`, `sub`, `serve` and `call` run for as long as the command does.
+//!
+//! The peer is in memory, has a new identity at each start and opens no group. Its rendezvous
+//! record says so and names no HTTP address, so groups and client commands ignore it.
+
+mod args;
+pub(crate) mod peers;
+
+use quorate::{
+    BuildError, Network,
+    mesh::{JoinError, Mesh},
+    with_causes,
+};
+
+use crate::{
+    outcome::{Code, Failure, Outcome},
+    output,
+    up::{self, Signals},
+};
+
+pub(crate) use args::{MeshArgs, TagArgs, parse_tag};
+
+/// A command's peer, once it has joined the mesh.
+#[derive(Debug)]
+pub(crate) struct Session {
+    pub(crate) mesh: Mesh,
+    signals: Signals,
+    hint: String,
+}
+
+impl Session {
+    /// Waits for the next Ctrl-C or SIGTERM. Cancel-safe.
+    pub(crate) async fn interrupted(&mut self) {
+        self.signals.asked().await;
+    }
+
+    /// Returns the next step for a user whose command finds no other peer.
+    pub(crate) fn hint(&self) -> String {
+        self.hint.clone()
+    }
+}
+
+/// Joins the mesh, runs `command`, and announces the departure.
+pub(crate) fn run(
+    args: MeshArgs,
+    command: impl AsyncFnOnce(&mut Session) -> Result<(), Failure>,
+) -> Outcome {
+    output::log::configure(args.log);
+    let runtime = match up::runtime() {
+        Ok(runtime) => runtime,
+        Err(error) => return Outcome::Failed(error.into()),
+    };
+    let ended = runtime.block_on(async {
+        let (network, mut session) = Box::pin(join(args)).await?;
+        let ended = Box::pin(command(&mut session)).await;
+        tokio::select! {
+            () = network.close() => {}
+            () = session.interrupted() => {}
+        }
+        ended
+    });
+    // A read of stdin would otherwise keep the process alive.
+    runtime.shutdown_background();
+    ended.into()
+}
+
+async fn join(mut args: MeshArgs) -> Result<(Network, Session), Failure> {
+    let tickets = args.discovery.load()?;
+    let name = up::network_name(args.network.as_ref(), &tickets)?;
+    let secret = args.secret(&name, &tickets)?;
+    // The files above may be pipes, and a signal must end a process that waits for one.
+    let signals = Signals::install()?;
+    let built = args.builder(&name, &tickets).build().await;
+    let network = built.map_err(build_failure)?;
+    let session = Session {
+        mesh: join_as(&network, secret, args.name.as_deref(), &args.tags).await?,
+        signals,
+        hint: args.hint(&name, &tickets),
+    };
+    Ok((network, session))
+}
+
+/// Joins the mesh of a running peer.
+pub(crate) async fn join_as(
+    network: &Network,
+    secret: [u8; 32],
+    name: Option<&str>,
+    tags: &TagArgs,
+) -> Result<Mesh, Failure> {
+    let mut builder = network.mesh(secret);
+    if let Some(name) = name {
+        builder = builder.name(name);
+    }
+    for (key, value) in &tags.tag {
+        builder = builder.tag(key, value);
+    }
+    builder.join().await.map_err(|error| match error {
+        JoinError::Record(error) => Failure::usage(error.to_string(), "check --tag and --name"),
+        other => Failure::new(Code::Failed, other.to_string(), "try again"),
+    })
+}
+
+fn build_failure(error: BuildError) -> Failure {
+    match error {
+        BuildError::Bind(error) => Failure::new(
+            match error.is_address_in_use() {
+                true => Code::Locked,
+                false => Code::Failed,
+            },
+            format!("cannot listen for peers: {}", with_causes(&error)),
+            "choose another address with --listen, or omit --listen",
+        ),
+        BuildError::Rendezvous(error) => up::no_rendezvous(&error),
+        other => Failure::new(Code::Failed, with_causes(&other), "try again"),
+    }
+}

@@ -1,0 +1,158 @@
+//! The options that all mesh commands share. They mean what they mean for `quorate up`.
+
+use std::{
+    net::{Ipv6Addr, SocketAddr},
+    path::PathBuf,
+};
+
+use clap::Args;
+use quorate::{
+    Network, NetworkBuilder, Ticket,
+    mesh::{check_name, check_tag},
+};
+
+use crate::{
+    names::name,
+    outcome::{Code, Failure},
+    output::log::LogOptions,
+    secret_file,
+    up::{self, DiscoveryArgs, Profile},
+    words::parse::listen_address,
+};
+
+const HEADING: &str = "Network";
+
+/// The network, the secret and the discovery sources of a mesh command.
+#[derive(Debug, Args)]
+pub(crate) struct MeshArgs {
+    /// The network to join.
+    ///
+    /// [default: the ticket's network, or else default]
+    #[arg(long, value_name = "NAME", value_parser = name, help_heading = HEADING)]
+    pub(super) network: Option<String>,
+    /// The file that holds the network's secret, as for `quorate up`. The variable QUORATE_SECRET
+    /// can hold the secret instead.
+    ///
+    /// [default: quorate/NETWORK/key in the user's data directory]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    key_file: Option<PathBuf>,
+    /// The UDP address on which to listen for other peers, as for `quorate up`.
+    ///
+    /// [default: 127.0.0.1:0, or `[::]:0` with an option that reaches other machines]
+    #[arg(long, value_name = "ADDRESS", value_parser = listen_address, help_heading = HEADING)]
+    listen: Option<SocketAddr>,
+    /// The timeouts and transport settings.
+    #[arg(
+        long,
+        value_name = "PROFILE",
+        default_value = "lan",
+        ignore_case = true
+    )]
+    #[arg(help_heading = HEADING)]
+    profile: Profile,
+    /// A name for this peer, shown by `quorate peers`.
+    #[arg(id = "peer_name", long = "name", value_name = "NAME", value_parser = peer_name)]
+    #[arg(help_heading = HEADING)]
+    pub(super) name: Option<String>,
+    #[command(flatten)]
+    pub(super) tags: TagArgs,
+    #[command(flatten)]
+    pub(super) discovery: DiscoveryArgs,
+    #[command(flatten)]
+    pub(super) log: LogOptions,
+}
+
+/// The tags of this peer.
+#[derive(Debug, Args)]
+pub(crate) struct TagArgs {
+    /// A tag for this peer in the catalog, such as role=worker. May be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_tag)]
+    pub(super) tag: Vec<(String, String)>,
+}
+
+impl MeshArgs {
+    /// Returns the given secret, or else the user's default one, which is created if it is missing.
+    pub(super) fn secret(&self, network: &str, tickets: &[Ticket]) -> Result<[u8; 32], Failure> {
+        if let Some(secret) = up::given_secret(tickets, self.key_file.as_deref())? {
+            return Ok(secret);
+        }
+        secret_file::default_key(network)?.ok_or_else(|| {
+            Failure::new(
+                Code::Failed,
+                "this user has no writable home directory for the network's secret",
+                "give the secret with --key-file FILE, --peer TICKET or QUORATE_SECRET",
+            )
+        })
+    }
+
+    pub(super) fn builder(&self, network: &str, tickets: &[Ticket]) -> NetworkBuilder {
+        let builder = Network::builder(network).mesh_only();
+        let builder = self.discovery.apply(builder.tuning(self.profile.tuning()));
+        let builder = tickets.iter().fold(builder, NetworkBuilder::ticket);
+        // A socket on 127.0.0.1 cannot send to another machine.
+        let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
+        match self.listen.or(self.is_remote(tickets).then_some(any)) {
+            Some(address) => builder.listen(address),
+            None => builder,
+        }
+    }
+
+    /// Returns true if the options name a way to other machines.
+    fn is_remote(&self, tickets: &[Ticket]) -> bool {
+        self.discovery.is_remote() || tickets.iter().any(crate::ticket::is_remote)
+    }
+
+    /// Returns true if the options name peers or discovery sources, which take longer to answer
+    /// than the rendezvous directory.
+    pub(super) fn has_sources(&self) -> bool {
+        self.discovery.has_sources()
+    }
+
+    pub(super) fn hint(&self, network: &str, tickets: &[Ticket]) -> String {
+        if self.is_remote(tickets) {
+            format!(
+                "the other peers need network {network} and the same secret (--key-file or \
+                 QUORATE_SECRET), and UDP must pass between the machines"
+            )
+        } else {
+            format!(
+                "the other peers need network {network} and the same secret; for peers on other \
+                 machines, add --lan or --peer"
+            )
+        }
+    }
+}
+
+/// Parses `KEY=VALUE`. Spaces around either part are ignored.
+pub(crate) fn parse_tag(text: &str) -> Result<(String, String), String> {
+    let text = text.trim_start_matches('\u{feff}');
+    let parts = text.split_once('=');
+    let (key, value) = parts.ok_or("expected KEY=VALUE, such as role=worker")?;
+    let (key, value) = (key.trim(), value.trim());
+    check_tag(key, value).map_err(|error| error.to_string())?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+fn peer_name(text: &str) -> Result<String, String> {
+    let name = text.trim_start_matches('\u{feff}').trim();
+    check_name(name).map_err(|error| error.to_string())?;
+    Ok(name.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tag_is_split_at_its_first_equals_sign_and_trimmed() {
+        for (text, key, value) in [
+            ("role=worker", "role", "worker"),
+            ("\u{feff} query = a=b c\r", "query", "a=b c"),
+            ("gpu=", "gpu", ""),
+        ] {
+            assert_eq!(parse_tag(text), Ok((key.to_owned(), value.to_owned())));
+        }
+        assert!(parse_tag("worker").unwrap_err().contains("KEY=VALUE"));
+        assert!(parse_tag("=worker").unwrap_err().contains("tag key"));
+    }
+}
