@@ -52,7 +52,7 @@ pub use op::{
 };
 pub use priority_queue::PriorityQueueView;
 pub use queue::QueueView;
-pub use registry::{CollectionInfo, check_kind, kind_of, list, modified};
+pub use registry::{CollectionInfo, check_kind, kind_of, len, list, modified};
 pub use revision::{ParseRevisionError, Revision};
 pub use set::SetView;
 

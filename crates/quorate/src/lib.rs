@@ -44,13 +44,14 @@
 //!
 //! # Writes and reads
 //!
-//! A group holds any number of [`Map`]s. A successful write returns [`Committed`], with its log
+//! A group holds any number of named collections: [`Map`], [`Set`], [`List`], [`Cell`], [`Once`],
+//! [`Counter`] and [`PriorityQueue`]. A successful write returns [`Committed`], with its log
 //! position and an outcome that is the same on every peer. A failed write returns a [`WriteError`],
 //! which says whether the write may have been applied, and returns the value if a retry makes
-//! sense. [`Map::insert_many`] writes a batch atomically.
+//! sense. [`Group::transaction`] and [`Group::transact`] combine writes atomically.
 //!
-//! Each read chooses its consistency with [`Read`]. [`Map::page`] lists a [`KeyRange`], and
-//! [`Map::changes`] streams a map's changes from a cursor.
+//! Each read chooses its consistency with [`Read`]. [`Snapshot::view`] reads several collections
+//! at one cursor, and a [`Watch`] streams their changes from a cursor.
 //!
 //! Values are encoded with postcard, and a write is refused if its value could not be read back.
 //! The wrapper `Cbor` (feature `cbor`, on by default) stores JSON values and structs that will gain
@@ -187,15 +188,32 @@ pub mod rendezvous;
 pub mod testing;
 
 pub use api::admin::{AdminRequest, LeaveError, TransferError};
+pub use api::cell::{Cell, CellEvent, CellView};
 pub use api::client::{Client, ClientError, ClientWrite};
+pub use api::collection::{Collection, Named, ReadOnly, ReadWrite};
+pub use api::counter::{Counter, CounterEvent, CounterView};
+pub use api::exchange::Exchange;
 pub use api::group::{Group, StateDigest};
+pub use api::list::{List, ListEvent, ListView};
 pub use api::machine::Querying;
-pub use api::map::{Exchange, Map};
+pub use api::map::Map;
+pub use api::map::view::{Entry, MapEvent, MapView};
 pub use api::members::MemberRequest;
 pub use api::metrics::Metrics;
 pub use api::network::{AddPeerError, BuildError, Network, NetworkBuilder};
+pub use api::once::{FirstWrite, Once};
 pub use api::open::{GroupBuilder, OpenError};
+pub use api::priority_queue::{
+    Prioritized, PriorityQueue, PriorityQueueEvent, PriorityQueueView, WhenFull,
+};
 pub use api::read::{Read, Reading};
+pub use api::set::{Set, SetEvent, SetView};
+pub use api::transaction::condition::Condition;
+pub use api::transaction::operations::Operations;
+pub use api::transaction::optimistic::Attempt;
+pub use api::transaction::retry::{Transact, TransactError};
+pub use api::transaction::{Branch, Transaction};
+pub use api::watch::{Batch, GroupBatch, Watch};
 pub use api::when::{When, WhenClosed};
 pub use api::write::{Committed, Write, WriteError};
 pub use base::name::{ClientId, IdempotencyKey, NameError};
@@ -225,6 +243,10 @@ pub use quorate_net::{
 };
 #[cfg(feature = "cbor")]
 pub use quorate_state::Cbor;
+pub use quorate_state::collections::lease::{Expiry, ItemExpiry, LeaseId};
+pub use quorate_state::collections::{
+    CollectionInfo, Kind as CollectionKind, ParseRevisionError, Revision,
+};
 pub use quorate_state::collections::{Key, KeyReader, KeyWriter, Lookup, Refusal as WriteRefusal};
 pub use quorate_state::{
     ApplyContext, Collections, ItemError, ItemId, OpaqueMachine, Sequence, SequenceError,

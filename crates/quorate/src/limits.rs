@@ -5,7 +5,9 @@
 use std::time::Duration;
 
 pub use quorate_core::limits::{COMMAND, VOTERS};
-pub use quorate_state::limits::KEY as KEY_BYTES;
+pub use quorate_state::limits::{
+    COMMAND_ITEMS, KEY as KEY_BYTES, NAME as NAME_BYTES, REPORTED_REMOVALS, SCANNED_KEYS,
+};
 
 #[allow(deprecated)]
 pub use crate::compat::limits::*;
@@ -16,6 +18,17 @@ pub const BATCH_ITEMS: usize = quorate_state::limits::TRANSACTION;
 /// Bytes in one [`crate::Map::insert_many`], as [`crate::Map::batch_size`] counts them: the largest
 /// command less its header.
 pub const BATCH_BYTES: usize = COMMAND - 4;
+
+/// Operations in both branches of a transaction together, and as many conditions.
+pub const TRANSACTION_OPERATIONS: usize = quorate_state::limits::TRANSACTION;
+
+/// How long the first writes to an empty group wait for state machine version 2, once there is a
+/// leader. The upgrade takes one heartbeat, which is half a second in the slowest profile.
+pub const FIRST_WRITE_DELAY: Duration = Duration::from_millis(1_500);
+
+/// The longest pause before an optimistic transaction is repeated: several commits of other
+/// writers, and a small part of the default timeout.
+pub const CONFLICT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Bytes of encoded keys and values in one [`crate::Page`]: several of the largest values, and
 /// little enough that many readers can hold a page each.

@@ -4,6 +4,7 @@
 pub(crate) mod alarm;
 #[cfg(feature = "backup")]
 pub(crate) mod backup_metrics;
+pub(crate) mod batches;
 pub(crate) mod changes;
 pub mod checkpoints;
 pub mod discovery;

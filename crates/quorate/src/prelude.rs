@@ -6,6 +6,9 @@ pub use crate::{
     Key, LeaveError, Map, Network, PeerId, Read, ReadError, Sequence, SequenceError, Since,
     StateMachine, Table, Ticket, TicketError, TransferError, View, WriteError,
 };
+pub use crate::{
+    Branch, Cell, Counter, List, MapEvent, Named, Once, PriorityQueue, Set, TransactError,
+};
 
 #[allow(deprecated)]
 pub use crate::compat::prelude::*;

@@ -135,6 +135,11 @@ pub fn modified(view: View<'_>, name: &str) -> Option<Revision> {
     Some(record.modified)
 }
 
+/// Returns the number of items of a collection, or 0 if there is none of this kind; O(log n).
+pub fn len(view: View<'_>, kind: Kind, name: &str) -> u64 {
+    Collection::new(kind, name).map_or(0, |collection| collection.len(view))
+}
+
 /// Returns all collections, ordered by name; O(log n) for each.
 pub fn list(view: View<'_>) -> Vec<CollectionInfo> {
     let tree = view.tree();

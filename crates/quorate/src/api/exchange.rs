@@ -1,4 +1,4 @@
-//! The retry of a compare-and-exchange that found the expected value under other bytes.
+//! Compare-and-exchange, and its retry if it found the expected value under other bytes.
 //!
 //! Peers compare bytes, and that must not change. Equal values have different bytes if they contain
 //! a hash map, or if an earlier version of a `Cbor` type wrote them. A failed exchange returns the
@@ -11,13 +11,68 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use quorate_core::GroupId;
 use quorate_state::{
-    collections::{Command, MapOp, MapOutcome, Op, OpOutcome, Outcome, Raw},
-    value::Comparison,
+    collections::{CellOp, Command, MapOp, MapOutcome, Op, OpOutcome, Outcome, Raw},
+    tree::ValueRef,
+    value::{self, Comparison},
 };
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
-use super::write::Rejected;
-use crate::mailbox::shared::Shared;
+use super::{
+    collection::codec,
+    transaction::retry::{Plan, TransactError, Verdict},
+    write::{Rejected, Write},
+};
+use crate::{mailbox::shared::Shared, model::query::ReadError};
+
+/// The outcome of [`crate::Map::compare_exchange`] and [`crate::Cell::compare_exchange`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Exchange<V> {
+    /// True if the stored value matched and was replaced.
+    pub swapped: bool,
+    /// The stored value after the operation.
+    pub current: Option<V>,
+}
+
+/// Encodes the two values of an exchange, and lets `command` make its command of them.
+pub(crate) fn encode<V: Serialize + DeserializeOwned>(
+    expect: Option<&V>,
+    value: Option<&V>,
+    command: impl for<'a> FnOnce(Option<Raw<'a>>, Option<Raw<'a>>) -> Bytes,
+) -> Result<Bytes, Rejected> {
+    let expect = expect.map(codec::encode_expected).transpose()?;
+    let value = value.map(codec::encode).transpose()?;
+    Ok(command(
+        expect.as_deref().map(Raw),
+        value.as_deref().map(Raw),
+    ))
+}
+
+/// Compares the expected value of an exchange with stored bytes.
+pub(crate) fn compare<V: Serialize + DeserializeOwned>(
+    expect: Option<&V>,
+    stored: &[u8],
+) -> Comparison {
+    expect.map_or(Comparison::Different, |it| value::compare(it, stored))
+}
+
+/// Plans one attempt of an `update`: an exchange of the stored bytes for the result of `change`.
+pub(crate) fn plan_update<V: Serialize + DeserializeOwned>(
+    stored: Option<ValueRef<'_>>,
+    change: impl FnOnce(Option<V>) -> Option<V>,
+    exchange: impl for<'a> FnOnce(Option<Raw<'a>>, Option<Raw<'a>>) -> Write<(), bool>,
+) -> Result<Plan<Option<V>>, TransactError> {
+    let stored = stored.map(|value| value.to_bytes());
+    let old = stored.as_deref().map(codec::value).transpose();
+    let new = change(old.map_err(ReadError::from)?);
+    let encoded = new.as_ref().map(codec::encode).transpose()?;
+    let write = exchange(stored.as_deref().map(Raw), encoded.as_deref().map(Raw));
+    let verdict = |swapped| match swapped {
+        true => Verdict::Applied,
+        false => Verdict::Conflict,
+    };
+    Ok((new, Some(write.map_outcome(verdict))))
+}
 
 /// Retries of one exchange. A second retry is needed only if another writer stores an equal value
 /// under new bytes in between.
@@ -99,10 +154,16 @@ impl<I> Retry<I> {
 
     fn expecting(&self, stored: &[u8]) -> Option<Bytes> {
         let mut command = Command::decode(&self.command).ok()?;
-        let Command::One(Op::Map {
-            op: MapOp::CompareExchange { expect, .. },
-            ..
-        }) = &mut command
+        let Command::One(
+            Op::Map {
+                op: MapOp::CompareExchange { expect, .. },
+                ..
+            }
+            | Op::Cell {
+                op: CellOp::CompareExchange { expect, .. },
+                ..
+            },
+        ) = &mut command
         else {
             return None;
         };

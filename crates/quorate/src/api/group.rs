@@ -3,14 +3,12 @@
 use std::{fmt, future::Future, panic::AssertUnwindSafe, sync::Arc};
 
 use quorate_core::{ClientOp, Cursor, Digest, GroupId, PeerId};
-use quorate_state::{Collections, Machine, collections::Key};
-use serde::{Serialize, de::DeserializeOwned};
+use quorate_state::{Collections, Machine};
 use tokio::sync::{oneshot, watch};
 
 use super::{
     admin::{AdminRequest, LeaveError, TransferError},
     client::{Client, ClientError, register},
-    map::Map,
     read::{Read, Reading},
     when::When,
 };
@@ -31,8 +29,8 @@ use quorate_vault::CheckpointId;
 
 /// A handle to one Raft group on this peer. Clones refer to the same group.
 ///
-/// A group runs one state machine. The default machine holds named [`Map`]s, and
-/// [`crate::GroupBuilder::machine`] selects another.
+/// A group runs one state machine. The default machine holds named collections such as
+/// [`crate::Map`]s, and [`crate::GroupBuilder::machine`] selects another.
 ///
 /// A handle may outlive its network. Operations then fail with a `Closed` error.
 pub struct Group<M = Collections> {
@@ -55,24 +53,6 @@ pub struct StateDigest {
     pub items: u64,
     /// The root hash.
     pub digest: Digest,
-}
-
-impl Group {
-    /// Returns a handle to the map called `name`. Does no I/O.
-    ///
-    /// The first write creates the map. All peers of the group should use the same `K` and `V` for
-    /// it.
-    pub fn map<K, V>(&self, name: &str) -> Map<K, V>
-    where
-        K: Key,
-        V: Serialize + DeserializeOwned,
-    {
-        Map::new(
-            Arc::clone(&self.shared),
-            Arc::clone(&self.group_shared),
-            name,
-        )
-    }
 }
 
 impl<M> Group<M> {

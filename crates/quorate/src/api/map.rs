@@ -1,26 +1,36 @@
 //! [`Map`], the handle to a typed, ordered, replicated map.
 
-use std::{fmt, future::Future, marker::PhantomData, sync::Arc};
+mod conditions;
+pub(crate) mod view;
+
+use std::{future::Future, marker::PhantomData, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use quorate_core::GroupId;
-use quorate_state::{
-    collections::{
-        self, Command, Key, Kind, Lookup, MapOp, MapOutcome, Op, OpOutcome, Outcome, Raw, Refusal,
-        decode_value, encode_key, encode_lookup, encode_value,
-    },
-    value::{Comparison, compare, encode_checked},
+use quorate_state::collections::{
+    Command, Key, Kind, Lookup, MapOp, MapOutcome, Op, OpOutcome, Outcome, Raw, Refusal,
+    decode_value, encode_key, encode_lookup, encode_value,
+    lease::{Expiry, LeaseId},
 };
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::sync::oneshot;
 
+use self::view::{Entry, MapEvent, MapView};
 use super::{
+    collection::{
+        ReadWrite,
+        codec::{self, Encoded},
+        collection,
+        handle::Handle,
+        many_items,
+    },
+    exchange::{self, Exchange},
+    group::Group,
     read::{Read, Reading, mismatch},
+    transaction::retry::Transact,
+    watch::{Batch, Watch},
     write::{Rejected, Undecoded, Write},
 };
 use crate::{
     limits::BATCH_ITEMS,
-    mailbox::{group_shared::GroupShared, request::Request, shared::Shared},
     model::{
         changes::{Changes, Since},
         query::{Answer, Query, ReadError, undecodable},
@@ -37,20 +47,29 @@ use crate::{
 /// Values are encoded with postcard. Each write first decodes its value once, and fails with
 /// [`crate::WriteError::Encoding`] unless the value comes back unchanged. Wrap `V` in `Cbor` for
 /// JSON values, for serde attributes that need field names, and for structs that will gain fields.
-pub struct Map<K, V> {
-    shared: Arc<Shared>,
-    group_shared: Arc<GroupShared>,
-    name: Arc<str>,
-    types: PhantomData<fn() -> (K, V)>,
+pub struct Map<K, V, A = ReadWrite> {
+    handle: Handle,
+    types: PhantomData<fn(A) -> (K, V)>,
 }
 
-/// The outcome of [`Map::compare_exchange`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Exchange<V> {
-    /// True if the stored value matched and was replaced.
-    pub swapped: bool,
-    /// The stored value after the operation.
-    pub current: Option<V>,
+collection!(Map<K: [Key], V: [DeserializeOwned]>, MapView<K, V>, MapEvent<K, V>);
+many_items!(Map<K, V>);
+
+impl Group {
+    /// Returns a handle to the map called `name`. Does no I/O.
+    ///
+    /// The first write creates the map. All peers of the group should use the same `K` and `V` for
+    /// it.
+    pub fn map<K, V>(&self, name: &str) -> Map<K, V>
+    where
+        K: Key,
+        V: Serialize + DeserializeOwned,
+    {
+        Map {
+            handle: Handle::new(self, name),
+            types: PhantomData,
+        }
+    }
 }
 
 impl<K, V> Map<K, V>
@@ -58,21 +77,8 @@ where
     K: Key,
     V: Serialize + DeserializeOwned,
 {
-    pub(crate) fn new(shared: Arc<Shared>, group_shared: Arc<GroupShared>, name: &str) -> Self {
-        Self {
-            shared,
-            group_shared,
-            name: name.into(),
-            types: PhantomData,
-        }
-    }
-
-    /// Returns the map's name.
-    pub fn name(&self) -> &str {
-        &self.name
-    }
-
-    /// Sets `key` to `value`. The outcome is the previous value.
+    /// Sets `key` to `value`. The outcome is the previous value. The key loses its TTL
+    /// or its lease.
     ///
     /// Costs one round trip between the leader and a quorum, plus one to the leader if this peer is
     /// not the leader. See [`Write`] for cancellation.
@@ -80,13 +86,14 @@ where
     /// # Errors
     /// See [`crate::WriteError`].
     pub fn insert(&self, key: K, value: V) -> Write<(K, V), Option<V>> {
-        let encoded = encode(&value).map(|value| {
+        let encoded = codec::encode(&value).map(|value| {
             self.command(MapOp::Insert {
                 key: Raw(&encode_key(&key)),
                 value: Raw(&value),
             })
         });
-        self.write(encoded, (key, value), previous)
+        self.handle
+            .write_v1(encoded, (key, value), codec::maybe_value)
     }
 
     /// Inserts all `items` at one cursor, or none of them. The outcome is the number of inserts
@@ -106,7 +113,7 @@ where
     /// [`crate::Client`]. Smaller batches avoid this.
     pub fn insert_many(&self, items: impl IntoIterator<Item = (K, V)>) -> Write<Vec<(K, V)>, u64> {
         let items: Vec<(K, V)> = items.into_iter().collect();
-        self.write(self.batch(&items), items, replaced)
+        self.handle.write_v1(self.batch(&items), items, replaced)
     }
 
     /// Returns the bytes that one item takes in [`Self::insert_many`], to split input into batches.
@@ -117,7 +124,7 @@ where
         // An operation is two tags and three byte strings, each with its length as a varint.
         let string = |len: usize| len + len.max(1).ilog2() as usize / 7 + 1;
         let value = encode_value(value).map_or(0, |value| value.len());
-        2 + string(self.name.len()) + string(encode_key(key).len()) + string(value)
+        2 + string(self.name().len()) + string(encode_key(key).len()) + string(value)
     }
 
     /// Removes `key`. The outcome is the previous value.
@@ -127,11 +134,12 @@ where
         let encoded = self.command(MapOp::Remove {
             key: Raw(&encode_key(&key)),
         });
-        self.write(Ok(encoded), key, previous)
+        self.handle.write_v1(Ok(encoded), key, codec::maybe_value)
     }
 
     /// Atomically sets `key` to `value` if its current value is `expect`. `None` means absent, in
-    /// both arguments. Cost and errors are those of [`Self::insert`].
+    /// both arguments. The key keeps its TTL or its lease. Cost and errors are those of
+    /// [`Self::insert`].
     ///
     /// Peers compare encodings. If the stored value equals `expect` but has other bytes, as a
     /// `HashMap` or an older version of a `Cbor` struct may, the exchange is proposed again with
@@ -143,23 +151,150 @@ where
         expect: Option<V>,
         value: Option<V>,
     ) -> Write<(K, Option<V>, Option<V>), Exchange<V>> {
-        // The expected value is not stored, so it does not have to be readable.
-        let expected = expect.as_ref().map(encode_value).transpose();
-        let encoded = expected.map_err(Rejected::encoding).and_then(|expect| {
-            let value = value.as_ref().map(encode).transpose()?;
-            Ok(self.command(MapOp::CompareExchange {
+        let command = exchange::encode(expect.as_ref(), value.as_ref(), |expect, value| {
+            self.command(MapOp::CompareExchange {
                 key: Raw(&encode_key(&key)),
-                expect: expect.as_deref().map(Raw),
-                value: value.as_deref().map(Raw),
-            }))
+                expect,
+                value,
+            })
         });
-        self.write(encoded, (key, expect, value), exchanged)
-            .comparing(&self.shared, |(_, expect, _), stored| match expect {
-                Some(expect) => compare(expect, stored),
-                None => Comparison::Different,
+        self.handle
+            .write_v1(command, (key, expect, value), codec::exchanged)
+            .comparing(&self.handle.shared, |(_, expect, _), stored| {
+                exchange::compare(expect.as_ref(), stored)
             })
     }
 
+    /// Replaces the value of `key` with what `change` makes of it. `None` means absent, in the
+    /// argument and in the result. The outcome is the new value. The key keeps its TTL or lease.
+    ///
+    /// If another writer changes the key in between, `change` runs again on the new value. Costs
+    /// one read and one [`Self::compare_exchange`] per attempt, so the old and the new value must
+    /// fit into one command together.
+    ///
+    /// ```no_run
+    /// # async fn visit(visits: quorate::Map<String, u64>) -> Result<(), quorate::TransactError> {
+    /// visits.update("/".to_owned(), |count| Some(count.unwrap_or(0) + 1)).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`crate::TransactError`].
+    pub fn update<'a>(
+        &self,
+        key: K,
+        mut change: impl FnMut(Option<V>) -> Option<V> + Send + 'a,
+    ) -> Transact<'a, Option<V>> {
+        let (handle, key) = (self.handle.clone(), encode_key(&key));
+        Transact::new(handle.clone(), move |snapshot| {
+            let name = &handle.name;
+            snapshot.check_kind(Kind::Map, name)?;
+            let stored = snapshot.map(name).and_then(|map| map.get(&key));
+            exchange::plan_update(stored, &mut change, |expect, value| {
+                let key = Raw(&key);
+                let op = MapOp::CompareExchange { key, expect, value };
+                let command = Command::One(Op::Map { name, op }).encode();
+                handle.write_v1(Ok(command), (), codec::swapped)
+            })
+        })
+    }
+
+    /// Sets `key` to `value` unless the key exists. The outcome is `None` if the value was
+    /// inserted, and otherwise the existing value. Cost and errors are those of [`Self::insert`].
+    pub fn insert_if_absent(&self, key: K, value: V) -> Write<(K, V), Option<V>> {
+        self.put(key, value, None, true)
+    }
+
+    /// Like [`Self::insert`], but the key is removed `ttl` after this write.
+    pub fn insert_with_ttl(&self, key: K, value: V, ttl: Duration) -> Write<(K, V), Option<V>> {
+        self.insert_with(key, value, Expiry::Ttl(ttl))
+    }
+
+    /// Like [`Self::insert`], but the key is removed when `lease` expires or is revoked.
+    pub fn insert_with_lease(
+        &self,
+        key: K,
+        value: V,
+        lease: impl Into<LeaseId>,
+    ) -> Write<(K, V), Option<V>> {
+        self.insert_with(key, value, Expiry::Lease(lease.into()))
+    }
+
+    /// Like [`Self::insert`], with a TTL or a lease. A zero TTL and a lease that has ended are
+    /// refused with [`crate::WriteRefusal::Lease`].
+    pub fn insert_with(&self, key: K, value: V, expiry: Expiry) -> Write<(K, V), Option<V>> {
+        self.put(key, value, Some(expiry), false)
+    }
+
+    /// Inserts up to [`crate::limits::COMMAND_ITEMS`] items atomically. The outcome is the number
+    /// of keys that are new.
+    ///
+    /// Unlike [`Self::insert_many`], this counts as one operation of a transaction, and the reply
+    /// does not carry the replaced values. Cost and errors are those of [`Self::insert`].
+    pub fn extend(&self, items: impl IntoIterator<Item = (K, V)>) -> Write<Vec<(K, V)>, u64> {
+        let items = Vec::from_iter(items);
+        let command = encode_items(&items).map(|encoded| {
+            let raw = encoded.iter().map(|(key, value)| (Raw(key), Raw(value)));
+            self.command(MapOp::Extend(raw.collect()))
+        });
+        self.handle.write(command, items, codec::count)
+    }
+
+    /// Removes up to [`crate::limits::COMMAND_ITEMS`] keys atomically. The outcome is the number of
+    /// keys that were there. Cost and errors are those of [`Self::insert`].
+    pub fn remove_many(&self, keys: impl IntoIterator<Item = K>) -> Write<Vec<K>, u64> {
+        let (keys, encoded) = codec::keys(keys);
+        let command = self.command(MapOp::RemoveMany(codec::raws(&encoded)));
+        self.handle.write(Ok(command), keys, codec::count)
+    }
+
+    /// Removes all keys in `range` in O(log n). The outcome is their number. Errors are those of
+    /// [`Self::insert`].
+    pub fn remove_range(&self, range: &KeyRange<K>) -> Write<(), u64> {
+        let command = self.command(MapOp::RemoveRange(range.bounds().raw()));
+        self.handle.write(Ok(command), (), codec::count)
+    }
+
+    fn put(
+        &self,
+        key: K,
+        value: V,
+        expiry: Option<Expiry>,
+        if_absent: bool,
+    ) -> Write<(K, V), Option<V>> {
+        let command = codec::encode(&value).map(|value| {
+            self.command(MapOp::Put {
+                key: Raw(&encode_key(&key)),
+                value: Raw(&value),
+                expiry,
+                if_absent,
+            })
+        });
+        self.handle.write(command, (key, value), codec::maybe_value)
+    }
+
+    fn batch(&self, items: &[(K, V)]) -> Result<Bytes, Rejected> {
+        if items.len() > BATCH_ITEMS {
+            return Err(Rejected::Refused(Refusal::TooMany));
+        }
+        let encoded = encode_items(items)?;
+        let ops = encoded.iter().map(|(key, value)| Op::Map {
+            name: self.name(),
+            op: MapOp::Insert {
+                key: Raw(key),
+                value: Raw(value),
+            },
+        });
+        Ok(Command::All(ops.collect()).encode())
+    }
+}
+
+impl<K, V, A> Map<K, V, A>
+where
+    K: Key,
+    V: Serialize + DeserializeOwned,
+{
     /// Returns the value of `key`, with the consistency of `read`.
     ///
     /// Costs O(log n) in addition to the cost of the [`Read`]. Cancel-safe.
@@ -168,12 +303,12 @@ where
     /// See [`ReadError`].
     pub fn get<Q: Lookup<K> + ?Sized>(&self, key: &Q, read: Read) -> Reading<Option<V>> {
         let query = Query::Get {
-            map: Arc::clone(&self.name),
+            map: Arc::clone(&self.handle.name),
             key: encode_lookup(key).into(),
         };
         Reading::new(
-            &self.shared,
-            &self.group_shared,
+            &self.handle.shared,
+            &self.handle.group_shared,
             read,
             query,
             |answer| match answer {
@@ -189,11 +324,11 @@ where
     /// Returns the number of items. Cost and errors are those of [`Self::get`].
     pub fn len(&self, read: Read) -> Reading<u64> {
         let query = Query::Len {
-            map: Arc::clone(&self.name),
+            map: Arc::clone(&self.handle.name),
         };
         Reading::new(
-            &self.shared,
-            &self.group_shared,
+            &self.handle.shared,
+            &self.handle.group_shared,
             read,
             query,
             |answer| match answer {
@@ -229,17 +364,18 @@ where
     /// See [`ReadError`].
     pub fn page(&self, range: &KeyRange<K>, limit: usize, read: Read) -> Reading<Page<K, V>> {
         let query = Query::Page(Arc::new(PageQuery {
-            map: Arc::clone(&self.name),
+            map: Arc::clone(&self.handle.name),
             bounds: range.bounds(),
             limit,
         }));
         Reading::new(
-            &self.shared,
-            &self.group_shared,
+            &self.handle.shared,
+            &self.handle.group_shared,
             read,
             query,
             |answer| match answer {
                 Answer::Page(snapshot, query) => {
+                    snapshot.check_kind(Kind::Map, &query.map)?;
                     query.bounds.page(&snapshot, &query.map, query.limit)
                 }
                 other => Err(mismatch(&other)),
@@ -256,12 +392,16 @@ where
     pub fn iter(
         &self,
         read: Read,
-    ) -> impl Future<Output = Result<MapIter<K, V>, ReadError>> + Send + use<K, V> {
+    ) -> impl Future<Output = Result<MapIter<K, V>, ReadError>> + Send + use<K, V, A> {
         let (name, taking) = (
-            Arc::clone(&self.name),
-            Reading::snapshot(&self.shared, &self.group_shared, read),
+            Arc::clone(&self.handle.name),
+            Reading::snapshot(&self.handle.shared, &self.handle.group_shared, read),
         );
-        async move { Ok(taking.await?.iter(&name)) }
+        async move {
+            let snapshot = taking.await?;
+            snapshot.check_kind(Kind::Map, &name)?;
+            Ok(snapshot.iter(&name))
+        }
     }
 
     /// Subscribes to the map's changes as this peer applies them.
@@ -270,6 +410,9 @@ where
     /// [`crate::limits::BUFFERED_CHANGES`] changes for subscribers that resume from a cursor. A
     /// peer with a data directory also replays older changes from its checkpoints and its log. For
     /// the errors in the stream, see [`crate::ChangesError`].
+    ///
+    /// An expiry appears as a removal. [`Self::watch`] tells the two apart, and groups the changes
+    /// of a transaction.
     pub fn changes(&self, since: Since) -> Changes<K, V> {
         self.subscribe(&[], since)
     }
@@ -280,114 +423,48 @@ where
         self.subscribe(&encode_lookup(prefix), since)
     }
 
-    fn subscribe(&self, prefix: &[u8], since: Since) -> Changes<K, V> {
-        let (reply, asked) = oneshot::channel();
-        // No map has such a long name, so it has no changes: the dropped sender ends the stream,
-        // as it does if the network is closed.
-        let Some(mut keys) = collections::prefix(Kind::Map, &self.name) else {
-            return Changes::new(asked, Bytes::new(), since);
-        };
-        keys.extend_from_slice(prefix);
-        let prefix = Bytes::from(keys);
-        let request = Request::Changes {
-            group: self.group_shared.group,
-            prefix: prefix.clone(),
-            since,
-            reply,
-        };
-        drop(self.shared.mailbox.enter(request));
-        Changes::new(asked, prefix, since)
+    fn subscribe(&self, keys: &[u8], since: Since) -> Changes<K, V> {
+        Changes::new(self.handle.feed(self.handle.prefix(Kind::Map, keys), since))
     }
 
     fn command(&self, op: MapOp<'_>) -> Bytes {
-        Command::One(Op::Map {
-            name: &self.name,
-            op,
-        })
-        .encode()
+        let name = self.name();
+        Command::One(Op::Map { name, op }).encode()
+    }
+}
+
+impl<K: Key + 'static, V: DeserializeOwned + 'static, A: 'static> Map<K, V, A> {
+    /// Returns true if the map has `key`. Cost and errors are those of [`Self::get`].
+    pub fn contains_key<Q: Lookup<K> + ?Sized>(&self, key: &Q, read: Read) -> Reading<bool> {
+        let key = Encoded::new(key);
+        self.look(read, move |map| Ok(map.contains_key(&key)))
     }
 
-    fn batch(&self, items: &[(K, V)]) -> Result<Bytes, Rejected> {
-        if items.len() > BATCH_ITEMS {
-            return Err(Rejected::Refused(Refusal::TooMany));
-        }
-        let encoded = items
-            .iter()
-            .map(|(key, value)| Ok((encode_key(key), encode(value)?)))
-            .collect::<Result<Vec<_>, Rejected>>()?;
-        let ops = encoded.iter().map(|(key, value)| Op::Map {
-            name: &self.name,
-            op: MapOp::Insert {
-                key: Raw(key),
-                value: Raw(value),
-            },
-        });
-        Ok(Command::All(ops.collect()).encode())
+    /// Returns the value of `key` with the revisions of its creation and its last write. Cost and
+    /// errors are those of [`Self::get`].
+    pub fn entry<Q: Lookup<K> + ?Sized>(&self, key: &Q, read: Read) -> Reading<Option<Entry<V>>> {
+        let key = Encoded::new(key);
+        self.look(read, move |map| map.entry(&key))
     }
 
-    fn write<I, O>(
+    /// Like [`Self::watch`], but only for keys that begin with `prefix`.
+    pub fn watch_under<Q: Lookup<K> + ?Sized>(
         &self,
-        command: Result<Bytes, Rejected>,
-        input: I,
-        decode: fn(&Bytes) -> Result<O, Undecoded>,
-    ) -> Write<I, O> {
-        Write::new(
-            &self.shared,
-            self.group_shared.group,
-            command,
-            input,
-            decode,
-        )
-    }
-
-    /// Returns the id of the group that holds the map.
-    pub fn group(&self) -> GroupId {
-        self.group_shared.group
+        prefix: &Q,
+        since: Since,
+    ) -> Watch<Batch<MapEvent<K, V>>> {
+        Watch::of::<Self>(&self.handle, &encode_lookup(prefix), since)
     }
 }
 
-impl<K, V> Clone for Map<K, V> {
-    fn clone(&self) -> Self {
-        Self {
-            shared: Arc::clone(&self.shared),
-            group_shared: Arc::clone(&self.group_shared),
-            name: Arc::clone(&self.name),
-            types: PhantomData,
-        }
-    }
-}
+/// The encodings of a key and a value.
+type EncodedItem = (Vec<u8>, Vec<u8>);
 
-impl<K, V> fmt::Debug for Map<K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Map")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
-    }
-}
-
-fn encode<V: Serialize + DeserializeOwned>(value: &V) -> Result<Vec<u8>, Rejected> {
-    encode_checked(value).map_err(Rejected::encoding)
-}
-
-fn previous<V: DeserializeOwned>(outcome: &Bytes) -> Result<Option<V>, Undecoded> {
-    match single(outcome)? {
-        MapOutcome::Previous(value) => optional(value),
-        _ => Err(Undecoded::foreign(
-            "it is the outcome of a different operation",
-        )),
-    }
-}
-
-fn exchanged<V: DeserializeOwned>(outcome: &Bytes) -> Result<Exchange<V>, Undecoded> {
-    match single(outcome)? {
-        MapOutcome::Exchanged { swapped, current } => Ok(Exchange {
-            swapped,
-            current: optional(current)?,
-        }),
-        _ => Err(Undecoded::foreign(
-            "it is the outcome of a different operation",
-        )),
-    }
+fn encode_items<K: Key, V: Serialize + DeserializeOwned>(
+    items: &[(K, V)],
+) -> Result<Vec<EncodedItem>, Rejected> {
+    let encode = |(key, value): &(K, V)| Ok((encode_key(key), codec::encode(value)?));
+    items.iter().map(encode).collect()
 }
 
 /// Counts the inserts of a batch that replaced a value. The old values are not decoded, so a batch
@@ -401,26 +478,6 @@ fn replaced(outcome: &Bytes) -> Result<u64, Undecoded> {
             Ok(replacing.count() as u64)
         }
         Outcome::Refused(refusal) => Err(Undecoded::Refused(refusal)),
-        _ => Err(Undecoded::foreign(
-            "it is the outcome of a different command",
-        )),
+        _ => Err(Undecoded::unexpected()),
     }
-}
-
-fn single(outcome: &Bytes) -> Result<MapOutcome<'_>, Undecoded> {
-    match Outcome::decode(outcome) {
-        Ok(Outcome::One(OpOutcome::Map(outcome))) => Ok(outcome),
-        Ok(Outcome::Refused(refusal)) => Err(Undecoded::Refused(refusal)),
-        Ok(_) => Err(Undecoded::foreign(
-            "it is the outcome of a different command",
-        )),
-        Err(error) => Err(Undecoded::foreign(error)),
-    }
-}
-
-fn optional<V: DeserializeOwned>(value: Option<Raw<'_>>) -> Result<Option<V>, Undecoded> {
-    value
-        .map(|value| decode_value(value.0))
-        .transpose()
-        .map_err(Undecoded::foreign)
 }

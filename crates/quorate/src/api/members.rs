@@ -4,6 +4,7 @@ use std::{
     fmt,
     future::Future,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -16,6 +17,7 @@ use crate::mailbox::{
     call::{Call, CallError, IntoRequest},
     members::MemberOp,
     request::Request,
+    shared::Shared,
 };
 
 /// The future of a removal, a promotion or a demotion.
@@ -44,8 +46,7 @@ impl<M> Group<M> {
     /// [`MemberError::Closed`] if the network is closed on this peer, and [`MemberError::Busy`] if
     /// its request queue stays full.
     pub fn members(&self) -> impl Future<Output = Result<Membership, MemberError>> + Send + use<M> {
-        let call = Call::new(&self.shared, ListCall(self.id()));
-        async move { call.await.map_err(member_error) }
+        list(&self.shared, self.id())
     }
 
     /// Removes another member or this peer, typically a voter whose machine is gone for good.
@@ -144,6 +145,15 @@ impl IntoRequest for ListCall {
     fn request(self, _: Time, reply: oneshot::Sender<Membership>) -> Request {
         Request::Members(self.0, Box::new(MemberOp::List(reply)))
     }
+}
+
+/// Lists the members of `group`; see [`Group::members`].
+pub(crate) fn list(
+    shared: &Arc<Shared>,
+    group: GroupId,
+) -> impl Future<Output = Result<Membership, MemberError>> + Send + Sync + use<> {
+    let call = Call::new(shared, ListCall(group));
+    async move { call.await.map_err(member_error) }
 }
 
 fn member_error(error: CallError) -> MemberError {

@@ -49,8 +49,16 @@ pub enum Read {
 #[must_use = "a read does nothing unless it is awaited"]
 pub struct Reading<T> {
     stage: Stage,
-    decode: fn(Answer) -> Result<T, ReadError>,
+    decode: Decoder<T>,
 }
+
+enum Decoder<T> {
+    Answer(fn(Answer) -> Result<T, ReadError>),
+    /// Reads a snapshot in the caller's task. `None` once it has run.
+    Snapshot(Option<Box<ReadOnce<T>>>),
+}
+
+type ReadOnce<T> = dyn FnOnce(&Snapshot) -> Result<T, ReadError> + Send + Sync;
 
 enum Stage {
     /// May be answered from what the driver has published.
@@ -93,6 +101,7 @@ impl<T> Reading<T> {
                 query,
             )),
         };
+        let decode = Decoder::Answer(decode);
         Self { stage, decode }
     }
 
@@ -152,6 +161,17 @@ impl Reading<Snapshot> {
             },
         )
     }
+
+    /// Runs `look` on the snapshot, in the task that awaits the read.
+    pub(crate) fn looking<T>(
+        self,
+        look: impl FnOnce(&Snapshot) -> Result<T, ReadError> + Send + Sync + 'static,
+    ) -> Reading<T> {
+        Reading {
+            stage: self.stage,
+            decode: Decoder::Snapshot(Some(Box::new(look))),
+        }
+    }
 }
 
 /// A question about a group's state.
@@ -190,14 +210,15 @@ fn call(
     Call::new(shared, payload)
 }
 
-/// An answer of another kind than the question; cannot happen, and is an error rather than a
-/// panic in an application's task.
+/// Returns the error in an answer. An answer of the wrong kind cannot happen, and is an error
+/// rather than a panic in an application's task.
 pub(crate) fn mismatch(answer: &Answer) -> ReadError {
     let kind = match answer {
         Answer::Value(_) => "a value",
         Answer::Len(_) => "a length",
         Answer::Page(..) => "a page",
         Answer::Snapshot(_) => "a snapshot",
+        Answer::Failed(error) => return error.clone(),
     };
     ReadError::Decoding {
         reason: format!("internal error: the driver unexpectedly answered with {kind}"),
@@ -209,7 +230,14 @@ impl<T> Future for Reading<T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let answer = ready!(self.poll_answer(cx));
-        Poll::Ready(answer.and_then(self.decode))
+        Poll::Ready(match (&mut self.decode, answer?) {
+            (Decoder::Answer(decode), answer) => decode(answer),
+            (Decoder::Snapshot(look), Answer::Snapshot(snapshot)) => {
+                look.take()
+                    .expect("the future was polled after it completed")(&snapshot)
+            }
+            (Decoder::Snapshot(_), other) => Err(mismatch(&other)),
+        })
     }
 }
 

@@ -10,11 +10,17 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorate_core::{Cursor, GroupId, Reply, Time};
-use quorate_state::{collections::Refusal, value::Comparison};
+use quorate_core::{Cursor, GroupId, PeerId, Reply, Time};
+use quorate_state::{
+    collections::{OpOutcome, Outcome, Refusal},
+    value::Comparison,
+};
 use tokio::sync::oneshot;
 
-use super::exchange::Retry;
+use super::{
+    exchange::Retry,
+    upgrade::{Upgrade, UpgradeWait},
+};
 use crate::{
     base::name::IdempotencyKey,
     limits::COMMAND,
@@ -131,6 +137,46 @@ pub enum WriteError<I> {
         /// The cause and the fix.
         reason: &'static str,
     },
+    /// The operation needs a newer state machine version than the group runs. Not applied.
+    ///
+    /// A group upgrades by itself once all its members, learners included, are reachable and
+    /// support the version.
+    #[error(
+        "the operation needs state machine version {needed}, and the group has not upgraded: {}",
+        upgrade_hint(too_old, unreachable)
+    )]
+    #[non_exhaustive]
+    UpgradeRequired {
+        /// The version that the operation needs.
+        needed: u32,
+        /// The members that run an older program.
+        too_old: Vec<PeerId>,
+        /// The other members that hold the upgrade back, because the leader cannot reach them.
+        unreachable: Vec<PeerId>,
+    },
+    /// A condition or an operation cannot be part of this transaction. Not applied.
+    #[error("the transaction is invalid: {reason}")]
+    #[non_exhaustive]
+    InvalidTransaction {
+        /// The cause.
+        reason: &'static str,
+    },
+}
+
+fn upgrade_hint(too_old: &[PeerId], unreachable: &[PeerId]) -> String {
+    let steps = [
+        ("upgrade the members that are too old", too_old),
+        ("start or remove the unreachable members", unreachable),
+    ];
+    let step = |(step, peers): (&str, &[PeerId])| {
+        let peers = Vec::from_iter(peers.iter().map(|peer| peer.short()));
+        (!peers.is_empty()).then(|| format!("{step} ({})", peers.join(", ")))
+    };
+    let steps = Vec::from_iter(steps.into_iter().filter_map(step));
+    if steps.is_empty() {
+        return "try again".to_owned();
+    }
+    steps.join(", and ")
 }
 
 impl<I> WriteError<I> {
@@ -156,6 +202,38 @@ impl Undecoded {
     pub(crate) fn foreign(reason: impl fmt::Display) -> Self {
         Self::Foreign(reason.to_string())
     }
+
+    /// The outcome belongs to another kind of write, which used the same idempotency key.
+    pub(crate) fn unexpected() -> Self {
+        Self::foreign("it is the outcome of a different operation")
+    }
+}
+
+/// Decodes the outcome of a command with one operation.
+pub(crate) fn single(outcome: &Bytes) -> Result<OpOutcome<'_>, Undecoded> {
+    match Outcome::decode(outcome).map_err(Undecoded::foreign)? {
+        Outcome::One(outcome) => Ok(outcome),
+        Outcome::Refused(refusal) => Err(Undecoded::Refused(refusal)),
+        _ => Err(Undecoded::unexpected()),
+    }
+}
+
+/// Decodes the outcome of a write.
+pub(crate) enum Decoder<O> {
+    /// The common case, which needs no allocation.
+    Function(fn(&Bytes) -> Result<O, Undecoded>),
+    Closure(Box<DecodeOnce<O>>),
+}
+
+type DecodeOnce<O> = dyn FnOnce(&Bytes) -> Result<O, Undecoded> + Send + Sync;
+
+impl<O> Decoder<O> {
+    pub(crate) fn decode(self, outcome: &Bytes) -> Result<O, Undecoded> {
+        match self {
+            Self::Function(decode) => decode(outcome),
+            Self::Closure(decode) => decode(outcome),
+        }
+    }
 }
 
 /// The reason why a write fails on this peer, before it is proposed.
@@ -167,6 +245,18 @@ pub(crate) enum Rejected {
     Refused(Refusal),
     /// An exchange cannot be retried.
     Incomparable(&'static str),
+    /// The group's state machine is too old for the command.
+    UpgradeRequired(Box<Blockers>),
+    /// A transaction cannot be put together.
+    Invalid(&'static str),
+}
+
+/// The members that keep a group from upgrading to the version `needed`.
+#[derive(Clone, Debug)]
+pub(crate) struct Blockers {
+    pub(crate) needed: u32,
+    pub(crate) too_old: Vec<PeerId>,
+    pub(crate) unreachable: Vec<PeerId>,
 }
 
 impl Rejected {
@@ -181,6 +271,12 @@ impl<I> From<Rejected> for WriteError<I> {
             Rejected::Encoding(reason) => Self::Encoding { reason },
             Rejected::Refused(refusal) => Self::Refused(refusal),
             Rejected::Incomparable(reason) => Self::Incomparable { reason },
+            Rejected::Invalid(reason) => Self::InvalidTransaction { reason },
+            Rejected::UpgradeRequired(blockers) => Self::UpgradeRequired {
+                needed: blockers.needed,
+                too_old: blockers.too_old,
+                unreachable: blockers.unreachable,
+            },
         }
     }
 }
@@ -192,11 +288,16 @@ impl<I> From<Rejected> for WriteError<I> {
 ///
 /// A write that may be in the log is never sent again, unless it has an idempotency key. See
 /// [`Write::idempotency_key`] and [`crate::Client`].
+///
+/// A write to a collection can also become part of a [`crate::Transaction`] instead of being
+/// awaited.
 #[must_use = "a write does nothing unless it is awaited"]
 pub struct Write<I, O> {
     call: Result<Call<WriteCall>, Rejected>,
-    input: Option<I>,
-    decode: fn(&Bytes) -> Result<O, Undecoded>,
+    /// The input and the decoder, until the write completes.
+    pending: Option<(I, Decoder<O>)>,
+    /// Present while the command waits for the state machine version that it needs.
+    upgrade: Option<Box<UpgradeWait>>,
     /// Present for a compare-and-exchange.
     retry: Option<Box<Retry<I>>>,
 }
@@ -246,8 +347,61 @@ impl<I, O> Write<I, O> {
         };
         Self {
             call: command.map(|command| Call::new(shared, payload(command))),
-            input: Some(input),
-            decode,
+            pending: Some((input, Decoder::Function(decode))),
+            upgrade: None,
+            retry: None,
+        }
+    }
+
+    /// Holds the command back until `upgrade` completes.
+    pub(crate) fn after_upgrade(mut self, upgrade: Option<Box<UpgradeWait>>) -> Self {
+        self.upgrade = upgrade;
+        self
+    }
+
+    /// Replaces the decoder with the one that `wrap` makes of it.
+    pub(crate) fn decoding<U>(self, wrap: impl FnOnce(Decoder<O>) -> Decoder<U>) -> Write<I, U> {
+        Write {
+            call: self.call,
+            pending: self.pending.map(|(input, decoder)| (input, wrap(decoder))),
+            upgrade: self.upgrade,
+            retry: self.retry,
+        }
+    }
+
+    /// Takes the write apart, to make it an operation of a transaction of `group`.
+    pub(crate) fn into_parts(mut self, group: GroupId) -> Result<(Bytes, Decoder<O>), Rejected> {
+        let planned = self.plan();
+        self.call?;
+        Err(Rejected::Invalid(match planned.zip(self.pending) {
+            Some(((call, _), _)) if call.group != group => "an operation belongs to another group",
+            Some(((call, _), _)) if call.name.is_some() => {
+                "an operation has an idempotency key; set the key on the transaction's commit"
+            }
+            Some(((call, _), (_, decoder))) => return Ok((call.command, decoder)),
+            None => "an operation has been polled already",
+        }))
+    }
+
+    /// Converts the outcome with `convert`, which runs once the write has been applied.
+    pub fn map_outcome<U>(self, convert: impl FnOnce(O) -> U + Send + Sync + 'static) -> Write<I, U>
+    where
+        O: 'static,
+    {
+        self.decoding(|decoder| {
+            Decoder::Closure(Box::new(|outcome| decoder.decode(outcome).map(convert)))
+        })
+    }
+
+    /// Drops the input, so that errors do not return it. With [`Self::map_outcome`], this gives
+    /// different operations one type, to collect them in a `Vec` for a [`crate::Transaction`].
+    ///
+    /// A compare-and-exchange then compares only encodings, as it does in a transaction.
+    pub fn without_input(self) -> Write<(), O> {
+        Write {
+            call: self.call,
+            pending: self.pending.map(|(_, decoder)| ((), decoder)),
+            upgrade: self.upgrade,
             retry: None,
         }
     }
@@ -318,14 +472,27 @@ impl<I, O> Write<I, O> {
         if let Some(retry) = &mut self.retry {
             retry.start(call.timeout());
         }
+        if let Some(upgrade) = &mut self.upgrade {
+            match ready!(upgrade.poll(cx, call.timeout())) {
+                Upgrade::Done { remaining } => {
+                    call.set_timeout(remaining);
+                    self.upgrade = None;
+                }
+                Upgrade::Unanswered(reply) => return Poll::Ready(Some(Ok(reply))),
+                Upgrade::Blocked(blockers) => {
+                    self.call = Err(Rejected::UpgradeRequired(blockers));
+                    return Poll::Ready(None);
+                }
+            }
+        }
         Pin::new(call).poll(cx).map(Some)
     }
 
     /// Returns true if `answer` is a failed exchange that is not final. The write then holds a new
     /// unnamed request, or the reason why there can be none, and must be polled again.
     pub(crate) fn retries_after(&mut self, answer: Option<&Result<Reply, CallError>>) -> bool {
-        let (Some(retry), Some(input), Some(Ok(Reply::Committed { outcome, .. }))) =
-            (&mut self.retry, &self.input, answer)
+        let (Some(retry), Some((input, _)), Some(Ok(Reply::Committed { outcome, .. }))) =
+            (&mut self.retry, &self.pending, answer)
         else {
             return false;
         };
@@ -350,8 +517,8 @@ impl<I, O> Write<I, O> {
         &mut self,
         answer: Option<Result<Reply, CallError>>,
     ) -> Result<Committed<O>, WriteError<I>> {
-        let value = self
-            .input
+        let (value, decoder) = self
+            .pending
             .take()
             .expect("the future was polled after it completed");
         let Some(answer) = answer else {
@@ -362,7 +529,7 @@ impl<I, O> Write<I, O> {
         };
         Err(match answer {
             Ok(Reply::Committed { cursor, outcome }) => {
-                return match (self.decode)(&outcome) {
+                return match decoder.decode(&outcome) {
                     Ok(outcome) => Ok(Committed { cursor, outcome }),
                     Err(Undecoded::Refused(refusal)) => Err(WriteError::Refused(refusal)),
                     Err(Undecoded::Foreign(reason)) => Err(WriteError::Decoding { cursor, reason }),

@@ -16,4 +16,6 @@ pub(crate) struct GroupShared {
     pub(crate) checkpoints: Option<CheckpointHandle>,
     /// As many permits as commands may be fed and not yet heard of.
     pub(crate) feeding: Arc<Semaphore>,
+    /// One permit, which orders the writes that wait for an upgrade of the state machine.
+    pub(crate) upgrade_turn: Semaphore,
 }

@@ -33,7 +33,7 @@ use futures::Stream;
 use quorate_core::{Cursor, GenesisId, Index};
 use quorate_state::{
     Change as RawChange,
-    collections::{Key, decode_key, decode_value, split_key},
+    collections::{Event, Key, RawRange, decode_key, decode_value, event, is_note, split_key},
 };
 use serde::de::DeserializeOwned;
 use tokio::{
@@ -119,10 +119,13 @@ pub enum ChangesError {
     Lagged(Cursor),
     /// Changes up to and including this cursor are missing, because the subscriber was too slow.
     /// Read the state at this cursor or later. The stream continues just after the cursor.
+    ///
+    /// A [`Changes`] stream also reports this for a `clear` or a `remove_range` of more than
+    /// [`crate::limits::REPORTED_REMOVALS`] keys.
     #[error(
         "changes up to cursor {0} are missing (a subscriber may fall behind by at most {entries} \
-         entries or {mib} MiB, and a snapshot may replace entries): read the state at this cursor \
-         or later",
+         entries or {mib} MiB, a snapshot may replace entries, and a large range of keys may be \
+         removed at once): read the state at this cursor or later",
         entries = SUBSCRIBER_CHANGES,
         mib = SUBSCRIBER_BYTES >> 20
     )]
@@ -197,14 +200,19 @@ fn present(here: &Option<GenesisId>) -> String {
 /// The stream stays open and silent while this peer has no quorum. To notice that, wait for
 /// [`crate::When::quorum_lost`] beside it.
 pub struct Changes<K, V> {
+    feed: Feed,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+/// The untyped changes of one subscription.
+pub(crate) struct Feed {
     source: Source,
     /// What the keys begin with.
-    prefix: Bytes,
+    pub(crate) prefix: Bytes,
     /// Changes up to here are not wanted.
     after: Index,
     batch: Batch,
     at: usize,
-    types: PhantomData<fn() -> (K, V)>,
 }
 
 enum Source {
@@ -224,6 +232,22 @@ struct Comparing {
 }
 
 impl<K, V> Changes<K, V> {
+    pub(crate) fn new(feed: Feed) -> Self {
+        let types = PhantomData;
+        Self { feed, types }
+    }
+
+    /// Returns true while the stream is fed directly with the changes that this peer applies.
+    ///
+    /// If a poll returns `Pending` and this is true afterwards, the stream has yielded every change
+    /// that was applied before that poll. Otherwise older changes may still be on their way, from
+    /// a replay or from the comparison of two states.
+    pub fn is_live(&self) -> bool {
+        self.feed.is_live()
+    }
+}
+
+impl Feed {
     /// Waits for the driver's answer to a subscription to the keys that begin with `prefix`.
     pub(crate) fn new(asked: oneshot::Receiver<Subscribed>, prefix: Bytes, since: Since) -> Self {
         Self {
@@ -235,21 +259,31 @@ impl<K, V> Changes<K, V> {
             },
             batch: Arc::new([]),
             at: 0,
-            types: PhantomData,
         }
     }
 
-    /// Returns true while the stream is fed directly with the changes that this peer applies.
-    ///
-    /// If a poll returns `Pending` and this is true afterwards, the stream has yielded every change
-    /// that was applied before that poll. Otherwise older changes may still be on their way, from
-    /// a replay or from the comparison of two states.
-    pub fn is_live(&self) -> bool {
+    pub(crate) fn is_live(&self) -> bool {
         matches!(self.source, Source::Live(_))
     }
 
+    /// Returns true while more differences after a snapshot install are to come.
+    pub(crate) fn is_comparing(&self) -> bool {
+        matches!(self.source, Source::Comparing(..))
+    }
+
+    /// Takes the remaining changes of the current entry; none if the batch needs a refill.
+    pub(crate) fn take_entry(&mut self) -> &[RawChange] {
+        let mut entries = self.batch[self.at..].chunk_by(|a, b| a.cursor == b.cursor);
+        let entry = entries.next().unwrap_or_default();
+        self.at += entry.len();
+        entry
+    }
+
     /// Fills the batch, perhaps with nothing, or says what there is in its place.
-    fn poll_refill(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<(), ChangesError>>> {
+    pub(crate) fn poll_refill(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<(), ChangesError>>> {
         // An idle subscriber must not keep its last batch alive.
         (self.at, self.batch) = (0, Batch::default());
         loop {
@@ -374,13 +408,24 @@ impl<K: Key, V: DeserializeOwned> Stream for Changes<K, V> {
     type Item = Result<Change<K, V>, ChangesError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let feed = &mut self.feed;
         loop {
-            if let Some(change) = self.batch.get(self.at) {
-                let change = typed(change);
-                self.at += 1;
-                return Poll::Ready(Some(change));
+            while let Some(change) = feed.batch.get(feed.at) {
+                if !is_note(change) {
+                    feed.at += 1;
+                    return Poll::Ready(Some(typed(change)));
+                }
+                // A `Change` cannot express the removal of a range, so it counts as a gap.
+                if let Some((.., Event::RangeRemoved { range, .. })) = event(&feed.batch, feed.at)
+                    && overlaps(&range, &feed.prefix)
+                {
+                    let missed = ChangesError::Missed(change.cursor);
+                    feed.take_entry();
+                    return Poll::Ready(Some(Err(missed)));
+                }
+                feed.at += 1;
             }
-            match ready!(self.poll_refill(cx)) {
+            match ready!(feed.poll_refill(cx)) {
                 Some(Ok(())) => {}
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),
                 None => return Poll::Ready(None),
@@ -395,6 +440,13 @@ impl<K, V> fmt::Debug for Changes<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Changes").finish_non_exhaustive()
     }
+}
+
+/// Returns true if `range`, of one collection's keys, can hold keys under the subscribed `prefix`.
+pub(crate) fn overlaps(range: &RawRange<'_>, prefix: &[u8]) -> bool {
+    let keys = split_key(prefix).map_or(&[][..], |(.., keys)| keys);
+    let starts_in_time = range.start.0 <= keys || range.start.0.starts_with(keys);
+    starts_in_time && range.end.is_none_or(|end| keys < end.0)
 }
 
 fn typed<K, V>(change: &RawChange) -> Result<Change<K, V>, ChangesError>

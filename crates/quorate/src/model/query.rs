@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
+use quorate_state::collections::Kind;
 
 use super::{range::PageQuery, snapshot::Snapshot};
 
@@ -26,6 +27,7 @@ pub(crate) enum Answer {
     Len(u64),
     Page(Snapshot, Arc<PageQuery>),
     Snapshot(Snapshot),
+    Failed(ReadError),
 }
 
 /// A read failed. Reads change nothing, so retrying is always safe.
@@ -67,6 +69,13 @@ pub enum ReadError {
          state yet: try again when the group has a quorum, or read at another peer"
     )]
     NotCaughtUp,
+    /// The name belongs to another kind of collection.
+    #[error("the name belongs to a {found}: use a handle of that kind, or another name")]
+    #[non_exhaustive]
+    WrongKind {
+        /// The kind of the existing collection.
+        found: Kind,
+    },
 }
 
 /// What is stored does not decode as the handle's types.

@@ -8,7 +8,7 @@ use std::{fmt, marker::PhantomData, sync::Arc};
 
 use quorate_core::Cursor;
 use quorate_state::{
-    collections::{Key, Lookup, decode_key, decode_value, encode_lookup},
+    collections::{Key, Lookup, RawRange, decode_key, decode_value, encode_lookup},
     tree::ValueRef,
 };
 use serde::de::DeserializeOwned;
@@ -122,6 +122,19 @@ impl<K> KeyRange<K> {
         self
     }
 
+    /// Returns true if `key` is in the range.
+    pub fn contains<Q: Lookup<K> + ?Sized>(&self, key: &Q) -> bool {
+        let (bounds, key) = (self.bounds(), encode_lookup(key));
+        bounds.start <= key && bounds.end.is_none_or(|end| key < end)
+    }
+
+    pub(crate) fn from_raw(raw: &RawRange<'_>) -> Self {
+        let mut range = Self::all();
+        range.bounds.start = raw.start.0.to_vec();
+        range.bounds.end = raw.end.map(|end| end.0.to_vec());
+        range
+    }
+
     pub(crate) fn bounds(&self) -> Bounds {
         match &self.first {
             Some(first) => self.bounds.clone().starting_at(first.clone()),
@@ -140,6 +153,14 @@ impl<K> Clone for KeyRange<K> {
     }
 }
 
+impl<K> PartialEq for KeyRange<K> {
+    fn eq(&self, other: &Self) -> bool {
+        self.bounds() == other.bounds()
+    }
+}
+
+impl<K> Eq for KeyRange<K> {}
+
 impl<K> fmt::Debug for KeyRange<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("KeyRange").field(&self.bounds()).finish()
@@ -155,11 +176,11 @@ pub(crate) struct PageQuery {
 }
 
 /// A half-open interval of encoded keys, with a direction.
-#[derive(Clone, Default, Debug)]
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Bounds {
-    start: Vec<u8>,
-    end: Option<Vec<u8>>,
-    reverse: bool,
+    pub(crate) start: Vec<u8>,
+    pub(crate) end: Option<Vec<u8>>,
+    pub(crate) reverse: bool,
 }
 
 /// Decoded items, and the encoded key of the item that follows them.
@@ -174,6 +195,20 @@ impl Bounds {
             self.raise_start(first);
         }
         self
+    }
+
+    /// Drops the keys that come after `last` in the direction of reading.
+    pub(crate) fn ending_at(mut self, last: Vec<u8>) -> Self {
+        if self.reverse {
+            self.raise_start(last);
+        } else {
+            self.lower_end(successor(last));
+        }
+        self
+    }
+
+    pub(crate) fn raw(&self) -> RawRange<'_> {
+        RawRange::new(&self.start, self.end.as_deref())
     }
 
     pub(crate) fn page<K: Key, V: DeserializeOwned>(

@@ -10,7 +10,7 @@ use std::{
 use quorate_core::Cursor;
 use quorate_state::{
     View,
-    collections::{Key, Lookup, MapView, decode_value, encode_lookup},
+    collections::{self, Key, Kind, Lookup, MapView, Refusal, decode_value, encode_lookup},
     tree::Tree,
 };
 use serde::de::DeserializeOwned;
@@ -137,13 +137,38 @@ impl Snapshot {
         &self.tree
     }
 
+    pub(crate) fn state(&self) -> View<'_> {
+        View::new(&self.tree)
+    }
+
+    /// Fails if `name` belongs to a collection of another kind than `kind`.
+    pub(crate) fn check_kind(&self, kind: Kind, name: &str) -> Result<(), ReadError> {
+        match collections::check_kind(self.state(), kind, name) {
+            Err(Refusal::WrongKind { found }) => Err(ReadError::WrongKind { found }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the number of items in a collection.
+    pub(crate) fn len_of(&self, kind: Kind, name: &str) -> u64 {
+        collections::len(self.state(), kind, name)
+    }
+
     pub(crate) fn answer(&self, query: &Query) -> Answer {
+        // Only a map has items under its name, so only an empty answer needs the check.
+        let empty = |map, answer| match self.check_kind(Kind::Map, map) {
+            Ok(()) => answer,
+            Err(error) => Answer::Failed(error),
+        };
         match query {
-            Query::Get { map, key } => {
-                let value = self.map(map).and_then(|map| map.get(key));
-                Answer::Value(value.map(|value| value.to_bytes()))
-            }
-            Query::Len { map } => Answer::Len(self.len(map)),
+            Query::Get { map, key } => match self.map(map).and_then(|map| map.get(key)) {
+                Some(value) => Answer::Value(Some(value.to_bytes())),
+                None => empty(map, Answer::Value(None)),
+            },
+            Query::Len { map } => match self.len(map) {
+                0 => empty(map, Answer::Len(0)),
+                len => Answer::Len(len),
+            },
             Query::Page(page) => Answer::Page(self.clone(), Arc::clone(page)),
             Query::Snapshot => Answer::Snapshot(self.clone()),
         }
@@ -151,7 +176,7 @@ impl Snapshot {
 
     /// Looks at a map; nothing if no map can have that name.
     pub(crate) fn map(&self, name: &str) -> Option<MapView<'_>> {
-        MapView::new(View::new(&self.tree), name)
+        MapView::new(self.state(), name)
     }
 }
 

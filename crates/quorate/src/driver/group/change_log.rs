@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::{Cursor, GenesisId};
-use quorate_state::Change;
+use quorate_state::{Change, collections::concerns};
 
 use super::buffered_change::BufferedChange;
 use crate::{
@@ -27,6 +27,9 @@ pub(crate) use resume::{Pending, Recovery, Replays};
 
 /// What one change costs beyond its key and value.
 const OVERHEAD: usize = 64;
+
+/// The beginning of the key of a note, which describes a change beyond its key and value.
+const NOTE: &[u8] = &[0xff];
 
 /// A group's changes.
 #[derive(Debug, Default)]
@@ -181,8 +184,9 @@ impl ChangeLog {
             .iter()
             .chain(back)
             .skip(first)
-            .filter(|change| change.key().starts_with(prefix))
+            .filter(|change| change.key().starts_with(prefix) || change.key().starts_with(NOTE))
             .map(BufferedChange::change)
+            .filter(|change| concerns(change, prefix))
             .collect();
         subscriber.preload(late.chunk_by(|a, b| a.cursor == b.cursor).map(|entry| {
             let bytes = entry.iter().map(cost).sum();
@@ -193,7 +197,7 @@ impl ChangeLog {
     /// Gives the changes of one entry to those who listen.
     fn publish(&mut self, entry: &[Change]) {
         for (prefix, broadcast) in &mut self.broadcasts {
-            let theirs = |change: &&Change| change.key.starts_with(prefix);
+            let theirs = |change: &&Change| concerns(change, prefix);
             let batch: Batch = entry.iter().filter(theirs).cloned().collect();
             if let Some(last) = batch.last() {
                 let (bytes, cursor) = (batch.iter().map(cost).sum(), last.cursor);
@@ -239,7 +243,7 @@ mod tests {
     use crate::{
         base::{broadcast::Taken, position::Position},
         limits::SLICE_DIFFERENCES,
-        model::changes::{Changes, Subscription},
+        model::changes::{Changes, Feed, Subscription},
     };
 
     const GENESIS: GenesisId = GenesisId([1; 16]);
@@ -450,7 +454,7 @@ mod tests {
         let (reply, asked) = oneshot::channel();
         let subscribed = history.subscribe(prefix.clone(), since);
         reply.send(subscribed.map(Subscription::Live)).unwrap();
-        Changes::new(asked, prefix, since)
+        Changes::new(Feed::new(asked, prefix, since))
     }
 
     /// Takes `n` items, as (index, key, whether there is a value) or the error.

@@ -132,6 +132,7 @@ impl Host {
             published: Published::default(),
             checkpoints,
             feeding: Arc::new(Semaphore::new(SUBMITTED_COMMANDS)),
+            upgrade_turn: Semaphore::new(1),
         };
         let machine = crate::model::alarm::RowAlarm::new(&shared.meters, label).watching(machine);
         let mut replica = Replica::new(machine);

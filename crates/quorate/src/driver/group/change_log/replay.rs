@@ -25,7 +25,9 @@ use std::{
 use bytes::Bytes;
 use quorate_core::{Digest, GenesisId, GroupId, Index, StateDone};
 use quorate_net::with_causes;
-use quorate_state::{Change, Fork, Machine, Replica, replica::salt, tree::Rebuild};
+use quorate_state::{
+    Change, Fork, Machine, Replica, collections::concerns, replica::salt, tree::Rebuild,
+};
 use quorate_vault::{CheckpointId, ListedCheckpoint, Vault};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
@@ -250,7 +252,7 @@ impl Work {
             return None;
         };
         let mut changes = self.replica.take_changes();
-        changes.retain(|change| change.cursor.index > after && change.key.starts_with(prefix));
+        changes.retain(|change| change.cursor.index > after && concerns(change, prefix));
         Some(changes)
     }
 }

@@ -1,0 +1,183 @@
+//! The wait of a write for the state machine version that its command needs.
+//!
+//! Every history begins at version 1, and the leader upgrades it within a heartbeat once all
+//! members support version 2. A write therefore waits, and fails early only if a member is known
+//! to be too old. In a group that is still empty, a version 1 command waits too, briefly, so that
+//! the first keys get revisions.
+
+use std::{
+    future::Future,
+    pin::{Pin, pin},
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use futures::{FutureExt, future::maybe_done};
+use quorate_core::{MemberStatus, Membership, Reply};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    collection::handle::Handle,
+    members,
+    write::{Blockers, Rejected, WriteError},
+};
+use crate::{limits::FIRST_WRITE_DELAY, model::status::GroupStatus};
+
+/// The machine version of all operations that release 0.1.0 lacks.
+pub(crate) const VERSION: u32 = 2;
+
+/// The pause between two questions to the leader about the members.
+const ASK_AGAIN: Duration = Duration::from_millis(250);
+
+/// How long a write waits for an earlier one to be sent, before the order is given up. The earlier
+/// future may never be polled again.
+const TURN: Duration = Duration::from_secs(1);
+
+/// How much a command depends on [`VERSION`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Need {
+    Required,
+    /// Version 1 applies the command too, but records no revisions.
+    Preferred,
+}
+
+/// A write's wait for [`VERSION`].
+pub(crate) struct UpgradeWait {
+    handle: Handle,
+    need: Need,
+    /// Present between the first poll of an attempt and its end.
+    waiting: Option<Pin<Box<dyn Future<Output = Upgrade> + Send + Sync>>>,
+}
+
+/// How an [`UpgradeWait`] ended.
+pub(crate) enum Upgrade {
+    /// The command can be sent, and this much of the write's timeout is left.
+    Done {
+        remaining: Duration,
+    },
+    /// This peer could not find out.
+    Unanswered(Reply),
+    Blocked(Box<Blockers>),
+}
+
+impl Need {
+    fn is_met(self, status: &GroupStatus) -> bool {
+        let is_new = status.items == 0 && status.session.is_none() && status.poisoned.is_none();
+        status.version >= VERSION || (self == Self::Preferred && (!is_new || status.left))
+    }
+}
+
+impl UpgradeWait {
+    /// Returns `None` if there is nothing to wait for.
+    pub(crate) fn new(handle: &Handle, need: Need) -> Option<Box<Self>> {
+        let is_met = need.is_met(&handle.group_shared.status.borrow());
+        // A write must not overtake those that have waited and are being sent now.
+        let turn = &handle.group_shared.upgrade_turn;
+        let is_next = turn.available_permits() > 0 || turn.is_closed();
+        (!is_met || !is_next).then(|| {
+            Box::new(Self {
+                handle: handle.clone(),
+                need,
+                waiting: None,
+            })
+        })
+    }
+
+    /// Waits for at most `limit`. A poll after the end starts a new wait, for a client's retry.
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>, limit: Duration) -> Poll<Upgrade> {
+        let waiting = self.waiting.get_or_insert_with(|| {
+            let (handle, need) = (self.handle.clone(), self.need);
+            Box::pin(async move { wait(&handle, need, limit).await })
+        });
+        let upgrade = ready!(waiting.as_mut().poll(cx));
+        self.waiting = None;
+        Poll::Ready(upgrade)
+    }
+}
+
+/// Waits until the group runs [`VERSION`], or fails as a write would.
+pub(crate) async fn require(handle: &Handle, limit: Duration) -> Result<(), WriteError<()>> {
+    let Some(mut wait) = UpgradeWait::new(handle, Need::Required) else {
+        return Ok(());
+    };
+    match std::future::poll_fn(|cx| wait.poll(cx, limit)).await {
+        Upgrade::Done { .. } => Ok(()),
+        Upgrade::Unanswered(Reply::Closed) => Err(WriteError::Closed { value: () }),
+        Upgrade::Unanswered(_) => Err(WriteError::Unavailable { value: () }),
+        Upgrade::Blocked(blockers) => Err(Rejected::UpgradeRequired(blockers).into()),
+    }
+}
+
+/// Waits until `need` is met, a member is known to be too old, or `limit` has passed.
+async fn wait(handle: &Handle, need: Need, limit: Duration) -> Upgrade {
+    let (start, mut status) = (Instant::now(), handle.group_shared.status.clone());
+    // The semaphore is fair, so pipelined writes are sent in the order of their first polls.
+    let mut turn = pin!(maybe_done(handle.group_shared.upgrade_turn.acquire()));
+    turn.as_mut().now_or_never();
+    let mut blockers = None;
+    let giving_up = async {
+        match need {
+            Need::Required => find_blockers(handle, &mut blockers).await,
+            Need::Preferred => {
+                let mut status = handle.group_shared.status.clone();
+                drop(status.wait_for(|status| status.leader.is_some()).await);
+                sleep(FIRST_WRITE_DELAY).await;
+            }
+        }
+    };
+    let waiting = async {
+        tokio::select! {
+            biased;
+            _ = status.wait_for(|status| need.is_met(status) || status.closed) => {}
+            () = giving_up => {}
+        }
+    };
+    // A write that can do without the upgrade keeps half of its time for the commit.
+    let most = limit / if need == Need::Required { 1 } else { 2 };
+    // The status tells how the wait has ended.
+    timeout(most, waiting).await.unwrap_or_default();
+    if need == Need::Preferred || need.is_met(&status.borrow()) {
+        let remaining = limit.saturating_sub(start.elapsed());
+        if timeout(TURN, turn).await.is_err() {
+            handle.group_shared.upgrade_turn.close();
+        }
+        return Upgrade::Done { remaining };
+    }
+    match blockers {
+        _ if status.borrow().closed => Upgrade::Unanswered(Reply::Closed),
+        Some(blockers) => Upgrade::Blocked(Box::new(blockers)),
+        None => Upgrade::Unanswered(Reply::Unavailable),
+    }
+}
+
+/// Keeps `found` up to date, and completes once it names a member that is too old.
+async fn find_blockers(handle: &Handle, found: &mut Option<Blockers>) {
+    let mut status = handle.group_shared.status.clone();
+    loop {
+        // A peer that has not caught up may only lack the entry of the upgrade.
+        if !status.borrow().is_caught_up() {
+            *found = None;
+            drop(status.wait_for(GroupStatus::is_caught_up).await);
+        }
+        let membership = members::list(&handle.shared, handle.group_shared.group).await;
+        *found = membership.ok().as_ref().and_then(blockers);
+        if found.as_ref().is_some_and(|it| !it.too_old.is_empty()) {
+            return;
+        }
+        sleep(ASK_AGAIN).await;
+    }
+}
+
+fn blockers(membership: &Membership) -> Option<Blockers> {
+    let peers = |select: fn(&MemberStatus) -> bool| {
+        let selected = membership.members.iter().filter(|status| select(status));
+        Vec::from_iter(selected.map(|status| status.member.peer))
+    };
+    let too_old = peers(|status| status.outdated);
+    let unreachable = peers(|status| !status.outdated && status.reachable == Some(false));
+    (!too_old.is_empty() || !unreachable.is_empty()).then_some(Blockers {
+        needed: VERSION,
+        too_old,
+        unreachable,
+    })
+}
