@@ -15,6 +15,7 @@
 
 pub(crate) mod checkpoint;
 mod discovery;
+mod expiry;
 pub(crate) mod group;
 mod inbound;
 mod link_reports;
@@ -112,6 +113,7 @@ pub(crate) struct Driver {
     now: Now,
     link_reports: LinkReports,
     silence: Silence,
+    expiry: expiry::ExpiryTimers,
     // GroupOutcome to keep their memory.
     effects: Effects,
     disk: Vec<DiskOp>,
@@ -131,6 +133,8 @@ enum Waiter {
     /// Somebody who is told the reply as it is.
     Told(oneshot::Sender<Reply>),
     Member(members::MemberWaiter),
+    /// An expiry timer, which learns the result from the state instead.
+    Tick,
     Submit {
         /// Given back with the waiter.
         _room: OwnedSemaphorePermit,
@@ -202,6 +206,7 @@ impl Driver {
             over: false,
             link_reports: LinkReports::default(),
             silence: Silence::default(),
+            expiry: expiry::ExpiryTimers::default(),
             effects: Effects::new(),
             disk: Vec::new(),
             written: Vec::new(),
@@ -254,6 +259,7 @@ impl Driver {
     /// Waits until there is something to do.
     async fn wait(&mut self, alarm: &mut Alarm) {
         let due = self.peer.deadline().into_iter().chain(self.log.deadline());
+        let due = due.chain(self.expiry.deadline());
         alarm.set(due.chain(self.link_reports.deadline()).min(), &self.shared);
         let discovery = self.discovery.as_mut();
         tokio::select! {

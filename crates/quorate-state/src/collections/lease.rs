@@ -13,6 +13,8 @@
 //! attached to them.
 
 mod records;
+#[cfg(test)]
+mod tests;
 mod tick;
 mod timer;
 
@@ -152,7 +154,7 @@ impl LeaseOp<'_> {
         match self {
             Self::Grant { .. } | Self::KeepAlive { .. } => false,
             Self::Revoke { .. } | Self::Tick(_) => true,
-            Self::Lock(command) => command.op != LockOp::Release,
+            Self::Lock(command) => matches!(command.op, LockOp::Acquire { .. }),
         }
     }
 }
@@ -163,6 +165,8 @@ impl LeaseOp<'_> {
 pub enum LeaseOutcome {
     /// The lease was granted or renewed.
     Alive {
+        /// The lease.
+        lease: LeaseId,
         /// The lease's TTL.
         ttl: Duration,
     },
@@ -296,6 +300,7 @@ pub(super) fn renew(cx: &mut ApplyContext<'_>, id: LeaseId, ttl: u64) -> LeaseOu
     let timer = Timer::pending(cx);
     records::put_lease(cx, lease, LeaseRecord { ttl, timer });
     LeaseOutcome::Alive {
+        lease: id,
         ttl: Duration::from_millis(ttl),
     }
 }

@@ -135,6 +135,11 @@ pub enum LockOp<'a> {
     },
     /// Gives up the place, whether it holds the lock or waits.
     Release,
+    /// Changes the value of the holder. Any other lease gets [`LockOutcome::Busy`].
+    Proclaim {
+        /// The new value.
+        value: Raw<'a>,
+    },
 }
 
 /// The outcome of a [`LockOp`].
@@ -150,7 +155,7 @@ pub enum LockOutcome {
         /// The number of earlier places, including the holder's.
         ahead: u64,
     },
-    /// Another lease holds the lock, and nothing was changed.
+    /// The lease does not hold the lock, and nothing was changed.
     Busy,
     /// The lease has no place any more. True if it had one.
     Released(bool),
@@ -189,6 +194,13 @@ pub fn queue<'a>(
 pub fn is_held(state: View<'_>, kind: LockKind, name: &str, token: FencingToken) -> bool {
     let holder = queue(state, kind, name).next();
     holder.is_some_and(|holder| holder.token == token)
+}
+
+/// Returns true if `lease` holds the lock or waits for it; O(log n).
+pub fn contends(state: View<'_>, kind: LockKind, name: &str, lease: LeaseId) -> bool {
+    let key = LeaseKey::current(state, lease);
+    let place = prefix(kind, name).and_then(|queue| lease::lock_place(state, key, &queue));
+    place.is_some() && lease::is_alive(state, lease)
 }
 
 pub(super) fn holds(state: View<'_>, fence: &Fence<'_>) -> bool {
@@ -234,33 +246,53 @@ fn contenders<'a>(state: View<'a>, queue: &[u8]) -> impl Iterator<Item = Contend
     })
 }
 
-/// Applies a command on a lock.
+/// Applies a command on a lock. A refusal changes nothing.
 pub(super) fn apply(
     cx: &mut ApplyContext<'_>,
     command: &LockCommand<'_>,
 ) -> Result<LockOutcome, Refusal> {
     let queue = prefix(command.kind, command.name).ok_or(Refusal::Name)?;
     let lease = LeaseKey::current(cx.view(), command.lease);
-    let LockOp::Acquire { value, wait, grant } = command.op else {
-        return Ok(LockOutcome::Released(leave(cx, &queue, lease)));
-    };
-    if value.0.len() > limits::LOCK_VALUE {
-        return Err(LeaseRefusal::LockValue.into());
+    match command.op {
+        LockOp::Acquire { value, .. } | LockOp::Proclaim { value }
+            if value.0.len() > limits::LOCK_VALUE =>
+        {
+            Err(LeaseRefusal::LockValue.into())
+        }
+        LockOp::Acquire { value, wait, grant } => acquire(cx, &queue, lease, value, wait, grant),
+        LockOp::Release => Ok(LockOutcome::Released(leave(cx, &queue, lease))),
+        LockOp::Proclaim { value } => {
+            let holder = contenders(cx.view(), &queue).next();
+            let Some(holder) = holder.filter(|holder| holder.lease == lease.id) else {
+                return Ok(LockOutcome::Busy);
+            };
+            put_place(cx, &queue, lease, holder.token.index, value);
+            Ok(LockOutcome::Acquired(holder.token))
+        }
     }
+}
+
+fn acquire(
+    cx: &mut ApplyContext<'_>,
+    queue: &[u8],
+    lease: LeaseKey,
+    value: Raw<'_>,
+    wait: bool,
+    grant: Option<Duration>,
+) -> Result<LockOutcome, Refusal> {
     let state = cx.view();
-    let ttl = grant.map(|ttl| lease::check_grant(state, lease.id, ttl));
-    let ttl = ttl.transpose()?;
-    if ttl.is_none() {
-        lease::check_alive(state, lease.id)?;
-    }
-    let holder = contenders(state, &queue).next();
-    let holder = holder.filter(|holder| holder.lease != lease.id);
+    let ttl = match grant {
+        Some(ttl) => Some(lease::check_grant(state, lease.id, ttl)?),
+        None => lease::check_alive(state, lease.id).map(|()| None)?,
+    };
+    let holder = contenders(state, queue).next();
     let steals = !wait && cx.planted().has_bug(Bug::LockStolen);
-    if holder.is_some() && !wait && !steals {
+    let is_busy = holder.is_some_and(|holder| holder.lease != lease.id) && !steals;
+    if is_busy && !wait {
         return Ok(LockOutcome::Busy);
     }
-    let places = epoch_prefix(&queue, lease.epoch);
-    let index = match lease::lock_place(state, lease, &queue) {
+    let places = epoch_prefix(queue, lease.epoch);
+    let index = match lease::lock_place(state, lease, queue) {
         Some(index) => index,
         None if state.count(&places) > limits::LOCK_WAITERS => {
             return Err(LeaseRefusal::TooManyWaiters.into());
@@ -271,24 +303,29 @@ pub(super) fn apply(
     if let Some(ttl) = ttl {
         lease::renew(cx, lease.id, ttl);
     }
-    let place = [&lease.id.0.to_be_bytes(), value.0].concat();
-    cx.put(&place_key(&queue, lease.epoch, index), &place)
-        .expect("the lengths of the name and the value were checked");
-    lease::attach_lock(cx, lease, &queue, index);
-    let mut token = FencingToken {
-        epoch: lease.epoch,
-        index,
+    put_place(cx, queue, lease, index, value);
+    let epoch = match cx.planted().has_bug(Bug::TokenWithoutEpoch) {
+        true => 0,
+        false => lease.epoch,
     };
-    if cx.planted().has_bug(Bug::TokenWithoutEpoch) {
-        token.epoch = 0;
-    }
-    Ok(match holder {
-        Some(_) if !steals => LockOutcome::Queued {
-            token,
-            ahead: ahead.end - ahead.start,
-        },
-        _ => LockOutcome::Acquired(token),
+    let (token, ahead) = (FencingToken { epoch, index }, ahead.end - ahead.start);
+    Ok(match is_busy {
+        true => LockOutcome::Queued { token, ahead },
+        false => LockOutcome::Acquired(token),
     })
+}
+
+fn put_place(
+    cx: &mut ApplyContext<'_>,
+    queue: &[u8],
+    lease: LeaseKey,
+    index: Index,
+    value: Raw<'_>,
+) {
+    let place = [&lease.id.0.to_be_bytes(), value.0].concat();
+    cx.put(&place_key(queue, lease.epoch, index), &place)
+        .expect("the lengths of the name and the value were checked");
+    lease::attach_lock(cx, lease, queue, index);
 }
 
 /// Removes the place of `lease` from the queue with the prefix `queue`. Returns true if it had one.

@@ -59,6 +59,9 @@ impl Driver {
                 break;
             }
         }
+        if self.propose_ticks() {
+            self.settle(self.now);
+        }
         self.review_members();
         self.show();
         self.answer_member_requests();
@@ -241,7 +244,7 @@ impl Driver {
                     tracing::debug!(target: "quorate::group", ?reply, "a submitted write failed");
                 }
             }
-            Waiter::Leaving { .. } | Waiter::Member(_) => {}
+            Waiter::Leaving { .. } | Waiter::Member(_) | Waiter::Tick => {}
             Waiter::Read {
                 group,
                 query,

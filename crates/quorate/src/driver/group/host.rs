@@ -178,6 +178,10 @@ impl Host {
         Arc::clone(&self.group_shared)
     }
 
+    pub(in crate::driver) fn replica(&self) -> &Replica {
+        self.state.replica()
+    }
+
     /// Records whether the log is compacted. Called before each `Begin`.
     pub(in crate::driver) fn note_pruned(&mut self, pruned: bool) {
         self.pruned = pruned;
