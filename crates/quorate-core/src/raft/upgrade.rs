@@ -23,6 +23,11 @@
 //! it did until the time has come. A member that is gone holds the upgrade up until it is back or
 //! let go.
 //!
+//! **A new group.** The leader of a log without commands does not wait for a heartbeat, and holds
+//! the first commands back until it has proposed the upgrade. Otherwise a race would decide which
+//! version applies them. The hold ends when a member states that it cannot upgrade, and after one
+//! election timeout at the latest.
+//!
 //! | what happens | what follows |
 //! |---|---|
 //! | the leader is lost before the entry commits | the next one looks anew; a second does no harm |
@@ -68,6 +73,8 @@ pub(super) struct ActiveVersion {
     /// Where the last upgrade stands that this peer has proposed; another leader may have replaced
     /// it.
     proposed: Cursor,
+    /// When this peer first held a command back for the upgrade of a new group.
+    held_since: Option<Time>,
 }
 
 impl ActiveVersion {
@@ -78,6 +85,7 @@ impl ActiveVersion {
             version: Versions::BEGINNING,
             upto: Index(0),
             proposed: Cursor::ZERO,
+            held_since: None,
         }
     }
 }
@@ -136,10 +144,7 @@ impl Raft {
             return;
         }
         if let Some(version) = self.next_version(now).filter(|_| !self.is_too_old()) {
-            if let Some(cursor) = self.propose(Body::Upgrade { version }, out) {
-                out.mark("upgrade.proposed");
-                self.active_version.proposed = cursor;
-            }
+            self.propose_upgrade(version, out);
         } else if self.stays_version_unsupported() {
             out.mark(if self.is_too_old() {
                 "upgrade.leader_is_too_old"
@@ -147,6 +152,43 @@ impl Raft {
                 "upgrade.leader_is_too_new"
             });
             self.transfer_before_leave(now, out);
+        }
+    }
+
+    /// On the leader: upgrades a group that has no commands yet as soon as possible. Returns true
+    /// while commands must wait for that.
+    pub(super) fn upgrade_new_group(&mut self, now: Time, out: &mut Outbox) -> bool {
+        if !self.can_upgrade_before_first_command() {
+            return false;
+        }
+        if let Some(version) = self.next_version(now) {
+            self.propose_upgrade(version, out);
+        }
+        if self.upgrades() || !self.proposals.has_queued() {
+            return false;
+        }
+        let held_since = *self.active_version.held_since.get_or_insert(now);
+        now.since(held_since) < self.profile.election_min
+    }
+
+    /// Returns true if the log has no command, and no member is known to lack a newer version.
+    fn can_upgrade_before_first_command(&self) -> bool {
+        let (RoleState::Leader(leader), Some(version)) = (&self.role, self.version_in_effect())
+        else {
+            return false;
+        };
+        let has_newer = |versions: Versions| versions.last() > version;
+        let mut stated = leader.followers.values().filter_map(|it| it.versions);
+        has_newer(self.active_version.versions)
+            && self.log.base() == Cursor::ZERO
+            && stated.all(has_newer)
+            && !self.log.entries().iter().any(|it| it.body.is_command())
+    }
+
+    fn propose_upgrade(&mut self, version: u32, out: &mut Outbox) {
+        if let Some(cursor) = self.propose(Body::Upgrade { version }, out) {
+            out.mark("upgrade.proposed");
+            self.active_version.proposed = cursor;
         }
     }
 

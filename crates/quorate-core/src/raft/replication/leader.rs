@@ -233,7 +233,7 @@ impl Raft {
             return;
         }
         let transferring = self.drive_transfer(now, out);
-        if !transferring && self.serves_clients() {
+        if !transferring && !self.upgrade_new_group(now, out) && self.serves_clients() {
             self.append_proposals(out);
         }
         self.adopt_reads();
