@@ -222,3 +222,15 @@ fn a_joiner_that_is_too_old_stays_a_learner() {
     write_at_last(&mut world, 2, 2);
     sound(&world);
 }
+
+#[test]
+fn a_new_group_upgrades_before_its_first_command() {
+    for seed in 0..8 {
+        let mut world = founders(seed, [&[2], &[2], &[2]]);
+        wait(&mut world, 10, "leader", |world| world.leader().is_some());
+        let leader = world.leader().unwrap();
+        write_at_last(&mut world, leader, 0);
+        assert_eq!(version(&world, leader), Some(2), "seed {seed}");
+        settle(&mut world);
+    }
+}
