@@ -56,9 +56,9 @@ pub(crate) const INTRODUCTION: Room = Room {
     constant: 4 << 10,
 };
 
-/// A command: the smallest operation is a few bytes.
+/// A command: the smallest operation is two bytes.
 pub(crate) const COMMAND: Room = Room {
-    times: 60,
+    times: 200,
     constant: 1 << 10,
 };
 

@@ -1,30 +1,40 @@
 //! Commands, as the machine of collections reads them out of the log.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use quorate_core::{Applied, Body, Cursor, Entry, GenesisId, Index, StateDone, StateOp, Term};
 use quorate_state::{
     Collections, Replica,
-    collections::{Command, MapOp, Op, Outcome, Raw},
+    collections::{
+        CellOp, Command, Compare, Condition, CounterOp, End, Kind, ListOp, MapOp, OnceOp, Op,
+        Outcome, PriorityQueueOp, QueueOp, Raw, RawRange, Refusal, Revision, SetOp, Test, event,
+        lease::{Expiry, LeaseId, LeaseOp},
+    },
 };
 
 use crate::{limits::COMMAND, scene::insert};
 
+const LEASE: LeaseId = LeaseId(1);
+
 thread_local! {
-    static STATE: Replica = state();
+    static STATES: [Replica; 2] = states();
 }
 
-/// A state with an item in it.
-fn state() -> Replica {
-    let mut replica = Replica::new(Arc::new(Collections));
+/// Returns a state of machine version 1 with a map, and one of version 2 with every collection.
+fn states() -> [Replica; 2] {
+    let mut first = Replica::new(Arc::new(Collections));
     let genesis = GenesisId([5; 16]);
-    replica.execute(StateOp::Begin { genesis });
-    apply(&mut replica, &insert(b"key", b"value"));
-    replica
+    first.execute(StateOp::Begin { genesis });
+    apply(&mut first, Body::Command(insert(b"key", b"value")));
+    let mut second = first.clone();
+    apply(&mut second, Body::Upgrade { version: 2 });
+    for (_, op) in writes() {
+        apply(&mut second, Body::Command(Command::One(op).encode()));
+    }
+    [first, second]
 }
 
-fn apply(replica: &mut Replica, command: &[u8]) -> Option<StateDone> {
-    let body = Body::Command(command.to_vec().into());
+fn apply(replica: &mut Replica, body: Body) -> Option<StateDone> {
     let term = Term(2);
     replica.execute(StateOp::Apply {
         first: Cursor::new(term, Index(replica.applied().index.0 + 1)),
@@ -33,24 +43,163 @@ fn apply(replica: &mut Replica, command: &[u8]) -> Option<StateDone> {
     })
 }
 
-/// Applies a command: whatever it is, it has an outcome, and what was read can be written and read
-/// again.
+/// Applies a command under both machine versions. Any bytes have an outcome, a decoded command
+/// survives a round trip, and version 1 refuses the commands of version 2 as malformed.
 pub(crate) fn command(command: &[u8]) -> bool {
     let read = COMMAND.hold(command.len(), || Command::decode(command));
-    if let Ok(read) = &read {
-        assert_eq!(Command::decode(&read.encode()).as_ref(), Ok(read));
+    let [first, second] = STATES.with(Clone::clone).map(|it| refusal(it, command));
+    match &read {
+        Ok(read) => {
+            assert_eq!(Command::decode(&read.encode()).as_ref(), Ok(read));
+            assert_eq!(first == Some(Refusal::Malformed), read.version() > 1);
+        }
+        Err(_) => assert!(first.is_some() && second.is_some()),
     }
-    let mut replica = STATE.with(Replica::clone);
-    let Some(StateDone::Applied { outcomes, .. }) = apply(&mut replica, command) else {
+    second.is_none()
+}
+
+/// Applies a command and decodes its events. Returns its refusal, which must change nothing.
+fn refusal(mut replica: Replica, command: &[u8]) -> Option<Refusal> {
+    let before = replica.tree().digest();
+    replica.watch(true);
+    let done = apply(&mut replica, Body::Command(command.to_vec().into()));
+    let Some(StateDone::Applied { outcomes, .. }) = done else {
         panic!("the machine failed");
     };
     let [Applied::Outcome(outcome)] = &outcomes[..] else {
         panic!("a command has an outcome: {outcomes:?}");
     };
-    let outcome = Outcome::decode(outcome).expect("an outcome can be read");
-    let refused = matches!(outcome, Outcome::Refused(_));
-    assert!(read.is_ok() || refused, "{outcome:?}");
-    !refused
+    let changes = replica.take_changes();
+    let events = (0..changes.len()).filter_map(|at| event(&changes, at));
+    let events = events.count();
+    match Outcome::decode(outcome).expect("an outcome can be read") {
+        Outcome::Refused(refusal) => {
+            assert_eq!((replica.tree().digest(), events), (before, 0));
+            Some(refusal)
+        }
+        _ => None,
+    }
+}
+
+/// Returns a write to a lease and to each kind of collection. Each can be repeated.
+fn writes() -> Vec<(&'static str, Op<'static>)> {
+    let (key, value, ttl) = (Raw(b"leased"), Raw(b"value"), Duration::from_secs(5));
+    let (expiry, if_absent) = (Some(Expiry::Lease(LEASE)), false);
+    let put = MapOp::Put {
+        key,
+        value,
+        expiry,
+        if_absent,
+    };
+    let (priority, capacity, evict) = (Raw(b"7"), Some(1), Some(End::Back));
+    let prioritized = PriorityQueueOp::Insert {
+        key,
+        priority,
+        value,
+        capacity,
+        evict,
+    };
+    let add = CounterOp::Add {
+        delta: 2,
+        min: 0,
+        max: 9,
+    };
+    let queue = |op| Op::Queue { name: "q", op };
+    vec![
+        ("grant", Op::Lease(LeaseOp::Grant { lease: LEASE, ttl })),
+        (
+            "put",
+            Op::Map {
+                name: "map",
+                op: put,
+            },
+        ),
+        (
+            "set",
+            Op::Set {
+                name: "s",
+                op: SetOp::Extend(vec![key, value]),
+            },
+        ),
+        (
+            "list",
+            Op::List {
+                name: "l",
+                op: ListOp::Insert(0, value),
+            },
+        ),
+        (
+            "cell",
+            Op::Cell {
+                name: "c",
+                op: CellOp::Set(Some(value)),
+            },
+        ),
+        (
+            "once",
+            Op::Once {
+                name: "o",
+                op: OnceOp::Set(value),
+            },
+        ),
+        ("counter", Op::Counter { name: "n", op: add }),
+        (
+            "priority",
+            Op::PriorityQueue {
+                name: "p",
+                op: prioritized,
+            },
+        ),
+        ("push", queue(QueueOp::Push(value))),
+        ("claim", queue(QueueOp::Claim(LEASE))),
+    ]
+}
+
+fn transaction() -> Command<'static> {
+    let (kind, name, key, value) = (Kind::Map, "map", Raw(b"key"), Raw(b"value"));
+    let (range, compare, since) = (
+        RawRange::new(b"k", Some(b"l")),
+        Compare::Equal,
+        Revision::ZERO,
+    );
+    let tests = [
+        Test::Value {
+            kind,
+            name,
+            key,
+            value,
+        },
+        Test::Modified {
+            name,
+            key,
+            compare,
+            revision: since,
+        },
+        Test::RangeUnchanged {
+            name,
+            range,
+            len: 1,
+            since,
+        },
+    ];
+    let map = |op| Op::Map { name, op };
+    Command::Transaction {
+        conditions: tests.map(Condition::from).into(),
+        then: vec![
+            map(MapOp::Range {
+                range,
+                from: End::Back,
+                limit: 2,
+            }),
+            map(MapOp::RemoveRange(range)),
+            Op::Clear {
+                kind: Kind::Queue,
+                name: "q",
+            },
+            Op::Drop { name: "p" },
+        ],
+        otherwise: vec![map(MapOp::Get(key))],
+    }
 }
 
 pub(crate) fn command_samples() -> Vec<(String, Vec<u8>)> {
@@ -68,7 +217,7 @@ pub(crate) fn command_samples() -> Vec<(String, Vec<u8>)> {
         map(MapOp::Remove { key: Raw(b"key") }),
     ];
     let long = [7; 400];
-    vec![
+    let mut samples = vec![
         ("insert".to_owned(), insert(b"key", b"new").to_vec()),
         ("long".to_owned(), insert(b"other", &long).to_vec()),
         (
@@ -87,5 +236,10 @@ pub(crate) fn command_samples() -> Vec<(String, Vec<u8>)> {
             "missing".to_owned(),
             Command::One(exchange(None, None)).encode().to_vec(),
         ),
-    ]
+        ("transaction".to_owned(), transaction().encode().to_vec()),
+    ];
+    for (name, op) in writes() {
+        samples.push((name.to_owned(), Command::One(op).encode().to_vec()));
+    }
+    samples
 }
