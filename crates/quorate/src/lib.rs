@@ -71,6 +71,11 @@
 //! # }
 //! ```
 //!
+//! # Leases and locks
+//!
+//! A key can have a TTL, or be attached to a [`Lease`] that ends when its holder dies. [`Lock`],
+//! [`Election`] and the work [`Queue`] are built on leases.
+//!
 //! # Custom state machines
 //!
 //! A group can run the application's own [`StateMachine`] instead of maps. The machine defines
@@ -192,9 +197,14 @@ pub use api::cell::{Cell, CellEvent, CellView};
 pub use api::client::{Client, ClientError, ClientWrite};
 pub use api::collection::{Collection, Named, ReadOnly, ReadWrite};
 pub use api::counter::{Counter, CounterEvent, CounterView};
+pub use api::election::{Election, Leader, Leadership};
 pub use api::exchange::Exchange;
 pub use api::group::{Group, StateDigest};
+pub use api::lease::{Lease, Leases};
 pub use api::list::{List, ListEvent, ListView};
+pub use api::lock::Lock;
+pub use api::lock::guard::LockGuard;
+pub use api::lock::queue::{LockInfo, LockQueue};
 pub use api::machine::Querying;
 pub use api::map::Map;
 pub use api::map::view::{Entry, MapEvent, MapView};
@@ -206,6 +216,8 @@ pub use api::open::{GroupBuilder, OpenError};
 pub use api::priority_queue::{
     Prioritized, PriorityQueue, PriorityQueueEvent, PriorityQueueView, WhenFull,
 };
+pub use api::queue::claim::Claim;
+pub use api::queue::{Job, Queue, QueueEvent, QueueView};
 pub use api::read::{Read, Reading};
 pub use api::set::{Set, SetEvent, SetView};
 pub use api::transaction::condition::Condition;
@@ -243,7 +255,12 @@ pub use quorate_net::{
 };
 #[cfg(feature = "cbor")]
 pub use quorate_state::Cbor;
-pub use quorate_state::collections::lease::{Expiry, ItemExpiry, LeaseId};
+pub use quorate_state::collections::lease::{
+    Expiry, ItemExpiry, LeaseId, LeaseInfo, LeaseRefusal, ParseLeaseIdError,
+};
+pub use quorate_state::collections::lock::{
+    Contender, FencingToken, LockKind, LockOutcome, ParseFencingTokenError,
+};
 pub use quorate_state::collections::{
     CollectionInfo, Kind as CollectionKind, ParseRevisionError, Revision,
 };

@@ -210,6 +210,18 @@ pub const CHECKPOINT_BYTES: u64 = 32 << 20;
 /// closing links.
 pub const LEAVE_TIME: Duration = Duration::from_millis(1_200);
 
+/// The TTL of the lease behind a lock, a candidacy or a claimed job, by default. It outlasts an
+/// election, and is the time for which a crashed holder blocks the others.
+pub const DEFAULT_TTL: Duration = Duration::from_secs(10);
+
+/// The shortest TTL of a lease that a handle keeps alive, which bounds the rate of keep-alives.
+pub const MIN_HANDLE_TTL: Duration = Duration::from_millis(100);
+
+/// The pause before a failed write of a lease or a lock is repeated.
+pub const LEASE_RETRY: Duration = Duration::from_millis(50);
+
+pub use quorate_state::limits::{EXPIRY_BATCH, LOCK_VALUE, LOCK_WAITERS, MAX_TTL};
+
 /// Entries that the driver copies or scans for a backup in one request: about 0.3 ms of work.
 pub const BACKUP_READ_ENTRIES: usize = 16_384;
 

@@ -7,7 +7,7 @@ pub use crate::{
     StateMachine, Table, Ticket, TicketError, TransferError, View, WriteError,
 };
 pub use crate::{
-    Branch, Cell, Counter, List, MapEvent, Named, Once, PriorityQueue, Set, TransactError,
+    Branch, Cell, Counter, List, MapEvent, Named, Once, PriorityQueue, Queue, Set, TransactError,
 };
 
 #[allow(deprecated)]

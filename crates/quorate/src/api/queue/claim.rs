@@ -1,0 +1,156 @@
+//! [`Claim`], a job that one worker holds under a lease of its own.
+//!
+//! A claim is not idempotent, and its reply can be lost. Each attempt therefore has its own lease:
+//! revoking that lease gives back whatever the attempt has claimed.
+
+use std::{fmt, future::Future, time::Duration};
+
+use bytes::Bytes;
+use quorate_state::collections::{
+    Command, Kind, Op, OpOutcome, Outcome, QueueOp, Refusal,
+    lease::{LeaseId, LeaseOp, LeaseRefusal},
+};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::{Instant, sleep};
+
+use super::{Job, Queue, claimed_job};
+use crate::{
+    api::{
+        lease::{Lease, Leases, Validity, is_transient},
+        write::{Committed, Undecoded, Write, WriteError},
+    },
+    limits::{LEASE_RETRY, MAX_TTL},
+    model::query::ReadError,
+};
+
+/// A job that this task has claimed. The claim's lease is kept alive in the background.
+///
+/// Dropping the claim without [`Self::ack`] makes the job available again.
+#[must_use = "dropping the claim gives the job back"]
+pub struct Claim<T> {
+    queue: Queue<T>,
+    job: Job<T>,
+    lease: Lease,
+    validity: Validity,
+}
+
+impl<T: Serialize + DeserializeOwned + Send + 'static> Claim<T> {
+    pub(super) async fn next(queue: Queue<T>, ttl: Duration) -> Result<Self, WriteError<()>> {
+        // Bad arguments fail now, and not when the first job arrives.
+        if ttl.is_zero() || ttl > MAX_TTL {
+            return Err(WriteError::Refused(LeaseRefusal::Ttl.into()));
+        }
+        if queue.handle.prefix(Kind::Queue, &[]).is_none() {
+            return Err(WriteError::Refused(Refusal::Name));
+        }
+        loop {
+            match queue.wait_until(|jobs| Ok(jobs.available() > 0)).await {
+                // The write is refused too, with the error that belongs to it.
+                Ok(_) | Err(ReadError::WrongKind { .. }) => {}
+                Err(_) => return Err(WriteError::Closed { value: () }),
+            }
+            match Self::attempt(&queue, ttl).await {
+                Ok(Some(claim)) => return Ok(claim),
+                Ok(None) => {}
+                Err(error) if is_transient(&error) => sleep(LEASE_RETRY).await,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Grants a lease and claims a job in one write. Returns `None` if other workers were faster.
+    async fn attempt(queue: &Queue<T>, ttl: Duration) -> Result<Option<Self>, WriteError<()>> {
+        let lease = Lease::new(Leases(queue.handle.clone()), ttl);
+        let (id, ttl) = (lease.id(), lease.ttl());
+        let grant = Op::Lease(LeaseOp::Grant { lease: id, ttl });
+        let command = Command::All(vec![grant, queue.op(QueueOp::Claim(id))]).encode();
+        let sent = Instant::now();
+        let Some(job) = queue.handle.write(Ok(command), (), claimed).await?.outcome else {
+            return Ok(None);
+        };
+        lease.granted(sent);
+        Ok(lease.validity().await.map(|validity| Self {
+            queue: queue.clone(),
+            job,
+            lease,
+            validity,
+        }))
+    }
+}
+
+/// Decodes the outcome of a grant and a claim.
+fn claimed<T: DeserializeOwned>(outcome: &Bytes) -> Result<Option<Job<T>>, Undecoded> {
+    match Outcome::decode(outcome).map_err(Undecoded::foreign)? {
+        Outcome::All(mut outcomes) => claimed_job(outcomes.pop().unwrap_or(OpOutcome::Done)),
+        Outcome::Refused(refusal) => Err(Undecoded::Refused(refusal)),
+        _ => Err(Undecoded::unexpected()),
+    }
+}
+
+impl<T> Claim<T> {
+    /// Returns the job's id.
+    pub fn id(&self) -> u64 {
+        self.job.id
+    }
+
+    /// Returns the job's value.
+    pub fn value(&self) -> &T {
+        &self.job.value
+    }
+
+    /// Returns how often the job has been claimed, including this time.
+    pub fn deliveries(&self) -> u32 {
+        self.job.deliveries
+    }
+
+    /// Returns the claim's lease.
+    pub fn lease(&self) -> LeaseId {
+        self.lease.id()
+    }
+
+    /// Returns true once this peer cannot prove that the claim's lease is alive, so that another
+    /// worker may get the job. An ack still succeeds if the lease has survived. Does no I/O.
+    pub fn is_lost(&self) -> bool {
+        self.validity.is_over()
+    }
+
+    /// Completes when [`Self::is_lost`] turns true or the claim is gone. Cancel-safe.
+    pub fn lost(&self) -> impl Future<Output = ()> + Send + use<T> {
+        self.validity.clone().over()
+    }
+
+    /// Removes the job from the queue. Costs one write, and one in the background for the lease.
+    ///
+    /// # Errors
+    /// See [`WriteError`]. The write is refused if the claim has ended. After an error or a
+    /// cancellation, the job may be delivered again.
+    pub async fn ack(self) -> Result<Committed<()>, WriteError<()>> {
+        self.ack_write().await
+    }
+
+    /// Returns the write that [`Self::ack`] sends, for a transaction or a [`crate::Client`]. Keep
+    /// the claim until that write has completed.
+    ///
+    /// A transaction with this write is refused as a whole if the claim has ended, so its other
+    /// writes are applied at most once per job.
+    pub fn ack_write(&self) -> Write<(), ()> {
+        self.queue.ack(self.job.id, &self.lease)
+    }
+
+    /// Makes the job available again at once, before all newer jobs. Cancel-safe.
+    ///
+    /// # Errors
+    /// See [`WriteError`]. The job then becomes available when the lease expires.
+    pub async fn nack(self) -> Result<Committed<()>, WriteError<()>> {
+        self.lease.revoke().await
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for Claim<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Claim")
+            .field("queue", &self.queue.name())
+            .field("job", &self.job)
+            .finish_non_exhaustive()
+    }
+}
