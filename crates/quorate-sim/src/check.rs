@@ -26,15 +26,16 @@ mod snapshots;
 mod state_machine_safety;
 pub(crate) mod synced;
 mod table;
+pub(crate) mod tasks;
 mod upgrades;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_core::{
-    Configuration, Cursor, DiskId, DiskOp, DiskWrite, GenesisId, GroupId, GroupProfile, GroupView,
-    HistoryStatus, Index, Lane, Member, PeerId, Recovered, Reply, StateDone, StateOp, Versions,
-    wire,
+    Applied, Configuration, Cursor, DiskId, DiskOp, DiskWrite, Entry, GenesisId, GroupId,
+    GroupProfile, GroupView, HistoryStatus, Index, Lane, Member, PeerId, Recovered, Reply,
+    StateDone, StateOp, Versions, wire,
 };
 use quorate_state::{ClientLimits, Replica};
 
@@ -50,12 +51,13 @@ use self::{
     snapshots::Snapshots,
     state_machine_safety::StateModel,
     synced::DurableLog,
+    tasks::{Commit, TaskChecker},
     upgrades::Upgrades,
 };
 use crate::{
     util::{text::text, violation::Violation},
     workload::{
-        machine,
+        machine::{self, BuiltIn},
         subject::{NO_PANIC, Tested},
     },
 };
@@ -128,6 +130,10 @@ pub(crate) struct Checkers {
     messages: Vec<wire::Control>,
     /// The clients' operations.
     pub(crate) clients: Clients,
+    /// The built-in machine that the models run.
+    pub(crate) built_in: BuiltIn,
+    /// The checker of transactions, leases and locks, in a scenario that has them.
+    pub(crate) tasks: Option<TaskChecker>,
     /// The first thing that did not hold.
     pub(crate) violation: Option<Violation>,
 }
@@ -159,6 +165,8 @@ impl Checkers {
             apart,
             messages: Vec::new(),
             clients,
+            built_in: BuiltIn::Map,
+            tasks: None,
             tested,
             violation: None,
         }
@@ -332,7 +340,7 @@ impl Checkers {
             let detail = text!("the running peer {} became {}", life.member, view.me);
             return Err(Found::new("one-life", detail));
         }
-        let (limits, tested) = (self.limits, self.tested.as_ref());
+        let (limits, tested, built_in) = (self.limits, self.tested.as_ref(), self.built_in);
         if life.genesis != Some(genesis) {
             // A genesis that was accepted and came to nothing leaves no trace.
             life.mirror = Mirror::default();
@@ -344,7 +352,7 @@ impl Checkers {
                 matching: Matching::new(genesis),
                 elections: Elections::default(),
                 config_overlap: ConfigOverlap::default(),
-                fold: StateModel::new(genesis, limits, tested),
+                fold: StateModel::new(genesis, limits, tested, built_in),
             });
         }
         let history = self.histories.get_mut(&genesis);
@@ -353,14 +361,12 @@ impl Checkers {
         let (before, fate) = (history.matching.committed(), history.fold.fate());
         let mut folded = Ok(());
         let (fold, clients) = (&mut history.fold, &mut self.clients);
-        let upgrades = &self.upgrades;
+        let (upgrades, tasks) = (&self.upgrades, &mut self.tasks);
         history
             .matching
             .observe(&mut life.mirror, view, |cursor, entry| {
                 if folded.is_ok() {
-                    folded = fold
-                        .commit(cursor, entry)
-                        .and_then(|applied| clients.commit(genesis, cursor, entry, &applied))
+                    folded = commit(fold, clients, tasks.as_mut(), genesis, cursor, entry)
                         .and_then(|()| upgrades.commit(cursor, entry, fold));
                 }
             })?;
@@ -588,4 +594,29 @@ impl Checkers {
             (sum.0 + compared, sum.1 + missed)
         })
     }
+}
+
+/// Applies a committed entry to the model, and shows its result to the clients' checkers.
+fn commit(
+    fold: &mut StateModel,
+    clients: &mut Clients,
+    tasks: Option<&mut TaskChecker>,
+    genesis: GenesisId,
+    cursor: Cursor,
+    entry: &Entry,
+) -> Result<(), Found> {
+    let applied = fold.commit(cursor, entry)?;
+    let operation = clients.commit(genesis, cursor, entry, &applied)?;
+    let (Some(tasks), Some(operation), Applied::Outcome(outcome)) = (tasks, operation, &applied)
+    else {
+        return Ok(());
+    };
+    let commit = Commit {
+        genesis,
+        cursor,
+        operation,
+        outcome,
+        at: clients.at,
+    };
+    tasks.commit(commit, fold.replica())
 }

@@ -56,6 +56,7 @@ pub use scenario::network_plan::NetworkPlan;
 pub use scenario::operation::{Action, Operation};
 pub use scenario::packet_faults::PacketFaults;
 pub use scenario::permanent::{PermanentFault, PermanentFaultKind};
+pub use scenario::task::{LockEnd, Task};
 pub use scenario::{PeerPlan, Scenario, Storage};
 pub use trace::{Keep, first_difference};
 pub use util::rng::{DurationRange, Rng};

@@ -15,6 +15,7 @@ pub(crate) mod operation;
 pub(crate) mod packet_faults;
 pub(crate) mod permanent;
 pub(crate) mod survivable;
+pub(crate) mod task;
 
 use std::time::Duration;
 

@@ -3,4 +3,5 @@
 pub mod history;
 pub(crate) mod machine;
 pub(crate) mod opaque;
+pub(crate) mod requests;
 pub(crate) mod subject;

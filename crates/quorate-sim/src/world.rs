@@ -8,6 +8,7 @@ pub(crate) mod checkpoints;
 pub(crate) mod clients;
 pub(crate) mod disaster;
 pub(crate) mod events;
+pub(crate) mod expiry;
 pub(crate) mod faults;
 pub(crate) mod host;
 pub(crate) mod liveness;
@@ -45,7 +46,7 @@ use self::{
     queue::Queue,
 };
 use crate::{
-    check::{Amplification, Checkers, ClientResult},
+    check::{Amplification, Checkers, ClientResult, tasks::TaskChecker},
     env::{
         disk::Disk,
         network::{Later, Network, NetworkEvent},
@@ -56,7 +57,10 @@ use crate::{
     },
     trace::{Keep, Trace},
     util::{clock::nanos, rng::Rng, violation::Violation},
-    workload::subject::{Subject, Tested},
+    workload::{
+        machine::BuiltIn,
+        subject::{Subject, Tested},
+    },
 };
 
 /// The machine name of the group that simulated peers share.
@@ -110,6 +114,7 @@ pub struct World {
     pub(crate) gone: BTreeSet<usize>,
     pub(crate) effects: quorate_core::Effects,
     pub(crate) named: NamedClients,
+    pub(crate) tasks: clients::tasks::Tasks,
     ties: Rng,
     plan_ties: Rng,
 }
@@ -165,6 +170,13 @@ pub(crate) enum SimEvent {
     },
     /// A named client does what it planned.
     Named(Plan),
+    /// The lock clients take their next steps.
+    Tasks,
+    /// The deadline of a peer's expiry timer may have come.
+    Expiry {
+        peer: usize,
+        life: u64,
+    },
     /// Somebody may take the lock that picks the founder.
     Lock,
 }
@@ -239,6 +251,7 @@ impl World {
             gone: BTreeSet::new(),
             effects: Vec::new(),
             named: NamedClients::new(seed),
+            tasks: clients::tasks::Tasks::default(),
             ties: Rng::new(seed, "ties", u64::MAX),
             plan_ties: Rng::new(seed, "ties of plans", 0),
             nodes,
@@ -257,6 +270,10 @@ impl World {
         if let Some(narration) = &mut self.trace.narration {
             narration.know(&self.numbers);
         }
+        if self.scenario.has_tasks() {
+            self.checkers.built_in = BuiltIn::Collections(quorate_core::Planted::default());
+            self.checkers.tasks = Some(TaskChecker::new(&self.scenario));
+        }
         for number in 0..self.peers() {
             let start = nanos(self.scenario.peers[number].start);
             self.schedule(start, SimEvent::Start(number));
@@ -265,6 +282,14 @@ impl World {
         self.schedule_operation(0);
         self.schedule_extra_groups();
         self.check_subject();
+    }
+
+    /// Plants a bug that is not a [`Canary`](crate::Canary), before the run.
+    pub(crate) fn plant(&mut self, bug: quorate_core::Bug) {
+        self.planted = bug.into();
+        if let BuiltIn::Collections(planted) = &mut self.checkers.built_in {
+            *planted = self.planted;
+        }
     }
 
     /// Returns the simulated time since the start.
@@ -387,10 +412,19 @@ impl World {
             }
             return;
         }
+        match action.task().filter(|_| self.checkers.tasks.is_some()) {
+            Some(task) => self.start_task(operation, task),
+            None => _ = self.ask_as(operation, action),
+        }
+    }
+
+    /// Submits `action` with the peer, the client and the timeout of `operation`.
+    pub(crate) fn ask_as(&mut self, operation: &Operation, action: Action) -> Option<usize> {
+        let (peer, patience) = (operation.peer, operation.patience);
         match operation.client.filter(|_| !action.is_read()) {
             Some(client) => self.ask_named(peer, client, action, patience),
             None => self.ask(peer, action, patience),
-        };
+        }
     }
 
     /// Puts something on the queue.
@@ -468,6 +502,8 @@ impl World {
             SimEvent::FaultEnd(number) => self.lift(number),
             SimEvent::Named(plan) => self.carry_out_plan(plan),
             SimEvent::Lock => self.try_lock(),
+            SimEvent::Tasks => self.step_tasks(),
+            SimEvent::Expiry { peer, life } => self.wake_expiry(peer, life),
             SimEvent::Operation(number) => {
                 if !self.calm {
                     let operation = self.scenario.operations[number].clone();
@@ -575,6 +611,7 @@ impl SimEvent {
                 | Self::Operation(_)
                 | Self::ExtraGroupState { .. }
                 | Self::Named(_)
+                | Self::Tasks
         )
     }
 
@@ -585,6 +622,7 @@ impl SimEvent {
             | Self::Wake { peer, .. }
             | Self::Disk { peer, .. }
             | Self::StoreTimer { peer, .. }
+            | Self::Expiry { peer, .. }
             | Self::Tell { peer, .. }
             | Self::Start(peer) => Some(*peer),
             Self::State(host) | Self::Checkpoint(host) | Self::Job(host, _) => Some(host.peer),
@@ -597,6 +635,7 @@ impl SimEvent {
             | Self::Operation(_)
             | Self::ExtraGroupState { .. }
             | Self::Named(_)
+            | Self::Tasks
             | Self::Lock => None,
         }
     }

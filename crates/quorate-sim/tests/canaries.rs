@@ -36,6 +36,12 @@ fn each_bug_outside_the_released_enum_is_found_within_a_few_dozen_seeds() {
         (Bug::StaleVoteCounted, "elected-by-a-quorum"),
         (Bug::StaleLeaderAccepted, "follows-the-terms-leader"),
         (Bug::RemovedPromoted, "held-stays-learner"),
+        (Bug::LastConditionSkipped, "serializable"),
+        (Bug::LockStolen, "mutual-exclusion"),
+        (Bug::TokenWithoutEpoch, "tokens-grow"),
+        (Bug::ElectionRenewsLeases, "leases-expire"),
+        (Bug::StaleLeaderExpires, "lease-lasts-its-ttl"),
+        (Bug::ExpiresWithoutQuorum, "outage-expires-nothing"),
     ] {
         let report = find_bug(bug, AnyFamily::exposing(bug), 0..36, SHORT).unwrap();
         assert_eq!(report.violations[0].invariant, invariant, "{}", bug.name());

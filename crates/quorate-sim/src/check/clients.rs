@@ -156,6 +156,7 @@ impl Clients {
             committed: None,
             told: None,
             named,
+            outcome: None,
         };
         let asked = match record.action {
             Action::Insert { key, size } => {
@@ -209,6 +210,11 @@ impl Clients {
         self.records.get(number)?.told
     }
 
+    /// Takes the outcome that an acknowledged command of a task returned.
+    pub(crate) fn take_outcome(&mut self, number: usize) -> Option<Bytes> {
+        self.records.get_mut(number)?.outcome.take()
+    }
+
     /// Returns the operations that were not answered yet, each with its peer.
     pub(crate) fn outstanding(&self) -> Vec<(usize, usize)> {
         let peer = |number: &usize| (*number, self.records[*number].peer);
@@ -237,25 +243,23 @@ impl Clients {
         }
     }
 
-    /// Takes a committed entry, and what the state made of it.
+    /// Takes a committed entry, and what the state made of it. Returns the operation that takes
+    /// effect, if any.
     pub(crate) fn commit(
         &mut self,
         genesis: GenesisId,
         cursor: Cursor,
         entry: &Entry,
         applied: &Applied,
-    ) -> Result<(), Found> {
+    ) -> Result<Option<usize>, Found> {
         if *applied == Applied::Superseded {
             // Its history was given up before it.
             self.superseded += 1;
-            return Ok(());
+            return Ok(None);
         }
         let named = self.ledger(genesis).names.commit(cursor, entry, applied)?;
-        match (&entry.body, named) {
-            (Body::Command(command), _) => {
-                let number = self.sender(cursor, command)?;
-                self.take_effect(number, genesis, cursor, applied);
-            }
+        let number = match (&entry.body, named) {
+            (Body::Command(command), _) => self.sender(cursor, command)?,
             (Body::Named(command), Some(number)) => {
                 let record = &self.records[number];
                 if !record.is_open() || record.command != hash_of(&command.bytes) {
@@ -267,11 +271,12 @@ impl Clients {
                         ),
                     ));
                 }
-                self.take_effect(number, genesis, cursor, applied);
+                number
             }
-            _ => {}
-        }
-        Ok(())
+            _ => return Ok(None),
+        };
+        self.take_effect(number, genesis, cursor, applied);
+        Ok(Some(number))
     }
 
     /// Returns an operation that an anonymous command may be.
@@ -518,6 +523,7 @@ impl Clients {
         if let Action::Command { .. } = record.action {
             let said = ledger.and_then(|ledger| ledger.said.get(&cursor.index));
             if said == Some(&hash_of(outcome)) {
+                self.records[number].outcome = self.has_map.then(|| outcome.clone());
                 return Ok(ClientResult::Written(cursor));
             }
             let detail = format!("operation {number} gets an outcome that differs from the log's");

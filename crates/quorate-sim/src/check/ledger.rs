@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use quorate_core::{Cursor, GenesisId, Index};
 use quorate_state::ClientLimits;
 
@@ -91,6 +92,8 @@ pub(super) struct Record {
     pub(super) told: Option<ClientResult>,
     /// Whether a named client sends it, which asks again until it settles it.
     pub(super) named: bool,
+    /// The outcome of a task's command, until its client takes it.
+    pub(super) outcome: Option<Bytes>,
 }
 
 impl Record {

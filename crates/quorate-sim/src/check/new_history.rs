@@ -15,10 +15,18 @@ impl Checkers {
             matching: Matching::new(first.genesis),
             elections: Elections::default(),
             config_overlap: ConfigOverlap::default(),
-            fold: StateModel::new(first.genesis, self.limits, self.tested.as_ref()),
+            fold: StateModel::new(
+                first.genesis,
+                self.limits,
+                self.tested.as_ref(),
+                self.built_in,
+            ),
         };
         history.matching.start_at(first.state.anchor);
         history.fold.start_from(first);
+        if let Some(tasks) = &mut self.tasks {
+            tasks.recovered(first.genesis, history.fold.replica().view());
+        }
         self.histories.insert(first.genesis, history);
         self.apart = true;
         // The voter's promises to the old history end here. Its next start records the new log.

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_core::{
-    Applied, Body, Configuration, Cursor, Digest, Entry, GenesisId, HistoryStatus, Index, Planted,
+    Applied, Body, Configuration, Cursor, Digest, Entry, GenesisId, HistoryStatus, Index,
     StateDone, StateOp,
 };
 
@@ -27,7 +27,7 @@ use crate::{
         violation::Found,
     },
     workload::{
-        machine,
+        machine::{self, BuiltIn},
         subject::{NO_PANIC, Tested},
     },
 };
@@ -65,8 +65,13 @@ pub(crate) struct StateModel {
 
 impl StateModel {
     /// Starts with the empty state of a history.
-    pub(crate) fn new(genesis: GenesisId, limits: ClientLimits, tested: Option<&Tested>) -> Self {
-        let mut model = machine::replica(tested, limits, Planted::default());
+    pub(crate) fn new(
+        genesis: GenesisId,
+        limits: ClientLimits,
+        tested: Option<&Tested>,
+        built_in: BuiltIn,
+    ) -> Self {
+        let mut model = machine::replica_of_model(tested, built_in, limits);
         model.execute(StateOp::Begin { genesis });
         Self {
             states: VecDeque::from([model.clone()]),
@@ -91,6 +96,11 @@ impl StateModel {
         (self.applied, self.fate) = (first.state.anchor, HistoryStatus::Used);
         self.outcomes = vec![0; usize::try_from(index.0).unwrap_or(0)];
         self.configurations = vec![(index, first.configuration.clone())];
+    }
+
+    /// Returns the state after the last committed entry.
+    pub(crate) fn replica(&self) -> &Replica {
+        &self.model
     }
 
     /// Returns how many digests were compared, and how many could not be.

@@ -85,7 +85,7 @@ pub fn run_with_bug(mut scenario: Scenario, bug: Bug, keep: Keep) -> Report {
     }
     scenario.bug = None;
     let mut world = World::new(scenario, keep);
-    world.planted = bug.into();
+    world.plant(bug);
     run_world(&mut world);
     Report {
         replay: format!("just canaries {}", bug.name()),

@@ -239,6 +239,7 @@ impl World {
                 .iter()
                 .map(|(name, count)| (*name, *count))
                 .chain(clients.counts())
+                .chain(self.checkers.tasks.iter().flat_map(|it| it.marks.clone()))
                 .collect(),
             faults: self.faults.clone(),
             operations: Operations {

@@ -216,7 +216,7 @@ impl Simulation {
     /// See [`SimulationError`].
     pub fn scenario(&self, seed: u64) -> Result<Scenario, SimulationError> {
         self.check()?;
-        let mut scenario = Scenario::draw_for(seed, &self.drawing);
+        let mut scenario = Scenario::draw_without_tasks(seed, &self.drawing);
         scenario.subject = Some(self.tested.name().to_owned());
         if let Some(network) = &self.network {
             scenario.network = network.clone();

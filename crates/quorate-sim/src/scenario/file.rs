@@ -567,7 +567,9 @@ fn check_subject(
     subject: Option<&str>,
 ) -> Result<(), ScenarioError> {
     let what = match (&one.action, subject) {
-        (action, None) if action.member_change().is_some() => return Ok(()),
+        (action, None) if action.member_change().is_some() || action.task().is_some() => {
+            return Ok(());
+        }
         (Action::Command { .. }, None) => {
             "a command needs a \"subject\" that names its state machine".to_owned()
         }

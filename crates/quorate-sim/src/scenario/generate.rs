@@ -5,3 +5,4 @@ mod members;
 pub(crate) mod planted;
 pub(crate) mod split_bootstrap;
 pub(crate) mod swarm;
+mod tasks;

@@ -10,6 +10,12 @@ pub(crate) struct Found {
 }
 
 impl Found {
+    /// Names the log entry at which the invariant was violated.
+    pub(crate) fn in_entry(mut self, cursor: quorate_core::Cursor) -> Self {
+        self.detail = format!("at entry {cursor}, {}", self.detail);
+        self
+    }
+
     /// Returns the invariant's name and what was seen.
     pub(crate) fn parts(&self) -> (&'static str, String) {
         (self.invariant, self.detail.clone())

@@ -1,4 +1,4 @@
-//! The replica under test: a user's state machine, or by default one map of the real collections.
+//! The replica under test: a user's state machine, or by default the real collections.
 
 use std::sync::{
     Arc,
@@ -28,21 +28,34 @@ const VERSIONS: &str = "versions";
 /// The map in which a machine diverges.
 const STRAY: &str = "stray";
 
-/// The real collections, which from version 2 on also note the version: a replica that runs a
-/// command by another version than the others do has another digest.
-struct Simulated;
+/// The real collections. They also note each version that they do not know themselves, so a replica
+/// that runs a command by another version than the others do has another digest.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BuiltIn {
+    /// The collections of version 1 under every version, as scenarios without tasks expect.
+    Map,
+    /// The current collections. The models get the planted bug too, as they would a real one.
+    Collections(Planted),
+}
 
-impl Machine for Simulated {
+impl Machine for BuiltIn {
     fn name(&self) -> &str {
         Collections.name()
     }
 
+    fn versions(&self) -> std::ops::RangeInclusive<u32> {
+        match self {
+            Self::Map => Versions::BEGINNING..=Versions::BEGINNING,
+            Self::Collections(_) => Collections.versions(),
+        }
+    }
+
     fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes {
-        let version = cx.version();
-        if version > Versions::BEGINNING {
+        let (version, newest) = (cx.version(), *self.versions().end());
+        if version > newest {
             note(cx, VERSIONS, version);
         }
-        Collections.apply(cx, command)
+        Collections.apply_as(cx, version.min(newest), command)
     }
 }
 
@@ -52,7 +65,8 @@ fn note(cx: &mut ApplyContext<'_>, name: &str, number: u32) {
         key: Raw(b"latest"),
         value: Raw(&number.to_be_bytes()),
     };
-    Collections.apply(cx, &Command::One(Op::Map { name, op }).encode());
+    let command = Command::One(Op::Map { name, op }).encode();
+    Collections.apply_as(cx, Versions::BEGINNING, &command);
 }
 
 /// What a machine says that fails because injected by the fault machine-failure.
@@ -124,25 +138,39 @@ impl Machine for Faulty {
 
 /// Makes a replica of the machine under test, with a client table of these limits.
 pub(crate) fn replica(tested: Option<&Tested>, limits: ClientLimits, planted: Planted) -> Replica {
-    of(under_test(tested), limits, planted)
+    of(under_test(tested, BuiltIn::Map), limits, planted)
+}
+
+/// Makes a replica that no fault reaches.
+pub(crate) fn replica_of_model(
+    tested: Option<&Tested>,
+    built_in: BuiltIn,
+    limits: ClientLimits,
+) -> Replica {
+    let planted = match built_in {
+        BuiltIn::Map => Planted::default(),
+        BuiltIn::Collections(planted) => planted,
+    };
+    of(under_test(tested, built_in), limits, planted)
 }
 
 /// Makes a peer's replica, whose machine fails when injected by the fault machine-failure.
 pub(crate) fn replica_of_peer(
     tested: Option<&Tested>,
+    built_in: BuiltIn,
     limits: ClientLimits,
     planted: Planted,
     failures: &Failures,
 ) -> Replica {
     let machine = Faulty {
-        machine: under_test(tested),
+        machine: under_test(tested, built_in),
         failures: failures.clone(),
     };
     of(Arc::new(machine), limits, planted)
 }
 
-fn under_test(tested: Option<&Tested>) -> Arc<dyn Machine> {
-    tested.map_or_else(|| Arc::new(Simulated) as Arc<dyn Machine>, Tested::machine)
+fn under_test(tested: Option<&Tested>, built_in: BuiltIn) -> Arc<dyn Machine> {
+    tested.map_or_else(|| Arc::new(built_in) as Arc<dyn Machine>, Tested::machine)
 }
 
 fn of(machine: Arc<dyn Machine>, limits: ClientLimits, planted: Planted) -> Replica {

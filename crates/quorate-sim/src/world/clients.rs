@@ -4,3 +4,4 @@ pub(crate) mod extra_groups;
 pub(crate) mod members;
 pub(crate) mod operator;
 pub(crate) mod sessions;
+pub(crate) mod tasks;

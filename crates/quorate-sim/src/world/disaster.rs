@@ -2,7 +2,7 @@
 //!
 //! Unlike injected faults, these actions are carried out even if the group cannot survive them.
 
-use quorate_core::{Bootstrap, DiskId, DiskOp, Incarnation, Member, Planted};
+use quorate_core::{Bootstrap, DiskId, DiskOp, GroupView, Incarnation, Member};
 use quorate_state::new_history::{FirstState, Origin, replay_log};
 use quorate_store::{MemoryStore, StoreOptions};
 
@@ -33,7 +33,8 @@ impl World {
     pub fn recover_history(&mut self, peer: usize, crash_after: Option<usize>) {
         self.power_off(peer);
         let (limits, group) = (self.scenario.client_limits, self.group);
-        let replica = machine::replica(self.tested.as_ref(), limits, Planted::default());
+        let replica =
+            machine::replica_of_model(self.tested.as_ref(), self.checkers.built_in, limits);
         let node = &mut self.nodes[peer];
         let opened = node.disk.open(node.rng.lives.draw(), &mut node.rng.lives);
         let (recovered, _) = opened.expect("the survivor's disk is readable");
@@ -64,6 +65,25 @@ impl World {
             syncs += 1;
         }
         node.disk.crash(Loses::Any, &mut node.rng.crash);
+    }
+
+    /// Carries out [`Task::Recover`](crate::Task::Recover).
+    pub(crate) fn recover_from(&mut self, survivor: usize) {
+        let has_state = |view: GroupView<'_>| view.history_status().is_used();
+        let is_fit = self.view(survivor).is_some_and(has_state) && !self.lacks_state(survivor);
+        if !is_fit || !self.has_checkpoints() {
+            return self.mark("operator: nothing to recover");
+        }
+        self.mark("operator: recovered");
+        let what = || format!("the group is recovered from p{survivor}");
+        self.trace.fault(self.at, what);
+        for peer in (0..self.peers()).filter(|peer| *peer != survivor) {
+            self.rebuild_machine(peer, Bootstrap::Join);
+        }
+        self.recover_history(survivor, None);
+        for peer in 0..self.peers() {
+            self.start(peer);
+        }
     }
 
     /// Stops a peer and makes it give up its history, as `quorate step-aside` does.

@@ -83,11 +83,14 @@ impl World {
         let profile = &self.scenario.profile;
         let waits = profile.replace_after * 2 + profile.request_timeout * 2 + profile.fetch_timeout;
         let limit = timeout * CONVERGED_TIMEOUTS + waits + slowest + self.backlog() * 2 + loads;
+        // The log grows while leases run, so the peers converge only afterwards.
+        self.await_expiry(limit);
         if !self.converges(limit) {
             return self.missing("convergence", limit);
         }
         self.serve(timeout * LEADER_TIMEOUTS + PATIENCE);
         self.serve_clients(timeout * LEADER_TIMEOUTS + PATIENCE * 2);
+        self.demand_expiry(limit);
         if !self.run_until(limit, |world| world.divided().is_none()) {
             return self.missing("convergence after new writes", limit);
         }

@@ -12,6 +12,7 @@ use quorate_state::{Replica, StateHost};
 
 use super::{
     checkpoints::CheckpointWrite,
+    expiry::Expiry,
     faults::{atlas::Kept, hostile::Hostile},
 };
 use crate::{
@@ -105,6 +106,7 @@ pub(crate) struct Life {
     pub(crate) store_timer_at: u64,
     /// How often the machine still fails.
     pub(crate) failures: Failures,
+    pub(crate) expiry: Expiry,
 }
 
 /// The state of one group in a running peer.

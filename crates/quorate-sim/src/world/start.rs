@@ -15,6 +15,7 @@ use quorate_store::{RecoveryError, Report};
 
 use super::{
     MACHINE, World,
+    expiry::Expiry,
     faults::inject::FaultEnd,
     node::{Hosted, Life},
 };
@@ -88,6 +89,7 @@ impl World {
             links: BTreeMap::new(),
             hosted,
             failures,
+            expiry: Expiry::new(self.planted),
             writing: false,
             store_timer_at: u64::MAX,
         });
@@ -99,8 +101,9 @@ impl World {
 
     /// Creates one state host per group. `failures` and `versions` apply to the first group.
     fn new_hosts(&self, failures: &Failures, versions: Versions) -> Vec<Hosted> {
-        let (limits, bug) = (self.scenario.client_limits, self.scenario.bug.into());
-        let first = machine::replica_of_peer(self.tested.as_ref(), limits, bug, failures);
+        let (limits, bug) = (self.scenario.client_limits, self.planted);
+        let (tested, built_in) = (self.tested.as_ref(), self.checkers.built_in);
+        let first = machine::replica_of_peer(tested, built_in, limits, bug, failures);
         let first = StateHost::new(first).with_max_version(versions.last());
         let others = self.beside.iter();
         let others = others.map(|_| StateHost::new(machine::replica(None, limits, bug)));

@@ -66,6 +66,7 @@ impl World {
         self.effects = effects;
         self.take_member_replies(number);
         self.end_host_turns(number, life);
+        self.poll_expiry(number, life);
         let Some(living) = self.nodes[number].living(life) else {
             return;
         };

@@ -12,6 +12,7 @@ mod divergence;
 mod formation;
 mod founders;
 mod groups;
+mod leases;
 mod leaving;
 mod limits;
 mod machine_failure;

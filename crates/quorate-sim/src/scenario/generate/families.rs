@@ -14,7 +14,12 @@ use quorate_core::{
     MemberChange::{Demote, Promote, Remove},
 };
 
-use super::{members, split_bootstrap::Apart, swarm::Features};
+use super::{
+    members,
+    split_bootstrap::Apart,
+    swarm::{Features, GenOptions},
+    tasks,
+};
 use crate::{
     scenario::{
         Scenario, Storage,
@@ -81,11 +86,11 @@ impl Family {
 
     /// Draws the scenario of `seed` for `nodes` peers and `seconds` simulated seconds.
     pub fn draw(self, seed: u64, nodes: usize, seconds: u64) -> Scenario {
-        let mut scenario = Scenario::draw(seed, nodes, seconds);
-        let mut rng = Rng::new(seed, self.name(), 0);
         if self == Self::General {
-            return scenario;
+            return Scenario::draw(seed, nodes, seconds);
         }
+        let mut scenario = Scenario::draw_without_tasks(seed, &GenOptions::new(nodes, seconds));
+        let mut rng = Rng::new(seed, self.name(), 0);
         scenario.beside.clear();
         match self {
             Self::General => {}
@@ -116,13 +121,26 @@ pub enum AnyFamily {
     RemoveMembers,
     /// Operators promote, demote and remove members under faults.
     ChangeVoters,
+    /// All faults, with transactions and lock clients in every seed.
+    Tasks,
+    /// Long leases on a good network, under leadership transfers, paused peers or outages.
+    Leases,
+    /// Transactions and lock clients, and a recovery from one peer that may lag.
+    Recovery,
 }
 
 impl AnyFamily {
     /// Returns every family, starting with [`Family::ALL`].
     pub fn all() -> impl Iterator<Item = Self> {
         let families = Family::ALL.into_iter().map(Self::Family);
-        families.chain([Self::LateTerms, Self::RemoveMembers, Self::ChangeVoters])
+        families.chain([
+            Self::LateTerms,
+            Self::RemoveMembers,
+            Self::ChangeVoters,
+            Self::Tasks,
+            Self::Leases,
+            Self::Recovery,
+        ])
     }
 
     /// Returns the family's name.
@@ -132,16 +150,21 @@ impl AnyFamily {
             Self::LateTerms => "late-terms",
             Self::RemoveMembers => "remove-members",
             Self::ChangeVoters => "change-voters",
+            Self::Tasks => "tasks",
+            Self::Leases => "leases",
+            Self::Recovery => "recovery",
         }
     }
 
     /// Draws the scenario of `seed` for `nodes` peers and `seconds` simulated seconds.
     pub fn draw(self, seed: u64, nodes: usize, seconds: u64) -> Scenario {
+        let rng = &mut Rng::new(seed, self.name(), 0);
+        let general = || Scenario::draw_without_tasks(seed, &GenOptions::new(nodes, seconds));
         match self {
             Self::Family(family) => family.draw(seed, nodes, seconds),
             Self::LateTerms => {
-                let mut scenario = Scenario::draw(seed, nodes, seconds);
-                late_terms(&mut scenario, &mut Rng::new(seed, self.name(), 0));
+                let mut scenario = general();
+                late_terms(&mut scenario, rng);
                 finish(scenario)
             }
             Self::RemoveMembers | Self::ChangeVoters => {
@@ -149,9 +172,15 @@ impl AnyFamily {
                     Self::RemoveMembers => &[Remove, Promote],
                     _ => &[Promote, Promote, Promote, Demote, Demote, Remove],
                 };
-                let rng = &mut Rng::new(seed, self.name(), 0);
                 finish(members::draw(seed, (nodes, seconds), changes, rng))
             }
+            Self::Tasks => {
+                let mut scenario = general();
+                tasks::add_both(&mut scenario, rng);
+                scenario
+            }
+            Self::Leases => finish(tasks::leases(seed, (nodes, seconds), rng)),
+            Self::Recovery => finish(tasks::recovery(seed, (nodes, seconds), rng)),
         }
     }
 }
@@ -172,7 +201,7 @@ pub(super) fn millis(rng: &mut Rng, low: u64, high: u64) -> Duration {
 }
 
 /// Adds faults of one kind from `from` on: each `draw` makes one, every `every` on average.
-fn add(
+pub(super) fn add(
     scenario: &mut Scenario,
     rng: &mut Rng,
     every: Duration,

@@ -11,6 +11,10 @@ impl AnyFamily {
             Bug::Canary(canary) => Self::Family(family_of(canary)),
             Bug::StaleVoteCounted | Bug::StaleLeaderAccepted => Self::LateTerms,
             Bug::RemovedPromoted => Self::RemoveMembers,
+            Bug::TokenWithoutEpoch => Self::Recovery,
+            Bug::ElectionRenewsLeases | Bug::StaleLeaderExpires | Bug::ExpiresWithoutQuorum => {
+                Self::Leases
+            }
             _ => Self::Family(Family::General),
         }
     }

@@ -18,6 +18,7 @@ use quorate_state::ClientLimits;
 use super::{
     planted::{family_of, planted},
     split_bootstrap::Apart,
+    tasks,
 };
 use crate::{
     scenario::{
@@ -190,6 +191,13 @@ impl Scenario {
             }
             return scenario;
         }
+        let mut scenario = Self::draw_without_tasks(seed, drawing);
+        tasks::add_to_some(&mut scenario);
+        scenario
+    }
+
+    /// Generates a general scenario whose clients use only the map.
+    pub(crate) fn draw_without_tasks(seed: u64, drawing: &GenOptions) -> Self {
         let mut rng = Rng::new(seed, "scenario", 0);
         let nodes = drawing.nodes.max(1);
         let safety = Duration::from_secs(drawing.seconds);
