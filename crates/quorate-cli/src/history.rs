@@ -1,5 +1,7 @@
 //! `history`: prints the changes that a backup holds, as JSON lines.
 
+mod event;
+
 use std::io;
 
 use clap::Args;
@@ -32,7 +34,10 @@ const PRINT_BYTES: usize = 64 << 10;
 #[command(after_help = "\
 Each line is {\"index\":N,\"key\":TEXT,\"value\":BASE64}, in log order. A deleted key has the value
 null, and a key that is not UTF-8 is in \"key_base64\". A write that changed nothing, such as a
-failed compare and swap, has no line.
+failed compare and swap, has no line. A key that expired has \"expired\":true.
+
+With --all, the lines describe every collection, including those of a program that uses the library.
+Each has \"collection\", \"kind\" and \"event\". Keys and values are base64 of their stored encodings.
 
 Without --from, the output starts where the backup's last unbroken range starts. The keys that
 existed at that index come first, so the lines always add up to the group's state.
@@ -48,6 +53,9 @@ pub(crate) struct HistoryArgs {
     /// Print only changes of keys with this prefix.
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<String>,
+    /// Print the changes of all collections, not only of the keys that `quorate put` writes.
+    #[arg(long, conflicts_with = "prefix")]
+    all: bool,
     /// The index of the first entry.
     #[arg(long, value_name = "N")]
     from: Option<u64>,
@@ -76,7 +84,11 @@ async fn print_history(args: HistoryArgs) -> Result<(), Failure> {
     let start = start(&args, history)?;
     let mut recovery = Recovery::from_backup(reader)
         .history(history.info.id)
-        .scope(Scope::map(KV))
+        .scope(if args.all {
+            Scope::default()
+        } else {
+            Scope::map(KV)
+        })
         .start(start)
         .prefetch(args.store.flags.concurrent_downloads)
         .max_attempts(ATTEMPTS);
@@ -84,6 +96,7 @@ async fn print_history(args: HistoryArgs) -> Result<(), Failure> {
         recovery = recovery.until(Index(to));
     }
     let mut printer = Printer {
+        all: args.all,
         prefix: args.prefix.unwrap_or_default().into_bytes(),
         lines: String::new(),
     };
@@ -156,12 +169,30 @@ fn explain(error: RecoveryError) -> Result<(), Failure> {
 }
 
 struct Printer {
+    all: bool,
     prefix: Vec<u8>,
     /// The lines that are not printed yet.
     lines: String,
 }
 
 impl Printer {
+    fn add_key(&mut self, change: &Change) -> Result<(), BoxError> {
+        let key: Vec<u8> = change.key()?;
+        if !key.starts_with(&self.prefix) {
+            return Ok(());
+        }
+        let (value, mut object) = (change.value::<Blob>()?, String::new());
+        entry::write(&mut object, &key, value.as_ref().map(|value| &value.0[..]));
+        let (index, fields) = (change.cursor().index.0, &object[1..object.len() - 1]);
+        let expired = if change.is_expiry() {
+            ",\"expired\":true"
+        } else {
+            ""
+        };
+        self.lines += &format!("{{\"index\":{index},{fields}{expired}}}\n");
+        Ok(())
+    }
+
     /// Prints on another thread, so that a pager does not make the running downloads time out.
     async fn flush(&mut self) -> Result<(), BoxError> {
         let mut lines = std::mem::take(&mut self.lines);
@@ -181,14 +212,10 @@ impl Handler for Printer {
     const NAME: &'static str = "history";
 
     async fn handle_change(&mut self, change: &Change) -> Result<(), BoxError> {
-        let key: Vec<u8> = change.key()?;
-        if !key.starts_with(&self.prefix) {
-            return Ok(());
+        match self.all {
+            true => self.lines.extend(event::line(change)),
+            false => self.add_key(change)?,
         }
-        let (value, mut object) = (change.value::<Blob>()?, String::new());
-        entry::write(&mut object, &key, value.as_ref().map(|value| &value.0[..]));
-        let (index, fields) = (change.cursor().index.0, &object[1..]);
-        self.lines += &format!("{{\"index\":{index},{fields}\n");
         if self.lines.len() >= PRINT_BYTES {
             self.flush().await?;
         }

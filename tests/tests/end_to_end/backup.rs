@@ -1,5 +1,6 @@
 //! Continuous backup and restore through the library, on a directory and on a faulty store.
 
+mod collections;
 mod coordinator;
 mod restore;
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use quorate::{
-    Map,
+    Group, Map,
     backup::{Backup, BackupOptions, store::StoreConfig},
     testing::Cluster,
 };
@@ -24,6 +24,18 @@ fn back_up<T>(
     before: impl AsyncFnOnce(&Kv),
     during: impl AsyncFnOnce(&Kv) -> T,
 ) -> T {
+    back_up_group(
+        directory,
+        async |group| before(&group.map("kv")).await,
+        async |group| during(&group.map("kv")).await,
+    )
+}
+
+fn back_up_group<T>(
+    directory: &Path,
+    before: impl AsyncFnOnce(&Group),
+    during: impl AsyncFnOnce(&Group) -> T,
+) -> T {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(Box::pin(async {
         let profile = quorate::GroupProfile {
@@ -33,11 +45,11 @@ fn back_up<T>(
         let cluster = Cluster::builder(1).memory().profile(profile).start();
         let cluster = cluster.await.unwrap();
         let group = &cluster.peer(0).group;
-        before(&group.map("kv")).await;
+        before(group).await;
         let options = BackupOptions::new(StoreConfig::directory(directory));
         let backup = Box::pin(Backup::start(group, options)).await.unwrap();
         backup.flush().await.unwrap();
-        let result = during(&group.map("kv")).await;
+        let result = during(group).await;
         backup.flush().await.unwrap();
         backup.close(Duration::from_secs(60)).await;
         result
@@ -124,4 +136,53 @@ fn a_late_backup_starts_with_its_keys_and_a_closed_pipe_ends_the_output_quietly(
     let ended = child.wait_with_output().unwrap();
     let errors = String::from_utf8(ended.stderr).unwrap();
     assert!(ended.status.success() && errors == all.err, "{errors}");
+}
+
+#[test]
+fn all_prints_every_collection_and_an_expiry_says_so() {
+    let world = World::new();
+    let writes = async |group: &Group| {
+        let (kv, jobs): (Kv, _) = (group.map("kv"), group.queue::<u8>("jobs"));
+        let short = Duration::from_millis(1);
+        let writes = (
+            group.counter("visits").add(1),
+            group.list::<String>("names").push_back("ann".into()),
+            group.priority_queue::<u8, u8, u8>("ranks").insert(1, 2, 3),
+            jobs.push(7),
+            kv.insert_with_ttl(b"a".to_vec(), b"1".to_vec(), short),
+        );
+        let done = group.atomically(writes).await.unwrap();
+        kv.wait_until(|kv| Ok(kv.is_empty())).await.unwrap();
+        group
+            .lock("internal")
+            .lock()
+            .await
+            .unwrap()
+            .unlock()
+            .await
+            .unwrap();
+        (done.cursor.index.0, done.outcome.3)
+    };
+    let (index, job) = back_up_group(&world.path("store"), async |_| {}, writes);
+    let all = history(&world, &["--all"]).code(0).out;
+    let lines = Vec::from_iter(all.lines());
+    let expected = [
+        r#""visits","kind":"counter","event":"put","count":1"#,
+        r#""names","kind":"list","event":"inserted","position":0,"value":"A2Fubg==""#,
+        r#""ranks","kind":"priority queue","event":"put","key_base64":"AQ==","priority":"Ag==""#,
+        &format!(r#""jobs","kind":"queue","event":"pushed","job":{job},"value":"Bw==""#),
+        r#""kv","kind":"map","event":"put","#,
+    ];
+    assert_eq!(lines.len(), expected.len() + 1, "{all}");
+    for (line, expected) in lines.iter().zip(expected) {
+        let start = format!("{{\"index\":{index},\"collection\":{expected}");
+        assert!(line.starts_with(&start), "{line}");
+    }
+    assert!(lines[5].contains(r#""event":"expired""#), "{all}");
+    let keys = history(&world, &[]).code(0).out;
+    let expiry = "\"key\":\"a\",\"value\":null,\"expired\":true}\n";
+    assert!(
+        keys.lines().count() == 2 && keys.ends_with(expiry),
+        "{keys}"
+    );
 }

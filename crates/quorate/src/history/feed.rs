@@ -2,17 +2,20 @@
 //!
 //! The peer's own change feed reports a gap when its buffer has moved on, when the subscriber is
 //! slow, and when the peer installs a snapshot. This feed fills each such gap by a replay from the
-//! recovery's sources, and then subscribes again.
+//! recovery's sources, and then subscribes again. It also replays an entry that removed more keys
+//! than the peer's feed reports one by one.
 //!
 //! Invariant: exactly the changes up to `position` have been queued.
 
 use std::{collections::VecDeque, future::poll_fn, sync::Arc, time::Duration};
 
 use futures::{Stream, stream};
+use quorate_core::Index;
+use quorate_state::collections::Event;
 use tokio::time::sleep;
 
 use super::{
-    change::Update,
+    change::{Change, Update},
     error::RecoveryError,
     peers::Peers,
     replay::Replay,
@@ -41,6 +44,8 @@ struct Feed {
 enum Source {
     Unsubscribed,
     Peer(Subscription),
+    /// The entries up to this index must be replayed.
+    Gap(Index),
     Replay,
     End,
 }
@@ -74,7 +79,8 @@ impl Feed {
         while self.queue.is_empty() {
             self.source = match std::mem::replace(&mut self.source, Source::End) {
                 Source::Unsubscribed => self.subscribe(&peers).await?,
-                Source::Peer(subscription) => self.receive(&peers, subscription).await?,
+                Source::Peer(subscription) => self.receive(subscription).await?,
+                Source::Gap(last) => self.fill_gap(&peers, last).await?,
                 Source::Replay => self.replay().await?,
                 Source::End => return Ok(None),
             };
@@ -91,20 +97,16 @@ impl Feed {
         });
         match subscribing.await.ok_or(RecoveryError::Closed)? {
             Ok(subscription) => Ok(Source::Peer(subscription)),
-            Err(refusal) => self.fill_gap(peers, refusal).await,
+            Err(refusal) => after_refusal(refusal).await,
         }
     }
 
-    async fn receive(
-        &mut self,
-        peers: &Peers,
-        mut subscription: Subscription,
-    ) -> Result<Source, RecoveryError> {
+    async fn receive(&mut self, mut subscription: Subscription) -> Result<Source, RecoveryError> {
         let batch = match &mut subscription {
             Subscription::Replay(replay) => match replay.recv().await {
                 Some(Replayed::Changes(batch)) => batch,
                 Some(Replayed::Live(live, _)) => return Ok(Source::Peer(Subscription::Live(live))),
-                Some(Replayed::Failed(refusal)) => return self.fill_gap(peers, refusal).await,
+                Some(Replayed::Failed(refusal)) => return after_refusal(refusal).await,
                 None => return Ok(Source::End),
             },
             Subscription::Live(live) => match poll_fn(|cx| live.poll_take(cx)).await {
@@ -117,40 +119,29 @@ impl Feed {
         };
         self.replay = None;
         for entry in batch.chunk_by(|a, b| a.cursor == b.cursor) {
-            if entry[0].cursor.index > self.position.cursor.index {
-                self.position.cursor = entry[0].cursor;
-                let options = &self.sources.options;
-                self.queue.push_back(Update {
-                    position: self.position,
-                    changes: entry
-                        .iter()
-                        .map(|raw| options.change(raw.clone()))
-                        .collect(),
-                });
+            let cursor = entry[0].cursor;
+            if cursor.index <= self.position.cursor.index {
+                continue;
+            }
+            let changes = self.sources.options.changes(entry);
+            let is_range =
+                |it: &Change| matches!(it.encoded_event(), Some(Event::RangeRemoved { .. }));
+            if changes.iter().any(is_range) {
+                return Ok(Source::Gap(cursor.index));
+            }
+            self.position.cursor = cursor;
+            if !changes.is_empty() {
+                let position = self.position;
+                self.queue.push_back(Update { position, changes });
             }
         }
         Ok(Source::Peer(subscription))
     }
 
     /// Starts a replay up to the peer's current state.
-    async fn fill_gap(
-        &mut self,
-        peers: &Peers,
-        why: ChangesError,
-    ) -> Result<Source, RecoveryError> {
-        let first = match why {
-            ChangesError::Forgotten { first, .. } => first.index,
-            ChangesError::OtherHistory {
-                asked: position,
-                here: Some(found),
-            } => return Err(RecoveryError::OtherHistory { position, found }),
-            _ => {
-                sleep(SUBSCRIBE_AGAIN).await;
-                return Ok(Source::Unsubscribed);
-            }
-        };
+    async fn fill_gap(&mut self, peers: &Peers, last: Index) -> Result<Source, RecoveryError> {
         let (at, end) = (self.position.cursor, peers.group.status().applied.index);
-        let end = end.max(first).max(at.index);
+        let end = end.max(last).max(at.index);
         self.sources.options.refresh_backup().await;
         match &mut self.replay {
             Some(replay) => replay.extend(end).await?,
@@ -177,5 +168,20 @@ impl Feed {
             changes: command.changes,
         }));
         Ok(Source::Replay)
+    }
+}
+
+/// Decides how to continue after the peer's feed has refused a position.
+async fn after_refusal(why: ChangesError) -> Result<Source, RecoveryError> {
+    match why {
+        ChangesError::Forgotten { first, .. } => Ok(Source::Gap(first.index)),
+        ChangesError::OtherHistory {
+            asked: position,
+            here: Some(found),
+        } => Err(RecoveryError::OtherHistory { position, found }),
+        _ => {
+            sleep(SUBSCRIBE_AGAIN).await;
+            Ok(Source::Unsubscribed)
+        }
     }
 }

@@ -167,9 +167,20 @@ impl Drop for Replay {
 }
 
 impl Options {
-    pub(super) fn change(&self, raw: quorate_state::Change) -> Change {
-        let in_collection = self.machine.name() == Collections.name();
-        Change { raw, in_collection }
+    pub(super) fn in_collections(&self) -> bool {
+        self.machine.name() == Collections.name()
+    }
+
+    /// Returns the changes of one entry that are within the scope.
+    pub(super) fn changes(&self, reported: &[quorate_state::Change]) -> Vec<Change> {
+        Change::of_entry(reported, &self.scope, self.in_collections())
+    }
+
+    fn includes(&self, command: &[u8]) -> bool {
+        match self.in_collections() {
+            true => self.scope.includes(command),
+            false => self.scope.includes_custom(),
+        }
     }
 }
 
@@ -198,6 +209,7 @@ fn apply(
         check_version(options, index, version)?;
     }
     replica.watch(collect);
+    replica.report_every_removal(true);
     let term = entries.first().map(|entry| entry.term).unwrap_or_default();
     let done = replica.execute(StateOp::Apply {
         first: Cursor::new(term, after.next()),
@@ -216,9 +228,8 @@ fn apply(
             _ => continue,
         };
         let own = std::iter::from_fn(|| all_changes.next_if(|it| it.cursor.index <= index));
-        let in_scope = own.filter(|change| change.key.starts_with(&options.scope.prefix));
-        let changes: Vec<Change> = in_scope.map(|raw| options.change(raw)).collect();
-        if !changes.is_empty() || options.scope.includes(bytes) {
+        let changes = options.changes(&Vec::from_iter(own));
+        if !changes.is_empty() || options.includes(bytes) {
             commands.push(Command {
                 cursor: Cursor::new(entry.term, index),
                 bytes: bytes.clone(),

@@ -4,7 +4,6 @@
 
 use std::{pin::pin, time::Duration};
 
-use bytes::Bytes;
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use quorate_state::View;
 use tokio::time::{Instant, timeout_at};
@@ -13,6 +12,7 @@ use super::{
     change::{Command, Update},
     error::RecoveryError,
     handler::{Handler, Segment},
+    items::{Item, Items},
     journal::{Journal, Step},
     limits::SAVE_BYTES,
     progress::Phase,
@@ -145,24 +145,28 @@ impl<'a, 'b, S: Store, H: Handler<Transaction = S::Transaction>> Run<'a, 'b, H, 
         let (tree, options) = (replay.state()?, self.options);
         let (cursor, prefix) = (replay.applied(), &options.scope.prefix);
         let from = match &self.record.stage {
-            Stage::Items(key) => key.strip_prefix(&prefix[..]).unwrap_or_default().to_vec(),
+            Stage::Items(key) => key.clone(),
             _ => {
                 let handled = self.journal.handler.handle_snapshot(View::new(&tree));
                 handled.map_err(RecoveryError::Handler)?;
                 Vec::new()
             }
         };
-        let items = View::new(&tree).prefix_from(prefix, &from);
-        for (key, value) in items {
+        let items = Items {
+            state: View::new(&tree),
+            cursor,
+            in_collections: options.in_collections(),
+        };
+        for Item { change, claim } in items.under(prefix, &from) {
             if self.is_due() {
-                self.record.stage = Stage::Items(key.to_vec());
+                self.record.stage = Stage::Items(change.raw.key.to_vec());
                 self.save().await?;
             }
-            let (key, value) = (Bytes::copy_from_slice(key), Some(value.to_bytes()));
-            let change = options.change(quorate_state::Change { cursor, key, value });
-            let handled = self.journal.handler.handle_change(&change).await;
-            handled.map_err(RecoveryError::Handler)?;
-            self.unsaved_bytes += change.size();
+            for change in [change].into_iter().chain(claim) {
+                let handled = self.journal.handler.handle_change(&change).await;
+                handled.map_err(RecoveryError::Handler)?;
+                self.unsaved_bytes += change.size();
+            }
             // A handler that never waits would otherwise block the thread for the whole snapshot.
             tokio::task::coop::consume_budget().await;
         }

@@ -236,8 +236,30 @@ async fn a_recovery_continues_through_a_compaction_of_the_backup() {
 #[tokio::test]
 async fn a_machine_version_that_the_program_lacks_stops_the_replay() {
     let mut log = StoredLog::generate(7, 60);
-    log.entries[44].body = Body::Upgrade { version: 2 };
+    log.entries[44].body = Body::Upgrade { version: 3 };
     let reader = log.store(&faulty_store(7).1, &[]).await.reader();
     let error = recover(docs(&reader)).await.unwrap_err().to_string();
-    assert!(error.contains("index 45 needs version 2"), "{error}");
+    assert!(error.contains("index 45 needs version 3"), "{error}");
+}
+
+#[tokio::test]
+async fn each_entry_is_replayed_under_the_version_of_its_time() {
+    use quorate_state::collections::{Command, Kind, Op};
+
+    let mut log = StoredLog::generate(7, 60);
+    let (kind, name) = (Kind::Map, "docs");
+    let clear = Body::Command(Command::One(Op::Clear { kind, name }).encode());
+    let insert = Body::Command(write(name, 1, None, Some(1)));
+    let upgrade = Body::Upgrade { version: 2 };
+    log.entries.truncate(6);
+    for (entry, body) in log.entries[2..]
+        .iter_mut()
+        .zip([insert, clear.clone(), upgrade, clear])
+    {
+        entry.body = body;
+    }
+    let reader = log.store(&faulty_store(7).1, &[]).await.reader();
+    // Version 1 refuses the first clear, so the key is removed by the second.
+    let changes = recover(docs(&reader)).await.unwrap();
+    assert_eq!(changes, [(3, 1, Some(1)), (6, 1, None)]);
 }
