@@ -24,6 +24,7 @@ mod leaving;
 mod machine_panic;
 mod machines;
 mod maps;
+mod mass_removal;
 mod memory;
 mod metrics;
 mod movable;
