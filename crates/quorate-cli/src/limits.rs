@@ -143,3 +143,18 @@ pub(crate) const ENDPOINTS: usize = 64;
 
 /// Letters of a network's or a group's name.
 pub(crate) const NAME: usize = 64;
+
+/// Bytes of one streamed reply of `quorate serve`. A longer line is sent in parts.
+pub(crate) const SERVED_LINE: usize = 64 << 10;
+
+/// Bytes at the end of a failed command's stderr that its caller receives.
+pub(crate) const SERVED_STDERR: usize = 2 << 10;
+
+/// The time between SIGTERM and SIGKILL for the command of a cancelled call.
+pub(crate) const SERVED_GRACE: Duration = Duration::from_secs(1);
+
+/// How long `quorate call` looks for a handler before it says so.
+pub(crate) const CALL_NOTICE: Duration = Duration::from_secs(2);
+
+/// How long `quorate call --all` looks for more handlers after the first.
+pub(crate) const CALL_SURVEY: Duration = Duration::from_secs(1);

@@ -90,6 +90,10 @@ enum Command {
     Leave(client::LeaveArgs),
     /// List the network's peers, with their tags, groups, streams and functions.
     Peers(mesh::peers::PeersArgs),
+    /// Offer a command as a function: the request is its stdin, and its stdout is the reply.
+    Serve(mesh::serve::ServeArgs),
+    /// Call a function and print its reply.
+    Call(mesh::call::CallArgs),
     /// Print the ticket of a peer on this machine.
     Ticket(ticket::TicketArgs),
     /// Inspect or verify the write-ahead log in a data directory.
@@ -135,6 +139,8 @@ fn main() -> ExitCode {
         Command::Member(args) => client::member(args),
         Command::Leave(args) => client::leave(args),
         Command::Peers(args) => mesh::peers::run(args),
+        Command::Serve(args) => mesh::serve::run(args),
+        Command::Call(args) => mesh::call::run(args),
         Command::Ticket(args) => ticket::run(&args),
         Command::Log(args) => log::run(&args),
         Command::Checkpoint(args) => checkpoint::run(args),

@@ -4,7 +4,9 @@
 //! record says so and names no HTTP address, so groups and client commands ignore it.
 
 mod args;
+pub(crate) mod call;
 pub(crate) mod peers;
+pub(crate) mod serve;
 
 use quorate::{
     BuildError, Network,

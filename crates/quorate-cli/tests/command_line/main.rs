@@ -12,6 +12,7 @@ mod commands;
 mod data_dir;
 mod demo;
 mod discovery;
+mod functions;
 mod groups;
 mod history;
 mod http_clients;
