@@ -10,6 +10,16 @@ pub struct Readme;
 #[derive(Debug)]
 pub struct Consistency;
 
+/// The collections page.
+#[doc = include_str!("../../book/src/collections.md")]
+#[derive(Debug)]
+pub struct Collections;
+
+/// The transactions page.
+#[doc = include_str!("../../book/src/transactions.md")]
+#[derive(Debug)]
+pub struct Transactions;
+
 /// The quick start.
 #[doc = include_str!("../../book/src/quick-start.md")]
 #[derive(Debug)]
