@@ -153,3 +153,24 @@ async fn different_operations_can_be_collected_at_run_time() {
     ];
     assert_eq!(outcome(group.atomically(operations)).await, ["None", "1"]);
 }
+
+#[tokio::test]
+async fn a_fencing_token_guards_both_forms() {
+    let (_cluster, group) = start(3).await;
+    let sold = group.counter("sold");
+    let guard = soon(group.lock("checkout").lock()).await.unwrap();
+    let held = guard.is_held();
+    let sale = || group.transaction().when(held.clone()).then(sold.add(1));
+    let optimistic = || {
+        group.transact(|tx| {
+            tx.require(held.clone());
+            tx.write(sold.add(1))
+        })
+    };
+    assert_eq!(outcome(sale().commit()).await, Branch::Then(1));
+    assert_eq!(soon(optimistic()).await.unwrap().outcome, 2);
+    soon(guard.unlock()).await.unwrap();
+    assert_eq!(outcome(sale().commit()).await, Branch::Otherwise(()));
+    let error = soon(optimistic()).await.unwrap_err();
+    assert!(matches!(error, TransactError::ConditionFailed));
+}

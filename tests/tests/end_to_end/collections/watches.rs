@@ -132,7 +132,7 @@ async fn an_expiry_is_an_event_of_its_own_and_a_removal_for_changes() {
 async fn every_watcher_learns_of_small_and_large_removals() {
     let (_cluster, group) = start(1).await;
     let map = group.map::<u64, ()>("m");
-    let many = REPORTED_REMOVALS as u64 + 1;
+    let many = REPORTED_REMOVALS + 1;
     outcome(map.extend((0..=many).map(|key| (key, ())))).await;
     let (mut watch, mut changes) = (map.watch(Since::Now), map.changes(Since::Now));
     let mut outside = map.changes_under(&many, Since::Now);
