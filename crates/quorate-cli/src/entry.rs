@@ -8,6 +8,7 @@
 use bytes::Bytes;
 use data_encoding::BASE64;
 use serde::Deserialize;
+use utoipa::ToSchema;
 
 use crate::{blob, limits::KEY};
 
@@ -21,13 +22,18 @@ pub(crate) struct Entry {
 /// The form of an entry, for hints.
 pub(crate) const SHAPE: &str = r#"{"key":TEXT,"value":BASE64}"#;
 
-/// Unknown fields are refused, because exports of other stores use the same names with other
-/// encodings.
-#[derive(Debug, Deserialize)]
+/// A key and its value.
+// Unknown fields are refused, because exports of other stores use the same names with other
+// encodings.
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-struct Fields {
+pub(crate) struct EntryBody {
+    /// The key, if it is UTF-8.
     key: Option<String>,
+    /// Any other key, in base64.
     key_base64: Option<String>,
+    /// The value, in base64.
+    #[schema(required, nullable = false)]
     value: Option<String>,
 }
 
@@ -50,7 +56,7 @@ impl Entry {
         if !line.starts_with('{') {
             return Err("the line is not a JSON object".to_owned());
         }
-        let fields: Fields = serde_json::from_str(line).map_err(|error| {
+        let fields: EntryBody = serde_json::from_str(line).map_err(|error| {
             // The caller knows the real line number.
             error.to_string().replace(" at line 1 column", " at column")
         })?;
@@ -86,6 +92,14 @@ pub(crate) fn key_from(text: Option<String>, base64: Option<String>) -> Result<V
     }
 }
 
+/// Returns `bytes` for a text field if they are UTF-8, and otherwise for its `_base64` field.
+pub(crate) fn text_or_base64(bytes: Vec<u8>) -> (Option<String>, Option<String>) {
+    match String::from_utf8(bytes) {
+        Ok(text) => (Some(text), None),
+        Err(error) => (None, Some(BASE64.encode(error.as_bytes()))),
+    }
+}
+
 /// Decodes the base64 text of the field `name`.
 pub(crate) fn decode(name: &str, text: &str) -> Result<Vec<u8>, String> {
     let decoded = BASE64.decode(text.as_bytes());
@@ -112,7 +126,7 @@ pub(crate) fn json_len(key: &[u8], value: &[u8]) -> usize {
 }
 
 /// Appends the field `name` with a key as text, or the field `name_base64` if it is not UTF-8.
-pub(crate) fn write_key(out: &mut String, name: &str, key: &[u8]) {
+fn write_key(out: &mut String, name: &str, key: &[u8]) {
     out.push('"');
     out.push_str(name);
     match std::str::from_utf8(key) {

@@ -1,26 +1,6 @@
 //! The HTTP interface of a peer, for programs in any language.
 //!
-//! ```text
-//! GET            /v1/kv              a page of keys and values
-//! GET|PUT|DELETE /v1/kv/{key}        one value, as raw bytes
-//! POST           /v1/kv/{key}/cas    replaces it only if it is the expected one
-//! GET            /v1/export          all keys and values at one cursor, as JSON lines
-//! POST           /v1/import          writes a batch of such lines
-//! POST           /v1/clients         registers a client, whose requests are applied once
-//! GET            /v1/watch           changes as they are applied, as server-sent events
-//! GET            /v1/status          this peer's status
-//! GET            /v1/members         the members, with names, addresses and lag
-//! GET            /v1/digest          the digest of what this peer holds
-//! POST           /v1/leave           removes this peer from the group, and stops it
-//! POST           /v1/transfer-leader  transfers leadership
-//! POST           /v1/members/{remove,promote,demote}  changes one member
-//! POST           /v1/checkpoint      writes a checkpoint
-//! GET            /v1/checkpoints     this peer's checkpoints
-//! GET            /v1/checkpoint_status  progress and failures of checkpointing
-//! GET            /healthz            whether a linearizable read can be served
-//! GET            /readyz             whether this peer serves and has its place in the group
-//! GET            /metrics            what the peer counts, in the OpenMetrics text format
-//! ```
+//! [`router`] lists the routes, and [`openapi`] describes them.
 //!
 //! Every answer says in `Quorate-Cursor` where it stands in the log; every error is a JSON object
 //! that says what to do. The status code of a write says whether anything was changed.
@@ -39,11 +19,15 @@ mod guard;
 mod health;
 mod import;
 mod kv;
+mod lease;
 mod leave;
 mod list;
+mod lock;
 mod member;
 mod member_list;
+mod metadata;
 mod metrics;
+mod openapi;
 mod params;
 mod peers;
 mod precondition;
@@ -52,6 +36,7 @@ mod socket;
 mod status;
 mod tls;
 mod transfer_leader;
+mod txn;
 mod watch;
 mod writer;
 
@@ -69,12 +54,17 @@ use axum::{
 pub(crate) use app::App;
 pub(crate) use checkpoint::{CheckpointBody, CreatedBody};
 pub(crate) use guard::Guard;
+pub(crate) use kv::DeletedBody;
+pub(crate) use lease::{LeaseBody, LeasesBody};
+pub(crate) use lock::{AcquiredBody, ContenderBody, LockBody, LocksBody, lock_noun};
 pub(crate) use member::ChangedBody;
 pub(crate) use member_list::{MemberBody, MembersBody};
+pub(crate) use metadata::MetadataBody;
 pub(crate) use peers::{CatalogPeer, PeersBody};
 pub(crate) use server::serve;
 pub(crate) use status::{PeerBody, SessionBody, StatusBody};
 pub(crate) use tls::{Tls, TlsOptions};
+pub(crate) use txn::{ResultBody, TxnResultBody};
 
 use app::{CURSOR, mark};
 use error::ApiError;
@@ -82,7 +72,12 @@ use error::ApiError;
 /// Makes the interface of `app`, behind `guard`.
 pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
     Router::new()
-        .route("/v1/kv", get(list::list).fallback(method("GET")))
+        .route(
+            "/v1/kv",
+            get(list::list)
+                .delete(kv::delete_prefix)
+                .fallback(method("GET or DELETE")),
+        )
         .route("/v1/kv/", any(no_key))
         // A key may contain slashes, so only the method tells `{key}/cas` from a key.
         .route(
@@ -101,6 +96,11 @@ pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
         )
         .route("/v1/leave", post(leave::leave).fallback(method("POST")))
         .merge(member_routes())
+        .merge(coordination_routes())
+        .route(
+            "/v1/openapi.json",
+            get(openapi::openapi).fallback(method("GET")),
+        )
         .route(
             "/v1/transfer-leader",
             post(transfer_leader::transfer_leader).fallback(method("POST")),
@@ -133,6 +133,47 @@ pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
         .layer(middleware::from_fn_with_state(guard, guard::check))
         .layer(middleware::map_response(add_common_headers))
         .with_state(app)
+}
+
+fn coordination_routes() -> Router<Arc<App>> {
+    use lock::routes;
+    Router::new()
+        .route("/v1/txn", post(txn::txn).fallback(method("POST")))
+        .route(
+            "/v1/leases",
+            get(lease::list)
+                .post(lease::grant)
+                .fallback(method("GET or POST")),
+        )
+        .route(
+            "/v1/leases/{lease}",
+            get(lease::get)
+                .delete(lease::revoke)
+                .fallback(method("GET or DELETE")),
+        )
+        .route(
+            "/v1/leases/{lease}/keep-alive",
+            post(lease::keep_alive).fallback(method("POST")),
+        )
+        .route("/v1/locks", get(routes::list_locks).fallback(method("GET")))
+        .route(
+            "/v1/locks/{*name}",
+            get(routes::get_lock)
+                .post(routes::acquire_lock)
+                .delete(routes::release_lock)
+                .fallback(method("GET, POST or DELETE")),
+        )
+        .route(
+            "/v1/elections",
+            get(routes::list_elections).fallback(method("GET")),
+        )
+        .route(
+            "/v1/elections/{*name}",
+            get(routes::observe)
+                .post(routes::campaign)
+                .delete(routes::resign)
+                .fallback(method("GET, POST or DELETE")),
+        )
 }
 
 fn member_routes() -> Router<Arc<App>> {
@@ -181,7 +222,7 @@ async fn no_route() -> ApiError {
         StatusCode::NOT_FOUND,
         "no_such_address",
         "there is no such route",
-        "try /v1/status, or /v1/kv to list the keys",
+        "try /v1/status, /v1/kv to list the keys, or /v1/openapi.json for all routes",
     )
 }
 

@@ -18,6 +18,29 @@ pub(crate) const KEY: usize = KEY_BYTES - 5;
 /// Bytes of a compare-and-set's body: a largest command's values in base64, and the JSON around.
 pub(crate) const CAS_BODY: usize = COMMAND / 3 * 4 + (4 << 10);
 
+/// Bytes of a transaction's JSON: a largest command in base64, and the fields of its operations.
+pub(crate) const TXN_BODY: usize = 2 << 20;
+
+/// Requests that wait for a lock at a time. The other half of the connections stays free for
+/// renewals.
+pub(crate) const LOCK_WAITS: usize = CONNECTIONS / 2;
+
+/// Waiters that are listed per lock, which keeps a response below [`ANSWER`].
+pub(crate) const LISTED_WAITERS: usize = 100;
+
+/// How long one long poll of `lock` or `elect` lasts. A hanging peer is noticed after this time.
+pub(crate) const LOCK_POLL: Duration = Duration::from_secs(5);
+
+/// The shortest TTL of `lock` and `elect`: a renewal must fit several times.
+pub(crate) const LOCK_TTL_LEAST: Duration = Duration::from_secs(1);
+
+/// The most time between SIGTERM and SIGKILL for a command that loses its lock.
+pub(crate) const LOCK_GRACE: Duration = Duration::from_secs(5);
+
+/// Bytes of changes that `quorate watch` holds back until their transaction is complete: more than
+/// the largest transaction reports.
+pub(crate) const WATCH_BATCH: usize = 64 << 20;
+
 /// Bytes of a body that says a word or two.
 pub(crate) const SMALL_BODY: usize = 4 << 10;
 

@@ -68,10 +68,12 @@ enum Command {
     Put(client::PutArgs),
     /// Read a value.
     Get(client::GetArgs),
-    /// Delete a key.
+    /// Delete a key, or all keys with a prefix.
     Delete(client::DeleteArgs),
     /// Compare and swap: write a value only if the key has the expected value.
     Cas(client::CasArgs),
+    /// Run a transaction: compare, then write several keys atomically.
+    Txn(client::TxnArgs),
     /// List keys in order.
     List(client::ListArgs),
     /// Print keys and values as JSON lines, all from one cursor.
@@ -80,6 +82,12 @@ enum Command {
     Import(client::ImportArgs),
     /// Stream changes as they are applied.
     Watch(client::WatchArgs),
+    /// Grant, renew, revoke and list leases.
+    Lease(client::LeaseArgs),
+    /// Run a command while holding a lock.
+    Lock(client::LockArgs),
+    /// Campaign in a leader election, or observe its leader.
+    Elect(client::ElectArgs),
     /// Show a peer's status and, if its group is unavailable, the cause.
     Status(client::StatusArgs),
     /// List the group's voters and learners.
@@ -130,10 +138,14 @@ fn main() -> ExitCode {
         Command::Get(args) => client::get(args),
         Command::Delete(args) => client::delete(args),
         Command::Cas(args) => client::cas(args),
+        Command::Txn(args) => client::txn(args),
         Command::List(args) => client::list(args),
         Command::Export(args) => client::export(args),
         Command::Import(args) => client::import(args),
         Command::Watch(args) => client::watch(args),
+        Command::Lease(args) => client::lease(args),
+        Command::Lock(args) => client::lock(args),
+        Command::Elect(args) => client::elect(args),
         Command::Status(args) => client::status(args),
         Command::Members(args) => client::members(args),
         Command::Member(args) => client::member(args),

@@ -15,6 +15,8 @@ pub(crate) enum Outcome {
     Well,
     /// The command did what it was asked for, and the result is bad; it has said so itself.
     Bad,
+    /// The exit code of another program is passed on.
+    Exit(u8),
     /// The command failed.
     Failed(anyhow::Error),
     /// The command was called the wrong way; the text says what to do instead.
@@ -90,6 +92,7 @@ impl Outcome {
         let (code, error) = match self {
             Self::Well => (0, None),
             Self::Bad => (1, None),
+            Self::Exit(code) => (code, None),
             Self::Failed(error) => (1, Some(format!("{error:#}"))),
             Self::Usage(what) => (2, Some(what)),
             Self::Stopped(failure) => {

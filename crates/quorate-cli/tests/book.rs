@@ -7,6 +7,8 @@
 
 #[path = "book/exchange.rs"]
 mod exchange;
+#[path = "book/openapi.rs"]
+mod openapi;
 #[path = "book/program.rs"]
 mod program;
 
@@ -105,7 +107,9 @@ fn the_commands_that_pages_tell_to_type_are_understood() {
             };
             seen += 1;
             let place = format!("{}:{line}: {command}", path.display());
-            let words: Vec<&str> = words.split_whitespace().collect();
+            // What follows `--` is another program's command line.
+            let words = words.split_whitespace().take_while(|word| *word != "--");
+            let words: Vec<&str> = words.collect();
             assert!(known.contains(words[0]), "{place}: no such command");
             let help = quorate(&[words[0], "--help"]).out();
             for option in words.iter().filter(|word| word.starts_with("--")) {
@@ -132,9 +136,8 @@ fn pages() -> Vec<PathBuf> {
     found
 }
 
-#[test]
-fn the_page_on_http_lists_the_addresses_and_codes_that_there_are() {
-    let page = page("http.md");
+/// Returns the paths that the router serves, each with its methods.
+fn routes() -> BTreeSet<(String, String)> {
     let source = include_str!("../src/http.rs");
     let mut routes = BTreeSet::new();
     for route in source.split(".route(").skip(1) {
@@ -143,13 +146,21 @@ fn the_page_on_http_lists_the_addresses_and_codes_that_there_are() {
         let methods = methods.split('"').next().unwrap().replace(" or ", ", ");
         if path == "/v1/kv/{*key}" {
             // One route serves both, because a key may contain slashes.
-            routes.insert(format!("| `/v1/kv/{{key}}` | {methods} |"));
-            routes.insert("| `/v1/kv/{key}/cas` | POST |".to_owned());
+            routes.insert(("/v1/kv/{key}".to_owned(), methods));
+            routes.insert(("/v1/kv/{key}/cas".to_owned(), "POST".to_owned()));
         } else if path != "/v1/kv/" {
             // The address without a key is there to say that the key is missing.
-            routes.insert(format!("| `{path}` | {methods} |"));
+            routes.insert((path.replace("{*", "{"), methods));
         }
     }
+    routes
+}
+
+#[test]
+fn the_page_on_http_lists_the_addresses_and_codes_that_there_are() {
+    let page = page("http.md");
+    let row = |(path, methods)| format!("| `{path}` | {methods} |");
+    let routes: BTreeSet<String> = routes().into_iter().map(row).collect();
     let (_, table) = page.split_once("<!-- routes -->\n").unwrap();
     let listed: BTreeSet<String> = table
         .lines()
@@ -160,7 +171,11 @@ fn the_page_on_http_lists_the_addresses_and_codes_that_there_are() {
     assert_eq!(listed, routes);
 
     for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http")).unwrap() {
-        let source = fs::read_to_string(entry.unwrap().path()).unwrap();
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            continue;
+        }
+        let source = fs::read_to_string(path).unwrap();
         for name in source.split("StatusCode::").skip(1) {
             let name: String = name
                 .chars()
@@ -181,8 +196,10 @@ fn the_exchanges_of_the_page_on_http_happen() {
     let exchanges = exchange::of(&page);
     assert!(exchanges.len() >= 8);
     let mut seen = exchange::Seen::default();
+    let api = openapi::Api::of(&peer.http);
     for exchange in exchanges {
-        exchange.play(&peer.http, &mut seen);
+        let answer = exchange.play(&peer.http, &mut seen);
+        api.check(&exchange, &answer);
     }
     // Every field of the status is explained, and no other.
     let status = exchange::ask(&peer.http, "GET", "/v1/status").body;

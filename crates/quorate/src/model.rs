@@ -5,6 +5,7 @@ pub(crate) mod alarm;
 #[cfg(feature = "backup")]
 pub(crate) mod backup_metrics;
 pub(crate) mod batches;
+mod byte_range;
 pub(crate) mod changes;
 pub mod checkpoints;
 pub mod discovery;

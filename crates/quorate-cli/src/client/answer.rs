@@ -14,7 +14,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(super) struct Answer {
     pub(super) status: StatusCode,
-    headers: HeaderMap,
+    pub(super) headers: HeaderMap,
     /// Its body.
     pub(super) body: Bytes,
 }
@@ -67,7 +67,9 @@ impl Answer {
         let Ok(body) = serde_json::from_slice::<ErrorBody>(&self.body) else {
             return Err(foreign(&format!("its status is {}", self.status)));
         };
-        if body.error == "no_such_address" {
+        // The command sends only methods and parameters that its own release accepts.
+        let is_unknown = body.error == "method" || body.message.starts_with("unknown parameter");
+        if body.error == "no_such_address" || is_unknown {
             return Err(Failure::new(
                 Code::Failed,
                 "the peer does not support this command: it runs an older release",
@@ -76,7 +78,7 @@ impl Answer {
         }
         let code = match self.status {
             StatusCode::BAD_REQUEST => Code::Usage,
-            StatusCode::NOT_FOUND if body.error == "not_found" => Code::NotFound,
+            StatusCode::NOT_FOUND if body.error.ends_with("not_found") => Code::NotFound,
             StatusCode::CONFLICT if body.error == "not_voter" => Code::NotFound,
             StatusCode::SERVICE_UNAVAILABLE => Code::NoQuorum,
             StatusCode::GATEWAY_TIMEOUT => Code::Timeout,
@@ -94,6 +96,11 @@ impl Answer {
             self.status,
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS
         ) && self.json::<ErrorBody>().is_ok()
+    }
+
+    /// Returns true if the answer is the error with this code.
+    pub(super) fn is_error(&self, code: &str) -> bool {
+        !self.status.is_success() && self.json::<ErrorBody>().is_ok_and(|it| it.error == code)
     }
 
     /// Returns where the answer stands in the log.

@@ -53,6 +53,22 @@ pub(super) struct ApiRequest {
 }
 
 impl ApiRequest {
+    /// Makes a request without a body, and tells the peer its `timeout`.
+    pub(super) fn new(method: Method, path: &str, timeout: Duration) -> Self {
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let path = format!("{path}{separator}timeout_ms={}", timeout.as_millis());
+        Self {
+            method,
+            ..Self::get(path, timeout)
+        }
+    }
+
+    /// Waits a little longer than the peer does, so that the peer's explanation arrives.
+    pub(super) fn with_allowance(mut self) -> Self {
+        self.timeout += self.timeout / 4;
+        self
+    }
+
     /// Asks for what is at `path`.
     pub(super) fn get(path: impl Into<String>, timeout: Duration) -> Self {
         Self {
@@ -103,8 +119,13 @@ impl Peer {
 
     /// Asks only the current peer, and waits no longer than the request's timeout.
     pub(super) async fn ask_once(&self, call: ApiRequest) -> Result<Answer, Failure> {
+        self.exchange(call).await.map_err(CallError::failure)
+    }
+
+    /// Like [`Self::ask_once`], but tells how far a failed request came.
+    pub(super) async fn exchange(&self, call: ApiRequest) -> Result<Answer, CallError> {
         let endpoint = self.current().clone();
-        endpoint.exchange(call).await.map_err(CallError::failure)
+        endpoint.exchange(call).await
     }
 
     /// Runs `attempt` on one peer after another, and on each at most once.

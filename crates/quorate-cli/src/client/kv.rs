@@ -1,29 +1,32 @@
 //! `put`, `get` and `delete`.
 
 use std::{
-    fs::File,
-    io::{Read as _, stdin},
+    io::{Read, stdin},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use clap::Args;
 use data_encoding::BASE64;
 use hyper::Method;
+use quorate::LeaseId;
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::{
     blob::largest,
     escape,
+    http::{DeletedBody, MetadataBody},
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
+    words::parse,
 };
 
 use super::{
     Consistency, Target,
-    call::{ApiRequest, segment},
-    print, run, screen, unprinted,
+    call::{ApiRequest, parameter, segment},
+    input, print, run, screen, unprinted,
 };
 
 /// Options of `quorate put`.
@@ -33,6 +36,7 @@ Examples:
   quorate put hello world
   quorate put config --file config.json
   date | quorate put now -
+  quorate put session/ada active --ttl 30s
 ")]
 pub(crate) struct PutArgs {
     /// The key.
@@ -43,6 +47,12 @@ pub(crate) struct PutArgs {
     /// Read the value from a file.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
+    /// Delete the key after this time, such as 30s or 5m. A bare number is seconds.
+    #[arg(long, value_name = "DURATION", value_parser = parse::ttl, allow_hyphen_values = true)]
+    ttl: Option<Duration>,
+    /// Delete the key when this lease ends.
+    #[arg(long, value_name = "ID", value_parser = parse::lease, conflicts_with = "ttl")]
+    lease: Option<LeaseId>,
     #[command(flatten)]
     target: Target,
     #[command(flatten)]
@@ -76,10 +86,18 @@ pub(crate) struct GetArgs {
 #[command(after_help = "\
 Examples:
   quorate delete hello
+  quorate delete --prefix users/
 ")]
 pub(crate) struct DeleteArgs {
-    /// The key.
-    key: String,
+    /// The key, or with --prefix the prefix.
+    #[arg(required_unless_present = "all")]
+    key: Option<String>,
+    /// Delete all keys that begin with KEY, atomically.
+    #[arg(long)]
+    prefix: bool,
+    /// Delete every key.
+    #[arg(long, conflicts_with_all = ["key", "prefix"])]
+    all: bool,
     #[command(flatten)]
     target: Target,
     #[command(flatten)]
@@ -107,7 +125,12 @@ pub(crate) fn put(args: PutArgs) -> Outcome {
                 ));
             }
         };
-        let path = at(&args.key, &args.target, "");
+        let expiry = match (args.ttl, args.lease) {
+            (Some(ttl), _) => format!("&ttl={}ms", ttl.as_millis()),
+            (None, Some(lease)) => format!("&lease={lease}"),
+            (None, None) => String::new(),
+        };
+        let path = at(&args.key, &args.target, &expiry);
         write(
             Method::PUT,
             path,
@@ -123,10 +146,35 @@ pub(crate) fn put(args: PutArgs) -> Outcome {
 /// Removes a value.
 pub(crate) fn delete(args: DeleteArgs) -> Outcome {
     run(async {
-        let path = at(&args.key, &args.target, "");
-        let (key, target) = (&args.key, &args.target);
+        let (key, target) = match &args.key {
+            Some(key) if !args.prefix => (key, &args.target),
+            _ => return delete_prefix(&args).await,
+        };
+        let path = at(key, target, "");
         write(Method::DELETE, path, Bytes::new(), key, target, args.output).await
     })
+}
+
+async fn delete_prefix(args: &DeleteArgs) -> Result<(), Failure> {
+    let path = match args.key.as_deref() {
+        Some("") => {
+            let hint = "to delete every key, use `quorate delete --all`";
+            return Err(Failure::usage("the prefix is empty", hint));
+        }
+        Some(prefix) => format!("/v1/kv?{}", parameter("prefix", prefix)),
+        None => "/v1/kv?all=true".to_owned(),
+    };
+    let call = ApiRequest::new(Method::DELETE, &path, args.target.timeout_ms);
+    let done: DeletedBody = args.target.peer().await?.ask(call).await?.json()?;
+    let text = match args.output.format() {
+        Format::Table => format!(
+            "{} removed, at cursor {}\n",
+            screen::key_count(done.deleted),
+            short(done.cursor.as_deref(), args.output.full_ids)
+        ),
+        Format::Json | Format::Jsonl => output::line(&done),
+    };
+    print(&text).map(drop)
 }
 
 async fn write(
@@ -185,12 +233,11 @@ pub(crate) fn get(args: GetArgs) -> Outcome {
             }
             Format::Table => output::print(&answer.body),
             Format::Json | Format::Jsonl => {
-                let line = output::line(&json!({
-                    "key": args.key,
-                    "value": BASE64.encode(&answer.body),
-                    "cursor": answer.cursor(),
-                }));
-                return print(&line).map(drop);
+                let mut line = json!(MetadataBody::from_headers(&answer.headers));
+                line["key"] = json!(args.key);
+                line["value"] = json!(BASE64.encode(&answer.body));
+                line["cursor"] = json!(answer.cursor());
+                return print(&output::line(&line)).map(drop);
             }
         };
         printed.map_err(|error| unprinted(&error))
@@ -216,32 +263,15 @@ pub(super) fn short(cursor: Option<&str>, full: bool) -> String {
 }
 
 pub(super) fn from_file(path: &Path, most: usize) -> Result<Bytes, Failure> {
-    let name = path.display().to_string();
-    let file = File::open(path).map_err(|error| {
-        Failure::new(
-            Code::Failed,
-            format!("cannot read {name}: {error}"),
-            "check the file's path and permissions",
-        )
-    })?;
-    limited(file, &name, most)
+    check_size(input::file(path, most)?, &path.display().to_string(), most)
 }
 
 /// Reads a value of at most so many bytes: the peer would refuse a larger one.
-pub(super) fn limited(
-    source: impl std::io::Read,
-    name: &str,
-    most: usize,
-) -> Result<Bytes, Failure> {
-    let mut value = Vec::new();
-    let mut source = source.take(most as u64 + 1);
-    source.read_to_end(&mut value).map_err(|error| {
-        Failure::new(
-            Code::Failed,
-            format!("cannot read {name}: {error}"),
-            "check the input and try again",
-        )
-    })?;
+pub(super) fn limited(source: impl Read, name: &str, most: usize) -> Result<Bytes, Failure> {
+    check_size(input::read(source, name, most)?, name, most)
+}
+
+fn check_size(value: Vec<u8>, name: &str, most: usize) -> Result<Bytes, Failure> {
     if value.len() > most {
         return Err(Failure::new(
             Code::Failed,

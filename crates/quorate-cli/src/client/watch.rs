@@ -3,6 +3,9 @@
 //! When a peer goes away or loses its quorum, the command says so on stderr and resumes on a live
 //! peer from the last id, so that no change is lost. It fails if it finds no such peer within
 //! [`WATCH_RETRY`], or if the peer no longer has the changes after that id.
+//!
+//! The changes of one transaction are printed once the last has arrived, so a lost connection
+//! neither splits a transaction nor repeats its beginning.
 
 use std::time::Duration;
 
@@ -10,15 +13,15 @@ use bytes::Bytes;
 use clap::Args;
 use data_encoding::BASE64;
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
+use hyper::{body::Incoming, header::HeaderValue};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     entry, escape,
     http::StatusBody,
-    limits::{ANSWER_TIME, WATCH_ALIVE, WATCH_RETRY},
+    limits::{ANSWER_TIME, WATCH_ALIVE, WATCH_BATCH, WATCH_RETRY},
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
 };
@@ -66,6 +69,18 @@ struct ChangeBody {
     key: Option<String>,
     key_base64: Option<String>,
     value: Option<String>,
+    #[serde(default)]
+    expired: bool,
+}
+
+/// The removal of a range of keys.
+#[derive(Debug, Deserialize)]
+struct RangeBody {
+    start: Option<String>,
+    start_base64: Option<String>,
+    end: Option<String>,
+    end_base64: Option<String>,
+    count: u64,
 }
 
 /// Prints changes.
@@ -167,13 +182,17 @@ impl Watcher {
         if let Some(from) = &self.from {
             path += &parameter("from", from);
         }
-        let question = ApiRequest::get(path, time_limit.saturating_add(ANSWER_TIME));
+        let mut question = ApiRequest::get(path, time_limit.saturating_add(ANSWER_TIME));
+        // A header, because peers of release 0.1 refuse unknown parameters.
+        let all = HeaderValue::from_static("delete_range");
+        question.headers.insert("quorate-events", all);
         Ok(peer.open(question).await?.into_body())
     }
 
     /// Prints what comes over one connection.
     async fn follow(&mut self, mut body: Incoming) -> Result<Ended, Failure> {
         let mut events = Events::default();
+        let (mut batch, mut bytes, mut is_difference) = (Vec::new(), 0, false);
         loop {
             if self.left == Some(0) {
                 return Ok(Ended::Enough);
@@ -182,7 +201,15 @@ impl Watcher {
                 if event.kind == "end" {
                     return Ok(Ended::Told(parse(&event.data)?));
                 }
-                self.event(event)?;
+                // The difference to a snapshot has no ids and can be of any size.
+                is_difference = event.kind == "reset" || (is_difference && event.id.is_none());
+                bytes += event.data.len();
+                let is_complete = event.id.is_some() || is_difference || bytes > WATCH_BATCH;
+                batch.push(event);
+                if is_complete {
+                    bytes = 0;
+                    batch.drain(..).try_for_each(|event| self.event(event))?;
+                }
                 continue;
             }
             match timeout(SILENCE, body.frame()).await {
@@ -196,27 +223,26 @@ impl Watcher {
         if let Some(id) = &event.id {
             self.from = Some(id.clone());
         }
-        match event.kind.as_str() {
-            "put" | "delete" => {
-                let goes_on = self.print(&event, parse(&event.data)?)?;
-                self.left = match goes_on {
-                    true => self.left.map(|left| left.saturating_sub(1)),
-                    false => Some(0),
-                };
-                Ok(())
-            }
+        let text = match event.kind.as_str() {
+            _ if self.left == Some(0) => return Ok(()),
+            "put" | "delete" => self.format_change(&event, parse(&event.data)?)?,
+            "delete_range" => self.format_range(&event)?,
             "reset" => {
                 output::say("the peer installed a snapshot; the resulting changes follow");
-                Ok(())
+                return Ok(());
             }
             // A position, whose id is all that matters, or an event of a newer release.
-            _ => Ok(()),
-        }
+            _ => return Ok(()),
+        };
+        self.left = match print(&text)? {
+            true => self.left.map(|left| left.saturating_sub(1)),
+            false => Some(0),
+        };
+        Ok(())
     }
 
-    /// Prints a change; tells whether anybody wants more.
-    fn print(&self, event: &Event, change: ChangeBody) -> Result<bool, Failure> {
-        let text = match self.args.output.format() {
+    fn format_change(&self, event: &Event, change: ChangeBody) -> Result<String, Failure> {
+        Ok(match self.args.output.format() {
             Format::Table if output::is_terminal() => {
                 on_terminal(change).map_err(|why| foreign(&why))?
             }
@@ -227,7 +253,7 @@ impl Watcher {
                     .unwrap_or_default();
                 match &change.value {
                     Some(value) => format!("{key} = {}\n", readable(value)),
-                    None => format!("{key} removed\n"),
+                    None => format!("{key} {}\n", removal(change.expired)),
                 }
             }
             Format::Json | Format::Jsonl => {
@@ -237,11 +263,37 @@ impl Watcher {
                     (None, key) => line["key_base64"] = json!(key),
                 }
                 line["value"] = change.value.map_or(Value::Null, Value::String);
+                if change.expired {
+                    line["expired"] = json!(true);
+                }
                 output::line(&line)
             }
-        };
-        print(&text)
+        })
     }
+
+    fn format_range(&self, event: &Event) -> Result<String, Failure> {
+        if self.args.output.format() != Format::Table {
+            let mut line: Map<String, Value> = parse(&event.data)?;
+            line.insert("change".to_owned(), json!(event.kind));
+            line.insert("cursor".to_owned(), json!(event.id));
+            return Ok(output::line(&line));
+        }
+        let range: RangeBody = parse(&event.data)?;
+        let bound = |word, text, base64| match entry::key_from(text, base64) {
+            Ok(key) if !key.is_empty() => format!(" {word} {}", escape::quoted(&key)),
+            _ => String::new(),
+        };
+        Ok(format!(
+            "{} removed: all{}{}\n",
+            screen::key_count(range.count),
+            bound("from", range.start, range.start_base64),
+            bound("up to but excluding", range.end, range.end_base64),
+        ))
+    }
+}
+
+fn removal(expired: bool) -> &'static str {
+    if expired { "expired" } else { "removed" }
 }
 
 /// Between two attempts to go on.
@@ -259,7 +311,7 @@ fn on_terminal(change: ChangeBody) -> Result<String, String> {
     let key = entry::key_from(change.key, change.key_base64)?;
     Ok(match change.value {
         Some(value) => screen::assignment(&key, &entry::decode("value", &value)?),
-        None => format!("{} removed\n", escape::word(&key)),
+        None => format!("{} {}\n", escape::word(&key), removal(change.expired)),
     })
 }
 

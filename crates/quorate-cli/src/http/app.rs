@@ -3,21 +3,26 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::{
-    http::{HeaderName, HeaderValue},
+    http::{HeaderName, HeaderValue, StatusCode},
     response::Response,
 };
 use quorate::{
     Cursor, Group, GroupStatus, Map, Network, Position, Read, ReadError, Snapshot, StallReason,
     WriteError, discovery::DiscoveryStatus,
 };
+use serde::Serialize;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::{
     blob::Blob,
-    limits::{EXPORTS, WATCHERS},
+    limits::{EXPORTS, LOCK_WAITS, WATCHERS},
 };
 
-use super::{error::ApiError, event_cache::SharedEvents, writer::Writer};
+use super::{
+    error::{ApiError, json},
+    event_cache::SharedEvents,
+    writer::Writer,
+};
 
 /// The header that says where an answer stands in the group's log.
 pub(crate) const CURSOR: HeaderName = HeaderName::from_static("quorate-cursor");
@@ -41,6 +46,8 @@ pub(crate) struct App {
     pub(super) events: SharedEvents,
     /// Room for exports.
     pub(super) exports: Arc<Semaphore>,
+    /// Room for requests that wait for a lock.
+    pub(super) lock_waits: Semaphore,
     /// Says that the peer stops: answers without an end must end.
     pub(crate) stopping: watch::Receiver<bool>,
     /// Told once the peer has left the group.
@@ -63,6 +70,7 @@ impl App {
             watchers: Arc::new(Semaphore::new(WATCHERS)),
             events: SharedEvents::default(),
             exports: Arc::new(Semaphore::new(EXPORTS)),
+            lock_waits: Semaphore::new(LOCK_WAITS),
             stopping,
             left: Notify::new(),
             join_reason: None,
@@ -90,6 +98,23 @@ impl App {
             genesis: self.group.status().genesis?,
             cursor,
         })
+    }
+
+    /// Responds with the JSON that `body` makes of the position of `cursor`.
+    pub(super) fn respond<T: Serialize>(
+        &self,
+        cursor: Cursor,
+        body: impl FnOnce(Option<String>) -> T,
+    ) -> Response {
+        let position = self.place(cursor);
+        let mut response = json(StatusCode::OK, &body(position.map(|it| it.to_string())));
+        mark(&mut response, position);
+        response
+    }
+
+    /// Returns true if writes record revisions, which they do from machine version 2 on.
+    pub(super) fn has_revisions(&self) -> bool {
+        self.group.status().version >= 2
     }
 
     /// Returns the history that this peer is part of.

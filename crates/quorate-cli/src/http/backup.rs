@@ -3,11 +3,12 @@
 use chrono::SecondsFormat;
 use quorate::backup::{BackupRole, BackupStatus};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::words;
 
 /// The progress of this peer's backup.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct BackupBody {
     location: String,
     /// `starting`, `writer`, `standby`, `other_history`, `awaiting_writes` or `stopped`.

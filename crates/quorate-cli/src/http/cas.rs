@@ -16,34 +16,48 @@ use axum::{
 };
 use data_encoding::BASE64;
 use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::ToSchema;
 
 use crate::{blob::Blob, limits::CAS_BODY};
 
 use super::{
     app::{App, mark},
-    body, clients,
+    body,
     error::{ApiError, json},
+    openapi::parameter,
     params::{self, Params},
     precondition,
+    writer::WriteOptions,
 };
 
-/// What is to be compared and set. Both must be there: a `value` forgotten is not a removal.
-#[derive(Debug, Deserialize)]
+/// Both fields are required, so that a forgotten `value` does not delete the key.
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct CasBody {
+    /// The expected value in base64, or null if the key must not exist.
     #[serde(deserialize_with = "present")]
+    #[schema(required)]
     expect: Option<String>,
+    /// The new value in base64, or null to delete the key.
     #[serde(deserialize_with = "present")]
+    #[schema(required)]
     value: Option<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 struct Exchanged {
     swapped: bool,
+    /// The value after the request, in base64.
     current: Option<String>,
 }
 
-/// Compares and sets.
+/// Replaces a value only if it is the expected one.
+#[utoipa::path(
+    post, path = "/v1/kv/{key}/cas", operation_id = "compare_and_swap", tag = "keys",
+    params(parameter::Key, parameter::Timeout, parameter::IdempotencyKey),
+    request_body = CasBody,
+    responses((status = 200, description = "The result of the comparison.", body = Exchanged)),
+)]
 pub(crate) async fn cas(
     State(app): State<Arc<App>>,
     request: Request,
@@ -55,13 +69,12 @@ pub(crate) async fn cas(
     let key = params::key(request.uri(), "/cas")?;
     precondition::refuse_any(request.headers())?;
     let params = Params::of(request.uri(), &["timeout_ms"])?;
-    let timeout = params.timeout()?;
-    let name = clients::idempotency_key(request.headers())?;
+    let options = WriteOptions::of(&params, request.headers())?;
     let input: CasBody = body::json(request, CAS_BODY, SHAPE).await?;
     let expect = value("expect", input.expect)?;
     let value = value("value", input.value)?;
     let write = app.kv.compare_exchange(key, expect, value);
-    let done = app.write(write, name, timeout).await?;
+    let done = app.write(write, options).await?;
     let current = done.outcome.current;
     let mut response = json(
         StatusCode::OK,

@@ -31,23 +31,25 @@ use quorate::{
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
+use utoipa::ToSchema;
 
 use super::{
     app::App,
     error::{ApiError, json},
+    openapi::parameter,
     params::Params,
     status::CursorBody,
 };
 
 /// The response to `POST /v1/checkpoint`.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct CreatedBody {
     /// The checkpoint's number, unless it is gone again already.
     pub(crate) id: Option<u64>,
-    /// What it is called, if it has a name.
+    /// Its name, if any.
     #[serde(default)]
     pub(crate) identifier: Option<String>,
-    /// Up to where the checkpoint goes.
+    /// The last log entry that it covers.
     pub(crate) cursor: CursorBody,
     /// The data directory that it is in, where `quorate checkpoint` finds it.
     #[serde(default)]
@@ -55,9 +57,9 @@ pub(crate) struct CreatedBody {
 }
 
 /// A checkpoint.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 pub(crate) struct CheckpointBody {
-    /// The history that it is of.
+    /// The genesis of its history.
     pub(crate) history: String,
     /// Its number.
     pub(crate) id: u64,
@@ -65,7 +67,7 @@ pub(crate) struct CheckpointBody {
     pub(crate) identifier: Option<String>,
     /// What kind of state it holds: only a program with the same kind can start from it.
     pub(crate) fingerprint: String,
-    /// Up to where it goes.
+    /// The last log entry that it covers.
     pub(crate) cursor: CursorBody,
     /// How many commands led to the state, if this peer knows.
     pub(crate) commands: Option<u64>,
@@ -77,20 +79,25 @@ pub(crate) struct CheckpointBody {
     pub(crate) bytes: u64,
     /// When it was made, in the form of RFC 3339.
     pub(crate) created: String,
-    /// Why it stays, if it is pinned.
+    /// The reason for its pin, if any.
     pub(crate) pinned: Option<String>,
 }
 
-#[derive(Debug, Serialize)]
-struct StatusAnswer {
-    /// Nothing if this peer keeps no checkpoints.
+#[derive(Debug, Serialize, ToSchema)]
+struct CheckpointsBody {
+    checkpoints: Vec<CheckpointBody>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct CheckpointStatusBody {
+    /// Null if checkpoints are disabled.
     activity: Option<ActivityBody>,
     started_from: Option<StartedFromBody>,
     failure: Option<FailureBody>,
     latest: Option<CheckpointBody>,
 }
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, ToSchema)]
 struct ActivityBody {
     state: &'static str,
     since: Option<String>,
@@ -99,7 +106,7 @@ struct ActivityBody {
     of: Option<u64>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 struct StartedFromBody {
     cursor: CursorBody,
     bytes: u64,
@@ -107,7 +114,7 @@ struct StartedFromBody {
     skipped: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 struct FailureBody {
     at: String,
     text: String,
@@ -181,6 +188,11 @@ impl From<&CheckpointFailure> for FailureBody {
 }
 
 /// Writes a checkpoint, and responds with its cursor.
+#[utoipa::path(
+    post, path = "/v1/checkpoint", operation_id = "create_checkpoint", tag = "checkpoints",
+    params(parameter::Identifier, parameter::Timeout),
+    responses((status = 200, description = "The checkpoint is durable.", body = CreatedBody)),
+)]
 pub(crate) async fn create(
     State(app): State<Arc<App>>,
     request: Request,
@@ -309,14 +321,14 @@ fn not_written(before: &Checkpoints, now: Option<Checkpoints>) -> ApiError {
 }
 
 /// Lists the checkpoints of the group's present history on this peer.
+#[utoipa::path(
+    get, path = "/v1/checkpoints", operation_id = "list_checkpoints", tag = "checkpoints",
+    responses((status = 200, description = "The checkpoints.", body = CheckpointsBody)),
+)]
 pub(crate) async fn list(
     State(app): State<Arc<App>>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    #[derive(Serialize)]
-    struct Answer {
-        checkpoints: Vec<CheckpointBody>,
-    }
     Params::of(request.uri(), &[])?;
     let history = app.group.status().genesis;
     let kept = app.group.checkpoints().zip(history);
@@ -324,10 +336,14 @@ pub(crate) async fn list(
         let kept = shown.kept.iter();
         kept.map(|one| CheckpointBody::of(history, one)).collect()
     });
-    Ok(json(StatusCode::OK, &Answer { checkpoints }))
+    Ok(json(StatusCode::OK, &CheckpointsBody { checkpoints }))
 }
 
-/// Says how the keeping of checkpoints goes; asks nobody, and never waits.
+/// Reports the progress and the failures of checkpointing on this peer.
+#[utoipa::path(
+    get, path = "/v1/checkpoint_status", operation_id = "get_checkpoint_status", tag = "checkpoints",
+    responses((status = 200, description = "The status.", body = CheckpointStatusBody)),
+)]
 pub(crate) async fn status(
     State(app): State<Arc<App>>,
     request: Request,
@@ -337,7 +353,7 @@ pub(crate) async fn status(
     let keeps = app.group.checkpoints();
     let shown = keeps.clone().unwrap_or_default();
     let latest = shown.latest().zip(history);
-    let answer = StatusAnswer {
+    let answer = CheckpointStatusBody {
         activity: keeps
             .filter(|keeps| !keeps.policy.only_restored)
             .map(|keeps| ActivityBody::from(&keeps.activity)),

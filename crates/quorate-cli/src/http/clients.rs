@@ -19,16 +19,29 @@ use axum::{
     response::Response,
 };
 use quorate::{ClientError, IdempotencyKey};
-use serde_json::json;
+use serde::Serialize;
 use tokio::time::timeout;
+use utoipa::ToSchema;
 
 use super::{
     app::App,
     error::{self, ApiError},
+    openapi::parameter,
     params::Params,
 };
 
-/// Registers a client.
+#[derive(Debug, Serialize, ToSchema)]
+struct ClientBody {
+    /// The id to use in `Quorate-Request`.
+    client: String,
+}
+
+/// Registers a client, whose id starts its idempotency keys.
+#[utoipa::path(
+    post, path = "/v1/clients", operation_id = "register_client", tag = "keys",
+    params(parameter::Timeout),
+    responses((status = 200, description = "The new client.", body = ClientBody)),
+)]
 pub(crate) async fn clients(
     State(app): State<Arc<App>>,
     request: Request,
@@ -51,7 +64,7 @@ pub(crate) async fn clients(
         }
     };
     let client = client.id().to_string();
-    Ok(error::json(StatusCode::OK, &json!({"client": client})))
+    Ok(error::json(StatusCode::OK, &ClientBody { client }))
 }
 
 /// Returns the request's idempotency key, if it has one.

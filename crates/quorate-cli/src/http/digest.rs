@@ -8,6 +8,7 @@ use axum::{
     response::Response,
 };
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::{
     app::{App, mark},
@@ -16,14 +17,18 @@ use super::{
     status::CursorBody,
 };
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 struct DigestBody {
     cursor: CursorBody,
     items: u64,
     digest: String,
 }
 
-/// Computes the digest.
+/// Computes the digest of this peer's state.
+#[utoipa::path(
+    get, path = "/v1/digest", operation_id = "get_digest", tag = "status",
+    responses((status = 200, description = "Equal cursors have equal digests.", body = DigestBody)),
+)]
 pub(crate) async fn digest(
     State(app): State<Arc<App>>,
     request: Request,

@@ -12,8 +12,9 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use quorate::{Cursor, ReadError, WriteError, WriteRefusal, limits::COMMAND};
+use quorate::{Cursor, LeaseRefusal, ReadError, WriteError, WriteRefusal, limits::COMMAND};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::limits::KEY;
 
@@ -25,8 +26,8 @@ pub(crate) struct ApiError {
 }
 
 /// The body of an error.
-#[derive(Clone, Debug, Serialize)]
-struct ErrorBody {
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(super) struct ErrorBody {
     /// The kind, as one word for programs.
     error: &'static str,
     /// What happened.
@@ -65,6 +66,24 @@ impl ApiError {
             "too_large",
             format!("the body is larger than {most} bytes"),
             "split the value over several keys",
+        )
+    }
+
+    /// Replaces the hint if this error says that the request is too large.
+    pub(super) fn with_size_hint(mut self, hint: &str) -> Self {
+        if self.status == StatusCode::PAYLOAD_TOO_LARGE {
+            hint.clone_into(&mut self.body.hint);
+        }
+        self
+    }
+
+    /// The lease of a request does not exist.
+    pub(super) fn lease_not_found() -> Self {
+        Self::new(
+            StatusCode::NOT_FOUND,
+            "lease_not_found",
+            "the lease has expired, was revoked or never existed: nothing was changed",
+            "create a new one with `quorate lease grant TTL` or POST /v1/leases",
         )
     }
 
@@ -228,19 +247,37 @@ impl ApiError {
             WriteError::TooLarge => Self::new(
                 StatusCode::PAYLOAD_TOO_LARGE,
                 "too_large",
-                format!("the key and its values exceed {COMMAND} bytes, the limit for one write"),
+                format!("the keys and values exceed {COMMAND} bytes, the limit for one write"),
                 "split the value over several keys",
             ),
-            WriteError::Refused(WriteRefusal::Key) => Self::malformed(
-                format!("the key is too long: the limit is {KEY} bytes"),
-                "use a shorter key",
-            ),
-            WriteError::Refused(refusal) => Self::malformed(
-                format!("the write was refused: {refusal}"),
-                "use a shorter key",
+            WriteError::Refused(refusal) => Self::of_refusal(*refusal),
+            WriteError::UpgradeRequired { .. } => Self::new(
+                StatusCode::CONFLICT,
+                "upgrade_required",
+                format!("{error}; nothing was changed"),
+                "`quorate members` lists the members; the group upgrades by itself once all of \
+                 them run this release",
             ),
             WriteError::Decoding { reason, .. } => Self::foreign(reason),
             _ => Self::unexpected(error),
+        }
+    }
+
+    fn of_refusal(refusal: WriteRefusal) -> Self {
+        let message = format!("the write was refused, and nothing was changed: {refusal}");
+        match refusal {
+            WriteRefusal::Key => Self::malformed(
+                format!("the key is too long: the limit is {KEY} bytes"),
+                "use a shorter key",
+            ),
+            WriteRefusal::Lease(LeaseRefusal::Expired) => Self::lease_not_found(),
+            WriteRefusal::Lease(LeaseRefusal::TooManyWaiters) => Self::busy(message),
+            WriteRefusal::WrongKind { .. } => Self::foreign(&refusal.to_string()),
+            WriteRefusal::TooMany | WriteRefusal::TooManyItems | WriteRefusal::OutcomeTooLarge => {
+                let hint = "split it into several requests";
+                Self::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message, hint)
+            }
+            _ => Self::malformed(message, "correct the request"),
         }
     }
 

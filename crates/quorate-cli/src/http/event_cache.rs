@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorate::Change;
+use quorate::Index;
 
 use crate::{blob::Blob, entry, limits::SHARED_EVENT_BYTES};
 
@@ -54,10 +54,9 @@ impl SharedEvents {
 }
 
 impl EventCache {
-    /// Returns the event for `change`, without an `id` line.
-    pub(super) fn encode(&self, change: Change<Vec<u8>, Blob>) -> Bytes {
-        let id = (change.cursor.index.0, Bytes::from(change.key));
-        let value = change.value;
+    /// Returns the event for a write or a deletion, without an `id` line.
+    pub(super) fn encode(&self, index: Index, key: Vec<u8>, value: Option<Blob>) -> Bytes {
+        let id = (index.0, Bytes::from(key));
         // The lock is held while encoding, because all watchers ask for an event at the same time.
         let mut events = self.0.lock().expect("nothing panics under this lock");
         if let Some(cached) = events.by_id.get(&id).filter(|it| it.value == value) {
@@ -97,25 +96,20 @@ impl Events {
 
 #[cfg(test)]
 mod tests {
-    use quorate::{Cursor, Index, Term};
-
     use super::*;
 
-    fn put(index: u64, value: &[u8]) -> Change<Vec<u8>, Blob> {
-        Change {
-            cursor: Cursor::new(Term(1), Index(index)),
-            key: b"k".to_vec(),
-            value: Some(Blob(Bytes::copy_from_slice(value))),
-        }
+    fn put(cache: &EventCache, index: u64, value: &[u8]) -> Bytes {
+        let value = Blob(Bytes::copy_from_slice(value));
+        cache.encode(Index(index), b"k".to_vec(), Some(value))
     }
 
     #[test]
     fn watchers_share_an_event_until_the_last_one_goes() {
         let shared = SharedEvents::default();
         let (one, other) = (shared.join(), shared.join());
-        let event = one.encode(put(1, b"a"));
-        assert_eq!(other.encode(put(1, b"a")).as_ptr(), event.as_ptr());
-        assert_ne!(other.encode(put(1, b"b")), event);
+        let event = put(&one, 1, b"a");
+        assert_eq!(put(&other, 1, b"a").as_ptr(), event.as_ptr());
+        assert_ne!(put(&other, 1, b"b"), event);
         let cache = Arc::downgrade(&one);
         drop((one, other));
         assert!(cache.upgrade().is_none());
@@ -125,7 +119,7 @@ mod tests {
     fn the_cache_is_bounded() {
         let cache = EventCache::default();
         for index in 0..12 {
-            cache.encode(put(index, &vec![0; 1 << 20]));
+            put(&cache, index, &vec![0; 1 << 20]);
         }
         let events = cache.0.lock().unwrap();
         assert!(events.bytes <= SHARED_EVENT_BYTES);

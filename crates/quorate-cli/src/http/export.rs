@@ -20,19 +20,28 @@ use tokio::task::spawn_blocking;
 
 use crate::{
     blob::{Blob, KV},
-    entry,
+    entry::{self, EntryBody},
     limits::{CHUNK_BYTES, EXPORTS},
 };
 
 use super::{
     app::{App, mark},
     error::ApiError,
+    openapi::parameter,
     params::Params,
 };
 
 type Items = MapIter<Vec<u8>, Blob>;
 
-/// Streams an export.
+/// Streams all keys and values at one cursor, as JSON lines.
+#[utoipa::path(
+    get, path = "/v1/export", operation_id = "export", tag = "keys",
+    params(parameter::Prefix, parameter::Consistency, parameter::Timeout),
+    responses((
+        status = 200, description = "One entry per line.",
+        body = EntryBody, content_type = "application/x-ndjson",
+    )),
+)]
 pub(crate) async fn export(
     State(app): State<Arc<App>>,
     request: Request,

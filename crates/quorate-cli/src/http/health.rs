@@ -8,15 +8,23 @@ use axum::{
     response::Response,
 };
 use quorate::{Configuration, Member, Read};
-use serde_json::json;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::limits::SPARE_LAG;
 
 use super::{
     app::{App, mark},
     error::{self, ApiError},
+    openapi::parameter,
     params::Params,
 };
+
+#[derive(Debug, Serialize, ToSchema)]
+struct ProbeBody {
+    /// Whether the probe succeeded.
+    ok: bool,
+}
 
 /// Returns true if `path` is a route that needs no token.
 pub(super) fn is_probe(path: &str) -> bool {
@@ -25,10 +33,16 @@ pub(super) fn is_probe(path: &str) -> bool {
 
 /// Returns a response that reveals only `status`.
 pub(super) fn bare(status: StatusCode) -> Response {
-    error::json(status, &json!({"ok": status.is_success()}))
+    let ok = status.is_success();
+    error::json(status, &ProbeBody { ok })
 }
 
 /// Responds with 200 if this peer can serve a linearizable read.
+#[utoipa::path(
+    get, path = "/healthz", operation_id = "healthz", tag = "status",
+    params(parameter::Timeout),
+    responses((status = 200, description = "The peer is healthy.", body = ProbeBody)),
+)]
 pub(crate) async fn healthz(
     State(app): State<Arc<App>>,
     request: Request,
@@ -38,6 +52,11 @@ pub(crate) async fn healthz(
 }
 
 /// Responds with 200 if this peer serves and has its place in the group.
+#[utoipa::path(
+    get, path = "/readyz", operation_id = "readyz", tag = "status",
+    params(parameter::Timeout, parameter::Spare),
+    responses((status = 200, description = "The peer is ready.", body = ProbeBody)),
+)]
 pub(crate) async fn readyz(
     State(app): State<Arc<App>>,
     request: Request,

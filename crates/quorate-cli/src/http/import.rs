@@ -8,11 +8,12 @@ use axum::{
     response::Response,
 };
 use quorate::limits::{BATCH_BYTES, BATCH_ITEMS};
-use serde_json::json;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::{
     blob::Blob,
-    entry::{Entry, SHAPE},
+    entry::{Entry, EntryBody, SHAPE},
     limits::IMPORT_BODY,
 };
 
@@ -20,11 +21,27 @@ use super::{
     app::App,
     body,
     error::{self, ApiError},
+    openapi::parameter,
     params::Params,
     precondition,
 };
 
+#[derive(Debug, Serialize, ToSchema)]
+struct Imported {
+    /// The number of entries.
+    imported: usize,
+}
+
 /// Writes all entries of the body, or none.
+#[utoipa::path(
+    post, path = "/v1/import", operation_id = "import", tag = "keys",
+    params(parameter::Timeout),
+    request_body(
+        description = "One entry per line.",
+        content = EntryBody, content_type = "application/x-ndjson",
+    ),
+    responses((status = 200, description = "The batch is committed.", body = Imported)),
+)]
 pub(crate) async fn import(
     State(app): State<Arc<App>>,
     request: Request,
@@ -56,7 +73,7 @@ pub(crate) async fn import(
         // The largest value fits into an insert but not into a batch.
         app.commit(app.kv.insert(key, value), timeout).await?;
     }
-    Ok(error::json(StatusCode::OK, &json!({"imported": count})))
+    Ok(error::json(StatusCode::OK, &Imported { imported: count }))
 }
 
 fn parse(body: &[u8]) -> Result<Vec<(Vec<u8>, Blob)>, ApiError> {

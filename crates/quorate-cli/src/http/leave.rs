@@ -14,8 +14,8 @@ use axum::{
     response::Response,
 };
 use quorate::LeaveError;
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::limits::SMALL_BODY;
 
@@ -23,17 +23,31 @@ use super::{
     app::App,
     body,
     error::{self, ApiError},
+    openapi::parameter,
     params::Params,
 };
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct LeaveBody {
+    /// Ends the group if this peer is its last voter.
     #[serde(default)]
     dissolve: bool,
 }
 
-/// Handles `POST /v1/leave`.
+#[derive(Debug, Serialize, ToSchema)]
+struct LeftBody {
+    /// Always true.
+    left: bool,
+}
+
+/// Removes this peer from the group, and then stops it.
+#[utoipa::path(
+    post, path = "/v1/leave", operation_id = "leave", tag = "members",
+    params(parameter::Timeout),
+    request_body = LeaveBody,
+    responses((status = 200, description = "The removal is committed.", body = LeftBody)),
+)]
 pub(crate) async fn leave(
     State(app): State<Arc<App>>,
     request: Request,
@@ -46,7 +60,7 @@ pub(crate) async fn leave(
     // Goes on if its caller hangs up: a removed peer has to stop.
     let leaving = tokio::spawn(async move { leave_and_stop(&app, input.dissolve, timeout).await });
     leaving.await.map_err(|_| ApiError::stopping())??;
-    Ok(error::json(StatusCode::OK, &json!({"left": true})))
+    Ok(error::json(StatusCode::OK, &LeftBody { left: true }))
 }
 
 /// Leaves the group, and then tells the peer to stop.

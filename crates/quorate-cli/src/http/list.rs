@@ -10,76 +10,120 @@ use std::sync::Arc;
 
 use axum::{
     extract::{Request, State},
-    http::header,
-    response::{IntoResponse as _, Response},
+    response::Response,
 };
+use data_encoding::BASE64;
 use quorate::KeyRange;
-use serde_json::json;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::{
     blob::{Blob, KV},
     entry,
-    limits::{PAGE_BYTES, PAGE_ITEMS, PAGE_ITEMS_DEFAULT},
+    limits::PAGE_BYTES,
+    output,
 };
 
 use super::{
-    app::{App, mark},
-    error::ApiError,
-    params::Params,
+    app::App, error::ApiError, metadata::MetadataBody, openapi::parameter, params::Params,
 };
 
-const PARAMETERS: [&str; 8] = [
+const PARAMETERS: [&str; 9] = [
     "prefix",
     "start",
     "end",
     "limit",
     "reverse",
     "keys_only",
+    "metadata",
     "consistency",
     "timeout_ms",
 ];
 
-/// Lists a page.
+/// A page of keys. It also ends at 1 MiB of JSON, so only `next` tells whether more keys follow.
+#[derive(Debug, Serialize, ToSchema)]
+struct PageBody {
+    items: Vec<ItemBody>,
+    /// The `start` of the following page, or null after the last. Absent if it is not UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    next: Option<Option<String>>,
+    /// Any other `start` of the following page, in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_base64: Option<String>,
+    /// The position in the log at which the page was read.
+    cursor: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct ItemBody {
+    /// The key, if it is UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    /// Any other key, in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    /// The value in base64, unless `keys_only` is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    /// Present if the parameter `metadata` is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    metadata: Option<MetadataBody>,
+}
+
+/// Lists one page of keys and values, ordered by their bytes.
+#[utoipa::path(
+    get, path = "/v1/kv", operation_id = "list", tag = "keys",
+    params(
+        parameter::Prefix, parameter::Start, parameter::End, parameter::Limit, parameter::Reverse,
+        parameter::KeysOnly, parameter::Metadata, parameter::Consistency, parameter::Timeout,
+    ),
+    responses((status = 200, description = "The page.", body = PageBody)),
+)]
 pub(crate) async fn list(
     State(app): State<Arc<App>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &PARAMETERS)?;
-    let (range, limit) = (range(&params)?, limit(&params)?);
-    let keys_only = params.flag("keys_only")?;
+    let (range, limit) = (range(&params)?, params.limit()?);
+    let (keys_only, with_metadata) = (params.flag("keys_only")?, params.flag("metadata")?);
     let snapshot = app.read(params.read(&app)?, params.timeout()?).await?;
-    let position = app.place(snapshot.cursor());
     let page = snapshot.page::<Vec<u8>, Blob>(KV, &range, limit);
     let page = page.map_err(|error| ApiError::of_read(&error, None))?;
-    let mut next = page.next;
-    let mut body = String::from("{\"items\":[");
-    for (at, (key, Blob(value))) in page.items.into_iter().enumerate() {
+    let (mut items, mut next, mut bytes) = (Vec::new(), page.next, 0);
+    let view = snapshot.view(&app.kv);
+    let view = view.map_err(|error| ApiError::of_read(&error, None))?;
+    for (key, Blob(value)) in page.items {
         let value = (!keys_only).then_some(&value[..]);
-        if at > 0 {
-            if body.len() + entry::json_len(&key, value.unwrap_or_default()) > PAGE_BYTES {
-                next = Some(key);
-                break;
-            }
-            body.push(',');
+        let metadata = match with_metadata {
+            true => view.entry(&key),
+            false => Ok(None),
+        };
+        let metadata = metadata.map_err(|error| ApiError::of_read(&error, None))?;
+        let metadata = metadata.map(|entry| MetadataBody::of(&entry, view.expiry(&key)));
+        bytes += entry::json_len(&key, value.unwrap_or_default()) + 1;
+        bytes += metadata.as_ref().map_or(0, |it| output::line(it).len());
+        if !items.is_empty() && bytes > PAGE_BYTES {
+            next = Some(key);
+            break;
         }
-        if keys_only {
-            body.push('{');
-            entry::write_key(&mut body, "key", &key);
-            body.push('}');
-        } else {
-            entry::write(&mut body, &key, value);
-        }
+        let (key, key_base64) = entry::text_or_base64(key);
+        let value = value.map(|value| BASE64.encode(value));
+        items.push(ItemBody {
+            key,
+            key_base64,
+            value,
+            metadata,
+        });
     }
-    body.push_str("],");
-    match next {
-        Some(next) => entry::write_key(&mut body, "next", &next),
-        None => body.push_str("\"next\":null"),
-    }
-    let cursor = json!(position.map(|position| position.to_string()));
-    body.push_str(&format!(",\"cursor\":{cursor}}}\n"));
-    let mut response = ([(header::CONTENT_TYPE, "application/json")], body).into_response();
-    mark(&mut response, position);
-    Ok(response)
+    let (next, next_base64) = next.map(entry::text_or_base64).unwrap_or_default();
+    let next = next_base64.is_none().then_some(next);
+    Ok(app.respond(snapshot.cursor(), |cursor| PageBody {
+        items,
+        next,
+        next_base64,
+        cursor,
+    }))
 }
 
 /// Returns the requested keys. `start` is inclusive and `end` exclusive, in listing order.
@@ -100,17 +144,4 @@ fn range(params: &Params) -> Result<KeyRange<Vec<u8>>, ApiError> {
         Some(end) => range.less_than(end),
         None => range,
     })
-}
-
-fn limit(params: &Params) -> Result<usize, ApiError> {
-    let Some(text) = params.non_empty("limit").map(String::from_utf8_lossy) else {
-        return Ok(PAGE_ITEMS_DEFAULT);
-    };
-    match text.parse() {
-        Ok(limit @ 1..=PAGE_ITEMS) => Ok(limit),
-        _ => Err(ApiError::malformed(
-            format!("limit={text:?} is not a number from 1 to {PAGE_ITEMS}"),
-            "ask for a smaller page, and pass its `next` as `start` for the following one",
-        )),
-    }
 }

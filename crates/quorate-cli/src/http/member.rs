@@ -13,11 +13,13 @@ use axum::{
 };
 use quorate::{Group, MemberError, MemberRequest, MemberStatus, Membership, PeerId};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::{
     app::App,
     body,
     error::{self, ApiError},
+    openapi::parameter,
     params::Params,
 };
 use crate::limits::SMALL_BODY;
@@ -26,14 +28,15 @@ use crate::limits::SMALL_BODY;
 /// unknown here, would select whichever member's id begins with it.
 pub(super) const SHORTEST_PREFIX: usize = 4;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct ChangeBody {
+    /// The member's name, or at least four digits of its id.
     member: String,
 }
 
 /// The response to a committed change.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct ChangedBody {
     pub(crate) peer: String,
     pub(crate) name: Option<String>,
@@ -43,17 +46,35 @@ pub(crate) struct ChangedBody {
     pub(crate) voters: usize,
 }
 
-/// Handles `POST /v1/members/remove`.
+/// Removes a member from the group.
+#[utoipa::path(
+    post, path = "/v1/members/remove", operation_id = "remove_member", tag = "members",
+    params(parameter::Timeout),
+    request_body = ChangeBody,
+    responses((status = 200, description = "The change is committed.", body = ChangedBody)),
+)]
 pub(crate) async fn remove(app: State<Arc<App>>, request: Request) -> Result<Response, ApiError> {
     change(&app, request, Group::remove_member).await
 }
 
-/// Handles `POST /v1/members/promote`.
+/// Makes a learner a voter.
+#[utoipa::path(
+    post, path = "/v1/members/promote", operation_id = "promote_member", tag = "members",
+    params(parameter::Timeout),
+    request_body = ChangeBody,
+    responses((status = 200, description = "The change is committed.", body = ChangedBody)),
+)]
 pub(crate) async fn promote(app: State<Arc<App>>, request: Request) -> Result<Response, ApiError> {
     change(&app, request, Group::promote_member).await
 }
 
-/// Handles `POST /v1/members/demote`.
+/// Makes a voter a learner.
+#[utoipa::path(
+    post, path = "/v1/members/demote", operation_id = "demote_member", tag = "members",
+    params(parameter::Timeout),
+    request_body = ChangeBody,
+    responses((status = 200, description = "The change is committed.", body = ChangedBody)),
+)]
 pub(crate) async fn demote(app: State<Arc<App>>, request: Request) -> Result<Response, ApiError> {
     change(&app, request, Group::demote_member).await
 }

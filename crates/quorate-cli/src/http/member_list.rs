@@ -9,6 +9,7 @@ use axum::{
 };
 use quorate::{Hold, MemberStatus};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::words;
 
@@ -19,15 +20,15 @@ use super::{
     status::StatusBody,
 };
 
-/// The response.
-#[derive(Debug, Serialize, Deserialize)]
+/// The group's members.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct MembersBody {
     /// The voters, then the learners.
     pub(crate) members: Vec<MemberBody>,
 }
 
 /// One member, as the peer that was asked sees it.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct MemberBody {
     pub(crate) peer: String,
     pub(crate) name: Option<String>,
@@ -78,7 +79,11 @@ impl MembersBody {
     }
 }
 
-/// Responds with the members. Waits at most an election timeout for the leader's figures.
+/// Lists the members. Waits at most an election timeout for the leader's figures.
+#[utoipa::path(
+    get, path = "/v1/members", operation_id = "list_members", tag = "members",
+    responses((status = 200, description = "The members.", body = MembersBody)),
+)]
 pub(crate) async fn list(
     State(app): State<Arc<App>>,
     request: Request,

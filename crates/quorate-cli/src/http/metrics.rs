@@ -11,7 +11,14 @@ use axum::{
 
 use super::{app::App, error::ApiError, params::Params};
 
-/// Answers with all metrics of this peer and of its endpoint.
+/// Returns the metrics of this peer and of its endpoint.
+#[utoipa::path(
+    get, path = "/metrics", operation_id = "get_metrics", tag = "status",
+    responses((
+        status = 200, description = "The metrics, in the OpenMetrics text format.",
+        body = String, content_type = "application/openmetrics-text",
+    )),
+)]
 pub(crate) async fn metrics(
     State(app): State<Arc<App>>,
     request: Request,

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use axum::http::{StatusCode, Uri};
 use percent_encoding::percent_decode_str;
-use quorate::{Position, Read};
+use quorate::{Expiry, Position, Read};
 
 use crate::{
-    limits::{LONGEST_TIMEOUT, TIMEOUT},
+    limits::{LONGEST_TIMEOUT, PAGE_ITEMS, PAGE_ITEMS_DEFAULT, TIMEOUT},
     words::parse,
 };
 
@@ -90,6 +90,57 @@ impl Params {
         }
     }
 
+    /// Returns a parameter as `parse` reads it. The parser's error says what it expected.
+    pub(super) fn parsed<T>(
+        &self,
+        name: &str,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> Result<Option<T>, ApiError> {
+        let parse = |text: String| {
+            parse(&text).map_err(|why| {
+                let message = format!("{name}={text:?} is invalid: {why}");
+                ApiError::malformed(message, "correct the parameter; nothing was changed")
+            })
+        };
+        self.text(name).map(parse).transpose()
+    }
+
+    /// Returns when a written key is to be deleted.
+    pub(super) fn expiry(&self) -> Result<Option<Expiry>, ApiError> {
+        match (
+            self.parsed("ttl", parse::ttl)?,
+            self.parsed("lease", parse::lease)?,
+        ) {
+            (Some(_), Some(_)) => Err(ApiError::malformed(
+                "a key cannot have both a ttl and a lease",
+                "give only one of them",
+            )),
+            (ttl, lease) => Ok(ttl.map(Expiry::Ttl).or(lease.map(Expiry::Lease))),
+        }
+    }
+
+    /// Returns how long a long poll may last.
+    pub(super) fn wait(&self) -> Result<Option<Duration>, ApiError> {
+        self.parsed("wait", |text| match parse::seconds(text)? {
+            wait if wait <= LONGEST_TIMEOUT => Ok(wait),
+            _ => Err(format!("the limit is {}s", LONGEST_TIMEOUT.as_secs())),
+        })
+    }
+
+    /// Returns the most items of a page.
+    pub(super) fn limit(&self) -> Result<usize, ApiError> {
+        let Some(text) = self.non_empty("limit").map(String::from_utf8_lossy) else {
+            return Ok(PAGE_ITEMS_DEFAULT);
+        };
+        match text.parse() {
+            Ok(limit @ 1..=PAGE_ITEMS) => Ok(limit),
+            _ => Err(ApiError::malformed(
+                format!("limit={text:?} is not a number from 1 to {PAGE_ITEMS}"),
+                "ask for a smaller page, and pass its `next` as `start` for the following one",
+            )),
+        }
+    }
+
     /// Returns how fresh a read must be.
     pub(crate) fn read(&self, app: &App) -> Result<Read, ApiError> {
         let text = self.text("consistency");
@@ -148,7 +199,12 @@ pub(crate) fn gone(message: impl Into<String>, hint: impl Into<String>) -> ApiEr
 
 /// Returns the key in the path: what stands between `/v1/kv/` and `tail`, percent-decoded.
 pub(crate) fn key(uri: &Uri, tail: &str) -> Result<Vec<u8>, ApiError> {
-    let path = uri.path().strip_prefix("/v1/kv/").unwrap_or_default();
+    path_part(uri, "/v1/kv/", tail)
+}
+
+/// Returns the part of the path between `head` and `tail`, percent-decoded.
+pub(super) fn path_part(uri: &Uri, head: &str, tail: &str) -> Result<Vec<u8>, ApiError> {
+    let path = uri.path().strip_prefix(head).unwrap_or_default();
     let path = path.strip_suffix(tail).unwrap_or(path);
     let bad_escape = path.split('%').skip(1).any(|rest| {
         let digits = rest.as_bytes().get(..2);
@@ -159,7 +215,7 @@ pub(crate) fn key(uri: &Uri, tail: &str) -> Result<Vec<u8>, ApiError> {
             if path.is_empty() {
                 "the key in the path is empty"
             } else {
-                "the key in the path has an invalid percent-encoding"
+                "the path has an invalid percent-encoding"
             },
             "write %25 for %, %3F for ? and %20 for a space",
         ));

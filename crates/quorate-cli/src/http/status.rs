@@ -12,6 +12,7 @@ use quorate::{
     Cursor, Member, PeerStatus, SessionPhase, SessionProgress, discovery::DiscoveryStatus,
 };
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::words;
 
@@ -22,7 +23,7 @@ use super::{
 };
 
 /// A cursor, as an object.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct CursorBody {
     /// The term.
     pub(crate) term: u64,
@@ -45,8 +46,8 @@ impl From<Cursor> for CursorBody {
     }
 }
 
-/// How a group stands on a peer. Peers are named by their whole ids.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+/// One peer's view of its group. Peers are named by their full ids.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct StatusBody {
     /// The peer that was asked.
     pub(crate) peer: String,
@@ -54,11 +55,11 @@ pub(crate) struct StatusBody {
     pub(crate) network: String,
     /// The group's name.
     pub(crate) group: String,
-    /// The history, once there is one here.
+    /// The id of the group's history, once the peer has joined.
     pub(crate) genesis: Option<String>,
-    /// What the peer is: leader, follower, candidate, pre-candidate, learner or joiner.
+    /// The peer's role: leader, follower, candidate, pre-candidate, learner or joiner.
     pub(crate) role: String,
-    /// Who leads, if known.
+    /// The leader, if known.
     pub(crate) leader: Option<String>,
     /// The latest term.
     pub(crate) term: u64,
@@ -72,7 +73,7 @@ pub(crate) struct StatusBody {
     pub(crate) base: u64,
     /// What an acknowledged write survives.
     pub(crate) durability: String,
-    /// Up to where the state is kept in a checkpoint, or what keeps it from that.
+    /// The newest checkpoint's cursor, and any problem with the next one.
     #[serde(default)]
     pub(crate) checkpoint: Option<String>,
     /// The progress of the backup, if this peer has a target.
@@ -85,9 +86,9 @@ pub(crate) struct StatusBody {
     pub(crate) items: u64,
     /// Bytes of their keys and values.
     pub(crate) bytes: u64,
-    /// Those who count.
+    /// The voters' ids.
     pub(crate) voters: Vec<String>,
-    /// Those who replicate only.
+    /// The learners' ids.
     pub(crate) learners: Vec<String>,
     /// On the leader, why each learner does not vote.
     pub(crate) waiting: Vec<WaitingBody>,
@@ -118,7 +119,7 @@ pub(crate) struct StatusBody {
     /// What is wrong with the disk of the log here, if anything is.
     #[serde(default)]
     pub(crate) disk: Option<String>,
-    /// Why this peer takes no part any more, if so.
+    /// Why this peer stopped participating in the group, if it did.
     pub(crate) poisoned: Option<String>,
 }
 
@@ -128,11 +129,11 @@ fn first_version() -> u32 {
 }
 
 /// Another peer, as this one sees it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct PeerBody {
-    /// Who.
+    /// The peer's id.
     pub(crate) peer: String,
-    /// How the link to it stands, in words.
+    /// The state of the link, as text.
     pub(crate) link: String,
     /// Since when, in the form of RFC 3339.
     pub(crate) since: String,
@@ -145,18 +146,18 @@ pub(crate) struct PeerBody {
 }
 
 /// A learner that does not vote yet.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct WaitingBody {
-    /// Who.
+    /// The learner's id.
     pub(crate) peer: String,
-    /// Why, in words.
+    /// The reason, as text.
     pub(crate) why: String,
 }
 
 /// A catch-up.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct SessionBody {
-    /// What it is about now: asking, restoring or replaying.
+    /// The phase: asking, restoring or replaying.
     pub(crate) phase: String,
     /// Where the snapshot was cut, once one is chosen.
     pub(crate) anchor: Option<CursorBody>,
@@ -177,9 +178,9 @@ pub(crate) struct SessionBody {
 }
 
 /// What one provider brought.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct SourceBody {
-    /// Who.
+    /// The provider's id.
     pub(crate) peer: String,
     /// Items.
     pub(crate) items: u64,
@@ -293,7 +294,11 @@ impl PeerBody {
     }
 }
 
-/// Responds with the status, without contacting another peer.
+/// Returns this peer's view of the group, without contacting another peer.
+#[utoipa::path(
+    get, path = "/v1/status", operation_id = "get_status", tag = "status",
+    responses((status = 200, description = "The status.", body = StatusBody)),
+)]
 pub(crate) async fn status(
     State(app): State<Arc<App>>,
     request: Request,

@@ -17,9 +17,9 @@ use axum::{
     response::Response,
 };
 use quorate::{PeerId, TransferError};
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+use utoipa::ToSchema;
 
 use crate::limits::SMALL_BODY;
 
@@ -27,17 +27,31 @@ use super::{
     app::App,
     body,
     error::{self, ApiError},
+    openapi::parameter,
     params::Params,
 };
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct TransferBody {
+    /// A voter's name, id or unique prefix. Null selects the most up-to-date voter.
     #[serde(default)]
     to: Option<String>,
 }
 
+#[derive(Debug, Serialize, ToSchema)]
+struct LeaderBody {
+    /// The new leader's id, if this peer knows it.
+    leader: Option<String>,
+}
+
 /// Transfers leadership, and responds with the new leader.
+#[utoipa::path(
+    post, path = "/v1/transfer-leader", operation_id = "transfer_leader", tag = "members",
+    params(parameter::Timeout),
+    request_body = TransferBody,
+    responses((status = 200, description = "The transfer is complete.", body = LeaderBody)),
+)]
 pub(crate) async fn transfer_leader(
     State(app): State<Arc<App>>,
     request: Request,
@@ -83,7 +97,7 @@ pub(crate) async fn transfer_leader(
         },
     };
     let leader = leader.map(|peer| peer.to_string());
-    Ok(error::json(StatusCode::OK, &json!({"leader": leader})))
+    Ok(error::json(StatusCode::OK, &LeaderBody { leader }))
 }
 
 /// Finds the one voter that is named `id`, or whose id begins with it.

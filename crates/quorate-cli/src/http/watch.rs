@@ -21,9 +21,14 @@
 //! If this peer installs a snapshot, a `reset` event gives its cursor, and the difference follows
 //! as ordinary events without ids. A client that is cut off there resumes from before the reset.
 //!
+//! The deletion of a large range is one `delete_range` event. Clients ignore unknown events and
+//! would miss it, so the stream ends there unless the client has announced that it knows the event.
+//!
 //! An `end` event says why the peer closes the stream. A peer without a quorum still accepts a
 //! watch, sends what it has and then ends it, because an `EventSource` reconnects after a closed
 //! stream but gives up for good after an error status.
+
+mod event;
 
 use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
 
@@ -36,7 +41,7 @@ use axum::{
 use bytes::{Bytes, BytesMut};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use quorate::{
-    Change, Changes, ChangesError, Cursor, Position, Since,
+    Batch, ChangesError, Cursor, Position, Since, Watch,
     limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
 };
 use tokio::{
@@ -45,28 +50,45 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::{
-    blob::Blob,
-    limits::{CHUNK_BYTES, TIMEOUT, WATCH_ALIVE, WATCH_STALL, WATCHERS},
-};
+use crate::limits::{CHUNK_BYTES, TIMEOUT, WATCH_ALIVE, WATCH_STALL, WATCHERS};
 
 use super::{
     app::{App, mark},
     error::ApiError,
     event_cache::EventCache,
+    openapi::parameter,
     params::{self, Params},
     socket::Socket,
 };
+
+pub(super) use event::{ChangeEvent, PositionEvent, RangeEvent};
+
+use event::Change;
 
 /// How often an idle watch checks that the peer has a quorum.
 const CHECK: Duration = Duration::from_secs(1);
 
 const KEEP_ALIVE: Bytes = Bytes::from_static(b": alive\n\n");
 
-/// An encoded change and its cursor, or what the subscription reports in its place.
-type Item = Result<(Cursor, Bytes), ChangesError>;
+/// The unsent changes of one log entry, or what the subscription reports in their place.
+type Item = Result<(Cursor, VecDeque<Change>), ChangesError>;
 
-/// Starts a stream of changes.
+/// Streams changes as server-sent events.
+///
+/// The data of `put` and `delete` is a `ChangeEvent`, of `delete_range` a `RangeEvent`, of
+/// `position` and `reset` a `PositionEvent`, and of `end` an `ErrorBody`. Only the last change of a
+/// transaction has an id.
+#[utoipa::path(
+    get, path = "/v1/watch", operation_id = "watch", tag = "keys",
+    params(
+        parameter::Prefix, parameter::After, parameter::Timeout,
+        parameter::LastEventId, parameter::Events,
+    ),
+    responses((
+        status = 200, description = "The stream.",
+        body = String, content_type = "text/event-stream",
+    )),
+)]
 pub(crate) async fn watch(
     State(app): State<Arc<App>>,
     request: Request,
@@ -90,19 +112,26 @@ pub(crate) async fn watch(
     let permit = Arc::clone(&app.watchers).try_acquire_owned();
     let permit = permit.map_err(|_| ApiError::at_limit(WATCHERS, "open watches"))?;
     let prefix = params.bytes("prefix").unwrap_or_default();
-    let mut changes = app.kv.changes_under(prefix, Since::Position(start));
+    let mut changes = app
+        .kv
+        .watch_under(prefix, Since::Position(start))
+        .in_slices();
     // The driver answers in order, so after this call it has also answered the subscription.
     app.group.events().await.map_err(|_| ApiError::stopping())?;
-    let cache = app.events.join();
+    let takes_ranges = takes_ranges(request.headers());
     let held = match changes.next().now_or_never() {
         Some(Some(Err(error))) if refuses(&error) => return Err(interrupted(&error)),
+        Some(Some(Ok(first))) if !takes_ranges && first.events.iter().any(event::is_range) => {
+            return Err(range_not_taken());
+        }
         Some(None) => return Err(ApiError::stopping()),
-        first => first.flatten().map(|first| encode(&cache, first)),
+        first => first.flatten().map(item),
     };
     let socket = request.extensions().get::<Socket>();
     let mut watcher = Watcher {
         changes,
-        cache,
+        cache: app.events.join(),
+        takes_ranges,
         held,
         output: Output::default(),
         seen: start,
@@ -118,6 +147,10 @@ pub(crate) async fn watch(
         _permit: permit,
     };
     watcher.send_position();
+    Ok(respond(watcher, start))
+}
+
+fn respond(watcher: Watcher, start: Position) -> Response {
     let chunks = stream::unfold(watcher, |mut watcher| async {
         let chunk = watcher.next_chunk().await?;
         Some((Ok::<_, Infallible>(chunk), watcher))
@@ -129,7 +162,13 @@ pub(crate) async fn watch(
     // nginx would otherwise hold events back until its buffer is full.
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     mark(&mut response, Some(start));
-    Ok(response)
+    response
+}
+
+fn takes_ranges(headers: &HeaderMap) -> bool {
+    let values = headers.get_all("quorate-events").into_iter();
+    let mut names = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    names.any(|name| name.trim_ascii() == b"delete_range")
 }
 
 /// Returns the position of a client that reconnects.
@@ -148,13 +187,19 @@ fn refuses(error: &ChangesError) -> bool {
     )
 }
 
-fn encode(cache: &EventCache, change: Result<Change<Vec<u8>, Blob>, ChangesError>) -> Item {
-    change.map(|change| (change.cursor, cache.encode(change)))
+fn item(batch: Result<Batch<Change>, ChangesError>) -> Item {
+    let batch = batch?;
+    Ok((
+        batch.cursor,
+        batch.events.into_iter().filter(event::is_sent).collect(),
+    ))
 }
 
 /// The sending side of one watch.
 struct Watcher {
-    changes: Changes<Vec<u8>, Blob>,
+    changes: Watch<Batch<Change>>,
+    /// Whether the client knows the event `delete_range`.
+    takes_ranges: bool,
     cache: Arc<EventCache>,
     /// An item that was taken from `changes` and is not in `output` yet.
     held: Option<Item>,
@@ -199,7 +244,7 @@ impl Watcher {
                 return None;
             }
             match self.wait().await {
-                Wake::Item(Ok((cursor, event))) => self.send_changes(cursor, event),
+                Wake::Item(Ok((cursor, changes))) => self.send_changes(cursor, changes),
                 Wake::Item(Err(ChangesError::Lagged(anchor))) => self.send_reset(anchor).await?,
                 Wake::Item(Err(error)) => self.end(&interrupted(&error)),
                 Wake::Idle => self.idle(),
@@ -221,7 +266,7 @@ impl Watcher {
         }
         tokio::select! {
             change = self.changes.next() => match change {
-                Some(change) => Wake::Item(encode(&self.cache, change)),
+                Some(change) => Wake::Item(item(change)),
                 None => Wake::Stopping,
             },
             _ = self.stopping.wait_for(|stopping| *stopping) => Wake::Stopping,
@@ -232,26 +277,34 @@ impl Watcher {
     }
 
     fn next_without_waiting(&mut self) -> Option<Item> {
-        let change = self.changes.next().now_or_never().flatten()?;
-        Some(encode(&self.cache, change))
+        self.changes.next().now_or_never().flatten().map(item)
     }
 
-    /// Sends one change and those that are ready after it, up to about one chunk.
-    fn send_changes(&mut self, mut cursor: Cursor, mut event: Bytes) {
+    /// Sends the changes of one entry and of those that are ready after it, up to about one chunk.
+    fn send_changes(&mut self, mut cursor: Cursor, mut changes: VecDeque<Change>) {
         self.stalled_since = None;
         let mut bytes = 0;
         loop {
-            let next = self.next_without_waiting();
-            let last_of_entry = !matches!(&next, Some(Ok((next, _))) if *next == cursor);
-            if self.reset != Some(cursor) && last_of_entry {
-                self.reset = None;
-                self.seen.cursor = cursor;
-                self.send_id();
+            if !self.takes_ranges && changes.iter().any(event::is_range) {
+                return self.end(&range_not_taken());
             }
-            bytes += event.len();
-            self.output.push(event);
-            match next {
-                Some(Ok(next)) if bytes < CHUNK_BYTES => (cursor, event) = next,
+            while bytes < CHUNK_BYTES
+                && let Some(change) = changes.pop_front()
+            {
+                if self.reset != Some(cursor) && changes.is_empty() {
+                    self.reset = None;
+                    self.seen.cursor = cursor;
+                    self.send_id();
+                }
+                let event = event::encode(&self.cache, cursor, change);
+                bytes += event.len();
+                self.output.push(event);
+            }
+            if !changes.is_empty() {
+                return self.held = Some(Ok((cursor, changes)));
+            }
+            match self.next_without_waiting() {
+                Some(Ok(next)) => (cursor, changes) = next,
                 next => return self.held = next,
             }
         }
@@ -318,8 +371,9 @@ impl Watcher {
     }
 
     fn send_cursor(&mut self, kind: &str, cursor: Position) {
-        let event = format!("event: {kind}\ndata: {{\"cursor\":\"{cursor}\"}}\n\n");
-        self.output.push(event.into());
+        let cursor = cursor.to_string();
+        self.output
+            .push(event::format(kind, &PositionEvent { cursor }));
     }
 
     fn end(&mut self, why: &ApiError) {
@@ -327,6 +381,14 @@ impl Watcher {
         self.output.push(event.into());
         self.ended = true;
     }
+}
+
+fn range_not_taken() -> ApiError {
+    params::gone(
+        "a write deleted too many keys to send them one by one",
+        "read the state again and watch from its Quorate-Cursor; or send the header \
+         `Quorate-Events: delete_range`, and handle that event",
+    )
 }
 
 fn stalled(why: &str) -> ApiError {

@@ -11,12 +11,29 @@
 
 use std::time::{Duration, Instant};
 
+use axum::http::HeaderMap;
 use quorate::{Client, ClientError, Committed, IdempotencyKey, Write, WriteError};
 use tokio::{sync::Mutex, time::timeout};
 
 use crate::limits::OWN_CLIENT_IDLE;
 
-use super::{app::App, error::ApiError};
+use super::{app::App, clients, error::ApiError, params::Params};
+
+/// What a request says about how to send its write.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WriteOptions {
+    pub(super) key: Option<IdempotencyKey>,
+    pub(super) timeout: Duration,
+}
+
+impl WriteOptions {
+    pub(super) fn of(params: &Params, headers: &HeaderMap) -> Result<Self, ApiError> {
+        Ok(Self {
+            timeout: params.timeout()?,
+            key: clients::idempotency_key(headers)?,
+        })
+    }
+}
 
 /// The client that this peer is itself, once it has written.
 #[derive(Debug, Default)]
@@ -33,16 +50,16 @@ struct Own {
 impl App {
     /// Sends a write under the name it was given, or under one of this peer's, and waits for what
     /// becomes of it.
-    pub(crate) async fn write<I, O>(
+    pub(super) async fn write<I, O>(
         &self,
         write: Write<I, O>,
-        name: Option<IdempotencyKey>,
-        within: Duration,
+        options: WriteOptions,
     ) -> Result<Committed<O>, ApiError>
     where
         WriteError<I>: std::fmt::Display,
     {
-        if let Some(name) = name {
+        let within = options.timeout;
+        if let Some(name) = options.key {
             let done = write.idempotency_key(name).timeout(within).await;
             return done.map_err(|error| match error {
                 // The answer is that of a write of another kind.

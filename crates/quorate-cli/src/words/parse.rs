@@ -11,7 +11,10 @@ use std::{
 };
 
 use bytesize::ByteSize;
-use quorate::{Cursor, GenesisId, Index, Position, Term};
+use quorate::{
+    Cursor, GenesisId, Index, LeaseId, Position, Term,
+    limits::{MAX_TTL, NAME_BYTES},
+};
 
 /// Parses a duration with a unit: `500ms`, `60s`, `5m`, `1.5h`, `1h 30min`, `2 days`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
@@ -46,6 +49,40 @@ pub(crate) fn duration_in(text: &str, unit: &str) -> Result<Duration, String> {
         duration(&format!("{number}{unit}"))
     } else {
         duration(text)
+    }
+}
+
+/// Parses a [`duration`] for which a bare number means seconds.
+pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
+    duration_in(text, "s")
+}
+
+/// Parses a time to live, rounded up to milliseconds. A bare number means seconds.
+pub(crate) fn ttl(text: &str) -> Result<Duration, String> {
+    match seconds(text)? {
+        Duration::ZERO => Err("a TTL cannot be zero: use a time such as 30s".to_owned()),
+        ttl if ttl > MAX_TTL => Err(format!(
+            "a TTL can be at most {} days",
+            MAX_TTL.as_secs() / 86_400
+        )),
+        ttl => Ok(Duration::from_millis(
+            ttl.as_nanos().div_ceil(1_000_000) as u64
+        )),
+    }
+}
+
+/// Parses the id of a lease.
+pub(crate) fn lease(text: &str) -> Result<LeaseId, String> {
+    let text = text.trim_matches(|c: char| c.is_whitespace() || c == '"');
+    let parsed = text.to_ascii_lowercase().parse();
+    parsed.map_err(|_| "expected the 16 hex digits that `quorate lease grant` prints".to_owned())
+}
+
+/// Checks the name of a lock or an election. White space is part of the name, as it is of a key.
+pub(crate) fn lock_name(text: &str) -> Result<String, String> {
+    match text.len() {
+        1..=NAME_BYTES => Ok(text.to_owned()),
+        _ => Err(format!("expected a name of 1 to {NAME_BYTES} bytes")),
     }
 }
 

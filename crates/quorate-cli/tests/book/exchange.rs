@@ -14,6 +14,7 @@
 //! the page shows.
 
 use std::{
+    collections::BTreeMap,
     io::{Read as _, Write as _},
     net::TcpStream,
     time::Duration,
@@ -22,10 +23,10 @@ use std::{
 /// One request and its answer, as a page shows them.
 #[derive(Debug)]
 pub(crate) struct Exchange {
-    method: String,
-    path: String,
+    pub(crate) method: String,
+    pub(crate) path: String,
     headers: Vec<(String, String)>,
-    body: String,
+    pub(crate) body: String,
     code: u16,
     shown_headers: Vec<(String, String)>,
     shown_body: String,
@@ -86,11 +87,13 @@ impl Exchange {
     ///
     /// `seen` is what the page's answers have said so far.
     #[track_caller]
-    pub(crate) fn play(&self, http: &str, seen: &mut Seen) {
+    pub(crate) fn play(&self, http: &str, seen: &mut Seen) -> Answer {
         let here = |text: &str| {
             let cursor = seen.cursor.as_deref().unwrap_or(CURSOR);
             let client = seen.client.as_deref().unwrap_or(CLIENT);
-            text.replace(CURSOR, cursor).replace(CLIENT, client)
+            let text = text.replace(CURSOR, cursor).replace(CLIENT, client);
+            let replace = |text: String, (name, value): (&&str, &String)| text.replace(name, value);
+            seen.values.iter().fold(text, replace)
         };
         let headers: Vec<(String, String)> = self
             .headers
@@ -100,9 +103,11 @@ impl Exchange {
         let wanted = normal(&self.shown_body);
         let mut enough = |body: &str| self.is_stream() && normal(body).contains(&wanted);
         let path = here(&self.path);
-        let answer = ask_until(http, &self.method, &path, &headers, &self.body, &mut enough);
+        let body = here(&self.body);
+        let answer = ask_until(http, &self.method, &path, &headers, &body, &mut enough);
+        seen.learn(&answer);
         assert_eq!(answer.code, self.code, "{self:?}: {answer:?}");
-        let head = normal(&answer.head).to_ascii_lowercase();
+        let head = seen.hide(&normal(&answer.head)).to_ascii_lowercase();
         for (name, value) in &self.shown_headers {
             let header = format!("\r\n{name}: {value}\r\n").to_ascii_lowercase();
             assert!(head.contains(&header), "{self:?}: {head}");
@@ -111,7 +116,7 @@ impl Exchange {
             let client = answer.body.split('"').nth(3);
             seen.client = client.map(str::to_owned);
         }
-        let found = normal(answer.body.trim_end());
+        let found = seen.hide(&normal(answer.body.trim_end()));
         let found = match &seen.client {
             Some(client) => found.replace(client, CLIENT),
             None => found,
@@ -125,6 +130,7 @@ impl Exchange {
             let cursor = answer.head.split("quorate-cursor: ").nth(1);
             seen.cursor = cursor.and_then(|rest| rest.split("\r\n").next().map(str::to_owned));
         }
+        answer
     }
 
     fn is_stream(&self) -> bool {
@@ -141,6 +147,37 @@ const CLIENT: &str = "CLIENT";
 pub(crate) struct Seen {
     cursor: Option<String>,
     client: Option<String>,
+    /// The latest value of each placeholder in [`VALUES`].
+    values: BTreeMap<&'static str, String>,
+}
+
+/// Placeholders, each with the text that precedes its value in an answer. A quote ends the value.
+const VALUES: [(&str, &str); 4] = [
+    ("LEASE", "\"lease\":\""),
+    ("TOKEN", "\"token\":\""),
+    ("VERSION", "\"version\":\""),
+    ("REVISION", "etag: \""),
+];
+
+impl Seen {
+    fn learn(&mut self, answer: &Answer) {
+        let text = format!("{}{}", answer.head, answer.body);
+        for (name, before) in VALUES {
+            if let Some((_, rest)) = text.split_once(before) {
+                self.values
+                    .insert(name, rest.split('"').next().unwrap().to_owned());
+            }
+        }
+    }
+
+    /// Replaces the quoted values with their placeholders.
+    fn hide(&self, text: &str) -> String {
+        self.values
+            .iter()
+            .fold(text.to_owned(), |text, (name, value)| {
+                text.replace(&format!("\"{value}\""), &format!("\"{name}\""))
+            })
+    }
 }
 
 /// Longer than any answer takes.

@@ -30,6 +30,48 @@ fn data_written_by_released_commands_opens_and_takes_writes() {
     }
 }
 
+#[test]
+fn new_requests_name_the_member_that_holds_back_the_upgrade() {
+    let world = World::new();
+    fixture::unpack(&fixture::archives(FIXTURE)[0], &world.home());
+    let peers = [start(&world, &[]), start(&world, &[])];
+    peers[0].wait_ready();
+    let running = peers.each_ref().map(|peer| peer.status()["peer"].clone());
+    let all = fixture::expected(&world.home())["peers"].clone();
+    let missing = all
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|it| !running.contains(it));
+    let missing = &missing.unwrap().as_str().unwrap()[..10];
+    let run =
+        |words: &[&str]| world.run(&[&words[..1], &["--network", "fixture"], &words[1..]].concat());
+    for words in [
+        &["put", "k", "v", "--ttl", "1h"][..],
+        &["lock", "l", "--", "echo", "ran"],
+    ] {
+        run(words).fails(1, missing, "the group upgrades by itself");
+    }
+    run(&["get", "k"]).code(3);
+    let (get, put) = (
+        Request::get("/v1/kv/once"),
+        Request::put("/v1/kv/once", "2"),
+    );
+    assert_eq!(
+        send(&peers[0], &put.clone().header("If-Match", "*")).header("etag"),
+        None
+    );
+    assert_eq!(send(&peers[0], &get).header("etag"), None);
+
+    let _last = start(&world, &[]);
+    let tag = eventually("the group upgrades", || {
+        send(&peers[0], &get).header("etag").map(str::to_owned)
+    });
+    let put = put.header("If-Match", &tag);
+    send(&peers[0], &put);
+    put.send(peers[0].http).unwrap().error(412);
+}
+
 /// This test is also the generator of the fixture.
 #[test]
 fn data_written_by_this_command_opens_and_takes_writes() {

@@ -1,0 +1,184 @@
+//! `lease`: grants, renews, revokes and lists leases.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use hyper::Method;
+use quorate::LeaseId;
+use tokio::time::Instant;
+
+use crate::{
+    http::{LeaseBody, LeasesBody},
+    outcome::{Failure, Outcome},
+    output::{self, Format, OutputArgs},
+    words::parse,
+};
+
+use super::{
+    Consistency, Target,
+    answer::Answer,
+    call::{ApiRequest, parameter},
+    keep_alive::{self, KeepAlive},
+    print, run,
+    session::Session,
+};
+
+/// Options of `quorate lease`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+A lease ends when it is revoked, or not renewed within its TTL. Its keys are then deleted, and its
+locks are released.
+
+Examples:
+  lease=$(quorate lease grant 30s)
+  quorate put services/web-1 10.0.0.7:80 --lease $lease
+  quorate lease keep-alive $lease
+")]
+pub(crate) struct LeaseArgs {
+    #[command(subcommand)]
+    command: LeaseCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum LeaseCommand {
+    /// Create a lease and print its id.
+    Grant {
+        /// The time to live, such as 30s or 5m. A bare number is seconds.
+        #[arg(value_parser = parse::ttl, allow_hyphen_values = true)]
+        ttl: Duration,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Renew a lease until this command is stopped. Fails if the lease ends.
+    KeepAlive {
+        /// The lease's id.
+        #[arg(value_parser = parse::lease)]
+        lease: LeaseId,
+        /// Renew the lease once and exit.
+        #[arg(long)]
+        once: bool,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// End a lease now.
+    Revoke {
+        /// The lease's id.
+        #[arg(value_parser = parse::lease)]
+        lease: LeaseId,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// List the leases.
+    List {
+        #[command(flatten)]
+        consistency: Consistency,
+        #[command(flatten)]
+        common: Common,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Common {
+    #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Runs a subcommand of `lease`.
+pub(crate) fn lease(args: LeaseArgs) -> Outcome {
+    run(async {
+        match args.command {
+            LeaseCommand::Grant { ttl, common } => {
+                let call = keep_alive::grant(ttl, common.target.timeout_ms);
+                let answer = common.target.peer().await?.ask(call).await?;
+                common.print(&answer, &answer.json::<LeaseBody>()?.lease)
+            }
+            LeaseCommand::KeepAlive {
+                lease,
+                once,
+                common,
+            } => renew(lease, once, &common).await,
+            LeaseCommand::Revoke { lease, common } => {
+                let call = keep_alive::revoke(lease, common.target.timeout_ms);
+                let answer = common.target.peer().await?.ask(call).await?;
+                common.print(&answer, &format!("lease {lease} revoked"))
+            }
+            LeaseCommand::List {
+                consistency,
+                common,
+            } => list(&consistency, &common).await,
+        }
+    })
+}
+
+impl Common {
+    /// Prints `text` for people, or the response for programs.
+    fn print(&self, answer: &Answer, text: &str) -> Result<(), Failure> {
+        let printed = match self.output.format() {
+            Format::Table => print(&format!("{text}\n")),
+            Format::Json | Format::Jsonl => print(&String::from_utf8_lossy(&answer.body)),
+        };
+        printed.map(drop)
+    }
+}
+
+async fn renew(lease: LeaseId, once: bool, common: &Common) -> Result<(), Failure> {
+    let session = Session::open(&common.target).await?;
+    let (call, sent) = (
+        keep_alive::renew(lease, common.target.timeout_ms),
+        Instant::now(),
+    );
+    let answer = session.ask(call).await?;
+    let alive = KeepAlive::new(&session, &answer, sent)?;
+    let ttl = humantime::format_duration(alive.ttl);
+    common.print(&answer, &format!("lease {lease} renewed for {ttl}"))?;
+    if once {
+        return Ok(());
+    }
+    output::say("renewing it until this command is stopped");
+    Err(alive.run_through_outages().await)
+}
+
+async fn list(consistency: &Consistency, common: &Common) -> Result<(), Failure> {
+    let peer = common.target.peer().await?;
+    let (mut leases, mut start) = (Vec::new(), Some(String::new()));
+    let mut cursor = None;
+    while let Some(first) = start {
+        let (consistency, first) = (consistency.parameter(), parameter("start", first));
+        let path = format!("/v1/leases?{consistency}{first}");
+        let call = ApiRequest::new(Method::GET, &path, common.target.timeout_ms);
+        let page: LeasesBody = peer.ask(call).await?.json()?;
+        leases.extend(page.leases);
+        (start, cursor) = (page.next, page.cursor);
+    }
+    let text = match common.output.format() {
+        Format::Table => table(&leases),
+        Format::Jsonl => leases.iter().map(output::line).collect(),
+        Format::Json => output::line(&LeasesBody {
+            leases,
+            next: None,
+            cursor,
+        }),
+    };
+    print(&text).map(drop)
+}
+
+fn table(leases: &[LeaseBody]) -> String {
+    let time = |ms| humantime::format_duration(Duration::from_millis(ms)).to_string();
+    let mut rows = vec![
+        ["LEASE", "TTL", "REMAINING", "ATTACHED"]
+            .map(str::to_owned)
+            .to_vec(),
+    ];
+    rows.extend(leases.iter().map(|lease| {
+        let remaining = lease.remaining_ms.div_ceil(1000).saturating_mul(1000);
+        vec![
+            lease.lease.clone(),
+            time(lease.ttl_ms),
+            time(remaining.min(lease.ttl_ms)),
+            lease.attached.unwrap_or_default().to_string(),
+        ]
+    }));
+    output::columns(&rows)
+}

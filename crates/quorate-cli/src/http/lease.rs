@@ -1,0 +1,203 @@
+//! `/v1/leases`: granting, renewing, revoking and listing leases.
+//!
+//! The client renews its lease. A peer keeps no state for it, so each request may go to any peer.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    extract::{Request, State},
+    http::Uri,
+    response::Response,
+};
+use quorate::{LeaseId, LeaseInfo};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::words::parse;
+
+use super::{
+    app::App,
+    body,
+    error::ApiError,
+    metadata::millis,
+    openapi::parameter,
+    params::{self, Params},
+    writer::WriteOptions,
+};
+
+/// A lease.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct LeaseBody {
+    /// The lease's id.
+    pub(crate) lease: String,
+    /// The time to live after each renewal.
+    pub(crate) ttl_ms: u64,
+    /// About how long the lease lasts without a renewal.
+    pub(crate) remaining_ms: u64,
+    /// The number of keys and locks that end with the lease. Only reads report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) attached: Option<u64>,
+}
+
+/// A page of leases, ordered by id.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct LeasesBody {
+    pub(crate) leases: Vec<LeaseBody>,
+    /// The `start` of the following page, or null after the last.
+    pub(crate) next: Option<String>,
+    /// The position in the log at which the page was read.
+    pub(crate) cursor: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct RevokedBody {
+    /// Always true.
+    revoked: bool,
+    /// The write's position in the log.
+    cursor: Option<String>,
+}
+
+impl LeaseBody {
+    fn renewed(lease: LeaseId, ttl: Duration) -> Self {
+        Self {
+            lease: lease.to_string(),
+            ttl_ms: millis(ttl),
+            remaining_ms: millis(ttl),
+            attached: None,
+        }
+    }
+
+    fn of(info: &LeaseInfo) -> Self {
+        Self {
+            remaining_ms: millis(info.remaining),
+            attached: Some(info.attached),
+            ..Self::renewed(info.id, info.ttl)
+        }
+    }
+}
+
+/// Creates a lease.
+#[utoipa::path(
+    post, path = "/v1/leases", operation_id = "grant_lease", tag = "leases",
+    params(parameter::LeaseTtl, parameter::Timeout, parameter::IdempotencyKey),
+    responses((status = 200, description = "The new lease.", body = LeaseBody)),
+)]
+pub(crate) async fn grant(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let params = Params::of(request.uri(), &["ttl", "timeout_ms"])?;
+    let options = WriteOptions::of(&params, request.headers())?;
+    tokio::spawn(body::drain(request.into_body()));
+    let ttl = params.parsed("ttl", parse::ttl)?.ok_or_else(|| {
+        ApiError::malformed(
+            "the parameter ttl is missing",
+            "use POST /v1/leases?ttl=30s",
+        )
+    })?;
+    let done = app.write(app.group.leases().grant(ttl), options).await?;
+    Ok(app.respond(done.cursor, |_| LeaseBody::renewed(done.outcome, ttl)))
+}
+
+/// Renews a lease for its TTL.
+///
+/// The lease lasts at least its TTL from the moment at which the request was sent.
+#[utoipa::path(
+    post, path = "/v1/leases/{lease}/keep-alive", operation_id = "keep_alive", tag = "leases",
+    params(parameter::Lease, parameter::Timeout, parameter::IdempotencyKey),
+    responses((status = 200, description = "The renewed lease.", body = LeaseBody)),
+)]
+pub(crate) async fn keep_alive(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let lease = id(request.uri(), "/keep-alive")?;
+    let params = Params::of(request.uri(), &["timeout_ms"])?;
+    let options = WriteOptions::of(&params, request.headers())?;
+    let done = app
+        .write(app.group.leases().keep_alive(lease), options)
+        .await?;
+    Ok(app.respond(done.cursor, |_| LeaseBody::renewed(lease, done.outcome)))
+}
+
+/// Ends a lease, which deletes its keys and releases its locks.
+#[utoipa::path(
+    delete, path = "/v1/leases/{lease}", operation_id = "revoke_lease", tag = "leases",
+    params(parameter::Lease, parameter::Timeout, parameter::IdempotencyKey),
+    responses((status = 200, description = "The lease has ended.", body = RevokedBody)),
+)]
+pub(crate) async fn revoke(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let lease = id(request.uri(), "")?;
+    let params = Params::of(request.uri(), &["timeout_ms"])?;
+    let options = WriteOptions::of(&params, request.headers())?;
+    let done = app.write(app.group.leases().revoke(lease), options).await?;
+    match done.outcome {
+        true => Ok(app.respond(done.cursor, |cursor| RevokedBody {
+            revoked: true,
+            cursor,
+        })),
+        false => Err(ApiError::lease_not_found()),
+    }
+}
+
+/// Reads a lease.
+#[utoipa::path(
+    get, path = "/v1/leases/{lease}", operation_id = "get_lease", tag = "leases",
+    params(parameter::Lease, parameter::Consistency, parameter::Timeout),
+    responses((status = 200, description = "The lease.", body = LeaseBody)),
+)]
+pub(crate) async fn get(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let lease = id(request.uri(), "")?;
+    let params = Params::of(request.uri(), &["consistency", "timeout_ms"])?;
+    let snapshot = app.read(params.read(&app)?, params.timeout()?).await?;
+    let info = snapshot
+        .lease(lease)
+        .ok_or_else(ApiError::lease_not_found)?;
+    Ok(app.respond(snapshot.cursor(), |_| LeaseBody::of(&info)))
+}
+
+/// Lists one page of leases.
+#[utoipa::path(
+    get, path = "/v1/leases", operation_id = "list_leases", tag = "leases",
+    params(parameter::Start, parameter::Limit, parameter::Consistency, parameter::Timeout),
+    responses((status = 200, description = "The page.", body = LeasesBody)),
+)]
+pub(crate) async fn list(
+    State(app): State<Arc<App>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let params = Params::of(
+        request.uri(),
+        &["start", "limit", "consistency", "timeout_ms"],
+    )?;
+    let start = match params.non_empty("start") {
+        Some(_) => params.parsed("start", parse::lease)?,
+        None => None,
+    };
+    let limit = params.limit()?;
+    let snapshot = app.read(params.read(&app)?, params.timeout()?).await?;
+    let mut all = snapshot.leases();
+    all.sort_unstable_by_key(|it| it.id);
+    let mut rest = all.iter().skip_while(|it| Some(it.id) < start);
+    let leases = rest.by_ref().take(limit).map(LeaseBody::of).collect();
+    let next = rest.next().map(|it| it.id.to_string());
+    Ok(app.respond(snapshot.cursor(), |cursor| LeasesBody {
+        leases,
+        next,
+        cursor,
+    }))
+}
+
+fn id(uri: &Uri, tail: &str) -> Result<LeaseId, ApiError> {
+    let text = params::path_part(uri, "/v1/leases/", tail)?;
+    parse::lease(&String::from_utf8_lossy(&text)).map_err(|why| {
+        let message = format!("the lease in the path is invalid: {why}");
+        ApiError::malformed(message, "use an id from POST /v1/leases")
+    })
+}

@@ -1,0 +1,106 @@
+//! The descriptions of the parameters that routes share.
+//!
+//! Handlers parse their parameters with [`Params`](crate::http::params::Params), because keys are
+//! bytes and not text. A test compares these descriptions with what each route accepts.
+
+use utoipa::{
+    IntoParams, PartialSchema as _,
+    openapi::{
+        Required,
+        path::{Parameter, ParameterBuilder, ParameterIn},
+    },
+};
+
+/// Defines one type per parameter, for `params(...)` of `utoipa::path`.
+macro_rules! parameters {
+    ($(
+        $(#[doc = $doc:literal])+
+        $ident:ident: $place:ident $name:literal $($required:ident)?, $type:ty;
+    )*) => {$(
+        $(#[doc = $doc])+
+        pub(in crate::http) struct $ident;
+
+        impl IntoParams for $ident {
+            fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+                let parameter = describe(ParameterIn::$place, $name, concat!($($doc),+));
+                $(let parameter = parameter.$required(Required::True);)?
+                vec![parameter.schema(Some(<$type>::schema())).build()]
+            }
+        }
+    )*};
+}
+
+fn describe(place: ParameterIn, name: &str, description: &str) -> ParameterBuilder {
+    let required = match place {
+        ParameterIn::Path => Required::True,
+        _ => Required::False,
+    };
+    ParameterBuilder::new()
+        .name(name)
+        .parameter_in(place)
+        .required(required)
+        .description(Some(description.trim()))
+}
+
+parameters! {
+    /// The key: any bytes, percent-encoded. Slashes need no encoding.
+    Key: Path "key", String;
+    /// The name of the lock or the election, percent-encoded.
+    Name: Path "name", String;
+    /// The id of the lease.
+    Lease: Path "lease", String;
+
+    /// How long the request may take: 5,000 by default, at most 600,000.
+    Timeout: Query "timeout_ms", u32;
+    /// `linearizable` (the default), `local`, or `at_least:CURSOR`.
+    Consistency: Query "consistency", String;
+    /// Selects the keys that begin with these bytes.
+    Prefix: Query "prefix", String;
+    /// The first item of the page: the `next` of the previous page.
+    Start: Query "start", String;
+    /// The key to stop before.
+    End: Query "end", String;
+    /// The most items in the page: 1,000 by default, at most 10,000.
+    Limit: Query "limit", u32;
+    /// Lists in descending order.
+    Reverse: Query "reverse", bool;
+    /// Leaves the values out.
+    KeysOnly: Query "keys_only", bool;
+    /// Adds each key's cursors, TTL and lease.
+    Metadata: Query "metadata", bool;
+    /// Deletes the key after this time, such as `30s`. A bare number is seconds.
+    Ttl: Query "ttl", String;
+    /// Deletes the key when this lease ends.
+    KeyLease: Query "lease", String;
+    /// Deletes every key, in place of `prefix`.
+    All: Query "all", bool;
+    /// The time to live, such as `30s`. A bare number is seconds.
+    LeaseTtl: Query "ttl" required, String;
+    /// The lease that holds or waits.
+    Holder: Query "lease" required, String;
+    /// Joins the queue if there is another holder, and waits this long, such as `30s`. The lease
+    /// stays in the queue afterwards. Without `wait`, the request does not join the queue.
+    Queue: Query "wait", String;
+    /// The `version` of an earlier response.
+    Version: Query "version", String;
+    /// How long to wait while `version` is current, such as `30s`.
+    Poll: Query "wait", String;
+    /// The cursor after which the changes start. By default, only new changes are sent.
+    After: Query "from", String;
+    /// A name for the checkpoint: one line of at most 1,024 bytes.
+    Identifier: Query "identifier", String;
+    /// Also requires that the group would keep its quorum without any one voter.
+    Spare: Query "spare", bool;
+
+    /// An idempotency key, `CLIENT/SEQ` or `CLIENT/SEQ/OPEN`. A retry with the same key gets the
+    /// original response.
+    IdempotencyKey: Header "Quorate-Request", String;
+    /// Requires that the key has one of these entity tags, or with `*` that it exists.
+    IfMatch: Header "If-Match", String;
+    /// Requires that the key has none of these entity tags, or with `*` that it does not exist.
+    IfNoneMatch: Header "If-None-Match", String;
+    /// `delete_range` announces that the client handles that event.
+    Events: Header "Quorate-Events", String;
+    /// The id of the last event that was received. Overrides `from`.
+    LastEventId: Header "Last-Event-ID", String;
+}
