@@ -22,6 +22,7 @@ mod peer;
 mod room;
 mod scene;
 mod script;
+mod subscription;
 mod tree;
 mod wire;
 
@@ -65,7 +66,7 @@ impl Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 14] = [
+pub const TARGETS: [Target; 15] = [
     new("control", wire::control, wire::control_samples),
     new("entries", wire::entries, wire::entries_samples),
     new("bulk", wire::bulk, wire::bulk_samples),
@@ -76,6 +77,11 @@ pub const TARGETS: [Target; 14] = [
         link::introduction_samples,
     ),
     new("call", call::call, call::call_samples),
+    new(
+        "subscription",
+        subscription::subscription,
+        subscription::subscription_samples,
+    ),
     new("record", disk::record, disk::record_samples),
     new("superblock", disk::superblock, disk::superblock_samples),
     new("log", disk::log, disk::log_samples),
