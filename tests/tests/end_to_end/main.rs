@@ -35,6 +35,7 @@ mod ranges;
 mod restart;
 mod shared_endpoint;
 mod stall;
+mod streams;
 mod tickets;
 mod transactions;
 mod troubled_catch_up;
