@@ -39,3 +39,8 @@ pub struct Discovery;
 #[doc = include_str!("../../book/src/disaster-recovery.md")]
 #[derive(Debug)]
 pub struct DisasterRecovery;
+
+/// Streams.
+#[doc = include_str!("../../book/src/streams.md")]
+#[derive(Debug)]
+pub struct Streams;

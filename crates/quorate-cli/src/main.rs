@@ -98,6 +98,10 @@ enum Command {
     Leave(client::LeaveArgs),
     /// List the network's peers, with their tags, groups, streams and functions.
     Peers(mesh::peers::PeersArgs),
+    /// Publish a message, or the lines of stdin, to a stream.
+    Pub(mesh::publish::PubArgs),
+    /// Print the messages of a stream.
+    Sub(mesh::subscribe::SubArgs),
     /// Offer a command as a function: the request is its stdin, and its stdout is the reply.
     Serve(mesh::serve::ServeArgs),
     /// Call a function and print its reply.
@@ -151,6 +155,8 @@ fn main() -> ExitCode {
         Command::Member(args) => client::member(args),
         Command::Leave(args) => client::leave(args),
         Command::Peers(args) => mesh::peers::run(args),
+        Command::Pub(args) => mesh::publish::run(args),
+        Command::Sub(args) => mesh::subscribe::run(args),
         Command::Serve(args) => mesh::serve::run(args),
         Command::Call(args) => mesh::call::run(args),
         Command::Ticket(args) => ticket::run(&args),

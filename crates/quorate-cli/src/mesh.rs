@@ -6,7 +6,9 @@
 mod args;
 pub(crate) mod call;
 pub(crate) mod peers;
+pub(crate) mod publish;
 pub(crate) mod serve;
+pub(crate) mod subscribe;
 
 use quorate::{
     BuildError, Network,

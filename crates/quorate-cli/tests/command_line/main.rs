@@ -35,4 +35,5 @@ mod recover;
 mod restore;
 mod rot;
 mod simulate;
+mod streams;
 mod usage;

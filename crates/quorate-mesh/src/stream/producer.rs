@@ -125,6 +125,7 @@ impl<T> ProducerBuilder<T> {
             reconnect_timeout: self.reconnect_timeout,
             started: Instant::now(),
             outbox: Mutex::new(Outbox::new(self.buffer_bytes, self.policy)),
+            absent: Mutex::default(),
             sendable: Notify::new(),
             changed: Notify::new(),
             sessions_changed: Notify::new(),

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -14,7 +14,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{outbox::Outbox, serve::Registration, until};
-use crate::{Catalog, PeerFilter, PeerInfo, limits::STREAM_CONNECT_GRACE};
+use crate::{Catalog, PeerFilter, PeerInfo, limits::STREAM_CONNECT_GRACE, mesh::lock};
 
 #[derive(Debug)]
 pub(super) struct Publication {
@@ -24,6 +24,8 @@ pub(super) struct Publication {
     pub(super) reconnect_timeout: Duration,
     pub(super) started: Instant,
     pub(super) outbox: Mutex<Outbox>,
+    /// The listed consumers that did not connect within the last wait for them.
+    pub(super) absent: Mutex<BTreeSet<PeerId>>,
     /// Wakes the sessions when they may have a frame to send.
     pub(super) sendable: Notify,
     /// Wakes the handles when consumers, their positions or their tags change.
@@ -36,7 +38,7 @@ pub(super) struct Publication {
 
 impl Publication {
     pub(super) fn lock(&self) -> MutexGuard<'_, Outbox> {
-        self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.outbox)
     }
 
     /// Changes the outbox and wakes the sessions and the handles.
@@ -59,20 +61,25 @@ impl Publication {
         listed.filter(|peer| keep(peer)).map(PeerInfo::id).collect()
     }
 
+    /// Returns the peers that the catalog lists as consumers, and that are not connected.
+    fn missing_consumers(&self) -> BTreeSet<PeerId> {
+        let mut missing = self.subscribers(|peer| !peer.is_suspected() && self.admits(peer));
+        for consumer in self.lock().consumers() {
+            missing.remove(&consumer.peer);
+        }
+        missing
+    }
+
     /// Waits for the consumers that the catalog lists. Their own requirements may keep them away,
-    /// or they may be dead, so the wait is limited.
+    /// or they may be dead, so the wait is limited and is not repeated for the same peers.
     pub(super) async fn wait_for_listed_consumers(&self) {
         let connected = until(&self.changed, || {
-            let mut missing = self.subscribers(|peer| !peer.is_suspected() && self.admits(peer));
-            let outbox = self.lock();
-            for consumer in outbox.consumers() {
-                missing.remove(&consumer.peer);
-            }
-            (missing.is_empty() || outbox.is_finished()).then_some(())
+            let is_complete = self.missing_consumers().is_subset(&lock(&self.absent));
+            (is_complete || self.lock().is_finished()).then_some(())
         });
-        timeout(STREAM_CONNECT_GRACE, connected)
-            .await
-            .unwrap_or_default();
+        if timeout(STREAM_CONNECT_GRACE, connected).await.is_err() {
+            *lock(&self.absent) = self.missing_consumers();
+        }
     }
 
     /// Waits until the consumers have acknowledged the items so far, or are lost.

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -28,7 +28,7 @@ use super::{
         Violation,
     },
 };
-use crate::{Mesh, PeerFilter, catalog::Offer, limits::STREAM_PRODUCERS};
+use crate::{Mesh, PeerFilter, catalog::Offer, limits::STREAM_PRODUCERS, mesh::lock};
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(20);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
@@ -104,7 +104,7 @@ impl Subscriber {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub(super) fn has_ended(&self) -> bool {

@@ -7,7 +7,7 @@ use super::*;
 use crate::{
     PayloadError, PeerFilter,
     fixture::{Fixture, within},
-    limits::{STREAM_BATCH, STREAM_ITEM},
+    limits::{STREAM_BATCH, STREAM_CONNECT_GRACE, STREAM_ITEM},
 };
 
 const NUMBERS: Topic<u64> = Topic::new("numbers");
@@ -223,6 +223,23 @@ async fn a_consumer_checks_tags_again_when_they_change() {
     let consumer = f.mesh(1).consumer(NUMBERS);
     let consumer = consumer.require(PeerFilter::any().tag("zone", "eu"));
     follow_tag(&f, 0, &producer, &mut consumer.open().unwrap()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_waits_only_once_for_a_consumer_that_stays_away() {
+    let f = Fixture::memory(1).await;
+    let consumer = f.mesh(0).consumer(NUMBERS);
+    let _consumer = consumer
+        .require(PeerFilter::any().has_tag("gpu"))
+        .open()
+        .unwrap();
+    let producer = f.mesh(0).produce(NUMBERS).unwrap();
+    let start = tokio::time::Instant::now();
+    for number in 0..3 {
+        producer.send(number).await.unwrap();
+        assert_eq!(producer.delivered().await, Ok(()));
+    }
+    assert_eq!(start.elapsed().as_secs(), STREAM_CONNECT_GRACE.as_secs());
 }
 
 #[tokio::test]
