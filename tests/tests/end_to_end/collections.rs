@@ -1,11 +1,10 @@
 //! The operations of each collection handle, through a follower or a leader alike.
 
-mod upgrade;
 mod watches;
 
 use std::{collections::HashMap, fmt::Debug, time::Duration};
 
-use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt, future::join_all, stream};
 use quorate::{
     CollectionKind, FirstWrite, KeyRange, ReadOnly, WhenFull, Write, WriteRefusal,
     limits::{COMMAND_ITEMS, NAME_BYTES},
@@ -275,4 +274,13 @@ async fn a_wait_follows_the_changes_and_ends_with_the_network() {
     assert_eq!(soon(reached).await.unwrap().unwrap().get(), 5);
     soon(cluster.stop(2)).await;
     assert_eq!(soon(never).await.unwrap().err(), Some(ReadError::Closed));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pipelined_writes_to_a_new_group_keep_their_order() {
+    let (_cluster, group) = start(1).await;
+    let list = group.list::<u64>("numbers");
+    let pushes = stream::iter(1..=1_000).map(|n| list.push_back(n));
+    let done: Vec<_> = soon(pushes.buffered(256).try_collect()).await.unwrap();
+    assert!(done.iter().map(|done| done.outcome).eq(1..=1_000));
 }

@@ -111,6 +111,13 @@ impl GroupBuilder {
             accept_older: false,
         }
     }
+
+    /// Applies commands with `machine`, which stands in for another release's collections.
+    #[cfg(test)]
+    pub(crate) fn running(mut self, machine: Arc<dyn Machine>) -> Self {
+        self.runs = machine;
+        self
+    }
 }
 
 impl<M> GroupBuilder<M> {

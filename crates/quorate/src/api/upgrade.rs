@@ -5,6 +5,9 @@
 //! to be too old. In a group that is still empty, a version 1 command waits too, briefly, so that
 //! the first keys get revisions.
 
+#[cfg(test)]
+mod tests;
+
 use std::{
     future::Future,
     pin::{Pin, pin},
