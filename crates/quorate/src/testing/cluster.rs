@@ -1,9 +1,9 @@
 //! [`Cluster`]: peers that a test can add, kill, pause, partition and restart.
 
-use std::{collections::BTreeSet, io, time::Duration};
+use std::{collections::BTreeSet, io, path::PathBuf, time::Duration};
 
 use futures::future::{select_all, try_join_all};
-use quorate_core::{Bootstrap, Cursor, GroupKey, GroupProfile, PeerId, Term};
+use quorate_core::{Bootstrap, Cursor, GroupKey, GroupProfile, MemberName, PeerId, Term};
 use quorate_net::{MemoryNetwork, iroh::SecretKey};
 use tokio::sync::oneshot;
 
@@ -25,8 +25,8 @@ use crate::{
 /// The peers of one group in one process. Each has its own endpoint on 127.0.0.1, or all share one
 /// in-process network ([`Cluster::memory`]).
 ///
-/// Peers are numbered from 0 and keep their logs in memory. Dropping the cluster crashes every
-/// peer, and [`Cluster::close`] shuts them down gracefully.
+/// Peers are numbered from 0 and by default keep their logs in memory. Dropping the cluster crashes
+/// every peer, and [`Cluster::close`] shuts them down gracefully.
 #[derive(Debug)]
 pub struct Cluster {
     builder: ClusterBuilder,
@@ -45,7 +45,6 @@ enum Place {
 
 #[derive(Debug)]
 struct Slot {
-    key: [u8; 32],
     running: Option<ClusterPeer>,
     /// Lets it go on when dropped, if it is paused.
     paused: Option<oneshot::Sender<()>>,
@@ -75,6 +74,8 @@ pub struct ClusterBuilder {
     memory: bool,
     #[cfg(feature = "mesh")]
     mesh: bool,
+    data_dirs: Option<PathBuf>,
+    names: Vec<MemberName>,
 }
 
 /// A cluster could not be started, or a wait on it failed.
@@ -148,6 +149,8 @@ impl Cluster {
             memory: false,
             #[cfg(feature = "mesh")]
             mesh: false,
+            data_dirs: None,
+            names: Vec::new(),
         }
     }
 
@@ -212,22 +215,20 @@ impl Cluster {
     /// See [`ClusterError`].
     pub async fn add(&mut self) -> Result<usize, ClusterError> {
         let i = self.peers.len();
-        let key = self.builder.key_of(i);
-        let slot = self.start(i, key).await?;
+        let slot = self.start(i).await?;
         self.peers.push(slot);
         Ok(i)
     }
 
     /// Starts peer `i`, on its side of the partition if there is one.
-    async fn start(&self, i: usize, key: [u8; 32]) -> Result<Slot, ClusterError> {
+    async fn start(&self, i: usize) -> Result<Slot, ClusterError> {
         let blocked = self.blocked(i);
-        let starting = self
-            .builder
-            .spawn(&self.place, key, Bootstrap::Join, blocked);
+        let starting = self.builder.spawn(&self.place, i, Bootstrap::Join, blocked);
         starting.await
     }
 
-    /// Crashes peer `i`. It loses its log and its state, and does not notify the other peers.
+    /// Crashes peer `i`. It does not notify the other peers. Without a data directory, it loses
+    /// its log and its state.
     ///
     /// # Panics
     /// If peer `i` does not exist.
@@ -303,8 +304,8 @@ impl Cluster {
         others.map(|other| self.builder.id_of(*other)).collect()
     }
 
-    /// Restarts peer `i` with the same key and an empty log, as a new incarnation. Kills it first
-    /// if it is running.
+    /// Restarts peer `i` with the same key: from its data directory, or else with an empty log, as
+    /// a new incarnation. Kills it first if it is running.
     ///
     /// # Errors
     /// See [`ClusterError`].
@@ -313,8 +314,7 @@ impl Cluster {
     /// If peer `i` does not exist.
     pub async fn restart(&mut self, i: usize) -> Result<(), ClusterError> {
         self.kill(i);
-        let key = self.peers[i].key;
-        self.peers[i] = self.start(i, key).await?;
+        self.peers[i] = self.start(i).await?;
         Ok(())
     }
 
@@ -484,6 +484,19 @@ impl ClusterBuilder {
         self
     }
 
+    /// Gives peer `i` the data directory `parent/i`, so that it keeps its log across a restart.
+    /// The caller removes `parent`.
+    pub fn data_dirs(mut self, parent: impl Into<PathBuf>) -> Self {
+        self.data_dirs = Some(parent.into());
+        self
+    }
+
+    /// Names the peers in order. Peers beyond the end of `names` have no name.
+    pub fn member_names(mut self, names: impl IntoIterator<Item = MemberName>) -> Self {
+        self.names = names.into_iter().collect();
+        self
+    }
+
     /// Starts the initial peers and waits until all of them know the leader.
     ///
     /// # Errors
@@ -498,10 +511,7 @@ impl ClusterBuilder {
             Place::Directory(Directory::new()?)
         };
         let form = Bootstrap::Expect(self.peers);
-        let initial = (0..self.peers).map(|i| {
-            let (key, nobody) = (self.key_of(i), BTreeSet::new());
-            self.spawn(&place, key, form, nobody)
-        });
+        let initial = (0..self.peers).map(|i| self.spawn(&place, i, form, BTreeSet::new()));
         let peers = try_join_all(initial).await?;
         let cluster = Cluster {
             builder: self,
@@ -516,17 +526,20 @@ impl ClusterBuilder {
     async fn spawn(
         &self,
         place: &Place,
-        key: [u8; 32],
+        i: usize,
         form: Bootstrap,
         blocked: BTreeSet<PeerId>,
     ) -> Result<Slot, ClusterError> {
-        let net = Network::builder(&self.network).secret_key(key);
+        let net = Network::builder(&self.network).secret_key(self.key_of(i));
         let mut net = match place {
             Place::Directory(directory) => net.rendezvous(directory.path()),
             Place::InProcess(memory) => net.in_process(memory),
         };
         if let Some(timeout) = self.timeout {
             net = net.timeout(timeout);
+        }
+        if let Some(parent) = &self.data_dirs {
+            net = net.data_dir(parent.join(i.to_string()));
         }
         let net = net.build().await?;
         // Before there is a group, and so before it dials.
@@ -540,14 +553,15 @@ impl ClusterBuilder {
             net.mesh(secret).join().await?;
         }
         let events = net.events().await?;
-        let group = net
+        let mut group = net
             .group(self.key.clone())
             .bootstrap(form)
-            .profile(self.profile.clone())
-            .open()
-            .await?;
+            .profile(self.profile.clone());
+        if let Some(name) = self.names.get(i) {
+            group = group.member_name(name.clone());
+        }
+        let group = group.open().await?;
         Ok(Slot {
-            key,
             running: Some(ClusterPeer { net, group }),
             paused: None,
             events: Some(events),
