@@ -239,6 +239,17 @@ pub enum GroupEvent {
         /// The other history.
         other: GenesisId,
     },
+    /// A provider has delivered the snapshot's items from rank `start` up to, but not including,
+    /// `end`. A [`Self::RestoreProgress`] follows. Event streams omit this event, and the progress
+    /// in a group's status lists the ranges.
+    RangeRestored {
+        /// The provider.
+        from: PeerId,
+        /// The rank of the first item.
+        start: u64,
+        /// The rank after the last item.
+        end: u64,
+    },
 }
 
 /// A peer's Raft role. A learner is a follower.

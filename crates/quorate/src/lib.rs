@@ -237,7 +237,7 @@ pub use model::checkpoints::{CheckpointError, Checkpoints};
 pub use model::discovery;
 pub use model::event::{Events, EventsClosed, EventsLagged};
 pub use model::peers::{LinkState, PeerStatus};
-pub use model::progress::{SessionPhase, SessionProgress, SourceProgress};
+pub use model::progress::{RestoredRange, SessionPhase, SessionProgress, SourceProgress};
 pub use model::query::ReadError;
 pub use model::range::{KeyRange, Page};
 pub use model::recovery::RecoveryReport;

@@ -231,6 +231,9 @@ pub const BACKUP_READ_BYTES: usize = 8 << 20;
 /// The default size up to which the log grows while it keeps entries for a backup.
 pub const BACKUP_HELD_BYTES: u64 = quorate_core::limits::PINNED_BYTES;
 
+/// Ranges in the progress report of a catch-up: about one for every two pixels of a progress bar.
+pub const PROGRESS_RANGES: usize = 512;
+
 /// The time between two polls of the group by a backup, and so the resolution of its time marks.
 pub const BACKUP_POLL: Duration = Duration::from_millis(100);
 

@@ -408,6 +408,7 @@ impl Text for GroupEvent {
             RestoreProgress {
                 verified, total, ..
             } => format!("restore progress {verified} of {total}"),
+            RangeRestored { from, start, end } => text!("got items {start}..{end} from {}", from),
             Replayed { from, entries, .. } => text!("replayed {entries} entries from {}", from),
             ProviderSetAside { peer, reason } => text!("backs off from {}: {}", peer, reason),
             Restored { anchor, .. } => format!("restored the snapshot at {anchor}"),

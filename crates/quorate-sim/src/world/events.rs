@@ -76,7 +76,9 @@ impl World {
                 GroupEvent::FetchRefused { .. } => "event: fetch refused",
                 GroupEvent::SessionStarted { .. } => "event: session started",
                 GroupEvent::RestoreStarted { .. } => "event: restore started",
-                GroupEvent::RestoreProgress { .. } => "event: restore progress",
+                GroupEvent::RestoreProgress { .. } | GroupEvent::RangeRestored { .. } => {
+                    "event: restore progress"
+                }
                 GroupEvent::ProviderSetAside { .. } => "event: provider set aside",
                 GroupEvent::Restored { .. } => "event: restored",
                 GroupEvent::CaughtUp { .. } => "event: caught up",

@@ -15,6 +15,8 @@ pub struct BackupStatus {
     pub role: BackupRole,
     /// The newest index of this history that can be restored.
     pub restorable_index: Option<Index>,
+    /// The first index of the range without gaps that ends at `restorable_index`.
+    pub restorable_from: Option<Index>,
     /// The last index in a stored segment.
     pub segment_index: Option<Index>,
     /// The index of the newest stored snapshot.

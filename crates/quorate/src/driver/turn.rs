@@ -28,6 +28,7 @@ use crate::{
         group_shared::GroupShared,
         request::{ReadRequest, Request, SubmitRequest, WriteRequest, concerns},
     },
+    model::event::is_streamed,
     model::{event::EventsSubscriber, meter::CheckpointMeter},
 };
 
@@ -261,7 +262,9 @@ impl Driver {
 
     /// Tells an event to those it concerns.
     fn tell(&mut self, event: &Event) {
-        self.feed.push(event, 0, &());
+        if is_streamed(event) {
+            self.feed.push(event, 0, &());
+        }
         self.sources.observe(event);
         let date = Clock::date(self.now);
         let mut news = true;

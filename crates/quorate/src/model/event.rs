@@ -53,3 +53,15 @@ impl Stream for Events {
         })
     }
 }
+
+/// Returns true if subscribers get `event`. A second event for each chunk of a snapshot would make
+/// them lag twice as early.
+pub(crate) fn is_streamed(event: &Event) -> bool {
+    !matches!(
+        event,
+        Event::Group {
+            event: quorate_core::GroupEvent::RangeRestored { .. },
+            ..
+        }
+    )
+}

@@ -1,9 +1,11 @@
 //! Progress reports for a catch-up.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use chrono::{DateTime, Utc};
 use quorate_core::{Cursor, GroupEvent, PeerId, SessionId, Time};
+
+use crate::limits::PROGRESS_RANGES;
 
 /// The progress of a catch-up, in which a lagging peer fetches a snapshot from other peers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,6 +33,19 @@ pub struct SessionProgress {
     pub rate: u64,
     /// The estimated remaining time, or `None` if there is no estimate.
     pub left: Option<Duration>,
+    ranges: Arc<Vec<RestoredRange>>,
+}
+
+/// Consecutive items of a snapshot that one provider served.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct RestoredRange {
+    /// The provider.
+    pub peer: PeerId,
+    /// The rank of the first item.
+    pub start: u64,
+    /// The rank after the last item.
+    pub end: u64,
 }
 
 /// The phase of a catch-up.
@@ -63,6 +78,8 @@ pub struct SourceProgress {
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     now: Option<Following>,
+    /// The latest catch-up that has installed a snapshot and ended.
+    last: Option<Arc<SessionProgress>>,
 }
 
 #[derive(Debug)]
@@ -105,6 +122,7 @@ impl Sessions {
                 (progress.items, progress.bytes) = (0, 0);
                 (progress.rate, progress.left) = (0, None);
                 progress.sources.clear();
+                progress.ranges = Arc::default();
                 (*chosen, *before) = (time, None);
             }
             GroupEvent::RestoreProgress {
@@ -119,19 +137,34 @@ impl Sessions {
                 let before = before.get_or_insert(verified.saturating_sub(*items));
                 progress.pace(time.since(*chosen), *before);
             }
+            &GroupEvent::RangeRestored { from, start, end } => {
+                let range = RestoredRange {
+                    peer: from,
+                    start,
+                    end,
+                };
+                add_range(Arc::make_mut(&mut progress.ranges), range);
+            }
             GroupEvent::Restored { .. } => {
                 progress.phase = SessionPhase::Replaying;
                 progress.items = progress.items_total;
                 progress.left = None;
             }
-            GroupEvent::CaughtUp { .. } => self.now = None,
+            GroupEvent::CaughtUp { .. } => self.none_under_way(),
             _ => {}
         }
     }
 
     /// The core has no catch-up under way, however it ended.
     pub(crate) fn none_under_way(&mut self) {
-        self.now = None;
+        let ended = self.now.take().map(|following| following.progress);
+        if let Some(progress) = ended.filter(|it| it.phase == SessionPhase::Replaying) {
+            self.last = Some(Arc::new(progress));
+        }
+    }
+
+    pub(crate) fn last(&self) -> Option<&Arc<SessionProgress>> {
+        self.last.as_ref()
     }
 
     /// Returns how far the catch-up under way is.
@@ -140,7 +173,41 @@ impl Sessions {
     }
 }
 
+/// Inserts a range in order, and merges ranges to stay within [`PROGRESS_RANGES`].
+fn add_range(ranges: &mut Vec<RestoredRange>, range: RestoredRange) {
+    ranges.insert(ranges.partition_point(|it| it.start < range.start), range);
+    ranges.dedup_by(|next, previous| {
+        let joins = previous.peer == next.peer && next.start <= previous.end;
+        if joins {
+            previous.end = previous.end.max(next.end);
+        }
+        joins
+    });
+    if ranges.len() <= PROGRESS_RANGES {
+        return;
+    }
+    let len = |range: RestoredRange| range.end.saturating_sub(range.start);
+    let span = |at: &usize| ranges[*at].end.saturating_sub(ranges[at - 1].start);
+    if let Some(at) = (1..ranges.len()).min_by_key(span) {
+        let next = ranges.remove(at);
+        let previous = &mut ranges[at - 1];
+        if len(next) > len(*previous) {
+            previous.peer = next.peer;
+        }
+        previous.end = previous.end.max(next.end);
+    }
+}
+
 impl SessionProgress {
+    /// Returns the fetched ranges of the snapshot, in order. Items that this peer already had are
+    /// in no range.
+    ///
+    /// Beyond [`PROGRESS_RANGES`], the shortest neighbours are merged, and the result names the
+    /// provider of the longer one.
+    pub fn ranges(&self) -> &[RestoredRange] {
+        &self.ranges
+    }
+
     fn new(session: SessionId, since: DateTime<Utc>) -> Self {
         Self {
             session,
@@ -154,6 +221,7 @@ impl SessionProgress {
             sources: Vec::new(),
             rate: 0,
             left: None,
+            ranges: Arc::default(),
         }
     }
 
@@ -242,6 +310,26 @@ mod tests {
     }
 
     #[test]
+    fn ranges_are_ordered_merged_and_bounded() {
+        let range = |peer: u64, start, end| RestoredRange {
+            peer: PeerId([(peer % 3) as u8; 32]),
+            start,
+            end,
+        };
+        let mut ranges = Vec::new();
+        for (peer, start, end) in [(1, 20, 30), (2, 30, 40), (1, 0, 10), (1, 10, 20)] {
+            add_range(&mut ranges, range(peer, start, end));
+        }
+        assert_eq!(ranges, [range(1, 0, 30), range(2, 30, 40)]);
+        for n in 4..2_000 {
+            add_range(&mut ranges, range(n, n * 10, n * 10 + 10));
+            assert!(ranges.len() <= PROGRESS_RANGES);
+        }
+        let covered: u64 = ranges.iter().map(|it| it.end - it.start).sum();
+        assert_eq!(covered, 20_000);
+    }
+
+    #[test]
     fn a_restore_is_followed_with_pace_and_sources() {
         let sessions = follow(&[
             (1, started(1_000)),
@@ -303,5 +391,6 @@ mod tests {
         };
         let sessions = follow(&[(1, started(500)), (2, restored), (3, over)]);
         assert!(sessions.progress().is_none());
+        assert_eq!(sessions.last().unwrap().items, 500);
     }
 }

@@ -109,6 +109,7 @@ pub struct GroupStatus {
     pub elsewhere: Option<BootstrapGuard>,
     /// Whether the network is closed on this peer.
     pub closed: bool,
+    last_catch_up: Option<Arc<SessionProgress>>,
     /// Whether the log is known to match the leader's.
     log_caught_up: bool,
     /// The voters that take no part although a link to their peers is up.
@@ -123,6 +124,7 @@ pub(crate) struct Shown<'a> {
     pub(crate) bytes: u64,
     pub(crate) epoch: u64,
     pub(crate) progress: Option<&'a SessionProgress>,
+    pub(crate) last_catch_up: Option<&'a Arc<SessionProgress>>,
     pub(crate) members: &'a [MemberView],
     pub(crate) peers: &'a Arc<[PeerStatus]>,
     /// The peers whose links carry nothing.
@@ -198,6 +200,7 @@ impl GroupStatus {
             succeeds: false,
             elsewhere: None,
             closed: false,
+            last_catch_up: None,
             log_caught_up: false,
             absent: Vec::new(),
             stalled: None,
@@ -207,6 +210,11 @@ impl GroupStatus {
     /// Combines `cursor` with the group's history. Returns `None` if there is no history yet.
     pub fn at(&self, cursor: Cursor) -> Option<Position> {
         Some(Position::new(self.genesis?, cursor))
+    }
+
+    /// Returns the final progress of the latest finished catch-up since this peer started.
+    pub fn last_catch_up(&self) -> Option<&SessionProgress> {
+        self.last_catch_up.as_deref()
     }
 
     /// Returns true if this peer is the leader.
@@ -333,6 +341,7 @@ impl GroupStatus {
             lacks_space: view.lacks_space(),
             log_cut_short: view.floor().is_some(),
             poisoned: view.poisoned,
+            last_catch_up: shown.last_catch_up.cloned(),
             log_caught_up: view.is_log_caught_up(),
             absent: shown.absent(view),
             stalled: self.stalled.clone(),

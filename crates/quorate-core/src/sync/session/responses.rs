@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{Phase, Session};
 use crate::{
     cursor::Cursor,
-    event::Refusal,
+    event::{GroupEvent, Refusal},
     id::{Member, SessionId},
     state_op::{FetchId, StateOp, Verdict},
     sync::{
@@ -79,6 +79,14 @@ impl Session {
                     pieces,
                 };
                 let (new, answers) = restore.keep(part, &kept);
+                if new > 0 {
+                    let (from, (start, end)) = (from.peer, items);
+                    out.push(SyncOut::Event(GroupEvent::RangeRestored {
+                        from,
+                        start,
+                        end,
+                    }));
+                }
                 if answers || new > 0 {
                     self.on_progress(from, asked, new, bytes, out);
                 }

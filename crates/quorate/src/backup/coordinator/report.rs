@@ -19,7 +19,9 @@ impl Context {
             status.segment_index = position.log;
             status.snapshot_index = position.snapshot;
             status.configuration_index = position.configuration.map(|record| record.index);
-            let history = catalog.history(Some(session.genesis));
+            let history = catalog.history(Some(session.genesis)).ok();
+            let newest = history.and_then(|history| history.ranges().pop());
+            status.restorable_from = newest.map(|range| range.first);
             status.gaps = history.map_or(0, |history| history.gaps().len());
         }
         let state = session.state.borrow();

@@ -50,6 +50,7 @@ use crate::{
         changes::Subscription,
         checkpoints::CheckpointHandle,
         event::EventsSubscriber,
+        event::is_streamed,
         meter::Meter,
         peers::PeerStatus,
         progress::Sessions,
@@ -454,7 +455,9 @@ impl Host {
     }
 
     pub(in crate::driver) fn tell(&mut self, event: &Event, now: Now) {
-        self.feed.push(event, 0, &());
+        if is_streamed(event) {
+            self.feed.push(event, 0, &());
+        }
         if let Event::Group { event, .. } = event {
             self.sessions.on_event(event, now.time, Clock::date(now));
             self.meter.on_event(event);
@@ -518,6 +521,7 @@ impl Host {
             bytes: self.bytes,
             epoch: self.state.replica().epoch(),
             progress: self.sessions.progress(),
+            last_catch_up: self.sessions.last(),
             members,
             peers,
             silent,
