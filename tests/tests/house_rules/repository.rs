@@ -116,6 +116,8 @@ fn is_unwritten(name: &str, path: &str) -> bool {
         "fuzz/artifacts",
         "fuzz/corpus",
         "fuzz/coverage",
+        "ui/node_modules",
+        "ui/screenshots",
     ];
     name == "target" || unwritten.contains(&path)
 }

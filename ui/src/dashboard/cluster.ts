@@ -1,0 +1,129 @@
+// The cluster as the overview shows it: from one peer's view, or from all peers of the playground.
+
+import { duration, shortId, visible } from "../common/format";
+import type { Link, Node } from "../common/topology";
+import type { CatchUp, Member, Playground, PlaygroundPeer, Status } from "./types";
+
+export interface Peer extends Node {
+  position: number | null;
+  lag: number | null;
+  /** The member's line of /v1/members, if the peer is a member. */
+  member?: Member;
+  playground?: PlaygroundPeer;
+}
+
+export interface Cluster {
+  peers: Peer[];
+  links: Link[];
+  catchUp?: { peer: string; progress: CatchUp };
+}
+
+function rtt(member?: Member): string | undefined {
+  if (member?.rtt_us == null || member.link !== "up") return undefined;
+  return duration(member.rtt_us / 1_000) + (member.path === "relayed" ? ", relayed" : "");
+}
+
+/** Returns the CSS class with a provider's colour. Both views number the peers in their order. */
+export function providerClass(peers: Peer[], id: string): string {
+  const index = peers.findIndex((peer) => peer.id === id);
+  return `provider-${(index < 0 ? Number.parseInt(id.slice(0, 2), 16) : index) % 9}`;
+}
+
+function withCatchUp(cluster: Cluster): Cluster {
+  const { peers, links, catchUp } = cluster;
+  if (!catchUp?.progress.active) return cluster;
+  const { items, items_total, sources } = catchUp.progress;
+  const progress = items / Math.max(items_total, 1);
+  const flows = sources.map(
+    ({ peer }): Link => ({
+      from: peer,
+      to: catchUp.peer,
+      kind: "snapshot",
+      class: providerClass(peers, peer),
+    }),
+  );
+  return {
+    catchUp,
+    peers: peers.map((peer) => (peer.id === catchUp.peer ? { ...peer, progress } : peer)),
+    links: [...links, ...flows],
+  };
+}
+
+export function fromPeer(status: Status, members: Member[], progress: CatchUp | null): Cluster {
+  const leaderLast = status.last + (members.find((it) => it.asked)?.lag ?? 0);
+  const toPeer = (member: Member): Peer => {
+    const reachable = member.asked || member.link === "up";
+    const follows = member.counts === "voter" ? "follower" : "learner";
+    const role = member.peer === status.leader ? "leader" : follows;
+    const known = member.lag == null ? null : Math.max(leaderLast - member.lag, 0);
+    return {
+      id: member.peer,
+      name: visible(member.name ?? shortId(member.peer)),
+      role: member.asked ? status.role : reachable ? role : "unreachable",
+      term: member.asked || (reachable && status.leader) ? status.term : null,
+      position: member.asked ? status.last : known,
+      lag: member.lag,
+      member,
+    };
+  };
+  // A peer that lost its log is listed twice until it replaces its old incarnation.
+  const peers = [...new Map(members.map((it) => [it.peer, toPeer(it)])).values()];
+  if (!peers.some((peer) => peer.id === status.peer)) {
+    const { peer: id, role, term, last: position } = status;
+    peers.push({ id, name: shortId(id), role, term, position, lag: null });
+  }
+  peers.sort((one, other) => one.name.localeCompare(other.name, "en", { numeric: true }));
+  const links = peers
+    .filter((peer) => peer.id !== status.peer)
+    .map(
+      ({ id, member }): Link => ({
+        from: status.peer,
+        to: id,
+        kind: member?.link === "up" ? (member.path ?? "direct") : "down",
+        label: rtt(member),
+      }),
+    );
+  const catchUp = progress ? { peer: status.peer, progress } : undefined;
+  return withCatchUp({ peers, links, catchUp });
+}
+
+/** Returns the running leader with the highest term. A partition may leave an older one. */
+export function leaderOf(playground: Playground): PlaygroundPeer | undefined {
+  return playground.peers
+    .filter((peer) => peer.state === "running" && peer.status?.role === "leader")
+    .sort((one, other) => (other.status?.term ?? 0) - (one.status?.term ?? 0))[0];
+}
+
+export function fromPlayground(playground: Playground, members: Member[]): Cluster {
+  const leaderLast = leaderOf(playground)?.status?.last;
+  const peers = playground.peers.map((it): Peer => {
+    const stopped = it.state === "paused" ? "paused" : "down";
+    const member = members.find(({ peer }) => peer === it.peer);
+    const own = it.status && leaderLast != null ? Math.max(leaderLast - it.status.last, 0) : null;
+    return {
+      id: it.peer,
+      name: it.name,
+      role: it.state === "running" ? (it.status?.role ?? "joiner") : stopped,
+      term: it.status?.term ?? null,
+      position: it.status?.last ?? null,
+      lag: own ?? member?.lag ?? null,
+      member,
+      playground: it,
+    };
+  });
+  const asked = members.find((member) => member.asked)?.peer;
+  const links = playground.peers.flatMap((one, at) =>
+    playground.peers.slice(at + 1).flatMap((other): Link[] => {
+      if (!one.status || !other.status) return [];
+      const up = one.status.peers.some(({ peer, link }) => peer === other.peer && link === "up");
+      const far = { [one.peer]: other.peer, [other.peer]: one.peer }[asked ?? ""];
+      const label = up ? rtt(members.find(({ peer }) => peer === far)) : undefined;
+      return [{ from: one.peer, to: other.peer, kind: up ? "direct" : "down", label }];
+    }),
+  );
+  const rank = ({ active, since }: CatchUp) => `${Number(active)}${since}`;
+  const [catchUp] = playground.peers
+    .flatMap(({ peer, catch_up }) => (catch_up ? [{ peer, progress: catch_up }] : []))
+    .sort((one, other) => rank(other.progress).localeCompare(rank(one.progress)));
+  return withCatchUp({ peers, links, catchUp });
+}

@@ -1,0 +1,57 @@
+// The first tab: topology, plots, catch-up, members and catalog.
+
+import type { JSX } from "preact";
+import { count, size } from "../common/format";
+import { Card } from "../common/layout";
+import { Topology } from "../common/topology";
+import type { Api } from "./api";
+import { Catalog } from "./catalog";
+import { CatchUpCard } from "./catch-up";
+import { fromPeer, fromPlayground, type Peer } from "./cluster";
+import { Members } from "./members";
+import { type Act, PeerButtons } from "./playground";
+import { Plots } from "./plots";
+import { usePoll } from "./poll";
+import type { Sample } from "./rates";
+import type { CatchUp, Member, Playground, Status } from "./types";
+
+interface OverviewProps {
+  api: Api;
+  status?: Status;
+  samples: Sample[];
+  playground?: Playground;
+  act: Act;
+}
+
+export function Overview(props: OverviewProps): JSX.Element | null {
+  const { api, status, samples, playground, act } = props;
+  const listed = usePoll(() => api.get<{ members: Member[] }>("v1/members"), 1_000, [api]);
+  const members = listed.data?.members ?? [];
+  // The playground's state already has the catch-ups of all peers.
+  const load = async () =>
+    playground ? null : (await api.get<{ catch_up: CatchUp | null }>("v1/catch-up")).catch_up;
+  const catchUp = usePoll(load, 500, [api]).data ?? null;
+  const cluster = playground
+    ? fromPlayground(playground, members)
+    : status && fromPeer(status, members, catchUp);
+  if (!cluster) return null;
+  const facts =
+    status &&
+    `Commit index ${count(status.commit)} \u00b7 ${count(status.items)} items \u00b7 ${size(status.bytes)}`;
+  const actions = (peer: Peer) =>
+    playground &&
+    peer.playground && <PeerButtons playground={playground} peer={peer.playground} act={act} />;
+  return (
+    <>
+      <div class="columns">
+        <Card title="Topology" aside={facts}>
+          <Topology nodes={cluster.peers} links={cluster.links} />
+        </Card>
+        <Plots samples={samples} />
+      </div>
+      <CatchUpCard cluster={cluster} />
+      <Members api={api} peers={cluster.peers} actions={actions} />
+      {!playground && <Catalog api={api} members={cluster.peers} />}
+    </>
+  );
+}

@@ -1,0 +1,106 @@
+// The live plots of writes per second and latency.
+
+import type { JSX } from "preact";
+import { useLayoutEffect, useRef } from "preact/hooks";
+import uPlot from "uplot";
+import { count, duration } from "../common/format";
+import { Card } from "../common/layout";
+import { type Sample, WINDOW } from "./rates";
+
+const HEIGHT = 128;
+
+type Field = "writes" | "p50" | "p99";
+
+/** Resolves a theme colour, which a canvas cannot take as a CSS variable. */
+function colour(element: HTMLElement, name: string): string {
+  element.style.color = `var(--${name})`;
+  return getComputedStyle(element).color;
+}
+
+function create(element: HTMLElement, fields: Field[]): uPlot {
+  const paint = (name: string) => () => colour(element, name);
+  const axis: uPlot.Axis = {
+    stroke: paint("muted"),
+    font: "11px Inter, system-ui, sans-serif",
+    grid: { stroke: paint("line"), width: 1 },
+    ticks: { show: false },
+  };
+  const line = (field: Field): uPlot.Series =>
+    field === "p99"
+      ? { stroke: paint("warning"), width: 1.5, dash: [5, 4], points: { show: false } }
+      : { stroke: paint("accent"), fill: "#5b8cff22", width: 2, points: { show: false } };
+  const ago = (seconds: number) => (seconds === 0 ? "now" : `${seconds} s`);
+  const options: uPlot.Options = {
+    width: element.clientWidth,
+    height: HEIGHT,
+    padding: [8, 14, 0, 0],
+    legend: { show: false },
+    cursor: { show: false },
+    scales: {
+      x: { time: false, range: [-WINDOW, 0] },
+      y: { range: (_, _least, most) => [0, (most || 1) * 1.15] },
+    },
+    axes: [
+      { ...axis, size: 22, grid: { show: false }, values: (_, ticks) => ticks.map(ago) },
+      { ...axis, size: 50, space: 26 },
+    ],
+    series: [{}, ...fields.map(line)],
+  };
+  return new uPlot(options, [[], ...fields.map(() => [])], element);
+}
+
+function Plot(props: { samples: Sample[]; fields: Field[]; label: string }): JSX.Element {
+  const { samples, fields, label } = props;
+  const element = useRef<HTMLDivElement>(null);
+  const plot = useRef<uPlot | null>(null);
+  useLayoutEffect(() => {
+    const parent = element.current;
+    if (!parent) return undefined;
+    const chart = create(parent, fields);
+    plot.current = chart;
+    const resize = new ResizeObserver(() =>
+      chart.setSize({ width: parent.clientWidth, height: HEIGHT }),
+    );
+    resize.observe(parent);
+    const theme = new MutationObserver(() => chart.redraw());
+    theme.observe(document.documentElement, { attributes: true });
+    return () => {
+      resize.disconnect();
+      theme.disconnect();
+      chart.destroy();
+    };
+  }, []);
+  useLayoutEffect(() => {
+    const now = samples.at(-1)?.time ?? 0;
+    const values = fields.map((field) => samples.map((sample) => sample[field]));
+    plot.current?.setData([samples.map((sample) => sample.time - now), ...values]);
+  }, [samples]);
+  return <div class="plot" ref={element} role="img" aria-label={label} />;
+}
+
+export function Plots({ samples }: { samples: Sample[] }): JSX.Element {
+  const latest = samples.at(-1);
+  const latency =
+    latest?.p50 == null ? (
+      "no writes through this peer"
+    ) : (
+      <>
+        <span class="key solid">
+          median <b>{duration(latest.p50)}</b>
+        </span>
+        <span class="key dashed">
+          p99 <b>{duration(latest.p99)}</b>
+        </span>
+      </>
+    );
+  return (
+    <div class="stack">
+      <Card title="Writes per second" aside={<b data-testid="rate">{count(latest?.writes)}</b>}>
+        <Plot samples={samples} fields={["writes"]} label="Committed entries per second" />
+      </Card>
+      <Card title="Write latency (ms)" aside={latency}>
+        <Plot samples={samples} fields={["p50", "p99"]} label="Median and p99 write latency" />
+      </Card>
+    </div>
+  );
+}

@@ -1,0 +1,74 @@
+// Writes a picture of every view to screenshots/. The README and the book use some of them.
+
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { button, screenshot, World } from "./harness";
+
+async function playground(world: World): Promise<void> {
+  const { ui } = await world.start(["demo", "--ui", "--entries", "20000"]);
+  const page = await world.open(ui, "dark");
+  // The plots need some history.
+  await page.waitForTimeout(30_000);
+  await button(page, "Kill the leader").click();
+  await page.waitForTimeout(6_000);
+  await page.getByRole("button", { name: /^Restart/ }).click();
+  await page.waitForTimeout(22_000);
+  await button(page, "Add a peer").click();
+  await page.getByText("Catch-up of peer-6").waitFor();
+  await page.waitForTimeout(3_000);
+  await screenshot(page, "playground");
+  await button(page, "Light theme").click();
+  await button(page, "Partition the network").click();
+  await button(page, "Pause peer-4").click();
+  await page.waitForTimeout(4_000);
+  await screenshot(page, "playground-partition");
+  await page.setViewportSize({ width: 390, height: 800 });
+  await screenshot(page, "playground-narrow");
+}
+
+async function dashboard(world: World): Promise<void> {
+  const start = (name: string) =>
+    world.start(["up", "--expect", "3", "--name", name, "--data-dir", name, "--backup", "backup", "--tag", "zone=eu"]);
+  const [first] = [await start("db-1"), await start("db-2"), await start("db-3")];
+  const page = await world.open(first.ui);
+  world.spawn(["sub", "news"]);
+  world.spawn(["lock", "deploy", "--", "/bin/cat"]);
+  for (let n = 0; n < 400; n++) {
+    const body = `{"visits":${n}}`;
+    await fetch(`${first.http}/v1/kv/users/${n % 12}`, { method: "PUT", body });
+    await page.waitForTimeout(20);
+  }
+  world.run(["checkpoint", "create", "--http", first.http]);
+  for (const name of ["Overview", "Leases and locks", "Storage", "Keys"]) {
+    await page.getByRole("link", { name }).click();
+    await page.waitForTimeout(1_500);
+    await screenshot(page, name.toLowerCase().replaceAll(" ", "-"));
+  }
+  await button(page, "Edit users/1").click();
+  await page.getByRole("dialog").waitFor();
+  await screenshot(page, "editor");
+}
+
+async function viewer(world: World): Promise<void> {
+  world.run(["simulate", "--bug", "figure-eight", "--html", "bug.html"], 1);
+  world.run(["simulate", "--seed", "7", "--html", "seed.html"]);
+  const open = (name: string, theme: "light" | "dark") =>
+    world.open(pathToFileURL(join(world.directory, name)).href, theme);
+  await screenshot(await open("seed.html", "dark"), "simulation");
+  const page = await open("bug.html", "light");
+  await screenshot(page, "simulation-bug");
+  await button(page, "Go to the violation").click();
+  await screenshot(page, "violation");
+}
+
+const wanted = process.argv.slice(2);
+for (const [name, view] of Object.entries({ playground, dashboard, viewer })) {
+  if (wanted.length > 0 && !wanted.includes(name)) continue;
+  const world = new World();
+  try {
+    await view(world);
+  } finally {
+    for (const error of world.errors) console.error(error);
+    await world.close();
+  }
+}
