@@ -5,6 +5,7 @@
 
 mod args;
 mod files;
+mod page;
 mod summary;
 
 use std::{
@@ -53,6 +54,15 @@ enum Work {
     One(Box<Scenario>, String),
 }
 
+impl Work {
+    fn scenario(&self, seed: u64) -> Scenario {
+        match self {
+            Self::Seeds(_, options) => Scenario::draw_for(seed, options),
+            Self::One(scenario, _) => Scenario::clone(scenario),
+        }
+    }
+}
+
 /// Runs the seeds and says what became of them.
 pub(crate) fn run(args: &SimulateArgs) -> Outcome {
     match work(args) {
@@ -72,6 +82,9 @@ fn work(args: &SimulateArgs) -> Result<Work, Outcome> {
 }
 
 fn carry_out(args: &SimulateArgs, work: &Work) -> anyhow::Result<Outcome> {
+    if let Some(path) = &args.html {
+        page::check(path)?;
+    }
     let before = cpu_time();
     let batch = match work {
         Work::Seeds(seeds, options) if args.history.is_none() => run_all(seeds, options, args.json),
@@ -90,7 +103,7 @@ fn carry_out(args: &SimulateArgs, work: &Work) -> anyhow::Result<Outcome> {
     }
     let mut summary = Summary::of(&batch, cpu_time().saturating_sub(before));
     for report in batch.failures.iter().take(REPORTED) {
-        crate::output::say(report);
+        say_failure(args, report);
     }
     if batch.failures.len() > REPORTED {
         crate::output::say(format_args!(
@@ -109,11 +122,25 @@ fn carry_out(args: &SimulateArgs, work: &Work) -> anyhow::Result<Outcome> {
         .print(args.json)
         .context("the result cannot be printed")?;
     shrunk?;
+    match &args.html {
+        Some(path) => page::write(path, work, &batch, summary.shrunk.as_ref())?,
+        None if summary.violations > 0 && !args.verbose => crate::output::say(
+            "hint: add --html FILE to see the run in a browser, or --verbose to print its events",
+        ),
+        None => {}
+    }
     Ok(if summary.violations == 0 {
         Outcome::Well
     } else {
         Outcome::Bad
     })
+}
+
+fn say_failure(args: &SimulateArgs, report: &Report) {
+    match args.verbose {
+        true => crate::output::say(report),
+        false => crate::output::say(report.summary()),
+    }
 }
 
 /// Reports the scenario's faults that were not injected.
@@ -151,12 +178,9 @@ fn shrink(
         crate::output::say("note: no seed failed, so there is nothing to shrink");
         return Ok(None);
     };
-    let scenario = match work {
-        Work::Seeds(_, options) => Scenario::draw_for(report.seed, options),
-        Work::One(scenario, _) => Scenario::clone(scenario),
-    };
+    let scenario = work.scenario(report.seed);
     let file = files::place(report, violation)?;
-    files::shrink_and_write(scenario, report, violation.clone(), &file, args.json).map(Some)
+    files::shrink_and_write(scenario, report, violation.clone(), &file, args).map(Some)
 }
 
 /// Runs one scenario, and writes its history where that is wanted.

@@ -12,6 +12,7 @@
 //! | Script a run step by step | [`Scenario::calm`], [`World`] |
 //! | See what a run can contain | [`Scenario`], [`FaultKind`], [`Operation`] |
 //! | Shrink, save and replay a failure | [`shrink`], [`ScenarioFile`] |
+//! | Look at a run in a browser | [`html`], [`Simulation::html`] |
 //! | Model-check three peers | [`explore`] |
 //!
 //! A run has two phases. The *safety phase* injects faults and checks invariants after every step.
@@ -40,6 +41,7 @@ pub use explorer::{
 };
 pub use runner::canaries::{BUDGET, Hunt, SHORT, find_bug, hunt, run_with_bug};
 pub use runner::findings::{Finding, Findings};
+pub use runner::page::html;
 pub use runner::run::{
     Batch, Operations, Report, run_batch, run_drawn, run_once, run_scenario, run_seed, run_told,
     run_world,

@@ -35,3 +35,13 @@ pub const SUBJECT_TRIALS: u64 = 1_000;
 
 /// The size of a scenario file's description.
 pub const STORY_BYTES: usize = 4 << 10;
+
+/// The last events of a run whose messages and operations an HTML page shows. Describing an event
+/// costs more than simulating it.
+pub const PAGE_EVENTS: u64 = 2_000_000;
+
+/// Rows of each kind in an HTML page, such as messages. A page then has at most about 20 MB.
+pub const PAGE_ROWS: usize = 100_000;
+
+/// The last events of a run that an HTML page lists one by one.
+pub const PAGE_STEPS: u64 = 2_000;

@@ -2,6 +2,7 @@
 
 pub(crate) mod canaries;
 pub(crate) mod findings;
+pub(crate) mod page;
 pub(crate) mod run;
 pub(crate) mod shrink;
 pub(crate) mod simulation;

@@ -8,6 +8,7 @@
 
 pub(crate) mod describe;
 pub(crate) mod narrate;
+pub(crate) mod timeline;
 
 use std::fmt::Write as _;
 
@@ -16,7 +17,7 @@ use quorate_core::{
     Reply, StateDone, StateOp, wire,
 };
 
-use self::narrate::Narration;
+use self::{narrate::Narration, timeline::Timeline};
 use crate::util::hash::Rolling;
 
 /// What a run records in addition to its trace hash.
@@ -42,6 +43,7 @@ pub(crate) struct Trace {
     events: u64,
     hashes: Option<Vec<u64>>,
     pub(crate) narration: Option<Narration>,
+    pub(crate) timeline: Option<Box<Timeline>>,
     /// The event that is told, by its number, and what it was.
     wanted: Option<(u64, String)>,
     scratch: Vec<u8>,
@@ -58,6 +60,7 @@ impl Trace {
                 Keep::LastEvents(events) => Some(Narration::new(peers, events)),
                 Keep::Nothing | Keep::Hashes | Keep::History | Keep::Event(_) => None,
             },
+            timeline: None,
             wanted: match keep {
                 Keep::Event(event) => Some((event, String::new())),
                 _ => None,
@@ -100,6 +103,7 @@ impl Trace {
         if let Some(narration) = &mut self.narration {
             narration.input(at, peer, input);
         }
+        self.record(|timeline| timeline.input(at, peer, input));
         self.want(at, peer, input);
         self.hash.word(at);
         self.hash.word(peer as u64);
@@ -112,6 +116,7 @@ impl Trace {
         if let Some(narration) = &mut self.narration {
             narration.effect(at, peer, effect);
         }
+        self.record(|timeline| timeline.effect(at, peer, effect));
         self.want(at, peer, effect);
         self.hash.word(peer as u64);
         self.hash_effect(effect);
@@ -123,6 +128,7 @@ impl Trace {
         if let Some(narration) = &mut self.narration {
             narration.note(at, peer, what);
         }
+        self.record(|timeline| timeline.note(at, peer, what));
         self.want(at, peer, &what);
         self.hash.word(at);
         self.hash.word(peer as u64);
@@ -134,6 +140,13 @@ impl Trace {
     pub(crate) fn fault(&mut self, at: u64, what: impl FnOnce() -> String) {
         if let Some(narration) = &mut self.narration {
             narration.fault(at, &what());
+        }
+    }
+
+    /// Adds to the timeline, if the run has one.
+    pub(crate) fn record(&mut self, add: impl FnOnce(&mut Timeline)) {
+        if let Some(timeline) = &mut self.timeline {
+            add(timeline);
         }
     }
 

@@ -71,6 +71,13 @@ pub(crate) struct SimulateArgs {
     /// Write the clients' operations and results as JSON lines, for Jepsen-style checkers.
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
     pub(crate) history: Option<PathBuf>,
+    /// Write the run as a self-contained web page. With several seeds, the page shows the first
+    /// one that fails. With --shrink, it shows the shrunk scenario.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) html: Option<PathBuf>,
+    /// Print a violation with the last events of each peer and the coverage marks.
+    #[arg(long)]
+    pub(crate) verbose: bool,
     /// Print the summary as one JSON object on the last line of stdout.
     #[arg(long)]
     pub(crate) json: bool,

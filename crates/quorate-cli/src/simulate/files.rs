@@ -16,7 +16,7 @@ use quorate_sim::{
 
 use crate::words::encoding::without_bom;
 
-use super::summary::ShrunkDetail;
+use super::{SimulateArgs, say_failure, summary::ShrunkDetail};
 
 /// The time limit for shrinking, short enough to wait for at a terminal.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(110);
@@ -76,11 +76,11 @@ pub(crate) fn shrink_and_write(
     report: &Report,
     violation: Violation,
     file: &Path,
-    json: bool,
+    args: &SimulateArgs,
 ) -> anyhow::Result<ShrunkDetail> {
     let before = (scenario.faults.len(), scenario.operations.len());
     let began = Instant::now();
-    let show_progress = std::io::stderr().is_terminal() && !json;
+    let show_progress = std::io::stderr().is_terminal() && !args.json;
     // Trials that panic are caught and counted; a backtrace for each would bury the result.
     let hook = panic::take_hook();
     panic::set_hook(Box::new(|_| {}));
@@ -113,7 +113,7 @@ pub(crate) fn shrink_and_write(
         before.1,
         file.display(),
     ));
-    crate::output::say(&smaller);
+    say_failure(args, &smaller);
     Ok(ShrunkDetail {
         file: file.display().to_string(),
         invariant: shrunk.violation.invariant,

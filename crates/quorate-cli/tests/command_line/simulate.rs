@@ -357,7 +357,7 @@ fn a_renamed_fault_has_two_spellings_and_keeps_its_json_key() {
 #[test]
 fn a_violation_report_has_no_debug_text() {
     let home = tempfile::tempdir().unwrap();
-    let output = in_directory(home.path(), &["--bug", "figure-eight"]);
+    let output = in_directory(home.path(), &["--bug", "figure-eight", "--verbose"]);
     assert_eq!(output.status.code(), Some(1));
     let report = String::from_utf8(output.stderr).unwrap();
     assert!(report.contains("(failed)"), "{report}");
@@ -365,6 +365,30 @@ fn a_violation_report_has_no_debug_text() {
     for debug in ["{", "Some(", "None", "Id(", "true", "false"] {
         assert!(!report.contains(debug), "{debug} in {report}");
     }
+}
+
+#[test]
+fn a_violation_is_a_short_summary_and_a_page() {
+    let home = tempfile::tempdir().unwrap();
+    let output = in_directory(
+        home.path(),
+        &["--bug", "figure-eight", "--html", "run.html"],
+    );
+    assert_eq!(output.status.code(), Some(1));
+    let report = String::from_utf8(output.stderr).unwrap();
+    assert!(report.lines().count() <= 10, "{report}");
+    assert!(report.contains("replay: quorate simulate --"), "{report}");
+    let page = fs::read_to_string(home.path().join("run.html")).unwrap();
+    assert!(page.contains("\"invariant\":\""));
+    assert!(page.contains("--bug figure-eight"));
+
+    fs::write(home.path().join("notes.txt"), "keep").unwrap();
+    for path in ["notes.txt", "missing/run.html", "."] {
+        let output = in_directory(home.path(), &["--seed", "1", "--html", path]);
+        assert_eq!(output.status.code(), Some(1), "{path}");
+        assert!(output.stdout.is_empty(), "{path}");
+    }
+    assert_eq!(fs::read(home.path().join("notes.txt")).unwrap(), b"keep");
 }
 
 #[test]

@@ -293,23 +293,39 @@ impl GenOptions {
     }
 }
 
+impl Report {
+    /// Returns the violation, the last three faults and the replay command, in a few lines.
+    pub fn summary(&self) -> String {
+        let mut text: String = self.violations.iter().map(headline).collect();
+        let faults = &self.last_faults[self.last_faults.len().saturating_sub(3)..];
+        if !faults.is_empty() {
+            text += &format!(
+                "last faults (time in seconds):\n  {}\n",
+                faults.join("\n  ")
+            );
+        }
+        text + "replay: " + &self.replay
+    }
+}
+
+fn headline(violation: &Violation) -> String {
+    let place = violation.peer.map(|peer| format!(" at peer {peer}"));
+    format!(
+        "violation of {}{}, after {} (event {}):\n  {}\n",
+        violation.invariant,
+        place.unwrap_or_default(),
+        violation.at.text(),
+        violation.event,
+        violation.detail,
+    )
+}
+
 /// Prints the replay command, the violation, the last faults and the event diagram.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.replay)?;
         for violation in &self.violations {
-            let place = match violation.peer {
-                Some(peer) => format!(" at peer {peer}"),
-                None => String::new(),
-            };
-            writeln!(
-                f,
-                "violation of {}{place}, after {} (event {}):",
-                violation.invariant,
-                violation.at.text(),
-                violation.event,
-            )?;
-            writeln!(f, "  {}", violation.detail)?;
+            f.write_str(&headline(violation))?;
         }
         if !self.last_faults.is_empty() {
             writeln!(f, "last faults (time in seconds):")?;

@@ -12,6 +12,7 @@ use quorate_core::limits::COMMAND;
 
 use super::{
     findings::{Finding, Findings},
+    page,
     run::{Report, run_world},
     shrink::{Shrunk, shrink},
 };
@@ -276,6 +277,15 @@ impl Simulation {
             }
         }
         Ok(self.run_told(&scenario))
+    }
+
+    /// Runs a scenario with your state machine, and returns a self-contained HTML page that shows
+    /// the run and any violation. The scenario runs twice.
+    ///
+    /// Pass [`Self::scenario`] for a seed, or `finding.file.scenario` for a shrunk failure.
+    pub fn html(&self, scenario: &Scenario) -> String {
+        let build = || World::of_tested(self.tested.clone(), scenario.clone(), Keep::Nothing);
+        page::render(build, "")
     }
 
     /// Runs a scenario; if something does not hold, again with the last events of each peer kept.

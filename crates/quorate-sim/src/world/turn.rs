@@ -243,6 +243,8 @@ impl World {
             && let Some(view) = living.peer.view(self.group)
             && self.checkers.has_changed(number, &view)
         {
+            self.trace
+                .record(|timeline| timeline.observe(spot.at, number, &view));
             // Moved, and so made as a whole only here.
             self.checkers.observe(spot, &{ view });
         }

@@ -97,6 +97,42 @@ fn a_planted_bug_is_cut_down_to_one_command_without_faults() {
 }
 
 #[test]
+fn a_page_shows_the_commands_and_keeps_the_violation_as_text() {
+    let markup = "</script><img src=x onerror=alert(1)>";
+    let bank = subject(true).invariant("nothing-moves", move |state| match balance(state, 0) {
+        100 => Ok(()),
+        _ => Err(markup.to_owned()),
+    });
+    let simulation = Simulation::of(&bank).peers(3).seconds(10);
+    let page = simulation.html(&simulation.scenario(1).unwrap());
+    let (_, record) = page.split_once("id=\"record\">").unwrap();
+    let (record, _) = record.split_once("</script>").unwrap();
+    assert!(!record.contains('<'));
+    let record: serde_json::Value = serde_json::from_str(record).unwrap();
+    assert_eq!(record["violation"]["invariant"], "nothing-moves");
+    assert!(
+        record["violation"]["detail"]
+            .as_str()
+            .unwrap()
+            .contains(markup)
+    );
+    let timeline = &record["timeline"];
+    assert!(timeline["texts"].to_string().contains("Transfer { from: "));
+    assert!(
+        timeline["states"]
+            .to_string()
+            .contains("\"role\":\"leader\"")
+    );
+    let messages = timeline["messages"]["rows"].as_array().unwrap();
+    let delays = messages
+        .iter()
+        .filter_map(|it| it[1].as_u64().zip(it[0].as_u64()));
+    let delays: Vec<_> = delays.collect();
+    assert!(delays.len() * 2 > messages.len());
+    assert!(delays.iter().all(|(arrived, sent)| arrived >= sent));
+}
+
+#[test]
 fn a_right_machine_runs_with_all_faults_and_is_asked_as_often_as_was_said() {
     let simulation = Simulation::of(&subject(true)).seconds(30).operations(40);
     let mut operations = 0;

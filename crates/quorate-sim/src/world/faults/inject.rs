@@ -121,8 +121,12 @@ impl World {
     pub fn inject(&mut self, kind: FaultKind) {
         let (name, left_out) = (kind.name(), self.left_out);
         self.trace.fault(self.at, || kind.to_string());
-        self.carry_out_fault(kind);
+        let first_end = self.next_fault_end;
+        self.carry_out_fault(kind.clone());
         if self.left_out == left_out {
+            let (at, ends) = (self.at, first_end..self.next_fault_end);
+            self.trace
+                .record(|timeline| timeline.fault(at, &kind, ends));
             *self.faults.entry(name).or_insert(0) += 1;
         }
     }
@@ -433,6 +437,7 @@ impl World {
             return;
         };
         self.trace.note(at, number, how);
+        self.trace.record(|timeline| timeline.stopped(at, number));
         self.network
             .died(at, number, life.number, code, &mut self.later);
         let node = &mut self.nodes[number];
@@ -547,6 +552,8 @@ impl World {
     pub(crate) fn lift(&mut self, number: u64) {
         if let Some(lift) = self.fault_ends.remove(&number) {
             self.trace.fault(self.at, || lift.text());
+            self.trace
+                .record(|timeline| timeline.fault_ended(self.at, number));
             self.end_fault(lift);
         }
     }

@@ -244,8 +244,10 @@ impl World {
             }
         }
         let fault_ends = std::mem::take(&mut self.fault_ends);
-        for (_, lift) in fault_ends {
+        for (number, lift) in fault_ends {
             if lift.peer().is_none_or(|peer| self.healed.contains(&peer)) {
+                self.trace
+                    .record(|timeline| timeline.fault_ended(self.at, number));
                 self.end_fault(lift);
             }
         }
