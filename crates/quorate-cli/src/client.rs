@@ -29,6 +29,7 @@ mod survey;
 mod target;
 mod tls;
 mod txn;
+mod ui;
 mod watch;
 
 use std::{future::Future, pin::Pin, time::Duration};
@@ -58,6 +59,7 @@ pub(crate) use member_list::{MembersArgs, members};
 pub(crate) use status::{StatusArgs, status};
 use target::Target;
 pub(crate) use txn::{TxnArgs, txn};
+pub(crate) use ui::{UiArgs, open_browser, ui};
 pub(crate) use watch::{WatchArgs, watch};
 
 /// How fresh a read must be.

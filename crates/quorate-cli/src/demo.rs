@@ -14,6 +14,7 @@ mod console;
 mod entries;
 mod load;
 mod options;
+mod playground;
 mod report;
 mod writers;
 
@@ -65,6 +66,11 @@ pub(crate) fn run(args: DemoArgs, started: Instant) -> Outcome {
         Ok(runtime) => runtime,
         Err(error) => return Outcome::Failed(error),
     };
+    if args.ui {
+        let mut console = Console::new(started, false);
+        let played = runtime.block_on(playground::run(&args, &mut console));
+        return played.map_or_else(Outcome::Failed, |()| Outcome::Well);
+    }
     let mut demo = Demo {
         console: Console::new(started, args.json),
         report: Report {

@@ -9,6 +9,7 @@ mod app;
 mod backup;
 mod body;
 mod cas;
+mod catch_up;
 mod checkpoint;
 mod clients;
 mod digest;
@@ -37,6 +38,7 @@ mod status;
 mod tls;
 mod transfer_leader;
 mod txn;
+pub(crate) mod ui;
 mod watch;
 mod writer;
 
@@ -52,7 +54,10 @@ use axum::{
 };
 
 pub(crate) use app::App;
+pub(crate) use body::json as read_json;
+pub(crate) use catch_up::CatchUpBody;
 pub(crate) use checkpoint::{CheckpointBody, CreatedBody};
+pub(crate) use error::{ApiError, json};
 pub(crate) use guard::Guard;
 pub(crate) use kv::DeletedBody;
 pub(crate) use lease::{LeaseBody, LeasesBody};
@@ -67,11 +72,12 @@ pub(crate) use tls::{Tls, TlsOptions};
 pub(crate) use txn::{ResultBody, TxnResultBody};
 
 use app::{CURSOR, mark};
-use error::ApiError;
 
 /// Makes the interface of `app`, behind `guard`.
 pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
-    Router::new()
+    let mode = guard.token.as_ref();
+    let mode = mode.map_or(ui::Mode::Open, |_| ui::Mode::Token);
+    let routes = Router::new()
         .route(
             "/v1/kv",
             get(list::list)
@@ -128,11 +134,22 @@ pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
         .route("/v1/digest", get(digest::digest).fallback(method("GET")))
         .route("/healthz", get(health::healthz).fallback(method("GET")))
         .route("/readyz", get(health::readyz).fallback(method("GET")))
+        .route(
+            "/v1/catch-up",
+            get(catch_up::catch_up).fallback(method("GET")),
+        )
+        .merge(ui::routes(mode))
         .fallback(no_route)
         .layer(middleware::from_fn_with_state(Arc::clone(&app), place))
+        .with_state(app);
+    guarded(routes, guard)
+}
+
+/// Puts `routes` behind `guard`, and adds the headers of every response.
+pub(crate) fn guarded(routes: Router, guard: Arc<Guard>) -> Router {
+    routes
         .layer(middleware::from_fn_with_state(guard, guard::check))
         .layer(middleware::map_response(add_common_headers))
-        .with_state(app)
 }
 
 fn coordination_routes() -> Router<Arc<App>> {
@@ -227,6 +244,6 @@ async fn no_route() -> ApiError {
 }
 
 /// Answers requests of another method than those that an address takes.
-fn method(methods: &'static str) -> impl Fn() -> std::future::Ready<ApiError> + Clone {
+pub(crate) fn method(methods: &'static str) -> impl Fn() -> std::future::Ready<ApiError> + Clone {
     move || std::future::ready(ApiError::wrong_method(methods))
 }

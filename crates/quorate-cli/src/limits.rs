@@ -181,3 +181,6 @@ pub(crate) const CALL_NOTICE: Duration = Duration::from_secs(2);
 
 /// How long `quorate call --all` looks for more handlers after the first.
 pub(crate) const CALL_SURVEY: Duration = Duration::from_secs(1);
+
+/// Peers in the playground. The page has a colour for each.
+pub(crate) const PLAYGROUND_PEERS: usize = 9;

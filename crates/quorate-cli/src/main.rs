@@ -90,6 +90,8 @@ enum Command {
     Elect(client::ElectArgs),
     /// Show a peer's status and, if its group is unavailable, the cause.
     Status(client::StatusArgs),
+    /// Print or open the address of a peer's dashboard.
+    Ui(client::UiArgs),
     /// List the group's voters and learners.
     Members(client::MembersArgs),
     /// Manage the group's members.
@@ -151,6 +153,7 @@ fn main() -> ExitCode {
         Command::Lock(args) => client::lock(args),
         Command::Elect(args) => client::elect(args),
         Command::Status(args) => client::status(args),
+        Command::Ui(args) => client::ui(args),
         Command::Members(args) => client::members(args),
         Command::Member(args) => client::member(args),
         Command::Leave(args) => client::leave(args),

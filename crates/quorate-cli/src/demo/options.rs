@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::entries::Entries;
+use crate::limits::PLAYGROUND_PEERS;
 
 /// Options of `quorate demo`.
 #[derive(Debug, Args)]
@@ -47,6 +48,16 @@ pub(crate) struct DemoArgs {
     /// Print the result as one JSON object on stdout, and the steps on stderr.
     #[arg(long)]
     pub(crate) json: bool,
+    /// Run a playground until Ctrl-C: the peers stay under a write load, and a web page has buttons
+    /// that kill, pause, partition and add peers.
+    #[arg(long, conflicts_with_all = ["input", "kill_leader", "kill_provider", "json"])]
+    pub(crate) ui: bool,
+    /// The port of the playground's page, on 127.0.0.1. [default: any free port]
+    #[arg(long, value_name = "PORT", requires = "ui")]
+    pub(crate) port: Option<u16>,
+    /// Open the playground's page in the default browser.
+    #[arg(long, requires = "ui")]
+    pub(crate) open: bool,
 }
 
 impl DemoArgs {
@@ -55,6 +66,11 @@ impl DemoArgs {
     /// # Errors
     /// What is wrong with the options together, and what to do.
     pub(crate) fn source(&self) -> Result<Entries, String> {
+        if self.ui && self.peers > PLAYGROUND_PEERS {
+            return Err(format!(
+                "the playground has at most {PLAYGROUND_PEERS} peers: use fewer"
+            ));
+        }
         let killed = usize::from(self.kill_leader) + usize::from(self.kill_provider);
         let least = 2 * killed + 1;
         if self.peers < least {

@@ -16,6 +16,9 @@ pub(crate) struct BackupBody {
     /// The peer that writes, if it is another one.
     writer: Option<String>,
     restorable_index: Option<u64>,
+    /// The first index of the range without gaps that ends at `restorable_index`.
+    #[serde(default)]
+    restorable_from: Option<u64>,
     segment_index: Option<u64>,
     snapshot_index: Option<u64>,
     lag_entries: u64,
@@ -43,6 +46,7 @@ impl From<BackupStatus> for BackupBody {
             role: role.to_owned(),
             writer,
             restorable_index: status.restorable_index.map(|index| index.0),
+            restorable_from: status.restorable_from.map(|index| index.0),
             segment_index: status.segment_index.map(|index| index.0),
             snapshot_index: status.snapshot_index.map(|index| index.0),
             lag_entries: status.lag_entries,

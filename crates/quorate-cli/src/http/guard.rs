@@ -3,14 +3,14 @@
 //! The interface listens on this machine, and so do the browsers of its users. A page from
 //! anywhere can make a browser send requests to 127.0.0.1, and, by answering a lookup of its own
 //! name with 127.0.0.1, can even read the answers. Both show: the first in the header `Origin`,
-//! which no program but a browser sends, the second in `Host`, which then is a name that is not
+//! which then differs from `Host`, the second in `Host`, which then is a name that is not
 //! ours. Both are refused. Names that mean this machine are `localhost` and literal addresses.
 //!
 //! Beyond this machine a token is needed, and compared in constant time. A page cannot know the
 //! token, so a peer that has one accepts any `Host`, such as a service name or a proxy's.
 //!
 //! Load balancers and orchestrators have no token. The probe routes answer them with a status code
-//! and nothing else.
+//! and nothing else. The dashboard's files need no token either, because the page asks for it.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -22,7 +22,7 @@ use axum::{
 };
 use subtle::ConstantTimeEq as _;
 
-use super::{error::ApiError, health};
+use super::{error::ApiError, health, ui};
 
 /// What a request must show to be let in.
 #[derive(Debug)]
@@ -39,10 +39,16 @@ pub(crate) async fn check(
 ) -> Response {
     let anonymous_probe = health::is_probe(request.uri().path())
         && !request.headers().contains_key(header::AUTHORIZATION);
+    let is_page = ui::is_page(request.uri().path());
     match guard.admit(request.uri(), request.headers()) {
         Ok(()) => next.run(request).await,
         Err(refused) if anonymous_probe && refused.status() == StatusCode::UNAUTHORIZED => {
             health::bare(next.run(request).await.status())
+        }
+        Err(refused) if is_page && refused.status() == StatusCode::UNAUTHORIZED => {
+            let mut response = next.run(request).await;
+            response.headers_mut().remove(super::CURSOR);
+            response
         }
         Err(refused) => {
             let unauthorized = refused.status() == StatusCode::UNAUTHORIZED;
@@ -60,10 +66,10 @@ pub(crate) async fn check(
 
 impl Guard {
     fn admit(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
-        if headers.contains_key(header::ORIGIN) {
+        if !self.is_same_origin(headers) {
             return Err(forbidden(
-                "requests from web pages are refused",
-                "send the request without an Origin header",
+                "requests from web pages of another origin are refused",
+                "use the dashboard at /ui, or send the request without an Origin header",
             ));
         }
         let check_host = |host: &str| match self.token {
@@ -85,6 +91,24 @@ impl Guard {
             }
         }
         self.token(headers)
+    }
+
+    /// Returns true unless a page of another origin made the request.
+    fn is_same_origin(&self, headers: &HeaderMap) -> bool {
+        let host = headers.get(header::HOST).map(|host| host.as_bytes());
+        let matches_host = |origin: &header::HeaderValue| {
+            let origin = origin.as_bytes();
+            let authority = origin.strip_prefix(b"http://");
+            let authority = authority.or_else(|| origin.strip_prefix(b"https://"));
+            authority
+                .zip(host)
+                .is_some_and(|(one, other)| one.eq_ignore_ascii_case(other))
+        };
+        // A proxy may rewrite `Host`, but no page can forge this header. Without a token, the
+        // rewritten `Host` would also hide DNS rebinding.
+        let site = headers.get("sec-fetch-site");
+        let through_proxy = self.token.is_some() && site.is_some_and(|it| it == "same-origin");
+        through_proxy || headers.get_all(header::ORIGIN).iter().all(matches_host)
     }
 
     fn token(&self, headers: &HeaderMap) -> Result<(), ApiError> {

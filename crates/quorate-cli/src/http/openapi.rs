@@ -65,6 +65,7 @@ use super::{
         super::lock::routes::list_elections,
         super::status::status,
         super::digest::digest,
+        super::catch_up::catch_up,
         super::peers::list,
         super::member_list::list,
         super::member::remove,

@@ -34,6 +34,7 @@ pub(super) fn print(
             "ticket": ticket.to_string(),
             "listen": listens,
             "http": http,
+            "ui": format!("{http}/ui"),
             "durability": durability,
             "data_dir": data,
         });
@@ -49,6 +50,7 @@ pub(super) fn print(
             ("durability", durability.to_owned()),
             ("listen", listens.join(" ")),
             ("ticket", ticket.to_string()),
+            ("dashboard", format!("{http}/ui")),
             ("http", http),
         ];
         if let Some(data) = data {

@@ -49,7 +49,7 @@ impl Signals {
     }
 
     /// Waits for `work`, or until a signal arrives, which the next [`Self::asked`] then reports.
-    pub(super) async fn interruptible(&mut self, work: impl Future) {
+    pub(crate) async fn interruptible(&mut self, work: impl Future) {
         tokio::select! {
             _ = work => {}
             () = self.asked() => self.is_pending = true,

@@ -258,7 +258,7 @@ fn pages_of_foreign_sites_are_kept_out() {
     let up = world.alone();
     let foreign = [
         Request::put("/v1/kv/k", "x").header("Origin", "http://evil.example"),
-        Request::put("/v1/kv/k", "x").header("Origin", &format!("http://{}", up.http)),
+        Request::put("/v1/kv/k", "x").header("Origin", &format!("http://{}:1", up.http.ip())),
         Request::put("/v1/kv/k", "x").header("Origin", "null"),
         Request::put("/v1/kv/k", "x").header("Host", "evil.example"),
         Request::put("/v1/kv/k", "x").header("Host", &format!("evil.example:{}", up.http.port())),
@@ -321,7 +321,7 @@ fn a_peer_with_a_token_accepts_any_host() {
     assert_eq!(named.send(up.http).unwrap().error(401), "unauthorized");
     let named = named.header("Authorization", "Bearer s3cret");
     assert_eq!(named.send(up.http).unwrap().status, 200);
-    let page = named.header("Origin", "http://store-1:8080");
+    let page = named.header("Origin", "http://store-2:8080");
     assert_eq!(page.send(up.http).unwrap().error(403), "forbidden");
     let http = format!("localhost:{}", up.http.port());
     let get = world.run(&["get", "k", "--http", &http, "--http-token-file", &token]);

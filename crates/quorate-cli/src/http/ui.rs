@@ -1,0 +1,58 @@
+//! `GET /ui`: the dashboard's page and assets, which `ui/` builds and the binary embeds.
+
+use axum::{
+    Router,
+    http::header,
+    response::{IntoResponse as _, Redirect, Response},
+    routing::get,
+};
+
+use super::method;
+
+const PAGE: &str = include_str!("../../assets/index.html");
+const SCRIPT: &str = include_str!("../../assets/app.js");
+const STYLE: &str = include_str!("../../assets/app.css");
+
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+    img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+/// What the page must know before its first request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Mode {
+    Open,
+    Token,
+    Playground,
+}
+
+/// Returns true for the paths that hold no data, and so need no token.
+pub(super) fn is_page(path: &str) -> bool {
+    matches!(path, "/ui" | "/ui/" | "/ui/app.js" | "/ui/app.css")
+}
+
+pub(crate) fn routes<S: Clone + Send + Sync + 'static>(mode: Mode) -> Router<S> {
+    let mode = match mode {
+        Mode::Open => "open",
+        Mode::Token => "token",
+        Mode::Playground => "playground",
+    };
+    let page = move || async move { asset("text/html", PAGE.replace("{{mode}}", mode)) };
+    let script = || async { asset("text/javascript", SCRIPT) };
+    let style = || async { asset("text/css", STYLE) };
+    // The page's URLs are relative, so that it works under a proxy's prefix.
+    let redirect = || async { Redirect::permanent("../ui") };
+    Router::new()
+        .route("/ui", get(page).fallback(method("GET")))
+        .route("/ui/", get(redirect).fallback(method("GET")))
+        .route("/ui/app.js", get(script).fallback(method("GET")))
+        .route("/ui/app.css", get(style).fallback(method("GET")))
+}
+
+fn asset(kind: &str, body: impl Into<axum::body::Body>) -> Response {
+    let kind = format!("{kind}; charset=utf-8");
+    let headers = [
+        (header::CONTENT_TYPE, kind.as_str()),
+        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::REFERRER_POLICY, "no-referrer"),
+    ];
+    (headers, body.into()).into_response()
+}
