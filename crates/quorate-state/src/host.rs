@@ -178,7 +178,7 @@ impl StateHost {
 
     /// Returns true if no operation can run until the caller pushes one or reports a result.
     pub fn is_idle(&self) -> bool {
-        self.wait.is_some() || self.queue.is_empty()
+        self.wait.is_some() || (self.queue.is_empty() && !self.replica.needs_sweep())
     }
 
     /// Returns true while a `Begin` is queued or waits for its checkpoint.
@@ -192,9 +192,15 @@ impl StateHost {
         self.slice_used = false;
     }
 
-    /// Returns the operation that [`Self::step`] would run now.
+    /// Returns the operation that [`Self::step`] would run now. With an empty queue, that can be a
+    /// sweep that frees a cleared collection.
     pub fn next_op(&self) -> Option<&StateOp> {
-        let op = self.queue.front().filter(|_| self.wait.is_none())?;
+        let sweep = self.replica.needs_sweep().then_some(&StateOp::Sweep);
+        let op = self
+            .queue
+            .front()
+            .or(sweep)
+            .filter(|_| self.wait.is_none())?;
         (!(self.slice_used && is_slice(op))).then_some(op)
     }
 
@@ -210,9 +216,11 @@ impl StateHost {
         execute: impl FnOnce(&mut Replica, StateOp) -> Option<StateDone>,
     ) -> Option<HostStep> {
         self.slice_used |= is_slice(self.next_op()?);
-        let result = match self.queue.pop_front()? {
-            StateOp::Begin { genesis } => self.begin(genesis),
-            op => {
+        let result = match self.queue.pop_front() {
+            // The core did not ask for this sweep, so it gets no reply.
+            None => self.replica.execute(StateOp::Sweep).and(None),
+            Some(StateOp::Begin { genesis }) => self.begin(genesis),
+            Some(op) => {
                 let chunk = self.prepare_staging(&op);
                 let result = execute(&mut self.replica, op);
                 if let Some(chunk) = chunk.filter(|_| result.as_ref().is_some_and(is_new_chunk)) {

@@ -63,6 +63,8 @@ pub struct Replica {
     fork: Option<Fork>,
     jobs: BlockingJobs,
     drop_queue: DropQueue,
+    /// Whether the drop queue may hold a range that a command has removed.
+    has_removed_ranges: bool,
     /// Changes since they were last taken, if anybody watches.
     changes: Option<Vec<Change>>,
     /// The changes of one command up to which a range removal reports each key.
@@ -100,6 +102,7 @@ impl Clone for Replica {
             fork: None,
             jobs: self.jobs.clone(),
             drop_queue: DropQueue::default(),
+            has_removed_ranges: false,
             changes: self.changes.clone(),
             removal_limit: self.removal_limit,
             failed: self.failed,
@@ -127,6 +130,7 @@ impl Replica {
             fork: None,
             jobs: BlockingJobs::default(),
             drop_queue: DropQueue::default(),
+            has_removed_ranges: false,
             changes: None,
             removal_limit: limits::REPORTED_REMOVALS,
             failed: false,
@@ -240,7 +244,14 @@ impl Replica {
         if !matches!(done, Some(StateDone::Swept { .. })) {
             self.drop_queue.sweep(limits::SWEEP_SLICE);
         }
+        self.has_removed_ranges &= !self.drop_queue.is_empty();
         done
+    }
+
+    /// Returns true while a range that a command has removed is not freed. The core does not know
+    /// of such a range, so it asks for no sweep.
+    pub(crate) fn needs_sweep(&self) -> bool {
+        self.has_removed_ranges && !self.failed
     }
 
     fn dispatch(&mut self, op: StateOp) -> Option<StateDone> {
@@ -414,6 +425,7 @@ impl Replica {
         let outcome = self.machine.apply(&mut cx, command);
         for removed in cx.into_removed() {
             self.drop_queue.defer_drop(removed);
+            self.has_removed_ranges = true;
         }
         outcome
     }

@@ -25,6 +25,10 @@ use crate::{
 };
 use position::{DIGIT, between, spread};
 
+/// Bytes by which a move must shorten a position. A thousand inserts into one gap add that many, so
+/// a move writes about two values per insert on average.
+const MIN_GAIN: usize = 32 * DIGIT;
+
 pub(super) fn apply(
     cx: &mut ApplyContext<'_>,
     open: &mut Open<'_>,
@@ -132,29 +136,26 @@ impl<'a> List<'a> {
         self.ranks.end += 1;
         self.collection
             .note(cx, &Note::ListInserted { index, value });
-        if position.len() > 3 * DIGIT {
+        if position.len() > MIN_GAIN {
             self.shorten(cx, index, position.len())?;
         }
         Ok(())
     }
 
-    /// Spreads out the smallest window around `index` whose positions become at least two digits
-    /// shorter than `position_len`. The new keys are shorter than one that fit, so no write fails.
+    /// Gives the values around `index` evenly spaced positions, if those are much shorter than
+    /// `position_len`. The new keys are shorter than one that fit, so no write fails.
     fn shorten(
         &self,
         cx: &mut ApplyContext<'_>,
         index: u64,
         position_len: usize,
     ) -> Result<(), Refusal> {
-        let windows = [4, 2, 0].into_iter().map(|shift| {
-            let radius = limits::LIST_MOVES >> shift;
-            let window = index.saturating_sub(radius)..self.len().min(index + radius);
-            (self.position_for(cx.view(), &window), self.ranks_of(window))
-        });
-        let found = { windows }.find(|(base, _)| base.len() + 3 * DIGIT <= position_len);
-        let Some((base, ranks)) = found else {
+        let end = self.len().min(index + limits::LIST_MOVES);
+        let window = index.saturating_sub(limits::LIST_MOVES)..end;
+        let (base, ranks) = (self.position_for(cx.view(), &window), self.ranks_of(window));
+        if base.len() + MIN_GAIN > position_len {
             return Ok(());
-        };
+        }
         let values = cx.view().at_ranks(ranks.clone()).map(|(_, value)| value);
         if values.clone().map(|value| value.len()).sum::<u64>() > limits::LIST_MOVED_BYTES {
             return Ok(());

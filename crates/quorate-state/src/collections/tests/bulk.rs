@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use quorate_core::{Body, Entry, GenesisId, StateDone, StateOp};
+use quorate_core::{Body, Entry, GenesisId, StateOp};
 
 use super::*;
-use crate::Replica;
+use crate::{Replica, StateHost};
 
 /// Applies one entry to a replica.
 fn apply(replica: &mut Replica, body: Body) {
@@ -46,15 +46,12 @@ fn clearing_a_million_keys_reports_one_range_and_frees_them_later() {
     let events = (0..changes.len()).map(|at| event(&changes, at).unwrap().2);
     let (range, count) = (RawRange::default(), 1_000_000);
     assert!(events.eq([Event::RangeRemoved { range, count }, Event::Cleared]));
-    let has_more = || {
-        matches!(
-            replica.execute(StateOp::Sweep),
-            Some(StateDone::Swept { more: true })
-        )
-    };
-    let slices = std::iter::repeat_with(has_more)
-        .take_while(|more| *more)
-        .count();
+    let (mut host, mut slices) = (StateHost::new(replica), 0);
+    while !host.is_idle() {
+        host.begin_turn();
+        assert!(host.step().unwrap().into_reply().is_none());
+        slices += 1;
+    }
     assert!(slices > 100, "freed in {slices} slices");
 }
 
