@@ -18,7 +18,7 @@ use std::{
 
 use serde_json::json;
 
-use crate::common::{Request, Up, World, eventually, finish, settles};
+use crate::common::{Request, Response, Up, World, eventually, finish, settles};
 
 const PEERS: usize = 3;
 /// How many writes each running peer must acknowledge in each phase of the upgrade.
@@ -59,15 +59,7 @@ fn a_rolling_upgrade_keeps_every_acknowledged_write() {
         }
     });
     let acknowledged = assert_all_readable(&writers, &peers);
-    settles("all peers have one digest", || {
-        let digest = |peer: &Up| Request::get("/v1/digest").send(peer.http).unwrap().json();
-        let all: Vec<_> = peers.iter().map(digest).collect();
-        let equal = |it: &serde_json::Value| it["digest"].is_string() && *it == all[0];
-        all.iter()
-            .all(equal)
-            .then_some(())
-            .ok_or(format!("{all:?}"))
-    });
+    assert_one_digest(&peers);
     // The old command still works as a client of the new peers.
     let http = peers[0].http.to_string();
     let client = |words: &[&str]| {
@@ -82,7 +74,43 @@ fn a_rolling_upgrade_keeps_every_acknowledged_write() {
 }
 
 #[test]
-fn a_released_directory_is_recovered_and_released_peers_join_it() {
+fn new_operations_wait_for_the_last_released_peer() {
+    let new = PathBuf::from(env!("CARGO_BIN_EXE_quorate"));
+    let release = env::var_os("QUORATE_UPGRADE_FROM").map(PathBuf::from);
+    let (world, old) = (World::new(), release.as_ref().unwrap_or(&new));
+    let mut peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, old, nth)).collect();
+    peers.iter().for_each(Up::wait_ready);
+    let with_ttl = Request::put("/v1/kv/session?ttl=1h", "v");
+    for nth in 0..PEERS {
+        succeed(&peers[0], &Request::put(format!("/v1/kv/{nth}"), "v"));
+        assert!(peers[nth].stop("TERM").0.success());
+        peers[nth] = start(&world, &new, nth);
+        peers[nth].wait_ready();
+        if release.is_some() && nth + 1 < PEERS {
+            for leader in [&peers[0], &peers[PEERS - 1]] {
+                make_leader(leader);
+                assert_refused_for(&peers[0], &with_ttl, &peers[nth + 1..]);
+            }
+            assert_one_digest(&peers);
+        }
+    }
+    for peer in &peers {
+        succeed(peer, &with_ttl);
+    }
+    let tag = |key| {
+        let response = succeed(&peers[0], &Request::get(format!("/v1/kv/{key}")));
+        response.header("etag").unwrap().to_owned()
+    };
+    // A key from machine version 1 has no revision.
+    assert_eq!(tag("0") == "\"0.0.0\"", release.is_some());
+    assert_ne!(tag("session"), "\"0.0.0\"");
+    // The lease clock ticks while a key has a TTL.
+    succeed(&peers[0], &Request::delete("/v1/kv/session"));
+    assert_one_digest(&peers);
+}
+
+#[test]
+fn a_released_directory_is_recovered_and_upgraded() {
     let new = PathBuf::from(env!("CARGO_BIN_EXE_quorate"));
     let old = env::var_os("QUORATE_UPGRADE_FROM").map_or_else(|| new.clone(), PathBuf::from);
     let world = World::new();
@@ -97,11 +125,53 @@ fn a_released_directory_is_recovered_and_released_peers_join_it() {
     let recover = ["recover", survivor.to_str().unwrap(), "--accept-data-loss"];
     world.run(&recover).code(0);
 
-    let (survivor, joiner) = (start(&world, &new, 0), start(&world, &old, PEERS));
-    eventually("the released peer has the recovered state", || {
+    let (survivor, joiner) = (start(&world, &new, 0), start(&world, &new, PEERS));
+    succeed(
+        &survivor,
+        &Request::put("/v1/kv/other", "v").header("If-None-Match", "*"),
+    );
+    eventually("the new peer has the recovered state", || {
         let read = Request::get("/v1/kv/k").send(joiner.http)?;
         let digest = |peer: &Up| Some(Request::get("/v1/digest").send(peer.http)?.json());
         (read.body == b"v" && digest(&joiner)? == digest(&survivor)?).then_some(())
+    });
+}
+
+/// Repeats a request until it succeeds.
+fn succeed(peer: &Up, request: &Request) -> Response {
+    settles("the request succeeds", || {
+        let response = request.send(peer.http).ok_or("no response")?;
+        match response.status {
+            200 => Ok(response),
+            _ => Err(String::from_utf8_lossy(&response.body).into_owned()),
+        }
+    })
+}
+
+/// Checks that `peer` refuses the request, and names the members that are too old.
+fn assert_refused_for(peer: &Up, request: &Request, too_old: &[Up]) {
+    let short_id = |peer: &Up| peer.status()["peer"].as_str().unwrap()[..10].to_owned();
+    settles("the refusal names the released peers", || {
+        let response = request.send(peer.http).unwrap();
+        assert_ne!(response.status, 200);
+        let text = String::from_utf8_lossy(&response.body).into_owned();
+        let is_named = |peer| text.contains(&short_id(peer));
+        let is_complete = too_old.iter().all(is_named) && !is_named(peer);
+        (text.contains("upgrade_required") && is_complete)
+            .then_some(())
+            .ok_or(text)
+    });
+}
+
+fn assert_one_digest(peers: &[Up]) {
+    settles("all peers have one digest", || {
+        let digest = |peer: &Up| Request::get("/v1/digest").send(peer.http).unwrap().json();
+        let all: Vec<_> = peers.iter().map(digest).collect();
+        let equal = |it: &serde_json::Value| it["digest"].is_string() && *it == all[0];
+        all.iter()
+            .all(equal)
+            .then_some(())
+            .ok_or(format!("{all:?}"))
     });
 }
 
