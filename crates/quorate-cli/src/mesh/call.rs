@@ -12,8 +12,8 @@ use futures::StreamExt as _;
 use quorate::{
     PeerId,
     mesh::{
-        CallError, Caller, Function, Mesh, PeerFilter, UnavailableCause, UnknownCause,
-        limits::CALL_PAYLOAD,
+        CallError, Caller, Function, Mesh, PeerFilter, RecordError, UnavailableCause, UnknownCause,
+        check_name, limits::CALL_PAYLOAD,
     },
 };
 
@@ -43,7 +43,7 @@ Examples:
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CallArgs {
     /// The function's name.
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = function_name)]
     function: String,
     /// The request, or - for stdin. The default is stdin, or nothing if stdin is a terminal.
     #[arg(allow_negative_numbers = true)]
@@ -95,6 +95,10 @@ pub(crate) fn run(args: CallArgs) -> Outcome {
             }
         }
     })
+}
+
+pub(super) fn function_name(text: &str) -> Result<String, RecordError> {
+    check_name(text).map(|()| text.to_owned())
 }
 
 fn read_request(argument: Option<OsString>) -> Result<Bytes, Failure> {

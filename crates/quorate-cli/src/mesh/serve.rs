@@ -10,7 +10,7 @@ use futures::stream;
 use quorate::mesh::{CallContext, Function, Handler, Mesh, PeerFilter, ServeError};
 
 use self::process::{Process, Program};
-use super::{MeshArgs, Session, parse_tag};
+use super::{MeshArgs, Session, call::function_name, parse_tag};
 use crate::{
     escape,
     outcome::{Failure, Outcome},
@@ -37,7 +37,7 @@ Examples:
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ServeArgs {
     /// The function's name.
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = function_name)]
     function: String,
     /// The program to run for each call, and its arguments.
     #[arg(last = true, required = true)]
@@ -72,7 +72,7 @@ pub(crate) fn run(args: ServeArgs) -> Outcome {
         );
         let handler = handler.map_err(|error| {
             let message = format!("cannot serve the function: {error}");
-            Failure::usage(message, "choose another name")
+            Failure::usage(message, "use fewer or shorter tags")
         })?;
         let (name, peer) = (escape::word(args.function.as_bytes()), session.mesh.peer());
         output::say(format_args!("serving {name} as peer {}", peer.short()));

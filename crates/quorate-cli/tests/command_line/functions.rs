@@ -49,6 +49,7 @@ fn a_failing_command_is_an_application_error() {
     let world = World::new();
     let missing = world.run(&["serve", "f", "--", "no such program"]);
     missing.fails(3, "not an executable file", "sh -c");
+    world.run(&["call", ""]).fails(2, "invalid name", "--help");
     let script = r#"case $(cat) in
         fail) printf 'bad \033[2Jinput\n' >&2; exit 3;;
         flood) yes;;
