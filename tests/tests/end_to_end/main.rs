@@ -18,6 +18,7 @@ mod discovery;
 mod divergence;
 mod faults;
 mod formation;
+mod functions;
 mod history;
 mod hostile;
 mod insider;
