@@ -20,7 +20,7 @@ use std::{
 
 use chrono::{DateTime, TimeDelta, Utc};
 use futures::StreamExt as _;
-use quorate::{LinkState, prelude::*};
+use quorate::{KeyRange, LinkState, prelude::*};
 use serde::{Deserialize, Serialize};
 
 /// How many messages the room keeps.
@@ -117,22 +117,11 @@ impl Room {
             }
         }
         self.latest.fetch_max(number, Ordering::Relaxed);
-        self.forget(number).await?;
-        Ok(number)
-    }
-
-    /// Removes the messages that are too old once message `number` exists.
-    ///
-    /// That is usually one message, but more if an earlier sender crashed before its cleanup.
-    async fn forget(&self, number: u64) -> anyhow::Result<()> {
-        for item in self.messages.iter(Read::Local).await? {
-            let (old, _) = item?;
-            if old + KEPT > number {
-                break;
-            }
-            self.messages.remove(old).await?;
+        if number > KEPT {
+            let old = KeyRange::all().at_most(&(number - KEPT));
+            self.messages.remove_range(&old).await?;
         }
-        Ok(())
+        Ok(number)
     }
 
     /// Adds this peer to the list of people and announces it.
