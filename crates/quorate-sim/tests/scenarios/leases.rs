@@ -110,15 +110,18 @@ fn repeated_elections_do_not_keep_a_dead_clients_lock() {
 
 #[test]
 fn a_stalled_former_leader_revokes_no_live_lease() {
-    for seed in 0..3 {
+    for (seed, stall_ms) in [(0, 1_500), (1, 1_500), (2, 8_000)] {
         let mut scenario = three(seed, 20);
         start(&mut scenario, 2_000, 0, lock(15_000, LockEnd::Revoke));
-        let (peer, lasts) = (leader_at(&scenario, 4_000), ms(8_000));
+        let (peer, lasts) = (leader_at(&scenario, 4_000), ms(stall_ms));
         fault(&mut scenario, 4_000, FaultKind::Pause { peer, lasts });
         let report = clean(&scenario);
         assert_eq!(count(&report, "locks: acquired at once"), 1);
         assert_eq!(count(&report, "leases: expired"), 0);
-        fails(&scenario, Bug::StaleLeaderExpires, "lease-lasts-its-ttl");
+        // The planted bug needs a former leader that wakes before the lease's old deadline.
+        if stall_ms < TTL_MS.into() {
+            fails(&scenario, Bug::StaleLeaderExpires, "lease-lasts-its-ttl");
+        }
     }
 }
 
@@ -134,6 +137,11 @@ fn a_lease_outlives_an_outage_that_is_longer_than_its_ttl() {
         let report = clean(&scenario);
         assert_eq!(count(&report, "locks: acquired at once"), 1);
         assert_eq!(count(&report, "leases: expired"), 0);
+
+        // A renewal can overtake a premature expiry, so the bug shows reliably only without one.
+        scenario.operations.clear();
+        start(&mut scenario, 3_800, 0, lock(10, LockEnd::Crash));
+        assert_eq!(count(&clean(&scenario), "leases: expired"), 1);
         fails(
             &scenario,
             Bug::ExpiresWithoutQuorum,
