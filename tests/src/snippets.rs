@@ -30,6 +30,16 @@ pub struct QuickStart;
 #[derive(Debug)]
 pub struct Values;
 
+/// Leases and TTLs.
+#[doc = include_str!("../../book/src/leases.md")]
+#[derive(Debug)]
+pub struct Leases;
+
+/// Locks and elections.
+#[doc = include_str!("../../book/src/locks.md")]
+#[derive(Debug)]
+pub struct Locks;
+
 /// The discovery page.
 #[doc = include_str!("../../book/src/discovery.md")]
 #[derive(Debug)]
