@@ -45,6 +45,11 @@ pub struct Locks;
 #[derive(Debug)]
 pub struct Discovery;
 
+/// The catalog.
+#[doc = include_str!("../../book/src/catalog.md")]
+#[derive(Debug)]
+pub struct Catalog;
+
 /// Disaster recovery.
 #[doc = include_str!("../../book/src/disaster-recovery.md")]
 #[derive(Debug)]

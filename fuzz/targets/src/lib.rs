@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 mod call;
+mod catalog;
 mod cluster;
 mod disk;
 mod limits;
@@ -66,7 +67,7 @@ impl Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 15] = [
+pub const TARGETS: [Target; 16] = [
     new("control", wire::control, wire::control_samples),
     new("entries", wire::entries, wire::entries_samples),
     new("bulk", wire::bulk, wire::bulk_samples),
@@ -82,6 +83,7 @@ pub const TARGETS: [Target; 15] = [
         subscription::subscription,
         subscription::subscription_samples,
     ),
+    new("catalog", catalog::catalog, catalog::catalog_samples),
     new("record", disk::record, disk::record_samples),
     new("superblock", disk::superblock, disk::superblock_samples),
     new("log", disk::log, disk::log_samples),

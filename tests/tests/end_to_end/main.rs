@@ -9,6 +9,7 @@ mod common;
 
 mod backup;
 mod batches;
+mod catalog;
 mod catch_up;
 mod checkpoints;
 mod clients;

@@ -30,6 +30,7 @@ mod leftovers;
 mod locks;
 mod members;
 mod operating;
+mod peers;
 mod permissions;
 mod recover;
 mod restore;

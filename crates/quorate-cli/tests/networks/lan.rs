@@ -111,6 +111,13 @@ impl Host {
         command
     }
 
+    /// Returns the command `quorate` on this host, with arguments that need no quoting.
+    pub(crate) fn quorate(&self, arguments: &str) -> Command {
+        let mut command = self.command();
+        command.args(arguments.split_whitespace());
+        command
+    }
+
     /// Starts `quorate up` with options that need no quoting. Does not wait for it.
     pub(crate) fn up(&self, options: &str) -> Up {
         let mut command = self.command();

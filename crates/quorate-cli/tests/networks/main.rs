@@ -9,6 +9,8 @@ mod lan;
 mod lookups;
 #[cfg(feature = "mdns")]
 mod mdns;
+#[cfg(feature = "mdns")]
+mod mesh;
 mod names;
 mod namespace;
 #[cfg(all(feature = "mdns", feature = "relay"))]

@@ -93,6 +93,11 @@ fn peers_stay_relayed_where_the_nat_does_not_allow_more() {
     let peers = join_through_relay(&homes);
     for home in &homes {
         wait_for_path(home, "relayed", &format!("https://{SERVER}"));
+        settles("the catalog lists both peers", || {
+            let body = home.get("/v1/peers");
+            let has_both = body["peers"].as_array().is_some_and(|it| it.len() == 2);
+            has_both.then_some(()).ok_or_else(|| body.to_string())
+        });
     }
     drop(peers);
     let _peers = homes.each_ref().map(|home| home.up(""));
