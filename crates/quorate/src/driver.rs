@@ -62,8 +62,6 @@ use crate::{
         query::{Answer, Query},
     },
 };
-#[cfg(feature = "mesh")]
-pub(crate) use discovery::catalog::MESH_ONLY_NOTE;
 pub(crate) use discovery::{Discovery, sources::Sources, tasks::resolve_all};
 use link_reports::LinkReports;
 use log::Log;

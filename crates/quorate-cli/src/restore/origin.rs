@@ -97,7 +97,7 @@ pub(super) fn local_peers(network: &str, group: &str) -> Vec<PeerId> {
     let running = rendezvous::live(network, None).unwrap_or_default();
     let of_group = running.into_iter().filter(|(_, record)| {
         let label = record.notes.get(GROUP_NOTE);
-        label.is_none_or(|label| label == group)
+        !record.is_mesh_only() && label.is_none_or(|label| label == group)
     });
     of_group.map(|(peer, _)| peer).collect()
 }

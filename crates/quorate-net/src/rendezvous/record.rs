@@ -42,6 +42,14 @@ pub struct PeerRecord {
 pub struct CardError;
 
 impl PeerRecord {
+    /// The note that marks a peer which opens no group.
+    pub const MESH_ONLY_NOTE: &str = "mesh-only";
+
+    /// Returns true if the peer has stated that it opens no group.
+    pub fn is_mesh_only(&self) -> bool {
+        self.notes.contains_key(Self::MESH_ONLY_NOTE)
+    }
+
     /// Creates a record for this process, with the current time.
     pub fn here(addresses: Vec<Address>) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);

@@ -20,7 +20,7 @@ use quorate_net::{
     rendezvous::{DiscoveryEvent, DiscoveryEvents, PeerRecord, Registration, Rendezvous},
 };
 
-use self::{catalog::MESH_ONLY_NOTE, peer_exchange::PeerAddrs};
+use self::peer_exchange::PeerAddrs;
 use super::Driver;
 use crate::{
     base::clock::Clock,
@@ -139,7 +139,7 @@ impl Driver {
 
     pub(super) fn take_discovery_events(&mut self) {
         match self.discovered.take() {
-            Some(DiscoveryEvent::Found(found)) if found.card.notes.contains_key(MESH_ONLY_NOTE) => {
+            Some(DiscoveryEvent::Found(found)) if found.card.is_mesh_only() => {
                 self.set_mesh_only(found.peer, Some(found.card.addresses));
             }
             Some(DiscoveryEvent::Found(found)) => {

@@ -268,7 +268,7 @@ impl NetworkBuilder {
     /// groups neither dial it nor list it. Do not open a group on such a peer.
     #[cfg(feature = "mesh")]
     pub fn mesh_only(self) -> Self {
-        self.note(driver::MESH_ONLY_NOTE, "yes")
+        self.note(PeerRecord::MESH_ONLY_NOTE, "yes")
     }
 
     /// Sets the default timeout of reads, writes and admin requests. The default is 5 seconds.

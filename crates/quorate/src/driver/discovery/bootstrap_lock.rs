@@ -152,10 +152,13 @@ async fn knows_all(rendezvous: &Rendezvous, status: &mut watch::Receiver<GroupSt
             Err(_) => return false,
         };
         let known = |status: &GroupStatus| {
-            there.iter().all(|found| {
-                let known = |other: &PeerStatus| other.peer == found.peer;
-                found.peer == status.peer || status.peers.iter().any(known)
-            })
+            there
+                .iter()
+                .filter(|found| !found.card.is_mesh_only())
+                .all(|found| {
+                    let known = |other: &PeerStatus| other.peer == found.peer;
+                    found.peer == status.peer || status.peers.iter().any(known)
+                })
         };
         if known(&status.borrow()) {
             return true;

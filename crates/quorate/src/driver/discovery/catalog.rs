@@ -17,9 +17,6 @@ use crate::driver::Driver;
 #[cfg(feature = "mesh")]
 use crate::model::discovery::Source;
 
-/// The note in the rendezvous record of a peer that opens no group.
-pub(crate) const MESH_ONLY_NOTE: &str = "mesh-only";
-
 /// What the mesh needs to know, kept also before this peer joins it.
 #[derive(Debug, Default)]
 pub(super) struct MeshSource {
