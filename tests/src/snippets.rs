@@ -59,3 +59,8 @@ pub struct DisasterRecovery;
 #[doc = include_str!("../../book/src/streams.md")]
 #[derive(Debug)]
 pub struct Streams;
+
+/// Functions.
+#[doc = include_str!("../../book/src/functions.md")]
+#[derive(Debug)]
+pub struct Functions;
