@@ -22,7 +22,7 @@ pub const BATCH_BYTES: usize = COMMAND - 4;
 /// Operations in both branches of a transaction together, and as many conditions.
 pub const TRANSACTION_OPERATIONS: usize = quorate_state::limits::TRANSACTION;
 
-/// How long the first writes to an empty group wait for state machine version 2, once there is a
+/// How long the first writes to a new group wait for state machine version 2, once there is a
 /// leader. The upgrade takes one heartbeat, which is half a second in the slowest profile.
 pub const FIRST_WRITE_DELAY: Duration = Duration::from_millis(1_500);
 

@@ -66,7 +66,8 @@ async fn a_map_writes_many_keys_and_ranges() {
 async fn the_first_key_of_a_new_group_has_revisions() {
     let (_cluster, group) = start(1).await;
     let map = group.map::<u8, u8>("m");
-    let created = soon(map.insert(1, 1)).await.unwrap().cursor;
+    let client = soon(group.client()).await.unwrap();
+    let created = soon(client.write(map.insert(1, 1))).await.unwrap().cursor;
     let modified = soon(map.insert(1, 2)).await.unwrap().cursor;
     let entry = map.entry(&1, FRESH).await.unwrap().unwrap();
     assert_eq!(entry.created.map(|it| it.cursor), Some(created));

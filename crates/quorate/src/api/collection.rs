@@ -237,10 +237,10 @@ macro_rules! collection {
                 /// Returns the collection at one cursor, with the consistency of `read`, for
                 /// several consistent reads or an iteration. Later writes do not affect the view.
                 ///
-                /// Costs O(log n) in addition to the cost of the [`Read`]. Cancel-safe.
+                /// Costs O(log n) in addition to the cost of the [`crate::Read`]. Cancel-safe.
                 ///
                 /// # Errors
-                /// See [`ReadError`].
+                /// See [`crate::ReadError`].
                 pub fn view(&self, read: Read) -> Reading<$view> {
                     self.look(read, Ok)
                 }
@@ -252,7 +252,8 @@ macro_rules! collection {
                 /// and outlasts a lost quorum. Cancel-safe.
                 ///
                 /// # Errors
-                /// The error of `condition`, [`ReadError::WrongKind`] or [`ReadError::Closed`].
+                /// The error of `condition`, [`crate::ReadError::WrongKind`] or
+                /// [`crate::ReadError::Closed`].
                 pub fn wait_until<F>(
                     &self,
                     mut condition: F,
@@ -265,7 +266,7 @@ macro_rules! collection {
                     })
                 }
 
-                /// Subscribes to the collection's changes, as one [`Batch`] per write or
+                /// Subscribes to the collection's changes, as one [`crate::Batch`] per write or
                 /// transaction. The subscription starts with this call.
                 pub fn watch(&self, since: Since) -> Watch<Batch<$event>> {
                     Watch::of::<Self>(&self.handle, &[], since)

@@ -2,7 +2,7 @@
 //!
 //! Every history begins at version 1, and the leader upgrades it within a heartbeat once all
 //! members support version 2. A write therefore waits, and fails early only if a member is known
-//! to be too old. In a group that is still empty, a version 1 command waits too, briefly, so that
+//! to be too old. In a new group, a version 1 command waits too, briefly, so that
 //! the first keys get revisions.
 
 #[cfg(test)]
@@ -11,6 +11,7 @@ mod tests;
 use std::{
     future::Future,
     pin::{Pin, pin},
+    sync::atomic::Ordering::Relaxed,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -35,6 +36,9 @@ const ASK_AGAIN: Duration = Duration::from_millis(250);
 /// How long a write waits for an earlier one to be sent, before the order is given up. The earlier
 /// future may never be polled again.
 const TURN: Duration = Duration::from_secs(1);
+
+/// A group with fewer applied entries counts as new: it has only formed and registered clients.
+const NEW_GROUP: u64 = 256;
 
 /// How much a command depends on [`VERSION`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,15 +69,17 @@ pub(crate) enum Upgrade {
 
 impl Need {
     fn is_met(self, status: &GroupStatus) -> bool {
-        let is_new = status.items == 0 && status.session.is_none() && status.poisoned.is_none();
-        status.version >= VERSION || (self == Self::Preferred && (!is_new || status.left))
+        let is_new = status.applied.index.0 < NEW_GROUP && status.session.is_none();
+        let takes_part = !status.left && status.poisoned.is_none();
+        status.version >= VERSION || (self == Self::Preferred && !(is_new && takes_part))
     }
 }
 
 impl UpgradeWait {
     /// Returns `None` if there is nothing to wait for.
     pub(crate) fn new(handle: &Handle, need: Need) -> Option<Box<Self>> {
-        let is_met = need.is_met(&handle.group_shared.status.borrow());
+        let is_met = need.is_met(&handle.group_shared.status.borrow())
+            || (need == Need::Preferred && handle.group_shared.upgrade_is_late.load(Relaxed));
         // A write must not overtake those that have waited and are being sent now.
         let turn = &handle.group_shared.upgrade_turn;
         let is_next = turn.available_permits() > 0 || turn.is_closed();
@@ -124,7 +130,8 @@ async fn wait(handle: &Handle, need: Need, limit: Duration) -> Upgrade {
             Need::Preferred => {
                 let mut status = handle.group_shared.status.clone();
                 drop(status.wait_for(|status| status.leader.is_some()).await);
-                sleep(FIRST_WRITE_DELAY).await;
+                sleep(FIRST_WRITE_DELAY.min(limit / 4)).await;
+                handle.group_shared.upgrade_is_late.store(true, Relaxed);
             }
         }
     };

@@ -2,7 +2,7 @@
 
 use crate::model::{checkpoints::CheckpointHandle, snapshot::Published, status::GroupStatus};
 use quorate_core::GroupId;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicBool};
 use tokio::sync::{Semaphore, watch};
 
 /// What the driver shows of a group to its handles.
@@ -18,4 +18,6 @@ pub(crate) struct GroupShared {
     pub(crate) feeding: Arc<Semaphore>,
     /// One permit, which orders the writes that wait for an upgrade of the state machine.
     pub(crate) upgrade_turn: Semaphore,
+    /// Whether a write has waited for that upgrade in vain, so that others need not.
+    pub(crate) upgrade_is_late: AtomicBool,
 }

@@ -134,6 +134,7 @@ impl Host {
             checkpoints,
             feeding: Arc::new(Semaphore::new(SUBMITTED_COMMANDS)),
             upgrade_turn: Semaphore::new(1),
+            upgrade_is_late: false.into(),
         };
         let machine = crate::model::alarm::RowAlarm::new(&shared.meters, label).watching(machine);
         let mut replica = Replica::new(machine);
