@@ -280,6 +280,12 @@ pub(crate) async fn delete_prefix(
     let range = match (params.non_empty("prefix"), params.flag("all")?) {
         (Some(prefix), false) => KeyRange::all().prefix(prefix),
         (None, true) => KeyRange::all(),
+        // Release 0.1 answers the same.
+        _ if request.uri().query().is_none() => {
+            return Err(ApiError::wrong_method(
+                "GET, or DELETE with a prefix or all=true",
+            ));
+        }
         _ => {
             return Err(ApiError::malformed(
                 "the request needs either a prefix that is not empty, or all=true",

@@ -60,7 +60,11 @@ fn programs_get_one_object_on_one_line() {
     let cursor = put["cursor"].as_str().unwrap().to_owned();
     assert_eq!(put, json!({"key": "k", "existed": false, "cursor": cursor}));
     let get = run(&["get", "k", "--json"]);
-    assert_eq!(get, json!({"key": "k", "value": "b25l", "cursor": cursor}));
+    let revision = format!("0.{}", cursor.split_once('/').unwrap().1.replace('/', "."));
+    let fields = json!({
+        "key": "k", "value": "b25l", "cursor": cursor, "created": revision, "modified": revision,
+    });
+    assert_eq!(get, fields);
     let consistency = format!("at_least:{cursor}");
     let again = run(&["get", "k", "-o", "jsonl", "--consistency", &consistency]);
     assert_eq!(again, get);

@@ -163,7 +163,7 @@ fn a_prefix_is_deleted_and_an_empty_one_is_refused() {
     world
         .run(&["delete", "--prefix", ""])
         .fails(2, "the prefix is empty", "--all");
-    for path in ["/v1/kv", "/v1/kv?prefix=", "/v1/kv?prefix=a&all"] {
+    for path in ["/v1/kv?prefix=", "/v1/kv?prefix=a&all"] {
         Request::delete(path).send(up.http).unwrap().error(400);
     }
     let ran = world.run(&["delete", "--prefix", "a/"]).code(0);
