@@ -2,15 +2,19 @@
 
 use std::{
     ffi::OsString,
+    future::ready,
     io::{self, BufRead, IsTerminal as _, Read as _},
+    pin::pin,
     thread,
     time::Duration,
 };
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
+use futures::StreamExt as _;
 use quorate::mesh::{
-    PeerFilter, Producer, SendError, SlowConsumer, check_subject, limits::STREAM_ITEM,
+    Catalog, CatalogEvent, PeerFilter, PeerInfo, Producer, SendError, SlowConsumer, check_subject,
+    limits::STREAM_ITEM,
 };
 use tokio::{runtime::Handle, sync::oneshot, time::timeout};
 
@@ -22,8 +26,11 @@ use crate::{
     words::{self, count},
 };
 
-/// How long to look for a first subscriber without `--wait`. Discovery on a LAN takes a second.
-const FIRST_SUBSCRIBER: Duration = Duration::from_secs(5);
+/// The time without a new peer after which the search for a first subscriber ends.
+const QUIET: Duration = Duration::from_secs(5);
+
+/// The longest search for a first subscriber, while new peers keep appearing.
+const LONGEST_SEARCH: Duration = Duration::from_secs(30);
 
 /// How long a wait may be before the command explains it, or gives up an optional step.
 const SHORT_WAIT: Duration = Duration::from_secs(2);
@@ -53,11 +60,12 @@ struct PubOptions {
     #[arg(value_name = "NAME")]
     stream: String,
     /// The message. Without it, each line of stdin is a message.
+    #[arg(allow_negative_numbers = true)]
     message: Option<OsString>,
     /// Wait until N subscribers are connected before sending. 0 sends even if there is none.
     ///
-    /// Without this option, the command looks for subscribers for 5 seconds, and fails with exit
-    /// code 3 if it finds none.
+    /// Without this option, the command fails with exit code 3 if it has no subscriber 5 seconds
+    /// after it found the last new peer.
     #[arg(long, value_name = "N")]
     wait: Option<usize>,
     /// Limit the wait for subscribers, and the wait for their acknowledgements at the end.
@@ -100,10 +108,17 @@ async fn publish(args: &PubOptions, session: &mut Session) -> Result<(), Failure
     let producer = open(args, session)?;
     let (mesh, hint) = (session.mesh.clone(), session.hint());
     let subscribers = async {
-        wait_for_subscribers(args, &producer, &hint).await?;
+        wait_for_subscribers(args, &producer, mesh.catalog(), &hint).await?;
         // The first subscriber may connect before this peer has learned of the others.
-        drop(timeout(SHORT_WAIT, mesh.catalog().synced()).await);
-        producer.wait_for_known_consumers().await;
+        let is_alone = producer.consumers().is_empty();
+        let limit = if is_alone { SHORT_WAIT } else { QUIET };
+        drop(timeout(limit, mesh.catalog().synced()).await);
+        for peer in producer.wait_for_known_consumers().await {
+            say(format_args!(
+                "warning: subscriber {} is unreachable, or requires other tags",
+                words::id(&peer.to_string(), false)
+            ));
+        }
         Ok::<_, Failure>(())
     };
     tokio::select! {
@@ -144,18 +159,21 @@ fn open(args: &PubOptions, session: &Session) -> Result<Producer<Bytes>, Failure
 async fn wait_for_subscribers(
     args: &PubOptions,
     producer: &Producer<Bytes>,
+    catalog: &Catalog,
     hint: &str,
 ) -> Result<(), Failure> {
     let wanted = args.wait.unwrap_or(1);
     let name = escape::word(args.stream.as_bytes());
     let subscribers = count(wanted as u64, "subscriber");
-    let default = args.wait.is_none().then_some(FIRST_SUBSCRIBER);
-    let limit = args.timeout.or(default);
     let note = format!("waiting for {subscribers} of {name}");
-    if let Some(found) = wait(producer.wait_for_consumers(wanted), limit, &note).await {
-        return found.map_err(not_sent);
+    let is_default = args.wait.is_none() && args.timeout.is_none();
+    tokio::select! {
+        Some(found) = wait(producer.wait_for_consumers(wanted), args.timeout, &note) => {
+            return found.map_err(not_sent);
+        }
+        _ = timeout(LONGEST_SEARCH, search(args, catalog)), if is_default => {}
+        else => {}
     }
-    let waited = humantime::format_duration(limit.unwrap_or_default());
     let tags = match args.require.is_empty() {
         true => "",
         false => " with the required tags",
@@ -163,12 +181,12 @@ async fn wait_for_subscribers(
     Err(match args.wait {
         Some(_) => {
             let found = producer.consumers().len();
-            let what = format!("{found} of {subscribers}{tags} connected within {waited}");
+            let what = format!("{found} of {subscribers}{tags} connected in time");
             Failure::new(Code::Timeout, format!("{what}; nothing was sent"), hint)
         }
         None => Failure::new(
             Code::NotFound,
-            format!("found no subscriber of {name}{tags} within {waited}; nothing was sent"),
+            format!("found no subscriber of {name}{tags}; nothing was sent"),
             format!(
                 "start `quorate sub` first, or add `--wait 1` to wait for a subscriber or \
                  `--wait 0` to send without one\nhint: {hint}"
@@ -177,13 +195,31 @@ async fn wait_for_subscribers(
     })
 }
 
+/// Returns once no peer has appeared for [`QUIET`], and the catalog lists no suitable subscriber.
+async fn search(args: &PubOptions, catalog: &Catalog) {
+    let is_subscriber = |peer: &PeerInfo| {
+        let has_tag = |(key, value): &(String, String)| peer.tag(key) == Some(value);
+        peer.subscriptions().contains(&args.stream) && args.require.iter().all(has_tag)
+    };
+    let is_join = |event: &CatalogEvent| ready(matches!(event, CatalogEvent::Joined(_)));
+    let mut joins = pin!(catalog.events().filter(is_join));
+    loop {
+        let joined = timeout(QUIET, joins.next()).await;
+        match joined {
+            Ok(Some(_)) => {}
+            Err(_) if catalog.snapshot().iter().any(is_subscriber) => {}
+            _ => return,
+        }
+    }
+}
+
 /// Waits for `future` up to `limit`, and prints `note` if that takes a while.
 async fn wait<T>(
     future: impl Future<Output = T>,
     limit: Option<Duration>,
     note: &str,
 ) -> Option<T> {
-    let mut future = std::pin::pin!(future);
+    let mut future = pin!(future);
     let explained = async {
         if let Ok(result) = timeout(SHORT_WAIT, &mut future).await {
             return result;

@@ -1,6 +1,6 @@
 //! `quorate sub`: prints the messages of a stream, one per line.
 
-use std::{io, num::NonZeroU64, thread};
+use std::{io, thread};
 
 use bytes::Bytes;
 use clap::Args;
@@ -38,8 +38,8 @@ struct SubOptions {
     #[arg(value_name = "NAME")]
     stream: String,
     /// Exit after N messages.
-    #[arg(long, value_name = "N")]
-    count: Option<NonZeroU64>,
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
     /// Receive only these subjects: `*` matches one word, and `>` the rest. May be repeated.
     #[arg(long, value_name = "FILTER")]
     subject: Vec<SubjectFilter>,
@@ -99,7 +99,7 @@ async fn print_messages(args: &SubOptions, consumer: &mut Consumer<Bytes>) -> io
         drop(done.send(stopped.transpose().map(drop)));
     })?;
     let is_terminal = output::is_terminal();
-    let mut left = args.count.map_or(u64::MAX, NonZeroU64::get);
+    let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 {
         let mut next = tokio::select! {
             Some(next) = consumer.recv() => Some(next),

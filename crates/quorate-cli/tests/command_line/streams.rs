@@ -2,7 +2,7 @@
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
-    process::Stdio,
+    process::{Child, Stdio},
 };
 
 use crate::common::{Up, World};
@@ -26,11 +26,11 @@ fn messages(mut sub: Up, last: &str) -> Vec<String> {
 fn every_subscriber_prints_what_plain_pub_sends() {
     let world = World::new();
     let subs = [(); 2].map(|()| subscriber(&world, &["--count", "3"]));
-    for message in ["hello", "two words", "last"] {
+    for message in ["hello", "-5", "last"] {
         assert_eq!(world.run(&["pub", "news", message]).code(0).out, "");
     }
     for sub in subs {
-        assert_eq!(messages(sub, "last"), ["hello", "two words", "last"]);
+        assert_eq!(messages(sub, "last"), ["hello", "-5", "last"]);
     }
 }
 
@@ -38,7 +38,7 @@ fn every_subscriber_prints_what_plain_pub_sends() {
 fn pub_says_when_nobody_receives() {
     let world = World::new();
     let run = |options: &[&str]| world.run(&[&["pub", "news", "hello"], options].concat());
-    run(&["--timeout", "100ms"]).fails(3, "no subscriber of news", "--wait 1");
+    run(&[]).fails(3, "no subscriber of news", "--wait 1");
     run(&["--wait", "2", "--timeout", "100ms"]).fails(5, "0 of 2 subscribers", "");
     run(&["--wait", "0"]).code(0);
     assert!(
@@ -121,10 +121,44 @@ fn a_subscriber_with_a_full_pipe_still_stops_on_a_signal_and_releases_pub() {
     let mut output = BufReader::new(sub.stdout.take().unwrap());
     assert_eq!(output.read_line(&mut String::new()).unwrap(), 1024);
 
-    let pid = rustix::process::Pid::from_child(&sub);
-    rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
+    terminate(&sub);
     assert!(sub.wait().unwrap().success());
     input.write_all(megabyte.repeat(12).as_bytes()).unwrap();
     drop(input);
     assert!(publisher.wait().unwrap().success());
+}
+
+#[test]
+fn a_slow_subscriber_is_told_how_many_messages_it_missed() {
+    const LINES: usize = 20_000;
+    let world = World::new();
+    let mut command = world.command(&["sub", "news"]);
+    let piped = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut sub = piped.spawn().unwrap();
+    let mut command = world.command(&["pub", "news", "--wait", "1"]);
+    command.args(["--slow-subscriber", "drop-oldest"]);
+    let mut publisher = command.stdin(Stdio::piped()).spawn().unwrap();
+    let input = ("x".repeat(1023) + "\n").repeat(LINES - 1) + "last\n";
+    let mut pipe = publisher.stdin.take().unwrap();
+    pipe.write_all(input.as_bytes()).unwrap();
+    drop(pipe);
+
+    let lines = BufReader::new(sub.stdout.take().unwrap()).lines();
+    let printed = lines
+        .map(Result::unwrap)
+        .position(|it| it == "last")
+        .unwrap()
+        + 1;
+    assert!(publisher.wait().unwrap().success());
+    terminate(&sub);
+    let warnings = String::from_utf8(sub.wait_with_output().unwrap().stderr).unwrap();
+    let counts = warnings.split("missed ").skip(1);
+    let missed = counts.map(|it| it.split(' ').next().unwrap().parse::<usize>().unwrap());
+    assert!(printed < LINES);
+    assert_eq!(printed + missed.sum::<usize>(), LINES, "{warnings}");
+}
+
+fn terminate(child: &Child) {
+    let pid = rustix::process::Pid::from_child(child);
+    rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
 }

@@ -13,6 +13,7 @@ use std::{
 };
 
 use futures::Sink;
+use quorate_core::PeerId;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{sync::Notify, task::coop, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -334,8 +335,12 @@ impl<T> Producer<T> {
 
     /// Waits until every peer that the catalog lists as a consumer is connected, for at most
     /// [`STREAM_CONNECT_GRACE`](crate::limits::STREAM_CONNECT_GRACE). Cancel safe.
-    pub async fn wait_for_known_consumers(&self) {
-        self.shared.publication.wait_for_listed_consumers().await;
+    ///
+    /// Returns the peers that did not connect. They are unreachable, or require other tags.
+    pub async fn wait_for_known_consumers(&self) -> Vec<PeerId> {
+        let publication = &self.shared.publication;
+        publication.wait_for_listed_consumers().await;
+        publication.missing_consumers().into_iter().collect()
     }
 
     /// Waits until each item sent so far is in the queue of every consumer that selects it.

@@ -62,7 +62,7 @@ impl Publication {
     }
 
     /// Returns the peers that the catalog lists as consumers, and that are not connected.
-    fn missing_consumers(&self) -> BTreeSet<PeerId> {
+    pub(super) fn missing_consumers(&self) -> BTreeSet<PeerId> {
         let mut missing = self.subscribers(|peer| !peer.is_suspected() && self.admits(peer));
         for consumer in self.lock().consumers() {
             missing.remove(&consumer.peer);

@@ -240,6 +240,8 @@ async fn a_flush_waits_only_once_for_a_consumer_that_stays_away() {
         assert_eq!(producer.delivered().await, Ok(()));
     }
     assert_eq!(start.elapsed().as_secs(), STREAM_CONNECT_GRACE.as_secs());
+    let absent = producer.wait_for_known_consumers().await;
+    assert_eq!(absent, [f.mesh(0).peer()]);
 }
 
 #[tokio::test]
