@@ -17,6 +17,7 @@ use super::{
 use crate::{
     address::Address,
     causes::with_causes,
+    codes::clip,
     limits::{HANDSHAKE_TIMEOUT, MESH_STREAMS},
     transport::{ABORTED, Transport},
 };
@@ -61,7 +62,7 @@ pub(crate) async fn accept(transport: &Transport, quic: endpoint::Connection, pr
     let admitted = admitted.unwrap_or_else(|_| Err("no proof of the secret in time".to_owned()));
     if let Err(reason) = admitted {
         debug!(reason, "refused a mesh connection");
-        quic.close(CLOSED, crate::codes::clip(&reason));
+        quic.close(CLOSED, clip(&reason));
     }
 }
 
@@ -79,7 +80,10 @@ async fn admit(
     let _permit = permit.map_err(|_| "too many unauthenticated connections")?;
     let exporter = exporter(quic)?;
     let (mut send, mut recv) = quic.accept_bi().await.map_err(with_causes)?;
-    check(&mut recv, registry.proof(&exporter, true)).await?;
+    // A refusal closes the connection before the stream is dropped. The end of the stream could
+    // otherwise reach the dialer first, and hide the reason.
+    let checked = check(&mut recv, registry.proof(&exporter, true)).await;
+    checked.inspect_err(|reason| quic.close(CLOSED, clip(reason)))?;
     let connection = Connection::new(peer, protocol, Kind::Quic(quic.clone()));
     registry.add(&connection, transport.blocked())?;
     quic.set_receive_window(transport.tuning().link_window.into());
