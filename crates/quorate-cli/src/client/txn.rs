@@ -27,8 +27,9 @@ use super::{Target, answer::foreign, call::ApiRequest, input, kv::short, print, 
 /// Options of `quorate txn`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = r#"If all conditions in "if" hold, the operations in "then" run. Otherwise those in "else" run, and
-the exit code is 6. Keys and values are text; use "key_base64" and "value_base64" for other bytes.
+    after_help = r#"If all conditions in "if" hold, the operations in "then" run.
+Otherwise those in "else" run, and the exit code is 6.
+Keys and values are text; use "key_base64" and "value_base64" for other bytes.
 
 Conditions:                               Operations:
   {"key":K,"value":V}                       {"op":"put","key":K,"value":V}

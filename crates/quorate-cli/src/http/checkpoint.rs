@@ -341,7 +341,8 @@ pub(crate) async fn list(
 
 /// Reports the progress and the failures of checkpointing on this peer.
 #[utoipa::path(
-    get, path = "/v1/checkpoint_status", operation_id = "get_checkpoint_status", tag = "checkpoints",
+    get, path = "/v1/checkpoint_status", operation_id = "get_checkpoint_status",
+    tag = "checkpoints",
     responses((status = 200, description = "The status.", body = CheckpointStatusBody)),
 )]
 pub(crate) async fn status(
