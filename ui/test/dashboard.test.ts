@@ -13,7 +13,7 @@ browserTest("keys are text, and can be searched, paged, edited and deleted", asy
   const up = await world.start([...ALONE, "--tag", `note=${MARKUP}`]);
   world.run(["put", MARKUP, `<b>${MARKUP}</b>`, ...WAIT]);
   const lines = Array.from({ length: 60 }, (_, n) => `{"key":"n/${100 + n}","value":"/w=="}\n`);
-  world.run(["import", ...WAIT], 0, lines.join(""));
+  world.run(["import", "-", ...WAIT], 0, lines.join(""));
   assert.equal(world.run(["ui", ...WAIT]), `${up.ui}\n`);
   const page = await world.open(up.ui);
   await page.getByRole("cell", { name: `note=${MARKUP}` }).waitFor();
@@ -56,7 +56,7 @@ browserTest("an operator's actions run after a confirmation", async (world) => {
     world.start(["up", "--expect", "3", "--name", name, "--data-dir", name, "--backup", "backup"]);
   const [a, , c] = [await start("a"), await start("b"), await start("c")];
   world.run(["put", "k", "v", ...WAIT]);
-  world.run(["member", "transfer-leader", "--to", "a", ...WAIT]);
+  world.run(["member", "transfer-leader", "a", ...WAIT]);
   world.spawn(["lock", MARKUP, "--ttl", "10m", ...WAIT, "--", "/bin/cat"]);
   const page = await world.open(a.ui);
   await button(page, "Make b the leader").click();
@@ -73,7 +73,10 @@ browserTest("an operator's actions run after a confirmation", async (world) => {
   await page.getByLabel("Name (optional)").fill(MARKUP);
   await button(page, "Create").click();
   await page.getByTestId("checkpoint").getByText(MARKUP).waitFor();
-  await page.getByTestId("Restorable log indexes").getByText(/\d+ to \d+/).waitFor();
+  await page
+    .getByTestId("Restorable log indexes")
+    .getByText(/\d+ to \d+/)
+    .waitFor();
 
   await page.getByRole("link", { name: "Overview" }).click();
   await stop(c.process, "SIGKILL");

@@ -52,12 +52,10 @@ browserTest("no write is lost in a partition, a pause or the loss of a quorum", 
 
   await button(page, "Pause peer-1").click();
   await member(page, "[data-name=peer-1][data-role=paused]").waitFor();
-  await button(page, "Kill peer-2").click();
-  await button(page, "Kill peer-3").click();
+  await button(page, "Resume peer-1").click();
+  for (const n of [1, 2, 3]) await button(page, `Kill peer-${n}`).click();
   const stall = page.getByRole("alert").filter({ hasText: "The group is stalled" });
-  await stall.getByText(/quorum/i).waitFor();
-  for (const name of ["Resume peer-1", "Restart peer-2", "Restart peer-3"]) {
-    await button(page, name).click();
-  }
+  await stall.getByText(/No quorum.*peer-3.*start the missing voters/).waitFor();
+  for (const n of [1, 2, 3]) await button(page, `Restart peer-${n}`).click();
   await assertNothingLost(page);
 });

@@ -19,7 +19,6 @@ async function playground(world: World): Promise<void> {
   await screenshot(page, "playground");
   await button(page, "Light theme").click();
   await button(page, "Partition the network").click();
-  await button(page, "Pause peer-4").click();
   await page.waitForTimeout(4_000);
   await screenshot(page, "playground-partition");
   await page.setViewportSize({ width: 390, height: 800 });
@@ -28,7 +27,19 @@ async function playground(world: World): Promise<void> {
 
 async function dashboard(world: World): Promise<void> {
   const start = (name: string) =>
-    world.start(["up", "--expect", "3", "--name", name, "--data-dir", name, "--backup", "backup", "--tag", "zone=eu"]);
+    world.start([
+      "up",
+      "--expect",
+      "3",
+      "--name",
+      name,
+      "--data-dir",
+      name,
+      "--backup",
+      "backup",
+      "--tag",
+      "zone=eu",
+    ]);
   const [first] = [await start("db-1"), await start("db-2"), await start("db-3")];
   const page = await world.open(first.ui);
   world.spawn(["sub", "news"]);

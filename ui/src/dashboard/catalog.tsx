@@ -18,7 +18,10 @@ export function Catalog({ api, members }: { api: Api; members: Peer[] }): JSX.El
     api,
   ]);
   const isMember = (peer: CatalogPeer) => members.some(({ id }) => id === peer.id);
-  const peers = [...(data?.peers ?? [])].sort((a, b) => Number(isMember(a)) - Number(isMember(b)));
+  const peers = [...(data?.peers ?? [])].sort(
+    (a, b) =>
+      Number(isMember(a)) - Number(isMember(b)) || (a.name ?? a.id).localeCompare(b.name ?? b.id),
+  );
   const others = peers.filter((peer) => !isMember(peer)).length;
   const cut = peers.length > ROWS ? `; the first ${ROWS} are shown` : "";
   const row = (peer: CatalogPeer) => (
@@ -29,6 +32,7 @@ export function Catalog({ api, members }: { api: Api; members: Peer[] }): JSX.El
       <td>{names(Object.entries(peer.tags).map(([key, value]) => `${key}=${value}`))}</td>
       <td>{names(peer.groups.map((group) => group.name))}</td>
       <td>{names(peer.streams)}</td>
+      <td>{names(peer.subscriptions)}</td>
       <td>{names(peer.functions)}</td>
       <td class="number">{duration(peer.rtt_ms)}</td>
     </tr>
@@ -36,7 +40,15 @@ export function Catalog({ api, members }: { api: Api; members: Peer[] }): JSX.El
   return (
     <Card title="Catalog" aside={`${peers.length} known, ${others} outside this group${cut}`}>
       <Table
-        columns={["Peer", "Tags", "Groups", "Streams", "Functions", ">Round trip"]}
+        columns={[
+          "Peer",
+          "Tags",
+          "Groups",
+          "Publishes",
+          "Subscribes to",
+          "Functions",
+          ">Round trip",
+        ]}
         empty={error?.message ?? "The catalog is empty."}
       >
         {peers.slice(0, ROWS).map(row)}

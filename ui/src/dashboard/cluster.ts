@@ -34,14 +34,21 @@ function withCatchUp(cluster: Cluster): Cluster {
   if (!catchUp?.progress.active) return cluster;
   const { items, items_total, sources } = catchUp.progress;
   const progress = items / Math.max(items_total, 1);
-  const flows = sources.map(
-    ({ peer }): Link => ({
-      from: peer,
-      to: catchUp.peer,
-      kind: "snapshot",
-      class: providerClass(peers, peer),
-    }),
-  );
+  const isUp = (peer: string) =>
+    links.some(
+      ({ from, to, kind }) =>
+        kind !== "down" && [from, to].includes(peer) && [from, to].includes(catchUp.peer),
+    );
+  const flows = sources
+    .filter(({ peer }) => isUp(peer))
+    .map(
+      ({ peer }): Link => ({
+        from: peer,
+        to: catchUp.peer,
+        kind: "snapshot",
+        class: providerClass(peers, peer),
+      }),
+    );
   return {
     catchUp,
     peers: peers.map((peer) => (peer.id === catchUp.peer ? { ...peer, progress } : peer)),

@@ -100,7 +100,7 @@ function Dashboard({ onRefused }: { onRefused(): void }): JSX.Element {
         )}
         {playground && <Controls playground={playground} act={act} />}
         <Failure error={failure ?? (error?.status ? error : undefined)} />
-        {status && !error && <Problems status={status} />}
+        {status && !error && <Problems status={status} playground={playground} />}
         {tab === "overview" && !waiting && (
           <Overview {...{ api, status, samples, playground, act }} />
         )}

@@ -36,8 +36,7 @@ export function Overview(props: OverviewProps): JSX.Element | null {
     : status && fromPeer(status, members, catchUp);
   if (!cluster) return null;
   const facts =
-    status &&
-    `Commit index ${count(status.commit)} \u00b7 ${count(status.items)} items \u00b7 ${size(status.bytes)}`;
+    status && `Commit index ${count(status.commit)} \u00b7 ${size(status.bytes)} of state`;
   const actions = (peer: Peer) =>
     playground &&
     peer.playground && <PeerButtons playground={playground} peer={peer.playground} act={act} />;

@@ -7,7 +7,7 @@ import { count, duration } from "../common/format";
 import { Card } from "../common/layout";
 import { type Sample, WINDOW } from "./rates";
 
-const HEIGHT = 128;
+const HEIGHT = 148;
 
 type Field = "writes" | "p50" | "p99";
 

@@ -4,15 +4,29 @@ import type { JSX } from "preact";
 import { shortId } from "../common/format";
 import { Banner } from "../common/layout";
 import { Prose, sentence } from "./dialog";
-import type { Status } from "./types";
+import type { Playground, Status } from "./types";
 
-export function Problems({ status }: { status: Status }): JSX.Element {
+export function Problems({
+  status,
+  playground,
+}: {
+  status: Status;
+  playground?: Playground;
+}): JSX.Element {
+  const name = (id: string) =>
+    playground?.peers.find(({ peer }) => peer.startsWith(id))?.name ?? id;
+  const stall = status.standstill
+    ?.replace(/\b[0-9a-f]{10}\b/g, name)
+    .replace(
+      /election is in progress$/,
+      "$&. If it does not end, start or resume the other voters.",
+    );
   const conflict =
     status.conflict &&
     `Another history of this group, ${shortId(status.conflict)}, is reachable. Choose the history to keep; see \`quorate step-aside --help\`.`;
   const problems: [string, string | null | undefined][] = [
     ["This peer has stopped participating", status.poisoned],
-    ["The group is stalled", status.standstill],
+    ["The group is stalled", stall],
     ["Split brain", conflict],
     ["States have diverged", status.diverged],
     ["Disk problem", status.disk],

@@ -76,6 +76,7 @@ export interface CatalogPeer {
   tags: Record<string, string>;
   groups: { name: string }[];
   streams: string[];
+  subscriptions: string[];
   functions: string[];
 }
 

@@ -25,23 +25,25 @@ export interface Span {
 /** The most messages that are drawn. More would hide each other. */
 export const MESSAGES = 600;
 
-const [LEFT, RIGHT, AXIS, FAULT_ROW, FAULT_ROWS, LANE, BAR] = [52, 14, 22, 17, 4, 50, 20];
-const TOP = AXIS + FAULT_ROW * FAULT_ROWS + 12;
-
-const laneY = (peer: number) => TOP + peer * LANE;
+const [LEFT, RIGHT, AXIS, FAULT_ROW, MOST_FAULT_ROWS, LANE, BAR] = [52, 14, 22, 17, 8, 50, 20];
 
 /** Maps a time to a column, and clamps it to just outside the view. */
 type Scale = (time: number) => number;
 
-/** Assigns each fault to the row that has been free for the longest time. */
+/** Assigns each fault to the first free row, or else to the row that becomes free first. */
 const faultRows: number[] = (() => {
-  const ends = Array<number>(FAULT_ROWS).fill(-1);
+  const ends = Array<number>(MOST_FAULT_ROWS).fill(-1);
   return timeline.faults.rows.map(({ at, end }) => {
-    const row = ends.indexOf(Math.min(...ends));
+    const free = ends.findIndex((until) => until < at);
+    const row = free < 0 ? ends.indexOf(Math.min(...ends)) : free;
     ends[row] = Math.max(ends[row] ?? 0, end ?? run.duration, at);
     return row;
   });
 })();
+
+const TOP = AXIS + FAULT_ROW * Math.max(new Set(faultRows).size, 1) + 14;
+
+const laneY = (peer: number) => TOP + peer * LANE;
 
 export function messagesIn({ from, to }: Span): Message[] {
   return within(timeline.messages.rows, from - (to - from) / 4, to);
@@ -78,6 +80,8 @@ function FaultBand({ fault, row, x }: { fault: Fault; row: number; x: Scale }): 
   );
 }
 
+const ABBREVIATIONS: Record<string, string> = { leader: "L", follower: "F", candidate: "C" };
+
 function roleBars(peer: number, span: Span, x: Scale): JSX.Element[] {
   const changes = roleChanges[peer] ?? [];
   let drawnUpTo = -1;
@@ -86,8 +90,12 @@ function roleBars(peer: number, span: Span, x: Scale): JSX.Element[] {
     const [left, right] = [x(at), Math.max(x(end), x(at) + 2)];
     if (end < span.from || at > span.to || right < drawnUpTo + 0.5) return [];
     drawnUpTo = right;
-    const label =
-      role === "down" ? ["down"] : [`${role}, term ${term}`, `${role[0]?.toUpperCase()} ${term}`];
+    const labels = [
+      `${role}, term ${term}`,
+      `${role} ${term}`,
+      `${ABBREVIATIONS[role] ?? role} ${term}`,
+    ];
+    const label = role === "down" ? ["down"] : labels;
     return (
       <g key={index} class={`bar role-${role}`}>
         <title>{`${seconds(at)}: ${peerName(peer)} is ${role} in term ${term}`}</title>

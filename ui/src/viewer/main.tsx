@@ -64,7 +64,7 @@ function Legend({ span }: { span: Span }): JSX.Element {
       {["leader", "follower", "candidate", "learner", "down"].map((role) => (
         <RoleTag key={role} name={role} />
       ))}
-      <span>Under a lane, dots are successful client operations and crosses are failed ones.</span>
+      <span>Under a lane, lines are successful client operations and crosses are failed ones.</span>
       <span>{messages}</span>
       <span>Drag to pan; Ctrl and the wheel zoom.</span>
     </p>
@@ -118,6 +118,7 @@ function Viewer(): JSX.Element {
     `Seed ${run.seed}`,
     run.subject,
     `${run.peers} peers`,
+    run.groups > 1 && `one of ${run.groups} groups`,
     seconds(run.duration, 1),
     `${count(faults)} faults`,
     `${count(run.events)} events`,

@@ -42,6 +42,7 @@ interface RunRecord {
   subject: string | null;
   replay: string;
   peers: number;
+  groups: number;
   events: number;
   duration: number;
   violation: { invariant: string; detail: string; peer: number | null; at: number } | null;

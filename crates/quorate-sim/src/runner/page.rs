@@ -32,8 +32,15 @@ pub(super) fn render(build: impl Fn() -> World, replay: &str) -> String {
     let mut world = build();
     panics::silently(|| run_world(&mut world));
     let length = (world.events(), nanos(world.now()));
+    // The peers may run several groups. The page shows the one that failed, or else the main one.
+    let mut extra = world
+        .beside
+        .iter()
+        .filter(|_| world.checkers.violation.is_none());
+    let failed = extra.find(|it| it.violation().is_some());
+    let group = failed.map_or(world.group, |it| it.group);
     world = build();
-    let timeline = Timeline::new(world.numbers.clone(), world.tested.clone(), length);
+    let timeline = Timeline::new(group, world.numbers.clone(), world.tested.clone(), length);
     world.trace.timeline = Some(Box::new(timeline));
     panics::silently(|| run_world(&mut world));
 
@@ -43,6 +50,7 @@ pub(super) fn render(build: impl Fn() -> World, replay: &str) -> String {
         "subject": world.scenario.subject,
         "replay": replay,
         "peers": report.nodes,
+        "groups": world.beside.len() + 1,
         "events": report.events,
         "duration": report.simulated.as_micros() as u64,
         "violation": violation(&report),

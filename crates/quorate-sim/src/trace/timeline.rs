@@ -6,7 +6,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::{ClientOp, Effect, GroupView, Input, LinkId, PeerId, Reply, Role};
+use bytes::Bytes;
+use quorate_core::{
+    ClientOp, Effect, Event, GroupId, GroupView, Input, Lane, LinkId, PeerId, Reply, Role, wire,
+};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -110,6 +113,8 @@ pub(crate) struct Recorded {
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
     recorded: Recorded,
+    /// The group that is shown.
+    group: Option<GroupId>,
     tested: Option<Tested>,
     numbers: BTreeMap<PeerId, usize>,
     /// The inputs and effects that are still to come.
@@ -130,11 +135,13 @@ pub(crate) struct Timeline {
 impl Timeline {
     /// Starts the record of a run that will have `events` events and last `nanos`.
     pub(crate) fn new(
+        group: GroupId,
         numbers: BTreeMap<PeerId, usize>,
         tested: Option<Tested>,
         (events, nanos): (u64, u64),
     ) -> Self {
         Self {
+            group: Some(group),
             numbers,
             tested,
             remaining: events,
@@ -153,7 +160,10 @@ impl Timeline {
         self.recorded
     }
 
-    pub(crate) fn observe(&mut self, at: u64, peer: usize, view: &GroupView<'_>) {
+    pub(crate) fn observe(&mut self, at: u64, peer: usize, group: GroupId, view: &GroupView<'_>) {
+        if Some(group) != self.group {
+            return;
+        }
         let role = match view.role {
             Role::Leader => "leader",
             Role::Candidate => "candidate",
@@ -213,7 +223,17 @@ impl Timeline {
 
     pub(crate) fn input(&mut self, at: u64, peer: usize, input: &Input) {
         let at = micros(at);
-        if self.next_is_step() && !matches!(input, Input::Wake) {
+        let is_step = self.next_is_step();
+        let group = match input {
+            Input::Frame { lane, bytes, .. } => self.group_of(*lane, bytes),
+            Input::State { group, .. } | Input::Client { group, .. } => Some(*group),
+            Input::Wake => return,
+            _ => None,
+        };
+        if group.is_some() && group != self.group {
+            return;
+        }
+        if is_step {
             let text = describe::input(input, &|link| self.remote_name(peer, link));
             self.step(at, peer, text);
         }
@@ -239,7 +259,17 @@ impl Timeline {
 
     pub(crate) fn effect(&mut self, at: u64, peer: usize, effect: &Effect) {
         let at = micros(at);
-        if self.next_is_step() {
+        let is_step = self.next_is_step();
+        let group = match effect {
+            Effect::Send { lane, frame, .. } => self.group_of(*lane, frame),
+            Effect::State { group, .. } | Effect::Event(Event::Group { group, .. }) => Some(*group),
+            Effect::Disk(op) => Some(op.group),
+            _ => None,
+        };
+        if group.is_some() && group != self.group {
+            return;
+        }
+        if is_step {
             let text = describe::effect(effect, &|link| self.remote_name(peer, link));
             self.step(at, peer, text);
         }
@@ -284,6 +314,23 @@ impl Timeline {
         let number = self.fault_ends.remove(&end);
         if let Some(fault) = number.and_then(|number| self.recorded.faults.get(number)) {
             fault.end = Some(micros(at));
+        }
+    }
+
+    /// Returns the group of a frame. A frame with messages of several groups counts for the shown
+    /// one if it can.
+    fn group_of(&self, lane: Lane, frame: &Bytes) -> Option<GroupId> {
+        match lane {
+            Lane::Entries(group) => Some(group),
+            Lane::Control if self.is_detailed() => {
+                let messages = wire::decode_control(frame).ok()?;
+                let groups = messages.iter().filter_map(|message| match message {
+                    wire::Control::Group(envelope) => Some(envelope.address.group),
+                    _ => None,
+                });
+                groups.max_by_key(|group| Some(*group) == self.group)
+            }
+            Lane::Control | Lane::Bulk => None,
         }
     }
 

@@ -244,7 +244,7 @@ impl World {
             && self.checkers.has_changed(number, &view)
         {
             self.trace
-                .record(|timeline| timeline.observe(spot.at, number, &view));
+                .record(|timeline| timeline.observe(spot.at, number, self.group, &view));
             // Moved, and so made as a whole only here.
             self.checkers.observe(spot, &{ view });
         }

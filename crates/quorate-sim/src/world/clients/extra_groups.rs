@@ -37,7 +37,7 @@ pub(crate) const BESIDE: u64 = 1 << 63;
 #[derive(Debug)]
 pub(crate) struct ExtraGroupState {
     key: GroupKey,
-    group: GroupId,
+    pub(crate) group: GroupId,
     pub(crate) checkers: Checkers,
 }
 
@@ -94,6 +94,8 @@ impl World {
             if let Some(view) = living.peer.view(one.group)
                 && one.checkers.has_changed(spot.peer, &view)
             {
+                self.trace
+                    .record(|timeline| timeline.observe(spot.at, spot.peer, one.group, &view));
                 one.checkers.observe(spot, &view);
             }
         }
