@@ -67,6 +67,10 @@ pub const CATALOG_TICK: Duration = Duration::from_millis(250);
 /// Joins that may start in one [`CATALOG_TICK`]. One join finds all peers that its contact knows.
 pub const JOINS_PER_TICK: usize = 3;
 
+/// How long an unanswered dial counts against [`JOINS_PER_TICK`]. More handshakes would only slow
+/// an overloaded machine down, but a dead peer must not hold its slot for the whole dial.
+pub const JOIN_PATIENCE: Duration = Duration::from_secs(2);
+
 /// The longest backoff between attempts to join through one peer.
 pub const JOIN_BACKOFF: Duration = Duration::from_secs(30);
 

@@ -42,11 +42,12 @@ impl Contacts {
     }
 
     /// Returns the candidates to join through now. `reached` is the number of other peers in this
-    /// peer's overlay.
+    /// peer's overlay, and `pending` the number of dials that wait for an answer.
     pub(super) fn select(
         &mut self,
         candidates: &BTreeSet<PeerId>,
         reached: usize,
+        pending: usize,
         now: Instant,
         mut random: impl FnMut() -> u64,
     ) -> Vec<PeerId> {
@@ -72,7 +73,7 @@ impl Contacts {
         let mut due: Vec<_> = due.collect();
         // New candidates go first, so that many dead ones do not delay a live one.
         due.sort_by_cached_key(|(_, attempt)| (attempt.count, random()));
-        due.truncate(JOINS_PER_TICK - self.window.1);
+        due.truncate(JOINS_PER_TICK.saturating_sub(self.window.1.max(pending)));
         self.window.1 += due.len();
         let start = |(peer, attempt): (&PeerId, &mut Attempt)| {
             attempt.count = attempt.count.saturating_add(1);
@@ -95,17 +96,19 @@ mod tests {
     fn joins_are_rate_limited_and_a_new_candidate_goes_first() {
         let now = Instant::now();
         let mut contacts = Contacts::new(now);
-        assert_eq!(contacts.select(&peers(0..3), 0, now, || 0).len(), 3);
-        assert_eq!(contacts.select(&peers(0..4), 0, now, || 0), []);
-        let later = contacts.select(&peers(0..4), 0, now + CATALOG_TICK, || 0);
+        assert_eq!(contacts.select(&peers(0..3), 0, 0, now, || 0).len(), 3);
+        assert_eq!(contacts.select(&peers(0..4), 0, 0, now, || 0), []);
+        let later = contacts.select(&peers(0..4), 0, 0, now + CATALOG_TICK, || 0);
         assert_eq!((later.len(), later[0]), (JOINS_PER_TICK, PeerId([3; 32])));
+        let busy = contacts.select(&peers(0..4), 0, 2, now + CATALOG_TICK * 2, || 0);
+        assert_eq!(busy.len(), 1);
     }
 
     #[test]
     fn a_peer_in_an_overlay_waits_for_a_new_peer_to_join_by_itself() {
         let now = Instant::now();
         let mut contacts = Contacts::new(now);
-        let mut select = |after| contacts.select(&peers([1]), 100, now + after, || 500);
+        let mut select = |after| contacts.select(&peers([1]), 100, 0, now + after, || 500);
         assert_eq!(select(Duration::ZERO), []);
         assert_eq!(select(Duration::from_secs(2)), []);
         assert_eq!(select(Duration::from_secs(3)).len(), 1);
@@ -116,7 +119,7 @@ mod tests {
         let start = Instant::now();
         let mut contacts = Contacts::new(start);
         let ticks = (0..4_000).map(|tick| start + CATALOG_TICK * tick);
-        let is_due = |now: &Instant| !contacts.select(&peers([1]), 0, *now, || 0).is_empty();
+        let is_due = |now: &Instant| !contacts.select(&peers([1]), 0, 0, *now, || 0).is_empty();
         let attempts: Vec<_> = ticks.filter(is_due).collect();
         let gaps: Vec<_> = attempts.windows(2).map(|it| it[1] - it[0]).collect();
         assert!(gaps.is_sorted());

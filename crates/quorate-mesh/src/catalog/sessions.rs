@@ -22,7 +22,7 @@ use super::{
     session::{Origin, Queued, Report, SessionTask},
 };
 use crate::{
-    limits::{SESSION_LINGER, SESSION_MESSAGE_COST, SESSION_QUEUE_BYTES, SESSIONS},
+    limits::{JOIN_PATIENCE, SESSION_LINGER, SESSION_MESSAGE_COST, SESSION_QUEUE_BYTES, SESSIONS},
     mesh::Incoming,
 };
 
@@ -43,6 +43,7 @@ struct Session {
     room: Arc<Semaphore>,
     task: AbortHandle,
     dialed_at: Option<Instant>,
+    has_answered: bool,
     /// When the session began, or when its peer was last a neighbor.
     needed_at: Instant,
 }
@@ -61,6 +62,19 @@ impl Sessions {
 
     pub(super) fn has(&self, peer: PeerId) -> bool {
         self.current.contains_key(&peer)
+    }
+
+    pub(super) fn note_answer(&mut self, peer: PeerId) {
+        if let Some(session) = self.current.get_mut(&peer) {
+            session.has_answered = true;
+        }
+    }
+
+    /// Returns the number of recent dials that have had no answer yet.
+    pub(super) fn pending_dials(&self, now: Instant) -> usize {
+        let unanswered = self.current.values().filter(|it| !it.has_answered);
+        let dials = unanswered.filter_map(|session| session.dialed_at);
+        dials.filter(|at| now < *at + JOIN_PATIENCE).count()
     }
 
     /// Dials `peer`, at its `last_known` addresses if the catalog has none.
@@ -164,6 +178,7 @@ impl Sessions {
             queue: sender,
             room: Arc::new(Semaphore::new(SESSION_QUEUE_BYTES)),
             dialed_at: matches!(origin, Origin::Dial(..)).then_some(now),
+            has_answered: false,
             needed_at: now,
             task: self.tasks.spawn(task.run(origin)),
         }

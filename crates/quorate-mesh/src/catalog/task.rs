@@ -152,6 +152,9 @@ impl Task {
 
     fn on_report(&mut self, report: Report) {
         let now = Instant::now();
+        if let Report::Message(peer, _) = report {
+            self.sessions.note_answer(peer);
+        }
         match report {
             Report::Message(peer, frame) => match Message::decode(&frame) {
                 Some(Message::Gossip(bytes)) => {
@@ -195,7 +198,10 @@ impl Task {
             0 => 0,
             _ => entries.values().filter(|it| it.is_live()).count().max(1),
         };
-        let selected = self.contacts.select(&candidates, reached, now, random);
+        let pending = self.sessions.pending_dials(now);
+        let selected = self
+            .contacts
+            .select(&candidates, reached, pending, now, random);
         let selected = selected.into_iter().filter(|it| !self.sessions.has(*it));
         self.inputs.extend(selected.map(Input::Join));
     }
