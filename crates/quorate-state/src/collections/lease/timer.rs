@@ -4,11 +4,12 @@
 //! The leader adds time from its own monotonic clock to the lease clock. Every rule here counts
 //! less time than has passed and never more, so an expiry can be late but not early.
 //!
-//! | Failure | Rule |
-//! |---|---|
-//! | Elections renew leases for ever. | A new leader continues from the stored clock. It ticks at once and doubles the interval, so about half of even a short term counts. |
-//! | A stalled former leader revokes live leases. | A tick is void outside its term, and adds little more than its planned interval. |
-//! | Leases expire while there is no quorum. | The clock stops while a tick is uncommitted, and an interval is at most a quarter of the time to the next deadline. |
+//! - Elections must not renew leases for ever. A new leader continues from the stored clock. It
+//!   ticks soon and then doubles the interval, so about half of even a short term counts.
+//! - A stalled former leader must not revoke live leases. A tick is void outside its term, and adds
+//!   little more than its planned interval.
+//! - Leases must not expire for lack of a quorum. The clock stops while a tick is uncommitted, and
+//!   an interval is at most a quarter of the time to the next deadline.
 
 mod planted;
 

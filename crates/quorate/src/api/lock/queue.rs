@@ -103,8 +103,8 @@ impl LockQueue {
 
     /// Waits until `check` returns something for the holder and the waiters.
     ///
-    /// The first check is linearizable, and another follows whenever the queue changes. The wait has
-    /// no timeout and outlasts a lost quorum. Cancel-safe.
+    /// The first check is linearizable, and another follows whenever the queue changes. The wait
+    /// has no timeout and outlasts a lost quorum. Cancel-safe.
     ///
     /// # Errors
     /// [`ReadError::Closed`].
