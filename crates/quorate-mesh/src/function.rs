@@ -87,7 +87,7 @@ impl<Req, Res, E> Function<Req, Res, E> {
         }
     }
 
-    /// Declares that running a call twice is harmless, so a call fails over even if it may have run.
+    /// Declares that running a call twice is harmless, so it fails over even if it may have run.
     #[must_use]
     pub const fn idempotent(mut self) -> Self {
         self.idempotent = true;
