@@ -222,7 +222,7 @@ impl Up {
         let (_, address) = line.split_once("http://").unwrap();
         let address: String = address
             .chars()
-            .take_while(|c| !c.is_whitespace() && *c != '"')
+            .take_while(|c| !c.is_whitespace() && !matches!(c, '"' | '/'))
             .collect();
         self.http = address.parse().unwrap_or_else(|_| panic!("{line}"));
     }

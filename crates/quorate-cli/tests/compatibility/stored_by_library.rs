@@ -72,13 +72,18 @@ async fn data_written_by_this_library_opens_and_takes_writes() {
 /// Opens the directory, compares it with its record, writes to it, and restarts once more.
 async fn read_back_and_write(world: &World, starts_from: &str) {
     let expected = fixture::expected(&world.home());
+    // A running group upgrades its machine, which changes the digest, so the maps replay offline.
+    let maps = GroupKey::named("maps").group_id("quorate.collections");
+    let offline = data_dir::Recovery::new(world.home().join("data")).group(maps);
+    let replayed = offline.inspect().await.unwrap().digest.unwrap();
     let app = App::open(world).await;
     let recovery = app.net.recovery().unwrap();
     assert!(!recovery.fresh && !recovery.ended && recovery.damage.is_empty());
     assert_eq!(app.net.peer().to_string(), expected["peer"]);
     assert_eq!(app.contents().await, expected["contents"]);
     // Equal digests show that the log tail was applied exactly as the release applied it.
-    assert_eq!(app.digests().await, expected["digests"]);
+    assert_eq!(json!(replayed.0), expected["digests"][0]);
+    assert_eq!(app.digests().await[1], expected["digests"][1]);
     assert_eq!(app.started_from(), expected[starts_from]);
 
     app.write(ROUNDS).await;

@@ -117,13 +117,13 @@ mod tests {
         fn removing_ranks_gives_the_tree_of_the_remaining_items(
             first in any::<u16>(),
             len in prop_oneof![0_u32..40, 0_u32..3_000],
-            cuts in prop::collection::vec((0.0..1.1, prop_oneof![0_u64..40, 0_u64..3_000]), 1..8),
+            cuts in prop::collection::vec((0_u64..110, prop_oneof![0_u64..40, 0_u64..3_000]), 1..8),
         ) {
             let keys = (0..len).map(|i| (u32::from(first) + i).to_be_bytes().to_vec());
             let mut model: Model = keys.map(|key| (key.clone(), key)).collect();
             let mut tree = build(&model);
-            for (start, count) in cuts {
-                let start = ((start - 0.05_f64) * model.len() as f64) as u64;
+            for (percent, count) in cuts {
+                let start = percent.saturating_sub(5) * model.len() as u64 / 100;
                 let (ranks, before, digest) = (start..start + count, tree.clone(), tree.digest());
                 let removed = tree.remove_ranks(ranks.clone()).map_or(0, |removed| removed.len());
                 let mut rank = 0..;

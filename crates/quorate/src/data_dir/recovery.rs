@@ -75,6 +75,8 @@ pub struct Survivor {
     pub items: u64,
     /// The size of the state in bytes, without an opaque state.
     pub bytes: u64,
+    /// The state's digest as of `last`, or `None` if the machine has an opaque state.
+    pub digest: Option<Digest>,
     /// The cursor of the checkpoint that the log is replayed from, if there is one.
     pub checkpoint: Option<Cursor>,
     /// The reason for each newer checkpoint that could not be loaded.
@@ -176,6 +178,7 @@ impl Recovery {
             version: space::machine_version(&state.tree),
             items: View::new(&state.tree).count(&[]),
             bytes: state.tree.bytes(),
+            digest: self.machine.opaque().is_none().then(|| state.tree.digest()),
             checkpoint: from,
             skipped_checkpoints,
             damage: found.log.damage,

@@ -108,15 +108,13 @@ fn map_step(fixture: &mut Fixture, model: &mut MapModel, step: &Step) {
                 put(model, &step.key);
             }
             let expiry = None;
-            (
-                MapOp::Put {
-                    key,
-                    value,
-                    expiry,
-                    if_absent,
-                },
-                previous,
-            )
+            let op = MapOp::Put {
+                key,
+                value,
+                expiry,
+                if_absent,
+            };
+            (op, previous)
         }
         4 => {
             model.remove(&step.key);
@@ -140,17 +138,13 @@ fn map_step(fixture: &mut Fixture, model: &mut MapModel, step: &Step) {
         }
         7 => {
             model.retain(|key, _| ![&step.key, &step.other].contains(&key));
-            (
-                MapOp::RemoveMany(vec![key, other]),
-                count(before.len() - model.len()),
-            )
+            let removed = count(before.len() - model.len());
+            (MapOp::RemoveMany(vec![key, other]), removed)
         }
         8 => {
             model.retain(|key, _| !step.in_range(key));
-            (
-                MapOp::RemoveRange(step.range()),
-                count(before.len() - model.len()),
-            )
+            let removed = count(before.len() - model.len());
+            (MapOp::RemoveRange(step.range()), removed)
         }
         _ => {
             let items = before.iter().rev().filter(|(key, _)| step.in_range(key));

@@ -86,16 +86,12 @@ fn a_refused_operation_undoes_writes_and_range_removals() {
 }
 
 #[test]
-fn conditions_test_values_revisions_and_numbers() {
+fn conditions_test_existence_and_values() {
     let mut fixture = Fixture::new();
     fixture.run(&Command::All(vec![
-        insert("m", b"k", b"1"),
+        insert("m", b"k", b"v"),
         push("l", b"v"),
-        add("c", 7),
     ]));
-    let created = fixture.revision();
-    fixture.one(insert("m", b"k", b"v")).unwrap();
-    let modified = fixture.revision();
     let (first, second) = (0_u64.to_be_bytes(), 1_u64.to_be_bytes());
     for (kind, name, key, exists) in [
         (Kind::Map, "m", &b"k"[..], true),
@@ -124,6 +120,22 @@ fn conditions_test_values_revisions_and_numbers() {
             );
         }
     }
+    let (kind, name, key) = (Kind::Map, "l", Raw(b"k"));
+    let wrong = transaction(vec![Test::Exists { kind, name, key }.into()], Vec::new());
+    let found = Kind::List;
+    assert_eq!(
+        fixture.run(&wrong),
+        Outcome::Refused(Refusal::WrongKind { found })
+    );
+}
+
+#[test]
+fn conditions_compare_revisions_and_numbers() {
+    let mut fixture = Fixture::new();
+    fixture.run(&Command::All(vec![insert("m", b"k", b"1"), add("c", 7)]));
+    let created = fixture.revision();
+    fixture.one(insert("m", b"k", b"v")).unwrap();
+    let modified = fixture.revision();
     let (kind, name, key) = (Kind::Map, "m", Raw(b"k"));
     for (compare, expected) in [
         (Compare::Equal, [true, false, true, false, false, true]),
@@ -169,18 +181,6 @@ fn conditions_test_values_revisions_and_numbers() {
         ];
         assert_eq!(tests.map(|test| is_true(&mut fixture, test)), expected);
     }
-    let wrong = Test::Exists {
-        kind,
-        name: "c",
-        key,
-    };
-    let refused = Outcome::Refused(Refusal::WrongKind {
-        found: Kind::Counter,
-    });
-    assert_eq!(
-        fixture.run(&transaction(vec![wrong.into()], Vec::new())),
-        refused
-    );
 }
 
 #[test]
