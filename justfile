@@ -55,6 +55,12 @@ reference:
     QUORATE_WRITE_BOOK=1 cargo test -p quorate-cli --test book
     QUORATE_WRITE_BOOK=1 cargo test -p bank --test run
 
+# Rebuild the web pages that the crates embed (needs Node.js)
+ui:
+    npm --prefix ui ci
+    npm --prefix ui run format
+    npm --prefix ui run build
+
 # Run the demo: five peers replicate, and a sixth catches up
 demo *ARGS:
     cargo run --release --bin quorate -- demo {{ARGS}}

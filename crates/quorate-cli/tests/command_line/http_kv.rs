@@ -313,6 +313,35 @@ fn beyond_the_machine_a_token_is_needed() {
 }
 
 #[test]
+fn the_dashboard_needs_no_token_and_only_its_own_origin_is_accepted() {
+    let world = World::new();
+    let token = world.secret("token", "s3cret\n");
+    let up = world.up(&["--bootstrap", "alone", "--http-token-file", &token]);
+    for path in ["/ui", "/ui/app.js", "/ui/app.css"] {
+        let page = Request::get(path).send(up.http).unwrap();
+        assert_eq!(page.status, 200, "{path}");
+        let policy = page.header("content-security-policy").unwrap();
+        assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"));
+        assert_eq!(page.header("quorate-cursor"), None);
+    }
+    let status = |request: Request| request.send(up.http).unwrap().status;
+    let get = |path| Request::get(path).header("Authorization", "Bearer s3cret");
+    let own = format!("http://{}", up.http);
+    assert_eq!(
+        status(Request::get("/v1/status").header("Origin", &own)),
+        401
+    );
+    assert_eq!(status(get("/v1/status").header("Origin", &own)), 200);
+    let proxied = || get("/v1/status").header("Origin", "https://proxy.example");
+    assert_eq!(
+        status(proxied().header("Sec-Fetch-Site", "same-origin")),
+        200
+    );
+    assert_eq!(status(proxied().header("Sec-Fetch-Site", "same-site")), 403);
+    assert_eq!(status(get("/v1/playground")), 404);
+}
+
+#[test]
 fn a_peer_with_a_token_accepts_any_host() {
     let world = World::new();
     let token = world.secret("token", "s3cret\n");
