@@ -61,7 +61,7 @@ export class World {
     const child = this.spawn(args);
     assert(child.stdout);
     for await (const line of createInterface(child.stdout)) {
-      const http = /(http:\S+)\/ui\b/.exec(line)?.[1];
+      const http = /(http:\/\/[\d.:]+)/.exec(line)?.[1];
       if (http) return { process: child, ui: `${http}/ui`, http };
     }
     throw new Error(`quorate ${args.join(" ")} ended without an address`);

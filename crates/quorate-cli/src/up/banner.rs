@@ -50,7 +50,11 @@ pub(super) fn print(
             ("durability", durability.to_owned()),
             ("listen", listens.join(" ")),
             ("ticket", ticket.to_string()),
-            ("dashboard", format!("{http}/ui")),
+            // Not a URL, because scripts take the one URL of these lines as the API's address.
+            (
+                "dashboard",
+                "/ui at the address below, or `quorate ui --open`".to_owned(),
+            ),
             ("http", http),
         ];
         if let Some(data) = data {
