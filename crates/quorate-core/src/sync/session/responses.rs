@@ -79,14 +79,7 @@ impl Session {
                     pieces,
                 };
                 let (new, answers) = restore.keep(part, &kept);
-                if new > 0 {
-                    let (from, (start, end)) = (from.peer, items);
-                    out.push(SyncOut::Event(GroupEvent::RangeRestored {
-                        from,
-                        start,
-                        end,
-                    }));
-                }
+                out.extend((new > 0).then(|| restored_range(from, items)));
                 if answers || new > 0 {
                     self.on_progress(from, asked, new, bytes, out);
                 }
@@ -160,4 +153,9 @@ impl Session {
         }
         self.advance(out);
     }
+}
+
+fn restored_range(from: Member, (start, end): (u64, u64)) -> SyncOut {
+    let from = from.peer;
+    SyncOut::Event(GroupEvent::RangeRestored { from, start, end })
 }
