@@ -62,6 +62,10 @@ pub const LIST_MOVED_BYTES: u64 = 4 << 20;
 /// reported as one range, because listing a million keys would stall the group.
 pub const REPORTED_REMOVALS: u64 = 4_096;
 
+/// Previous values that a transaction logs for a rollback, before it takes a snapshot instead: at
+/// most 5 MiB of copies.
+pub const UNDO_ITEMS: usize = 128;
+
 /// Levels of nesting in a `Cbor` value: as many as `serde_json` parses, and few enough for the
 /// stack. The limit decides which rows decode, so all peers must use the same.
 pub const CBOR_DEPTH: usize = 128;

@@ -244,6 +244,16 @@ pub struct ApplyContext<'a> {
     planted: Planted,
     /// Ranges that were cut out of the tree. The replica frees them in slices.
     removed: Vec<Tree>,
+    undo: Option<Undo>,
+}
+
+/// The way back to the state before [`ApplyContext::atomic`].
+#[derive(Default, Debug)]
+struct Undo {
+    /// The previous value of each key that was written before the snapshot, in order.
+    items: Vec<(Vec<u8>, Option<Value>)>,
+    /// The tree before the first write that `items` does not cover.
+    snapshot: Option<Tree>,
 }
 
 impl<'a> ApplyContext<'a> {
@@ -268,6 +278,7 @@ impl<'a> ApplyContext<'a> {
             epoch: None,
             planted: Planted::default(),
             removed: Vec::new(),
+            undo: None,
         }
     }
 
@@ -376,6 +387,7 @@ impl<'a> ApplyContext<'a> {
         own: Vec<u8>,
         value: &[u8],
     ) -> Result<Option<Value>, InsertError> {
+        self.remember(&own);
         let old = self.tree.insert(&own, value)?;
         self.report(own, Some(value));
         Ok(old)
@@ -383,6 +395,7 @@ impl<'a> ApplyContext<'a> {
 
     /// As [`Self::put`], with the tree's own key.
     pub(crate) fn put_own(&mut self, own: Vec<u8>, value: &[u8]) -> Result<(), InsertError> {
+        self.remember(&own);
         self.tree.put(&own, value, &mut |_| {})?;
         self.report(own, Some(value));
         Ok(())
@@ -394,6 +407,7 @@ impl<'a> ApplyContext<'a> {
         own: Vec<u8>,
         change: impl FnOnce(Option<ValueRef<'_>>) -> Option<Vec<u8>>,
     ) -> Result<(), InsertError> {
+        self.remember(&own);
         if let Some(value) = self.tree.update(&own, change)? {
             self.report_bytes(own, Some(value.into()));
         }
@@ -402,6 +416,7 @@ impl<'a> ApplyContext<'a> {
 
     /// As [`Self::remove`], with the tree's own key.
     pub(crate) fn remove_own(&mut self, own: Vec<u8>) -> Option<Value> {
+        self.remember(&own);
         let old = self.tree.remove(&own)?;
         self.report(own, None);
         Some(old)
@@ -414,6 +429,7 @@ impl<'a> ApplyContext<'a> {
 
     /// Writes the tree's own key without reporting a change.
     pub(crate) fn put_hidden(&mut self, own: &[u8], value: &[u8]) -> Result<(), Refusal> {
+        self.remember(own);
         Ok(self.tree.put(own, value, &mut |_| {})?)
     }
 
@@ -423,6 +439,7 @@ impl<'a> ApplyContext<'a> {
         own: &[u8],
         change: impl FnOnce(Option<ValueRef<'_>>) -> Vec<u8>,
     ) -> Result<(), Refusal> {
+        self.remember(own);
         self.tree.update(own, |value| Some(change(value)))?;
         Ok(())
     }
@@ -430,12 +447,16 @@ impl<'a> ApplyContext<'a> {
     /// Removes the tree's own key without reporting a change. Returns true if it existed.
     pub(crate) fn remove_hidden(&mut self, own: &[u8]) -> bool {
         let mut existed = false;
+        self.remember(own);
         self.tree.take_out(own, &mut |_| existed = true);
         existed
     }
 
     /// Removes the tree's items with these ranks in O(log n), without reporting changes.
     pub(crate) fn remove_ranks(&mut self, ranks: Range<u64>) {
+        if let Some(undo) = &mut self.undo {
+            undo.snapshot.get_or_insert_with(|| self.tree.clone());
+        }
         self.removed.extend(self.tree.remove_ranks(ranks));
     }
 
@@ -477,6 +498,50 @@ impl<'a> ApplyContext<'a> {
             }
         }
         result
+    }
+
+    /// As [`Self::transaction`], for items only, and without nesting.
+    ///
+    /// After a snapshot, each write copies the nodes on its path. A short command therefore logs
+    /// the previous values instead. The tree is canonical, so writing them back restores it.
+    pub(crate) fn atomic<T, E>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T, E>,
+    ) -> Result<T, E> {
+        debug_assert!(self.undo.is_none());
+        let reported = self.feed.as_ref().map_or(0, |feed| feed.len());
+        self.undo = Some(Undo::default());
+        let result = work(self);
+        let Some(undo) = self.undo.take().filter(|_| result.is_err()) else {
+            return result;
+        };
+        if let Some(snapshot) = undo.snapshot {
+            *self.tree = snapshot;
+        }
+        for (own, value) in undo.items.into_iter().rev() {
+            match value {
+                Some(value) => self.tree.insert(&own, &value.into_bytes()),
+                None => Ok(self.tree.remove(&own)),
+            }
+            .expect("the tree has held this item before");
+        }
+        if let Some(feed) = &mut self.feed {
+            feed.truncate(reported);
+        }
+        result
+    }
+
+    /// Makes the coming write of a key reversible, within [`Self::atomic`].
+    fn remember(&mut self, own: &[u8]) {
+        let Some(undo) = self.undo.as_mut().filter(|undo| undo.snapshot.is_none()) else {
+            return;
+        };
+        if undo.items.len() < crate::limits::UNDO_ITEMS {
+            let previous = self.tree.get(own).map(|value| value.to_value());
+            undo.items.push((own.to_vec(), previous));
+        } else {
+            undo.snapshot = Some(self.tree.clone());
+        }
     }
 
     /// Reports the change of a key, as the tree has it.

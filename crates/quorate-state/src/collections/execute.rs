@@ -1,7 +1,7 @@
 //! Execution of commands under machine version 2, and the encoding of their outcomes.
 //!
-//! A refused command changes nothing. A rollback makes the command copy each node that it touches,
-//! so most single operations avoid one: they check everything before their first write.
+//! A refused command changes nothing. Preparing for a rollback has a cost, so most single
+//! operations check everything before their first write.
 
 use bytes::Bytes;
 use quorate_core::Bug;
@@ -25,11 +25,11 @@ pub(super) fn command(cx: &mut ApplyContext<'_>, command: &Command<'_>) -> Resul
             let mut out = Outcomes::one(cx);
             match op.items() {
                 0 => apply(cx, op, &mut out)?,
-                _ => cx.transaction(|cx| apply(cx, op, &mut out))?,
+                _ => cx.atomic(|cx| apply(cx, op, &mut out))?,
             }
             Ok(out.finish())
         }
-        Command::All(ops) => cx.transaction(|cx| {
+        Command::All(ops) => cx.atomic(|cx| {
             // A command that version 1 accepts must not become too large by the upgrade.
             let mut out = Outcomes::all(cx, ops.len(), command.version() > 1);
             for (at, op) in (0..).zip(ops) {
@@ -46,7 +46,7 @@ pub(super) fn command(cx: &mut ApplyContext<'_>, command: &Command<'_>) -> Resul
             let failed = first_failed(cx, conditions)?;
             let ops = if failed.is_none() { then } else { otherwise };
             let mut out = Outcomes::transaction(cx, failed, ops.len());
-            cx.transaction(|cx| ops.iter().try_for_each(|op| apply(cx, op, &mut out)))?;
+            cx.atomic(|cx| ops.iter().try_for_each(|op| apply(cx, op, &mut out)))?;
             Ok(out.finish())
         }
     }

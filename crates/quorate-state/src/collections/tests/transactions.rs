@@ -86,6 +86,44 @@ fn a_refused_operation_undoes_writes_and_range_removals() {
 }
 
 #[test]
+fn a_rollback_restores_the_writes_before_and_after_its_snapshot() {
+    let mut fixture = Fixture::new();
+    let keys: Vec<_> = (0..limits::UNDO_ITEMS as u32)
+        .map(u32::to_be_bytes)
+        .collect();
+    let large = vec![7; 2 * limits::INLINE_VALUE as usize];
+    fixture.run(&Command::All(vec![
+        grant(1),
+        insert("m", &keys[0], &large),
+        push("l", b"v"),
+    ]));
+    let (name, kind) = ("l", Kind::List);
+    let pop = Op::List {
+        name,
+        op: ListOp::Pop(End::Front),
+    };
+    let set = Op::Set {
+        name: "s",
+        op: SetOp::Insert(Raw(b"k")),
+    };
+    let remove = Op::Map {
+        name: "m",
+        op: MapOp::Remove { key: Raw(&keys[0]) },
+    };
+    for (writes, last) in [
+        (1, remove),
+        (3, Op::Clear { kind, name }),
+        (keys.len(), grant(2)),
+    ] {
+        let mut ops = vec![pop.clone(), push(name, b"w"), set.clone(), grant(1)];
+        ops.extend(keys[..writes].iter().map(|key| insert("m", key, b"new")));
+        ops.extend([last, add("c", 1), add("c", -2)]);
+        let refused = Outcome::Refused(Refusal::OutOfBounds { value: 1 });
+        assert_eq!(fixture.run(&transaction(Vec::new(), ops)), refused);
+    }
+}
+
+#[test]
 fn conditions_test_existence_and_values() {
     let mut fixture = Fixture::new();
     fixture.run(&Command::All(vec![
