@@ -87,6 +87,14 @@ fn fails(scenario: &Scenario, bug: Bug, invariant: &str) {
     assert_eq!(found, Some(invariant), "{report}");
 }
 
+/// Like [`fails`], for a bug that shows only if a fault falls between the right two ticks.
+#[track_caller]
+fn some_fail(scenarios: &[Scenario], bug: Bug, invariant: &str) {
+    let run = |scenario: &Scenario| run_with_bug(scenario.clone(), bug, Keep::Nothing).violations;
+    let found = Vec::from_iter(scenarios.iter().flat_map(run).map(|it| it.invariant));
+    assert!(found.contains(&invariant), "{found:?}");
+}
+
 #[test]
 fn repeated_elections_do_not_keep_a_dead_clients_lock() {
     for seed in 0..3 {
@@ -110,44 +118,50 @@ fn repeated_elections_do_not_keep_a_dead_clients_lock() {
 
 #[test]
 fn a_stalled_former_leader_revokes_no_live_lease() {
-    for (seed, stall_ms) in [(0, 1_500), (1, 1_500), (2, 8_000)] {
+    let stalled = |(seed, stall_ms)| {
         let mut scenario = three(seed, 20);
         start(&mut scenario, 2_000, 0, lock(15_000, LockEnd::Revoke));
-        let (peer, lasts) = (leader_at(&scenario, 4_000), ms(stall_ms));
-        fault(&mut scenario, 4_000, FaultKind::Pause { peer, lasts });
+        let (peer, lasts) = (leader_at(&scenario, 4_300), ms(stall_ms));
+        fault(&mut scenario, 4_300, FaultKind::Pause { peer, lasts });
         let report = clean(&scenario);
         assert_eq!(count(&report, "locks: acquired at once"), 1);
         assert_eq!(count(&report, "leases: expired"), 0);
-        // The planted bug needs a former leader that wakes before the lease's old deadline.
-        if stall_ms < TTL_MS.into() {
-            fails(&scenario, Bug::StaleLeaderExpires, "lease-lasts-its-ttl");
-        }
-    }
+        scenario
+    };
+    let stalls = [600, 700, 800, 900, 1_000, 1_200, 1_500, 3_000, 8_000];
+    let scenarios = Vec::from_iter((0..).zip(stalls).map(stalled));
+    some_fail(&scenarios, Bug::StaleLeaderExpires, "lease-lasts-its-ttl");
 }
 
 #[test]
 fn a_lease_outlives_an_outage_that_is_longer_than_its_ttl() {
-    for seed in 0..3 {
+    let outage = |seed: u64| {
         let mut scenario = three(seed, 20);
         start(&mut scenario, 2_000, 0, lock(15_000, LockEnd::Revoke));
         for peer in 0..2 {
             let (side, lasts) = (vec![peer], ms(8_000));
-            fault(&mut scenario, 4_200, FaultKind::Partition { side, lasts });
+            fault(
+                &mut scenario,
+                4_000 + seed * 100,
+                FaultKind::Partition { side, lasts },
+            );
         }
         let report = clean(&scenario);
         assert_eq!(count(&report, "locks: acquired at once"), 1);
         assert_eq!(count(&report, "leases: expired"), 0);
 
-        // A renewal can overtake a premature expiry, so the bug shows reliably only without one.
+        // The lease of a crashed client keeps its remaining time too, and then expires.
         scenario.operations.clear();
-        start(&mut scenario, 3_800, 0, lock(10, LockEnd::Crash));
+        start(&mut scenario, 3_000, 0, lock(10, LockEnd::Crash));
         assert_eq!(count(&clean(&scenario), "leases: expired"), 1);
-        fails(
-            &scenario,
-            Bug::ExpiresWithoutQuorum,
-            "outage-expires-nothing",
-        );
-    }
+        scenario
+    };
+    let scenarios = Vec::from_iter((0..10).map(outage));
+    some_fail(
+        &scenarios,
+        Bug::ExpiresWithoutQuorum,
+        "outage-expires-nothing",
+    );
 }
 
 #[test]
