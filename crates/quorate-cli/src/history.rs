@@ -37,7 +37,8 @@ null, and a key that is not UTF-8 is in \"key_base64\". A write that changed not
 failed compare and swap, has no line. A key that expired has \"expired\":true.
 
 With --all, the lines describe every collection, including those of a program that uses the library.
-Each has \"collection\", \"kind\" and \"event\". Keys and values are base64 of their stored encodings.
+Each line has \"collection\", \"kind\" and \"event\". Keys and values are base64 of their stored
+encodings.
 
 Without --from, the output starts where the backup's last unbroken range starts. The keys that
 existed at that index come first, so the lines always add up to the group's state.

@@ -377,6 +377,11 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
         }
         check_fault(number, fault, scenario)?;
     }
+    if let Some((number, what)) = scenario.unfit_task() {
+        return Err(ScenarioError::Unfit(format!(
+            "operations[{number}]: {what}"
+        )));
+    }
     for (number, operation) in scenario.operations.iter().enumerate() {
         check_operation(number, operation, peers)?;
         check_subject(number, operation, scenario.subject.as_deref())?;

@@ -23,7 +23,7 @@ pub enum Task {
     /// Reads keys from the peer's local state. One transaction then writes the first key, adds to
     /// a counter and appends to a list, unless one of the keys has changed.
     Transact {
-        /// The keys' numbers.
+        /// The numbers of at most 64 keys.
         keys: Vec<u32>,
         /// Whether the conditions compare modified cursors instead of values.
         by_cursor: bool,
@@ -44,7 +44,7 @@ pub enum Task {
     },
     /// Erases the disks of all other peers, and recovers the group from this peer's data directory.
     /// It is skipped unless the peer runs and has a disk with checkpoints. The scenario must have
-    /// no operations but tasks.
+    /// only tasks, and none with an idempotency key.
     Recover,
 }
 
@@ -112,6 +112,25 @@ impl Action {
 }
 
 impl Scenario {
+    /// Returns the position and the reason of the first operation that the task checkers could not
+    /// judge.
+    pub(super) fn unfit_task(&self) -> Option<(usize, &'static str)> {
+        let tasks = Vec::from_iter(self.operations.iter().map(|it| it.action.task()));
+        let recovers = tasks.contains(&Some(Task::Recover));
+        let mut all = self.operations.iter().zip(&tasks).enumerate();
+        all.find_map(|(number, (operation, task))| match task {
+            _ if self.subject.is_some() => None,
+            Some(Task::Transact { keys, .. }) if keys.len() > 64 => {
+                Some((number, "a transaction reads at most 64 keys"))
+            }
+            _ if recovers && (task.is_none() || operation.client.is_some()) => Some((
+                number,
+                "a scenario with a recovery takes only tasks, without a \"client\"",
+            )),
+            _ => None,
+        })
+    }
+
     /// Returns true if an operation is a [`Task`].
     pub(crate) fn has_tasks(&self) -> bool {
         let mut actions = self.operations.iter().map(|operation| &operation.action);

@@ -236,7 +236,12 @@ fn a_scenario_file_keeps_its_tasks() {
     let scenario = AnyFamily::Recovery.draw(3, 3, 5);
     let story = "tasks".to_owned();
     let file = ScenarioFile { story, scenario };
-    assert_eq!(ScenarioFile::parse(&file.to_json()), Ok(file));
+    assert_eq!(ScenarioFile::parse(&file.to_json()), Ok(file.clone()));
+
+    let mut unfit = file;
+    unfit.scenario.operations[0].client = Some(0);
+    let error = ScenarioFile::parse(&unfit.to_json()).unwrap_err();
+    assert!(error.to_string().contains("with a recovery"), "{error}");
 }
 
 #[test]
