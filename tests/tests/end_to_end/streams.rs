@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 use quorate::{
-    mesh::{SendError, SlowConsumer},
+    Cbor,
+    mesh::{SendError, SlowConsumer, Topic},
     testing::Cluster,
 };
+use serde_json::{Value, json};
 
 use crate::common::{assert_equal, fill, soon};
 
@@ -61,4 +63,23 @@ async fn a_stalled_consumer_causes_no_election_in_a_group_under_load() {
         assert_eq!((stats.producers, stats.reconnects), (1, 0));
         assert!(stats.queued_bytes < 2 << 20, "{stats:?}");
     }
+}
+
+#[tokio::test]
+async fn json_values_cross_an_in_process_cluster_as_cbor() {
+    const EVENTS: Topic<Cbor<Value>> = Topic::new("events");
+    let cluster = soon(Cluster::builder(2).memory().mesh().start())
+        .await
+        .unwrap();
+    let mut consumer = cluster.mesh(1).consume(EVENTS).unwrap();
+    let event = json!({ "kind": "login", "tries": [1, 2] });
+
+    let plain = cluster.mesh(0).produce::<Value>(EVENTS.name()).unwrap();
+    let refused = plain.send(event.clone()).await.unwrap_err();
+    assert!(refused.to_string().contains("Cbor"), "{refused}");
+
+    let producer = cluster.mesh(0).produce(EVENTS).unwrap();
+    producer.send(Cbor(event.clone())).await.unwrap();
+    let message = soon(consumer.recv()).await.unwrap().unwrap();
+    assert_eq!((message.value.0, message.producer), (event, producer.id()));
 }

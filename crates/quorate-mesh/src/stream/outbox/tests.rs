@@ -199,7 +199,7 @@ fn run(policy: SlowConsumer, expires: bool, steps: &[(u8, bool)]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1_000, failure_persistence: None, ..<_>::default() })]
+    #![proptest_config(ProptestConfig::with_cases(1_000))]
 
     #[test]
     fn every_item_arrives_once_and_in_order_or_is_counted_as_missed(
