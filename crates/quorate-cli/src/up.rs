@@ -135,6 +135,11 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
         _ = stopped => log.line("stopped"),
         () = signals.asked() => log.line("stopped immediately"),
     }
+    check_end(&network)
+}
+
+/// Fails if the peer has stopped by itself.
+fn check_end(network: &Network) -> Result<(), Failure> {
     if network.has_ended() {
         return Err(data_dir::stale());
     }

@@ -12,7 +12,8 @@ const LAYERS: [(&str, &[&str]); 3] = [
     (
         "quorate",
         &[
-            "base", "data_dir", "model", "mailbox", "driver", "api", "backup", "history", "testing",
+            "base", "data_dir", "model", "mailbox", "driver", "api", "mesh", "backup", "history",
+            "testing",
         ],
     ),
     (
