@@ -60,7 +60,7 @@ export function Coordination({ api }: { api: Api }): JSX.Element {
       <td class="mono address">{lease.lease}</td>
       <td class="number">{duration(lease.ttl_ms)}</td>
       <td class="number">{duration(lease.remaining_ms)}</td>
-      <td class="number">{count(lease.keys)}</td>
+      <td class="number">{count(lease.attached)}</td>
     </tr>
   );
   return (
@@ -82,7 +82,7 @@ export function Coordination({ api }: { api: Api }): JSX.Element {
       />
       <Card title="Leases" aside={more(leases)}>
         <Table
-          columns={["Lease", ">TTL", ">Remaining", ">Attached keys"]}
+          columns={["Lease", ">TTL", ">Remaining", ">Attached keys and locks"]}
           empty="There are no leases."
         >
           {(leases?.leases ?? []).map(row)}

@@ -95,8 +95,8 @@ export interface Page {
 export interface Lease {
   lease: string;
   ttl_ms: number;
-  remaining_ms?: number;
-  keys?: number;
+  remaining_ms: number;
+  attached: number;
 }
 
 export interface Lock {
