@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::{Leases, is_transient};
-use crate::limits::LEASE_RETRY;
+use crate::limits::{LEASE_RETRY, MAX_TTL};
 
 /// What this peer knows about a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -126,7 +126,10 @@ pub(super) async fn run(
 
 /// Renews a lease three times per TTL. Returns when the lease has ended.
 async fn keep_alive(leases: &Leases, id: LeaseId, ttl: Duration, status: &watch::Sender<Status>) {
-    let (start, mut changes) = (Instant::now(), status.subscribe());
+    // Sleeping first saves a short-lived lease the wake-ups for its changes of status.
+    let mut next = Instant::now() + ttl.min(MAX_TTL) / 3;
+    sleep_until(next).await;
+    let mut changes = status.subscribe();
     let granted = changes.wait_for(|status| *status != Status::Granting);
     if granted
         .await
@@ -137,7 +140,6 @@ async fn keep_alive(leases: &Leases, id: LeaseId, ttl: Duration, status: &watch:
     // A keep-alive that a failed leader has taken is never answered, so the next one does not wait
     // for it. Each times out, which bounds their number.
     let mut in_flight = FuturesUnordered::new();
-    let mut next = start + ttl / 3;
     while *status.borrow() != Status::Ended {
         tokio::select! {
             () = sleep_until(next) => {

@@ -24,8 +24,8 @@ use crate::{
     limits::LEASE_RETRY,
 };
 
-/// The time after which a guard starts to watch its queue. A lock that is held only briefly then
-/// costs no read.
+/// The time after which a place's task starts to watch for a loss. A lock that is held only briefly
+/// then costs no read and no wake-up.
 const WATCH_AFTER: Duration = Duration::from_millis(50);
 
 /// The lease under which a handle locks.
@@ -209,23 +209,20 @@ impl Task {
 
     /// Completes one TTL after the lock was lost, which gives its holder time to stop.
     async fn outlast_loss(&self) {
+        sleep(WATCH_AFTER).await;
         let mut phases = self.phase.subscribe();
         let phase = phases.wait_for(|phase| !matches!(phase, Phase::Waiting));
         let Ok(Phase::Held(validity)) = phase.await.map(|phase| phase.clone()) else {
             return;
         };
         let lease = self.lease.id();
-        let removed = async {
-            sleep(WATCH_AFTER).await;
-            let removed = self.queue.wait(move |state, kind, name| {
-                (!lock::contends(state, kind, name, lease)).then_some(())
-            });
-            // An error means that this peer cannot tell any more.
-            drop(removed.await);
-        };
+        let removed = self.queue.wait(move |state, kind, name| {
+            (!lock::contends(state, kind, name, lease)).then_some(())
+        });
         tokio::select! {
             () = validity.over() => {}
-            () = removed => {}
+            // An error means that this peer cannot tell any more.
+            _ = removed => {}
         }
         self.phase.send_modify(Phase::lose);
         sleep(self.lease.ttl()).await;
@@ -283,11 +280,13 @@ impl LockGuard {
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut phase = self.place.phase.subscribe();
         async move {
-            drop(
-                phase
-                    .wait_for(|phase| !matches!(phase, Phase::Held(_)))
-                    .await,
-            )
+            let Phase::Held(validity) = phase.borrow().clone() else {
+                return;
+            };
+            tokio::select! {
+                () = validity.over() => {}
+                _ = phase.wait_for(|phase| !matches!(phase, Phase::Held(_))) => {}
+            }
         }
     }
 
