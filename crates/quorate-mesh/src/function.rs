@@ -28,7 +28,7 @@ use std::{
     collections::HashMap,
     fmt,
     marker::PhantomData,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU32},
+    sync::{Arc, Mutex, atomic::AtomicU32},
     time::Duration,
 };
 
@@ -44,7 +44,7 @@ pub use self::{
 use crate::{
     Mesh,
     limits::{CALL_CONCURRENCY, CALL_TIMEOUT},
-    mesh::{Incoming, Service},
+    mesh::{Incoming, Service, lock},
 };
 
 /// The declaration of a function: its name, its request, reply and error types, and its defaults.
@@ -149,9 +149,4 @@ impl Service for Functions {
     async fn accept(self: Arc<Self>, mesh: Mesh, incoming: Incoming) {
         dispatch::serve_stream(&self, &mesh, incoming).await;
     }
-}
-
-/// No application code runs under these locks, so their data is valid even after a panic.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

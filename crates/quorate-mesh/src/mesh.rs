@@ -18,13 +18,18 @@ use quorate_core::PeerId;
 use quorate_net::mesh::{
     ConnectError, Connection, MeshTransport, Protocol, RecvStream, SendStream, UNAVAILABLE,
 };
-use tokio::{runtime::Handle, sync::mpsc, task::AbortHandle};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, watch},
+    task::AbortHandle,
+    time::timeout,
+};
 use tokio_util::sync::CancellationToken;
 
 use self::pool::Pool;
 use crate::{
     catalog::{self, Catalog, Offer, OfferKind, RecordError},
-    limits::SESSIONS,
+    limits::{DEPARTURE_TIME, SESSIONS},
 };
 
 /// A peer's handle to the mesh: the catalog of peers, streams and functions. Clones refer to the
@@ -43,6 +48,13 @@ struct Inner {
     services: Mutex<BTreeMap<Protocol, Registered>>,
     /// Asks the catalog's task to announce the departure and then stop the transport.
     closing: CancellationToken,
+    /// Each [`CloseDelay`] holds a receiver.
+    delays: watch::Sender<()>,
+}
+
+/// Keeps a closing mesh's connections open for a last message, for at most [`DEPARTURE_TIME`].
+pub(crate) struct CloseDelay {
+    _receiver: watch::Receiver<()>,
 }
 
 /// The mesh is closed on this peer.
@@ -86,6 +98,7 @@ impl Mesh {
             pool: Pool::default(),
             services: Mutex::default(),
             closing: CancellationToken::new(),
+            delays: watch::Sender::default(),
         }));
         let (sessions, incoming) = mpsc::channel(SESSIONS);
         mesh.spawn(catalog::measure_rtts(
@@ -96,8 +109,13 @@ impl Mesh {
         let stop = StopOnDrop(mesh.clone());
         mesh.spawn(async move {
             let mesh = &stop.0;
+            let catalog = catalog::run(catalog, transport, incoming, closing);
+            let last_messages = async {
+                mesh.0.closing.cancelled().await;
+                drop(timeout(DEPARTURE_TIME, mesh.0.delays.closed()).await);
+            };
             tokio::select! {
-                () = catalog::run(catalog, transport, incoming, closing) => {}
+                _ = futures::future::join(catalog, last_messages) => {}
                 () = mesh.accept_connections(accepted, sessions) => {}
                 () = mesh.0.pool.close_idle() => {}
             }
@@ -118,7 +136,9 @@ impl Mesh {
 
     /// Announces this peer's departure and closes all mesh connections, within half a second.
     ///
-    /// Items and calls in flight are lost. Groups are not affected. Closing twice is harmless.
+    /// Items and calls in flight are lost. Producers tell their consumers how many items they miss,
+    /// and consumers unsubscribe. Groups are not affected. Closing twice is harmless.
+    ///
     /// Cancel-safe: once polled, the mesh closes even if the future is dropped.
     pub async fn close(&self) {
         self.0.closing.cancel();
@@ -133,6 +153,17 @@ impl Mesh {
     /// Waits until the mesh or its network is closed. Cancel-safe.
     pub fn closed(&self) -> impl Future<Output = ()> + Send + use<> {
         self.0.transport.stopped()
+    }
+
+    /// Returns a token that is cancelled when the mesh starts to close.
+    pub(crate) fn closing(&self) -> CancellationToken {
+        self.0.closing.child_token()
+    }
+
+    pub(crate) fn delay_close(&self) -> CloseDelay {
+        CloseDelay {
+            _receiver: self.0.delays.subscribe(),
+        }
     }
 
     /// Runs a task on the mesh's runtime until it ends or the mesh closes.

@@ -70,15 +70,27 @@ impl PeerFilter {
 
     /// Returns true if `peer` meets all conditions.
     pub fn matches(&self, peer: &PeerInfo) -> bool {
+        self.decide(peer) == Some(true)
+    }
+
+    /// Returns true if `peer` fails a condition. A peer whose RTT is still unknown does not.
+    pub(crate) fn excludes(&self, peer: &PeerInfo) -> bool {
+        self.decide(peer) == Some(false)
+    }
+
+    /// Returns whether `peer` matches, or `None` if that depends on an RTT that is still unknown.
+    pub(crate) fn decide(&self, peer: &PeerInfo) -> Option<bool> {
         let has_tag = |(key, value): &(String, Option<String>)| match value {
             Some(value) => peer.tag(key) == Some(value),
             None => peer.tag(key).is_some(),
         };
-        let is_near = |limit| peer.rtt().is_some_and(|rtt| rtt <= limit);
+        let matches = self.tags.iter().all(has_tag)
+            && self.predicates.iter().all(|predicate| predicate.0(peer));
         // The RTT comes last, so that only peers which match otherwise are measured.
-        self.tags.iter().all(has_tag)
-            && self.predicates.iter().all(|predicate| predicate.0(peer))
-            && self.max_rtt.is_none_or(is_near)
+        match self.max_rtt {
+            Some(limit) if matches => peer.rtt().map(|rtt| rtt <= limit),
+            _ => Some(matches),
+        }
     }
 }
 

@@ -96,7 +96,8 @@ impl Dispatcher<'_> {
             }
         }
         if handler.streams && !call.accepts_stream {
-            let reason = "the handler streams its replies; use `call_stream`";
+            let reason =
+                "the handler streams its replies; call it with `call_stream`, or without `--all`";
             return Err(refused(Refusal::Incompatible, reason));
         }
         Ok(())

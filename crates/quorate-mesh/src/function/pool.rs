@@ -6,12 +6,15 @@
 use std::{
     collections::HashMap,
     hash::{BuildHasher as _, RandomState},
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, Weak},
 };
 
 use quorate_core::PeerId;
 use quorate_net::mesh::{Connection, Protocol, RecvStream, SendStream};
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
 
 use super::{
     lock,
@@ -19,7 +22,7 @@ use super::{
 };
 use crate::{
     CatalogSnapshot, Mesh, PeerInfo,
-    limits::{CALL_DIAL_WAIT, CALL_IDLE_STREAMS, CALL_LOAD_AGE, CALL_REDIAL},
+    limits::{CALL_DIAL_WAIT, CALL_IDLE_STREAMS, CALL_LOAD_AGE, CALL_REDIAL, CONNECTION_IDLE},
 };
 
 pub(super) type Channel = (SendStream, RecvStream);
@@ -116,21 +119,39 @@ impl Pool {
             Some(_) => now,
             None => now + CALL_DIAL_WAIT + 4 * candidate.rtt.unwrap_or_default(),
         }));
-        let instance = remote.instance;
+        let identity = Arc::downgrade(&remote.in_flight);
         drop(state);
         let (pool, dialer) = (Arc::clone(self), mesh.clone());
         mesh.spawn(async move {
             let result = dialer.connect(peer, Protocol::Functions).await;
-            let mut state = lock(&pool.state);
-            let remote = state.remotes.get_mut(&peer);
-            if let Some(remote) = remote.filter(|remote| remote.instance == instance) {
+            let is_connected = result.is_ok();
+            if let Some(remote) = lock(&pool.state).remote(peer, &identity) {
                 let failed = Link::Failed(Instant::now() + CALL_REDIAL);
                 remote.dial = result.is_err().then_some(failed);
                 remote.connection = result.ok();
             }
-            drop(state);
             pool.dialed.notify_waiters();
+            if is_connected {
+                pool.release_when_idle(peer, &identity).await;
+            }
         });
+    }
+
+    /// Forgets a peer's connection and streams once no call has used them for [`CONNECTION_IDLE`].
+    async fn release_when_idle(&self, peer: PeerId, identity: &Weak<()>) {
+        let mut seen = None;
+        loop {
+            sleep(CONNECTION_IDLE).await;
+            let mut state = lock(&self.state);
+            let Some(remote) = state.remote(peer, identity) else {
+                return;
+            };
+            let is_unused = seen.replace(remote.last_attempt) == Some(remote.last_attempt);
+            if is_unused && Arc::strong_count(&remote.in_flight) == 1 {
+                state.remotes.remove(&peer);
+                return;
+            }
+        }
     }
 
     /// Starts an attempt, and returns an idle stream to the peer if there is one.
@@ -147,9 +168,7 @@ impl Pool {
     /// Records the load in a call's last message, and keeps the stream for another call.
     pub(super) fn finish(&self, attempt: &Attempt, load: u32, channel: Option<Channel>) {
         let mut state = lock(&self.state);
-        let remote = state.remotes.get_mut(&attempt.peer);
-        let Some(remote) = remote.filter(|it| Arc::ptr_eq(&it.in_flight, &attempt.in_flight))
-        else {
+        let Some(remote) = state.remote(attempt.peer, &Arc::downgrade(&attempt.in_flight)) else {
             return;
         };
         // The report includes this peer's other calls, which `in_flight` counts more precisely.
@@ -164,7 +183,16 @@ impl Pool {
 #[cfg(test)]
 impl Pool {
     pub(super) fn idle_streams(&self, peer: PeerId) -> usize {
-        lock(&self.state).remotes[&peer].idle.len()
+        let state = lock(&self.state);
+        state.remotes.get(&peer).map_or(0, |it| it.idle.len())
+    }
+}
+
+impl State {
+    /// Returns a peer's entry, unless it has been reset since `identity` was its `in_flight`.
+    fn remote(&mut self, peer: PeerId, identity: &Weak<()>) -> Option<&mut Remote> {
+        let remote = self.remotes.get_mut(&peer);
+        remote.filter(|it| Arc::as_ptr(&it.in_flight) == identity.as_ptr())
     }
 }
 

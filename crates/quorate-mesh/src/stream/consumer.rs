@@ -223,8 +223,6 @@ impl<T> Consumer<T> {
     }
 
     /// Unsubscribes, and waits up to a second until the producers know. Queued items stay readable.
-    ///
-    /// Call it before closing the mesh, so that no producer waits for this consumer to reconnect.
     pub async fn close(&self) {
         let subscriber = &self.subscriber;
         subscriber.closing.cancel();

@@ -138,8 +138,9 @@ impl<T> ProducerBuilder<T> {
             instance: registration.id,
         };
         let dropped = CancellationToken::new();
-        self.mesh
-            .spawn(Arc::clone(&publication).maintain(registration, dropped.clone()));
+        let closing = self.mesh.closing();
+        let maintain = Arc::clone(&publication).maintain(registration, dropped.clone(), closing);
+        self.mesh.spawn(maintain);
         let shared = Shared {
             publication,
             id,

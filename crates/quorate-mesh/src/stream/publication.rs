@@ -14,7 +14,11 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{outbox::Outbox, serve::Registration, until};
-use crate::{Catalog, PeerFilter, PeerInfo, limits::STREAM_CONNECT_GRACE, mesh::lock};
+use crate::{
+    Catalog, PeerFilter, PeerInfo,
+    limits::{DEPARTURE_TIME, STREAM_CONNECT_GRACE},
+    mesh::lock,
+};
 
 #[derive(Debug)]
 pub(super) struct Publication {
@@ -53,6 +57,12 @@ impl Publication {
         self.requirement.as_ref().is_none_or(|it| it.matches(peer))
     }
 
+    pub(super) fn excludes(&self, peer: &PeerInfo) -> bool {
+        self.requirement
+            .as_ref()
+            .is_some_and(|it| it.excludes(peer))
+    }
+
     /// Returns the peers whose records list a consumer of this stream, and that pass `keep`.
     fn subscribers(&self, keep: impl Fn(&PeerInfo) -> bool) -> BTreeSet<PeerId> {
         let snapshot = self.catalog.snapshot();
@@ -63,7 +73,7 @@ impl Publication {
 
     /// Returns the peers that the catalog lists as consumers, and that are not connected.
     pub(super) fn missing_consumers(&self) -> BTreeSet<PeerId> {
-        let mut missing = self.subscribers(|peer| !peer.is_suspected() && self.admits(peer));
+        let mut missing = self.subscribers(|peer| !peer.is_suspected() && !self.excludes(peer));
         for consumer in self.lock().consumers() {
             missing.remove(&consumer.peer);
         }
@@ -88,6 +98,10 @@ impl Publication {
         if end > 0 {
             self.wait_for_listed_consumers().await;
         }
+        self.acknowledged(end).await;
+    }
+
+    async fn acknowledged(&self, end: u64) {
         until(&self.changed, || {
             self.lock().is_delivered(end).then_some(())
         })
@@ -107,14 +121,22 @@ impl Publication {
         self: Arc<Self>,
         _registration: Registration,
         handles_dropped: CancellationToken,
+        mesh_closing: CancellationToken,
     ) {
         let drain = async {
             handles_dropped.cancelled().await;
             let limit = STREAM_CONNECT_GRACE.saturating_add(self.reconnect_timeout);
             timeout(limit, self.delivered()).await.unwrap_or_default();
         };
+        // The other half of the time is for telling the consumers what they have missed.
+        let last_items = async {
+            mesh_closing.cancelled().await;
+            let delivered = self.acknowledged(self.lock().end());
+            drop(timeout(DEPARTURE_TIME / 2, delivered).await);
+        };
         tokio::select! {
             () = drain => {}
+            () = last_items => {}
             () = self.review_consumers() => {}
         }
     }
@@ -122,7 +144,7 @@ impl Publication {
     async fn review_consumers(&self) {
         let mut catalog = self.catalog.watch();
         while !self.lock().is_finished() {
-            let excluded = self.subscribers(|peer| !self.admits(peer));
+            let excluded = self.subscribers(|peer| self.excludes(peer));
             let now = self.started.elapsed();
             let next_expiry = self.update(|outbox| {
                 outbox.exclude(|peer| excluded.contains(&peer));

@@ -44,9 +44,9 @@ impl Drop for Registration {
 impl Service for Producers {
     const PROTOCOL: Protocol = Protocol::Streams;
 
-    async fn accept(self: Arc<Self>, _: Mesh, incoming: Incoming) {
+    async fn accept(self: Arc<Self>, mesh: Mesh, incoming: Incoming) {
         let peer = incoming.peer;
-        if let Err(error) = self.serve(incoming).await {
+        if let Err(error) = self.serve(&mesh, incoming).await {
             tracing::debug!(%peer, %error, "a session with a consumer ended");
         }
     }
@@ -70,7 +70,7 @@ impl Producers {
         }
     }
 
-    async fn serve(&self, incoming: Incoming) -> Result<(), SessionError> {
+    async fn serve(&self, mesh: &Mesh, incoming: Incoming) -> Result<(), SessionError> {
         let (peer, mut send, mut recv) = (incoming.peer, incoming.send, incoming.recv);
         let first = timeout(STREAM_REQUEST_TIMEOUT, recv.read_frame(REQUEST_FRAME)).await;
         let Some(frame) = first.unwrap_or(Ok(None))? else {
@@ -79,11 +79,15 @@ impl Producers {
         match wire::decode(&frame)?.0 {
             Request::List { name } => self.list(&name, &mut send).await?,
             Request::Subscribe(request) => {
+                let _delay = mesh.delay_close();
                 let publication = self.0.borrow().get(&request.producer).cloned();
                 match publication {
                     Some(it) => subscription(&it, peer, &request, &mut send, &mut recv).await?,
                     None => send.write_frame(wire::encode(&Reply::Gone)).await?,
                 }
+                // The last frame counts the missed items, and must arrive before the mesh closes.
+                send.finish();
+                send.stopped().await.unwrap_or_default();
             }
         }
         send.finish();
@@ -129,8 +133,8 @@ async fn subscription(
             None => publication.requirement.is_none(),
         };
         // A record that does not list the consumer yet may also lack its latest tags.
-        let is_current = record.is_some_and(|it| it.subscriptions().contains(&publication.name));
-        was_excluded |= is_current && !is_admitted;
+        let current = record.filter(|it| it.subscriptions().contains(&publication.name));
+        was_excluded |= current.is_some_and(|it| publication.excludes(&it));
         let mut outbox = publication.lock();
         if outbox.is_finished() {
             return Some(None);

@@ -93,12 +93,12 @@ impl Subscriber {
             reader: AtomicWaker::new(),
             changed: Notify::new(),
             session_ended: Notify::new(),
-            closing: CancellationToken::new(),
+            closing: mesh.closing(),
         });
-        let running = Running(Arc::clone(&subscriber));
+        let (running, delay) = (Running(Arc::clone(&subscriber)), mesh.delay_close());
         mesh.spawn(async move {
             running.0.follow_catalog(offer).await;
-            drop(running);
+            drop((running, delay));
         });
         subscriber
     }
@@ -129,8 +129,9 @@ impl Subscriber {
         while !self.closing.is_cancelled() {
             let snapshot = catalog.borrow_and_update().clone();
             let offers = (snapshot.iter()).filter(|peer| peer.streams().contains(&self.name));
+            let requirement = &self.options.requirement;
             let offers: BTreeMap<PeerId, bool> = offers
-                .map(|peer| (peer.id(), self.options.requirement.matches(peer)))
+                .filter_map(|peer| Some((peer.id(), requirement.decide(peer)?)))
                 .collect();
             // A session outlives its peer's record, which can expire while the connection works.
             let connected: BTreeSet<_> = self.lock().inbox.producers().map(|it| it.peer).collect();

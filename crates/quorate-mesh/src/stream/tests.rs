@@ -353,3 +353,40 @@ async fn a_healed_partition_leaves_no_gap_and_no_duplicate() {
     expect(&mut consumer, 3_000..3_001).await;
     assert!(consumer.stats().reconnects > 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_closing_mesh_tells_a_stalled_consumer_how_many_items_it_missed() {
+    let mut f = Fixture::memory(2).await;
+    let (producer, mut consumer) = small_pair(&f, SlowConsumer::DropOldest).await;
+    send(&producer, 0..5_000).await;
+    f.stop(0).await;
+    assert!(!account_for(&mut consumer, 5_000).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closing_mesh_delivers_the_last_items_to_a_consumer_that_keeps_up() {
+    let mut f = Fixture::memory(2).await;
+    let (producer, mut consumer) = small_pair(&f, SlowConsumer::Block).await;
+    send(&producer, 0..3).await;
+    f.stop(0).await;
+    expect(&mut consumer, 0..3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closing_mesh_unsubscribes_its_consumers() {
+    let mut f = Fixture::memory(2).await;
+    let (producer, _consumer) = small_pair(&f, SlowConsumer::Block).await;
+    f.stop(1).await;
+    send(&producer, 0..5_000).await;
+    assert_eq!(within(producer.close()).await, Ok(()));
+}
+
+#[tokio::test]
+async fn items_are_kept_while_a_required_rtt_is_measured() {
+    let near = || PeerFilter::any().max_rtt(Duration::from_secs(1));
+    let f = Fixture::memory(2).await;
+    let producer = f.mesh(0).producer(NUMBERS).require(near()).open().unwrap();
+    let mut consumer = f.mesh(1).consumer(NUMBERS).require(near()).open().unwrap();
+    send(&producer, 0..3).await;
+    expect(&mut consumer, 0..3).await;
+}

@@ -9,7 +9,7 @@ use tokio::{sync::Semaphore, time::timeout};
 use super::*;
 use crate::{
     PayloadError, PeerFilter,
-    limits::{CALL_PAYLOAD, CALL_QUEUE, CALL_WINDOW},
+    limits::{CALL_PAYLOAD, CALL_QUEUE, CALL_WINDOW, CONNECTION_IDLE},
 };
 
 const SHORT: Duration = Duration::from_secs(2);
@@ -52,6 +52,20 @@ async fn consecutive_calls_of_any_caller_share_one_stream() {
     }
     let pool = &mesh.service::<Functions>().pool;
     assert_eq!(pool.idle_streams(fixture.mesh(1).peer()), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unused_connection_is_released_and_a_later_call_dials_again() {
+    let fixture = Fixture::memory(2).await;
+    let (mesh, _handler) = (fixture.mesh(0), serve_who(&fixture, 1));
+    let pool = &mesh.service::<Functions>().pool;
+    for _ in 0..2 {
+        assert_eq!(mesh.caller(&WHO).call(&()).await, Ok(1));
+        timeout(CONNECTION_IDLE * 4, mesh.closed())
+            .await
+            .unwrap_err();
+        assert_eq!(pool.idle_streams(fixture.mesh(1).peer()), 0);
+    }
 }
 
 #[tokio::test(start_paused = true)]
