@@ -18,7 +18,7 @@ mod lease;
 mod leave;
 mod lines;
 mod list;
-mod lock;
+pub(crate) mod lock;
 mod member;
 mod member_list;
 mod screen;

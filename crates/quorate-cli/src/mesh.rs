@@ -22,7 +22,7 @@ use crate::{
     up::{self, Signals},
 };
 
-pub(crate) use args::{MeshArgs, TagArgs, parse_tag};
+pub(crate) use args::{MeshArgs, TagArgs, parse_tag, required};
 
 /// A command's peer, once it has joined the mesh.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Waits for the next Ctrl-C or SIGTERM. Cancel-safe.
+    /// Waits for the next Ctrl-C, SIGTERM or SIGHUP. Cancel-safe.
     pub(crate) async fn interrupted(&mut self) {
         self.signals.asked().await;
     }
@@ -73,7 +73,7 @@ async fn join(mut args: MeshArgs) -> Result<(Network, Session), Failure> {
     let name = up::network_name(args.network.as_ref(), &tickets)?;
     let secret = args.secret(&name, &tickets)?;
     // The files above may be pipes, and a signal must end a process that waits for one.
-    let signals = Signals::install()?;
+    let signals = install_signals()?;
     let built = args.builder(&name, &tickets).build().await;
     let network = built.map_err(build_failure)?;
     let session = Session {
@@ -82,6 +82,19 @@ async fn join(mut args: MeshArgs) -> Result<(Network, Session), Failure> {
         hint: args.hint(&name, &tickets),
     };
     Ok((network, session))
+}
+
+/// Without a handler for SIGHUP, closing the terminal would leave served commands running, and
+/// publishers waiting for a subscriber that has not unsubscribed.
+fn install_signals() -> Result<Signals, Failure> {
+    #[cfg_attr(not(target_os = "linux"), allow(unused_mut))]
+    let mut signals = Signals::install()?;
+    // A handler would undo `nohup`, which can be detected only on Linux.
+    #[cfg(target_os = "linux")]
+    if !crate::client::lock::processes::ignores(rustix::process::Signal::HUP.as_raw()) {
+        signals.include_hangup();
+    }
+    Ok(signals)
 }
 
 /// Joins the mesh of a running peer.

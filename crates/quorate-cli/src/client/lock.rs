@@ -4,7 +4,7 @@
 
 mod hold;
 mod job;
-mod processes;
+pub(crate) mod processes;
 mod signals;
 
 use std::{ffi::OsString, time::Duration};

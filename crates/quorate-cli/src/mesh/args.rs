@@ -8,7 +8,7 @@ use std::{
 use clap::Args;
 use quorate::{
     Network, NetworkBuilder, Ticket,
-    mesh::{check_name, check_tag},
+    mesh::{PeerFilter, check_name, check_tag},
 };
 
 use crate::{
@@ -131,6 +131,12 @@ pub(crate) fn parse_tag(text: &str) -> Result<(String, String), String> {
     let (key, value) = (key.trim(), value.trim());
     check_tag(key, value).map_err(|error| error.to_string())?;
     Ok((key.to_owned(), value.to_owned()))
+}
+
+/// Returns the filter for the tags of a `--require` option.
+pub(crate) fn required(tags: &[(String, String)]) -> PeerFilter {
+    let require = |filter: PeerFilter, (key, value): &(String, String)| filter.tag(key, value);
+    tags.iter().fold(PeerFilter::any(), require)
 }
 
 fn peer_name(text: &str) -> Result<String, String> {

@@ -12,12 +12,12 @@ use futures::StreamExt as _;
 use quorate::{
     PeerId,
     mesh::{
-        CallError, Caller, Function, Mesh, PeerFilter, RecordError, UnavailableCause, UnknownCause,
-        check_name, limits::CALL_PAYLOAD,
+        CallError, Caller, Function, Mesh, RecordError, UnavailableCause, UnknownCause, check_name,
+        limits::CALL_PAYLOAD,
     },
 };
 
-use super::{MeshArgs, Session, parse_tag};
+use super::{MeshArgs, Session, parse_tag, required};
 use crate::{
     escape,
     limits::{CALL_NOTICE, CALL_SURVEY},
@@ -74,10 +74,10 @@ pub(crate) fn run(args: CallArgs) -> Outcome {
         function = function.idempotent();
     }
     super::run(args.mesh, async move |session: &mut Session| {
-        let mut caller = session.mesh.caller(&function);
-        for (key, value) in &args.require {
-            caller = caller.require(PeerFilter::any().tag(key, value));
-        }
+        let caller = session
+            .mesh
+            .caller(&function)
+            .require(required(&args.require));
         let call = Call {
             mesh: session.mesh.clone(),
             caller,
@@ -164,7 +164,7 @@ impl Call {
                 Ok(reply) => _ = print(lines(&format!("{peer}: "), &reply).into()).await?,
                 Err(error) => {
                     failed += 1;
-                    output::say(format_args!("{peer}: {}", self.failure(error).message));
+                    output::say(format_args!("{peer}: {}", handler_error(&error)));
                 }
             }
         }
@@ -212,7 +212,7 @@ impl Call {
                 (Code::Timeout, hint)
             }
             CallError::Rejected { .. } | CallError::Reply { .. } => {
-                let hint = "requests and replies must be bytes or text, and --all needs one reply";
+                let hint = "requests and replies must be bytes or text";
                 (Code::Failed, hint.to_owned())
             }
             _ => {
@@ -238,6 +238,16 @@ impl Call {
             _ => "check that the handler is running, and that UDP to its address is not blocked",
         };
         hint.to_owned()
+    }
+}
+
+/// Describes the failure of one handler of `--all`, which need not have taken until the deadline.
+fn handler_error(error: &CallError) -> String {
+    match error {
+        CallError::Unavailable(UnavailableCause::Unreachable) => {
+            "the call did not run, because the handler is unreachable".to_owned()
+        }
+        error => text(error.to_string().as_bytes()),
     }
 }
 

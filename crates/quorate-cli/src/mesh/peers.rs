@@ -7,7 +7,7 @@ use quorate::mesh::{Catalog, CatalogEvent, CatalogSnapshot, PeerFilter};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::{MeshArgs, Session, parse_tag};
+use super::{MeshArgs, Session, parse_tag, required};
 use crate::{
     client, escape,
     http::{CatalogPeer, PeersBody},
@@ -62,8 +62,7 @@ struct EventLine {
 
 /// Prints the peers of the network.
 pub(crate) fn run(args: PeersArgs) -> Outcome {
-    let require = |filter: PeerFilter, (key, value)| filter.tag(key, value);
-    let filter = args.require.into_iter().fold(PeerFilter::any(), require);
+    let filter = required(&args.require);
     let wait = args.timeout.unwrap_or(match args.mesh.has_sources() {
         true => REMOTE_WAIT,
         false => LOCAL_WAIT,

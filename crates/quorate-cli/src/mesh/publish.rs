@@ -13,12 +13,12 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
 use quorate::mesh::{
-    Catalog, CatalogEvent, PeerFilter, PeerInfo, Producer, SendError, SlowConsumer, check_subject,
+    Catalog, CatalogEvent, PeerInfo, Producer, SendError, SlowConsumer, check_subject,
     limits::STREAM_ITEM,
 };
 use tokio::{runtime::Handle, sync::oneshot, time::timeout};
 
-use super::{MeshArgs, Session, parse_tag};
+use super::{MeshArgs, Session, parse_tag, required};
 use crate::{
     escape,
     outcome::{Code, Failure, Outcome},
@@ -59,7 +59,7 @@ struct PubOptions {
     /// The stream's name.
     #[arg(value_name = "NAME")]
     stream: String,
-    /// The message. Without it, each line of stdin is a message.
+    /// The message. Without it, or with -, each line of stdin is a message.
     #[arg(allow_negative_numbers = true)]
     message: Option<OsString>,
     /// Wait until N subscribers are connected before sending. 0 sends even if there is none.
@@ -126,7 +126,7 @@ async fn publish(args: &PubOptions, session: &mut Session) -> Result<(), Failure
         () = session.interrupted() => return Err(interrupted("nothing was sent")),
     }
     let subject = args.subject.clone().unwrap_or_default();
-    let sent = match &args.message {
+    let sent = match args.message.as_ref().filter(|message| *message != "-") {
         Some(message) => {
             let message = Bytes::copy_from_slice(message.as_encoded_bytes());
             producer.send_to(&subject, message).await.map_err(not_sent)
@@ -149,8 +149,8 @@ fn open(args: &PubOptions, session: &Session) -> Result<Producer<Bytes>, Failure
         Policy::Disconnect => SlowConsumer::Disconnect,
     };
     let mut builder = session.mesh.producer(args.stream.as_str());
-    for (key, value) in &args.require {
-        builder = builder.require(PeerFilter::any().tag(key, value));
+    if !args.require.is_empty() {
+        builder = builder.require(required(&args.require));
     }
     let opened = builder.slow_consumer(policy).open();
     opened.map_err(|error| Failure::usage(error.to_string(), "see `quorate pub --help`"))
@@ -197,10 +197,9 @@ async fn wait_for_subscribers(
 
 /// Returns once no peer has appeared for [`QUIET`], and the catalog lists no suitable subscriber.
 async fn search(args: &PubOptions, catalog: &Catalog) {
-    let is_subscriber = |peer: &PeerInfo| {
-        let has_tag = |(key, value): &(String, String)| peer.tag(key) == Some(value);
-        peer.subscriptions().contains(&args.stream) && args.require.iter().all(has_tag)
-    };
+    let filter = required(&args.require);
+    let is_subscriber =
+        |peer: &PeerInfo| peer.subscriptions().contains(&args.stream) && filter.matches(peer);
     let is_join = |event: &CatalogEvent| ready(matches!(event, CatalogEvent::Joined(_)));
     let mut joins = pin!(catalog.events().filter(is_join));
     loop {

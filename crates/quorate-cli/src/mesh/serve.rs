@@ -7,10 +7,10 @@ use std::{ffi::OsString, sync::Arc};
 use bytes::Bytes;
 use clap::Args;
 use futures::stream;
-use quorate::mesh::{CallContext, Function, Handler, Mesh, PeerFilter, ServeError};
+use quorate::mesh::{CallContext, Function, Handler, Mesh, ServeError};
 
 use self::process::{Process, Program};
-use super::{MeshArgs, Session, call::function_name, parse_tag};
+use super::{MeshArgs, Session, call::function_name, parse_tag, required};
 use crate::{
     escape,
     outcome::{Failure, Outcome},
@@ -94,13 +94,13 @@ pub(crate) fn run(args: ServeArgs) -> Outcome {
 fn serve(
     mesh: &Mesh,
     function: &Function<Bytes, Bytes>,
-    required: &[(String, String)],
+    tags: &[(String, String)],
     streams: bool,
     program: Arc<Program>,
 ) -> Result<Handler, ServeError> {
     let mut handler = mesh.handler(function);
-    for (key, value) in required {
-        handler = handler.require(PeerFilter::any().tag(key, value));
+    if !tags.is_empty() {
+        handler = handler.require(required(tags));
     }
     let start = move |context: CallContext, request| program.start(&context, request);
     if !streams {

@@ -4,10 +4,10 @@ use std::{io, thread};
 
 use bytes::Bytes;
 use clap::Args;
-use quorate::mesh::{Consumer, Message, PeerFilter, RecvError, SubjectFilter};
+use quorate::mesh::{Consumer, Message, RecvError, SubjectFilter};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{MeshArgs, Session, parse_tag};
+use super::{MeshArgs, Session, parse_tag, required};
 use crate::{
     escape,
     outcome::{Code, Failure, Outcome},
@@ -73,12 +73,12 @@ pub(crate) fn run(args: SubArgs) -> Outcome {
 }
 
 fn open(args: &SubOptions, session: &Session) -> Result<Consumer<Bytes>, Failure> {
-    let mut builder = session.mesh.consumer(args.stream.as_str());
+    let mut builder = session
+        .mesh
+        .consumer(args.stream.as_str())
+        .require(required(&args.require));
     for filter in &args.subject {
         builder = builder.subject(filter.to_string());
-    }
-    for (key, value) in &args.require {
-        builder = builder.require(PeerFilter::any().tag(key, value));
     }
     if args.replay {
         builder = builder.replay();

@@ -14,6 +14,8 @@ pub(crate) struct Signals {
     interrupt: tokio::signal::unix::Signal,
     #[cfg(unix)]
     terminate: tokio::signal::unix::Signal,
+    #[cfg(unix)]
+    hangup: Option<tokio::signal::unix::Signal>,
     /// True if a signal cut a wait short, and [`Self::asked`] has not reported it yet.
     is_pending: bool,
 }
@@ -39,8 +41,16 @@ impl Signals {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
+            hangup: None,
             is_pending: false,
         })
+    }
+
+    /// Also takes SIGHUP, which a closed terminal sends, as a request to end.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn include_hangup(&mut self) {
+        use tokio::signal::unix::{SignalKind, signal};
+        self.hangup = signal(SignalKind::hangup()).ok();
     }
 
     #[cfg(not(unix))]
@@ -65,6 +75,7 @@ impl Signals {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => {}
         }
         #[cfg(not(unix))]
         if tokio::signal::ctrl_c().await.is_err() {

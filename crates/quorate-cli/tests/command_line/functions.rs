@@ -150,3 +150,23 @@ fn tags_select_handlers_and_all_calls_each() {
             .then_some(())
     });
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_closed_terminal_leaves_no_command_running() {
+    let world = World::new();
+    let script = r#"echo $$ > "$(cat)"; exec tail -f /dev/null"#;
+    // The test itself may run under `nohup`, and the signal would then be ignored.
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    let ignored = status.lines().find_map(|it| it.strip_prefix("SigIgn:"));
+    let is_ignored = u128::from_str_radix(ignored.unwrap().trim(), 16).unwrap() & 1 == 1;
+    let mut server = serve(&world, &["hang", "--", "sh", "-c", script]);
+    let file = world.path("pid");
+    let mut caller = call(&world, &["hang", file.to_str().unwrap()]);
+    let child = started(&file);
+    server.signal(if is_ignored { "TERM" } else { "HUP" });
+    server.wait_line(|line| line.contains("waiting for 1 call"));
+    caller.stop("INT");
+    assert!(server.wait_end().success());
+    eventually("the child ends", || (!is_running(child)).then_some(()));
+}

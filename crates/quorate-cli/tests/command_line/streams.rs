@@ -26,7 +26,11 @@ fn messages(mut sub: Up, last: &str) -> Vec<String> {
 fn every_subscriber_prints_what_plain_pub_sends() {
     let world = World::new();
     let subs = [(); 2].map(|()| subscriber(&world, &["--count", "3"]));
-    for message in ["hello", "-5", "last"] {
+    // Until both have joined, a plain `pub` may find only one of them.
+    world
+        .run_with(&["pub", "news", "-", "--wait", "2"], b"hello\n")
+        .code(0);
+    for message in ["-5", "last"] {
         assert_eq!(world.run(&["pub", "news", message]).code(0).out, "");
     }
     for sub in subs {

@@ -78,7 +78,7 @@ pub(super) fn is_in_foreground() -> bool {
 }
 
 /// Returns true if this process ignores the signal with this number.
-pub(super) fn ignores(signal: i32) -> bool {
+pub(crate) fn ignores(signal: i32) -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
