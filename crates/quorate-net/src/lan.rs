@@ -41,6 +41,7 @@ pub struct LanDiscovery {
 #[derive(Clone, Debug, Default)]
 struct Keys {
     groups: Vec<GroupKey>,
+    #[cfg_attr(not(feature = "mdns"), allow(dead_code))]
     mesh: Option<GroupKey>,
 }
 
