@@ -46,21 +46,27 @@ fn summary(mut samples: Vec<Duration>) -> (Duration, Duration) {
     (samples[samples.len() / 2], samples[samples.len() - 1])
 }
 
-/// Alternates between writes and locks, so that both see the same machine.
+/// Alternates between two writes and a lock with its unlock, so that both see the same machine.
+/// Writes are timed in pairs too: with a long tail, the median of a sum exceeds the sum of medians.
 async fn lock_latency(role: &str, group: &Group, rounds: u64) -> Result<()> {
     let (map, lock) = (group.map::<u64, u64>("plain"), group.lock("lock"));
-    let (mut writes, mut locks) = (Vec::new(), Vec::new());
+    let (mut pairs, mut locks, mut entries) = (Vec::new(), Vec::new(), 0);
     for round in 0..rounds {
         let start = Instant::now();
-        map.insert(round, round).await?;
-        writes.push(start.elapsed());
+        map.insert(2 * round, round).await?;
+        let before = map.insert(2 * round + 1, round).await?.cursor;
+        pairs.push(start.elapsed());
         let start = Instant::now();
-        lock.lock().await?.unlock().await?;
+        let after = lock.lock().await?.unlock().await?.cursor;
         locks.push(start.elapsed());
+        entries += after.index.since(before.index);
     }
-    let (write, lock) = (summary(writes).0, summary(locks).0);
-    let ratio = lock.as_secs_f64() / write.as_secs_f64();
-    println!("lock + unlock at a {role}: {ratio:.2} writes (medians {lock:.0?} and {write:.0?})");
+    let (write, lock) = (summary(pairs).0 / 2, summary(locks).0);
+    let (ratio, entries) = (lock.div_duration_f64(write), entries as f64 / rounds as f64);
+    println!(
+        "lock + unlock at a {role}: {ratio:.2} write latencies (medians {lock:.1?} and \
+         {write:.1?}), {entries:.2} entries"
+    );
     Ok(())
 }
 
