@@ -40,7 +40,7 @@ pub const NAME: usize = 128;
 /// hostile command says.
 pub const TRANSACTION: usize = 4_096;
 
-// The next five limits decide what is applied, so changing one needs a new machine version.
+// The next six limits decide what is applied, so changing one needs a new machine version.
 
 /// Keys and values in the lists of one command, such as `extend`: some 20 ms of work.
 pub const COMMAND_ITEMS: usize = 16_384;
@@ -48,6 +48,10 @@ pub const COMMAND_ITEMS: usize = 16_384;
 /// Bytes of the outcomes of one transaction or range read. The client table can remember that much
 /// for a retry, with the outcome's header.
 pub const OUTCOME: usize = CLIENT_OUTCOME_BYTES as usize - 16;
+
+/// Bytes of a work queue's job. The outcome of its claim must fit into [`OUTCOME`], or the job would
+/// block the queue for ever.
+pub const JOB: usize = OUTCOME - 112;
 
 /// Keys that the range conditions of one transaction cover: a few milliseconds of work.
 pub const SCANNED_KEYS: u64 = 65_536;

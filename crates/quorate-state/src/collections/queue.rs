@@ -14,6 +14,7 @@ use super::{
     registry::{self, Open},
 };
 use crate::{
+    limits,
     machine::{ApplyContext, View},
     tree::ValueRef,
 };
@@ -26,12 +27,10 @@ pub(super) fn apply(
 ) -> Result<(), Refusal> {
     let queue = open.collection;
     match *op {
+        QueueOp::Push(value) if value.0.len() > limits::JOB => Err(Refusal::Value),
         QueueOp::Push(value) => {
-            // Starting at the log index keeps ids of a dropped queue from coming back soon.
-            let id = match open.record.next_id {
-                0 => cx.cursor().index.0,
-                next => next,
-            };
+            // The id must not depend on the cursor: an optimistic transaction predicts it.
+            let id = open.record.next_id.max(1);
             cx.put_own(queue.own(&id.to_be_bytes()), value.0)?;
             open.record.next_id = id + 1;
             open.changed = true;

@@ -107,7 +107,7 @@ impl Group {
 }
 
 impl<T: Serialize + DeserializeOwned> Queue<T> {
-    /// Appends a job. The outcome is its id.
+    /// Appends a job. The outcome is its id. Ids start at 1, also after the queue was dropped.
     pub fn push(&self, value: T) -> Write<T, u64> {
         let command = codec::encode(&value)
             .map(|value| Command::One(self.op(QueueOp::Push(Raw(&value)))).encode());

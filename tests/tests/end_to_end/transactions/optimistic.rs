@@ -174,3 +174,19 @@ async fn concurrent_transfers_keep_the_total_across_a_leader_change() {
     assert_eq!(transfers.get(FRESH).await, Ok(60));
     assert_equal(&cluster).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_job_gets_the_id_that_the_closure_saw() {
+    let (_cluster, group) = start(1).await;
+    let jobs = group.queue::<u8>("jobs");
+    let mut unrelated = Some(erased(group.counter("other").add(1)));
+    let pushing = group.transact(|tx| {
+        if let Some(write) = unrelated.take() {
+            interfere(write);
+        }
+        tx.write(jobs.push(7))
+    });
+    let id = soon(pushing).await.unwrap().outcome;
+    let job = soon(jobs.view(FRESH)).await.unwrap().get(id).unwrap();
+    assert_eq!(job.map(|job| job.value), Some(7));
+}

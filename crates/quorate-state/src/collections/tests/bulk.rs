@@ -145,3 +145,16 @@ fn inserts_into_one_gap_keep_the_order_and_short_keys() {
         assert!(longest < Some(1_000), "{longest:?}");
     }
 }
+
+#[test]
+fn every_job_that_can_be_pushed_can_be_claimed() {
+    let (mut fixture, value) = (Fixture::new(), vec![7; limits::JOB + 1]);
+    let queue = |op| Op::Queue { name: "q", op };
+    let too_long = queue(QueueOp::Push(Raw(&value)));
+    assert_eq!(fixture.one(too_long), Err(Refusal::Value));
+    let longest = queue(QueueOp::Push(Raw(&value[1..])));
+    assert_eq!(fixture.one(longest), Ok(OpOutcome::Count(1)));
+    let claim = queue(QueueOp::Claim(LeaseId(u64::MAX)));
+    let claimed = fixture.run(&Command::All(vec![grant(u64::MAX), claim]));
+    assert!(matches!(claimed, Outcome::All(all) if matches!(all[1], OpOutcome::Job(Some(_)))));
+}
