@@ -65,6 +65,8 @@ use layout::Collection;
 use lease::LeaseId;
 
 /// The machine that runs collections.
+///
+/// Inside a machine with another name, it applies every command under its own version 1.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Collections;
 
@@ -132,7 +134,7 @@ impl Machine for Collections {
     }
 
     fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes {
-        self.apply_as(cx, cx.version(), command)
+        self.apply_as(cx, cx.collections_version(), command)
     }
 }
 

@@ -242,6 +242,8 @@ pub struct ApplyContext<'a> {
     /// The tree's epoch, if the replica has passed it in.
     epoch: Option<u64>,
     planted: Planted,
+    /// Whether the group's machine is not [`crate::Collections`], whatever it calls.
+    is_custom: bool,
     /// Ranges that were cut out of the tree. The replica frees them in slices.
     removed: Vec<Tree>,
     undo: Option<Undo>,
@@ -277,6 +279,7 @@ impl<'a> ApplyContext<'a> {
             undecodable: UndecodableRows::default(),
             epoch: None,
             planted: Planted::default(),
+            is_custom: false,
             removed: Vec::new(),
             undo: None,
         }
@@ -290,6 +293,18 @@ impl<'a> ApplyContext<'a> {
             planted,
             ..self
         }
+    }
+
+    /// Names the group's machine, which [`Self::version`] is a version of.
+    pub(crate) fn of_machine(self, name: &str) -> Self {
+        let is_custom = name != crate::Collections.name();
+        Self { is_custom, ..self }
+    }
+
+    /// Returns the version of [`crate::Collections`] that applies the command. Another machine's
+    /// versions say nothing about the library that its peers run, so it stays at the first.
+    pub(crate) fn collections_version(&self) -> u32 {
+        if self.is_custom { 1 } else { self.version }
     }
 
     /// Returns the bug that a simulation has planted.

@@ -418,7 +418,8 @@ impl Replica {
     fn run(&mut self, cursor: Cursor, command: &[u8], wants_outcome: bool) -> Bytes {
         let feed = self.changes.as_mut();
         let mut cx = ApplyContext::new(self.state.machines_mut(), cursor, self.version, feed)
-            .in_replica(self.epoch, self.planted, self.removal_limit);
+            .in_replica(self.epoch, self.planted, self.removal_limit)
+            .of_machine(self.machine.name());
         if !wants_outcome {
             cx = cx.without_outcome();
         }

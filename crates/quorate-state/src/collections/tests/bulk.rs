@@ -158,3 +158,34 @@ fn every_job_that_can_be_pushed_can_be_claimed() {
     let claimed = fixture.run(&Command::All(vec![grant(u64::MAX), claim]));
     assert!(matches!(claimed, Outcome::All(all) if matches!(all[1], OpOutcome::Job(Some(_)))));
 }
+
+/// An application's machine that has a version 2 of its own, and keeps maps.
+struct Embedding;
+
+impl Machine for Embedding {
+    fn name(&self) -> &str {
+        "embedding"
+    }
+
+    fn versions(&self) -> RangeInclusive<u32> {
+        1..=2
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes {
+        Collections.apply(cx, command)
+    }
+}
+
+#[test]
+fn the_version_of_another_machine_does_not_upgrade_its_maps() {
+    let mut replica = Replica::new(Arc::new(Embedding));
+    let genesis = GenesisId([5; 16]);
+    replica.execute(StateOp::Begin { genesis });
+    apply(&mut replica, Body::Upgrade { version: 2 });
+    for op in [insert("m", b"k", b"v"), push("l", b"v")] {
+        apply(&mut replica, Body::Command(Command::One(op).encode()));
+    }
+    assert_eq!(replica.view().version(), 2);
+    assert_eq!(replica.view().count(&[]), 1);
+    assert!(replica.tree().first(&[crate::space::INDEX]).is_none());
+}
