@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::{
     client::unprinted,
     data_dir::failure_of_named,
-    escape,
+    escape, names,
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
     words,
@@ -143,8 +143,9 @@ async fn run_recover(args: &RecoverArgs) -> Result<(), Failure> {
     let (survivor, history) = recovery.accept_data_loss().await.map_err(failure::of)?;
     let report = Report::new(&target.directory, &survivor, Some(&history));
     print(args.output, &report.table(args.output.full_ids), &report)?;
+    let up = escape::inert(&names::up(&survivor.network, names::GROUP));
     output::say(format_args!(
-        "next: start this peer as before, with `quorate up --data-dir {directory}`. Run `quorate \
+        "next: start this peer as before, with `{up} --data-dir {directory}`. Run `quorate \
          step-aside DIR` on any other old member before you start it"
     ));
     Ok(())

@@ -34,7 +34,7 @@ Keys and values are text; use "key_base64" and "value_base64" for other bytes.
 Conditions:                               Operations:
   {"key":K,"value":V}                       {"op":"put","key":K,"value":V}
   {"key":K,"exists":false}                  {"op":"put","key":K,"value":V,"ttl":"30s"}
-  {"key":K,"modified":CURSOR}               {"op":"put","key":K,"value":V,"lease":ID}
+  {"key":K,"modified":REVISION}             {"op":"put","key":K,"value":V,"lease":ID}
   {"lock":NAME,"token":TOKEN}               {"op":"get","key":K}
   {"election":NAME,"token":TOKEN}           {"op":"delete","key":K}
   "not":true negates a condition            {"op":"delete","prefix":P}

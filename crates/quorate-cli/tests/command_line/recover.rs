@@ -149,6 +149,19 @@ fn a_lone_voter_with_a_damaged_log_recovers_the_entries_before_the_damage() {
 }
 
 #[test]
+fn the_next_step_names_the_directorys_network() {
+    let world = World::new();
+    let data = directory(&world, "data");
+    let options = ["--network", "shop", "--bootstrap", "alone"];
+    let mut up = world.up(&[&options[..], &["--data-dir", &data]].concat());
+    put(&up, "colour", "teal");
+    up.stop("TERM");
+    let done = world.run(&["recover", &data, "--accept-data-loss"]).code(0);
+    let next = format!("`quorate up --network shop --data-dir {data}`");
+    assert!(done.err.contains(&next), "{}", done.err);
+}
+
+#[test]
 fn a_recovery_that_is_killed_at_any_point_can_be_repeated() {
     let world = World::new();
     let data = stopped(&world, 5);
