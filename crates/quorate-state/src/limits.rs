@@ -49,8 +49,8 @@ pub const COMMAND_ITEMS: usize = 16_384;
 /// for a retry, with the outcome's header.
 pub const OUTCOME: usize = CLIENT_OUTCOME_BYTES as usize - 16;
 
-/// Bytes of a work queue's job. The outcome of its claim must fit into [`OUTCOME`], or the job would
-/// block the queue for ever.
+/// Bytes of a work queue's job. The outcome of its claim must fit into [`OUTCOME`], or the job
+/// would block the queue for ever.
 pub const JOB: usize = OUTCOME - 112;
 
 /// Keys that the range conditions of one transaction cover: a few milliseconds of work.
