@@ -134,6 +134,7 @@ impl Names {
             ["just", "--list"] | ["@just", "--list"] => Ok(()),
             ["just", recipe, ..] if self.recipes.contains(recipe) => Ok(()),
             ["cargo", command, ref rest @ ..] if CARGO.contains(&command) => self.cargo(rest),
+            ["npm", "--prefix", "ui", ..] => Ok(()),
             [program, ..] if COMMON.contains(&program) => Ok(()),
             _ => Err("nobody knows this command".to_owned()),
         }

@@ -123,8 +123,8 @@ pub(crate) struct Timeline {
     /// Each peer's last recorded state, and a later one that is not recorded yet.
     states: BTreeMap<usize, (State, Option<State>)>,
     remotes: BTreeMap<(usize, LinkId), usize>,
-    /// Messages by sender, receiver and hash.
-    in_flight: BTreeMap<(usize, usize, u128), VecDeque<usize>>,
+    /// Messages by sender, receiver and [`identity`].
+    in_flight: BTreeMap<(usize, usize, u128), usize>,
     /// Unanswered operations by peer and request.
     pending: BTreeMap<(usize, u64), usize>,
     /// The fault that each scheduled end belongs to.
@@ -284,8 +284,7 @@ impl Timeline {
                     .recorded
                     .messages
                     .push(Message(at, None, peer, to, text));
-                let same = self.in_flight.entry((peer, to, hash(frame))).or_default();
-                same.push_back(number);
+                self.in_flight.insert((peer, to, identity(frame)), number);
             }
             Effect::Reply { request, reply } => self.replied(at, (peer, request.0), reply),
             _ => {}
@@ -338,10 +337,7 @@ impl Timeline {
         let Some(&other) = self.numbers.get(id) else {
             return;
         };
-        // The frames of an earlier link are lost, and equal frames will be sent again.
         if !self.has_link(peer, other) {
-            let lost = (peer, other, 0)..=(peer, other, u128::MAX);
-            self.in_flight.extract_if(lost, |_, _| true).for_each(drop);
             self.recorded.links.push(Link(at, peer, other, true));
         }
         self.remotes.insert((peer, link), other);
@@ -364,11 +360,7 @@ impl Timeline {
         let Some(&from) = self.remotes.get(&(peer, link)) else {
             return;
         };
-        let key = (from, peer, hash(frame));
-        let number = self.in_flight.get_mut(&key).and_then(VecDeque::pop_front);
-        if self.in_flight.get(&key).is_some_and(VecDeque::is_empty) {
-            self.in_flight.remove(&key);
-        }
+        let number = self.in_flight.remove(&(from, peer, identity(frame)));
         if let Some(message) = number.and_then(|number| self.recorded.messages.get(number)) {
             message.1 = Some(at);
         }
@@ -448,8 +440,11 @@ fn peers_of(kind: &FaultKind) -> Vec<usize> {
     peers
 }
 
-fn hash(frame: &[u8]) -> u128 {
+/// Identifies a frame in flight. Equal heartbeats differ in their buffer, which the simulated
+/// network passes on, so a lost one is not mistaken for the next.
+fn identity(frame: &[u8]) -> u128 {
     let mut hash = Rolling::new(0);
+    hash.word(frame.as_ptr().addr() as u64);
     hash.bytes(frame);
     hash.value()
 }

@@ -103,7 +103,8 @@ fn a_page_shows_the_commands_and_keeps_the_violation_as_text() {
         100 => Ok(()),
         _ => Err(markup.to_owned()),
     });
-    let simulation = Simulation::of(&bank).peers(3).seconds(10);
+    let none = Kinds::Only(Default::default());
+    let simulation = Simulation::of(&bank).peers(3).seconds(10).faults(none);
     let page = simulation.html(&simulation.scenario(1).unwrap());
     let (_, record) = page.split_once("id=\"record\">").unwrap();
     let (record, _) = record.split_once("</script>").unwrap();
