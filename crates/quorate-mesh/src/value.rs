@@ -1,5 +1,7 @@
 //! The encoding of stream items, requests and replies: the encoding of map values, with a limit.
 
+use std::any::type_name;
+
 use bytes::Bytes;
 use postcard::ser_flavors::Size;
 use quorate_state::value::{ValueError, decode_value, encode_checked, encode_value};
@@ -37,12 +39,22 @@ pub(crate) fn encode<T: Serialize + DeserializeOwned>(
     if size > limit {
         return Err(PayloadError::TooLarge { size, limit });
     }
-    let encoded = if size <= CHECKED_SIZE {
+    let encoded = if size <= CHECKED_SIZE && !is_plain::<T>() {
         encode_checked(value)?
     } else {
         encode_value(value)?
     };
     Ok(encoded.into())
+}
+
+/// Returns true for text and bytes, which always read back. `TypeId` would need `T: 'static`.
+fn is_plain<T>() -> bool {
+    let plain = [
+        type_name::<String>(),
+        type_name::<Vec<u8>>(),
+        type_name::<Bytes>(),
+    ];
+    plain.contains(&type_name::<T>())
 }
 
 /// Decodes a value that fills `bytes` exactly.
