@@ -96,6 +96,17 @@ fn a_planted_bug_is_cut_down_to_one_command_without_faults() {
     }
 }
 
+/// Returns the record in the page of a run without faults.
+fn record_of(bank: &Subject<Bank>) -> serde_json::Value {
+    let none = Kinds::Only(Default::default());
+    let simulation = Simulation::of(bank).peers(3).seconds(10).faults(none);
+    let page = simulation.html(&simulation.scenario(1).unwrap());
+    let (_, record) = page.split_once("id=\"record\">").unwrap();
+    let (record, _) = record.split_once("</script>").unwrap();
+    assert!(!record.contains('<'));
+    serde_json::from_str(record).unwrap()
+}
+
 #[test]
 fn a_page_shows_the_commands_and_keeps_the_violation_as_text() {
     let markup = "</script><img src=x onerror=alert(1)>";
@@ -103,13 +114,7 @@ fn a_page_shows_the_commands_and_keeps_the_violation_as_text() {
         100 => Ok(()),
         _ => Err(markup.to_owned()),
     });
-    let none = Kinds::Only(Default::default());
-    let simulation = Simulation::of(&bank).peers(3).seconds(10).faults(none);
-    let page = simulation.html(&simulation.scenario(1).unwrap());
-    let (_, record) = page.split_once("id=\"record\">").unwrap();
-    let (record, _) = record.split_once("</script>").unwrap();
-    assert!(!record.contains('<'));
-    let record: serde_json::Value = serde_json::from_str(record).unwrap();
+    let record = record_of(&bank);
     assert_eq!(record["violation"]["invariant"], "nothing-moves");
     assert!(
         record["violation"]["detail"]
@@ -117,7 +122,8 @@ fn a_page_shows_the_commands_and_keeps_the_violation_as_text() {
             .unwrap()
             .contains(markup)
     );
-    let timeline = &record["timeline"];
+
+    let timeline = &record_of(&subject(true))["timeline"];
     assert!(timeline["texts"].to_string().contains("Transfer { from: "));
     assert!(
         timeline["states"]
