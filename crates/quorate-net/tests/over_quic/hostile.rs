@@ -3,11 +3,13 @@
 use std::{future::Future, pin::pin, task::Context, time::Duration};
 
 use bytes::Bytes;
+use futures::future::select_all;
 use quorate_net::{
     ALPN, CloseCode, GroupId, Lane, LinkId, SendError, Tuning, bind,
     iroh::{
         Endpoint, EndpointAddr, EndpointId, TransportAddr,
         endpoint::{Connection, ConnectionError, RecvStream, SendStream},
+        protocol::ProtocolHandler,
     },
     limits,
     presets::Loopback,
@@ -379,32 +381,27 @@ async fn a_link_that_begins_otherwise_is_none() {
 async fn strangers_are_bounded_and_members_are_not_among_them() {
     let mut friends = Friends::new().await;
     let endpoint = rogue_endpoint().await;
-    let mut crowd = Vec::new();
-    // All of them come well within the time that the first ones have.
-    let turned_away = loop {
-        crowd.push(
-            endpoint
-                .connect(address_of(&friends.victim), ALPN)
-                .await
-                .unwrap(),
-        );
-        if let Some(close) = crowd.iter().find_map(Connection::close_reason) {
-            break close;
-        }
-        assert!(
-            crowd.len() <= limits::UNAUTHENTICATED_LINKS + 64,
-            "nobody was turned away"
-        );
-    };
+    // The QUIC handshakes finish on another endpoint first. On a busy machine they take so long
+    // that the victim's first connections would time out before the last one arrived.
+    let listener = bind(Loopback::default(), &[67; 32]).await.unwrap();
+    listener.set_alpns(vec![ALPN.to_vec()]);
+    let (mut crowd, mut accepted) = (Vec::new(), Vec::new());
+    for _ in 0..=limits::UNAUTHENTICATED_LINKS {
+        let accept = async { listener.accept().await.unwrap().await };
+        let (ours, theirs) = tokio::join!(endpoint.connect(listener.addr(), ALPN), accept);
+        crowd.push(ours.unwrap());
+        accepted.push(theirs.unwrap());
+    }
+    let transport = friends.victim.transport.transport().unwrap().clone();
+    for connection in accepted {
+        let transport = transport.clone();
+        tokio::spawn(async move { ProtocolHandler::accept(&transport, connection).await });
+    }
+    let (turned_away, ..) = select_all(crowd.iter().map(|it| Box::pin(it.closed()))).await;
     let ConnectionError::ApplicationClosed(close) = turned_away else {
         panic!("{turned_away:?}")
     };
     assert_eq!(close.reason, "too many unauthenticated connections");
-    assert!(
-        crowd.len() > limits::UNAUTHENTICATED_LINKS,
-        "{} came",
-        crowd.len()
-    );
     friends
         .victim
         .send(friends.at_victim, ORDERS, &b"still there?"[..]);
