@@ -4,7 +4,6 @@ use std::{
     collections::VecDeque,
     future::{Future as _, poll_fn},
     task::Poll,
-    time::Duration,
 };
 
 use anyhow::Context as _;
@@ -113,12 +112,7 @@ pub(crate) async fn write_entries(
 /// Writes one entry; writing it again is harmless.
 async fn write(map: &Entries, key: u64, value: String) -> anyhow::Result<()> {
     loop {
-        // Thousands of writes wait before this one, which takes long on a busy machine.
-        match map
-            .insert(key, value.clone())
-            .timeout(Duration::from_secs(120))
-            .await
-        {
+        match map.insert(key, value.clone()).await {
             Ok(_) => return Ok(()),
             Err(WriteError::Busy { .. } | WriteError::Superseded { .. } | WriteError::Unknown) => {
                 tokio::task::yield_now().await;

@@ -4,13 +4,15 @@
 //! members support version 2. A write therefore waits, and fails early only if a member is known
 //! to be too old. In a new group, a version 1 command waits too, briefly, so that
 //! the first keys get revisions.
+//!
+//! A waiting write is sent by a task of its own. A caller that awaits pipelined writes in order
+//! polls only the oldest, and would otherwise send one write per round trip from then on.
 
 #[cfg(test)]
 mod tests;
 
 use std::{
-    future::Future,
-    pin::{Pin, pin},
+    pin::pin,
     sync::atomic::Ordering::Relaxed,
     task::{Context, Poll, ready},
     time::Duration,
@@ -18,14 +20,21 @@ use std::{
 
 use futures::{FutureExt, future::maybe_done};
 use quorate_core::{MemberStatus, Membership, Reply};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    task::{JoinHandle, unconstrained},
+    time::{Instant, sleep, timeout},
+};
 
 use super::{
     collection::handle::Handle,
     members,
-    write::{Blockers, Rejected, WriteError},
+    write::{Blockers, Rejected, WriteCall, WriteError},
 };
-use crate::{limits::FIRST_WRITE_DELAY, model::status::GroupStatus};
+use crate::{
+    limits::FIRST_WRITE_DELAY,
+    mailbox::call::{Call, CallError},
+    model::status::GroupStatus,
+};
 
 /// The machine version of all operations that release 0.1.0 lacks.
 pub(crate) const VERSION: u32 = 2;
@@ -34,7 +43,7 @@ pub(crate) const VERSION: u32 = 2;
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 /// How long a write waits for an earlier one to be sent, before the order is given up. The earlier
-/// future may never be polled again.
+/// write may be waiting for an upgrade that does not come.
 const TURN: Duration = Duration::from_secs(1);
 
 /// A group with fewer applied entries counts as new: it has only formed and registered clients.
@@ -53,15 +62,21 @@ pub(crate) struct UpgradeWait {
     handle: Handle,
     need: Need,
     /// Present between the first poll of an attempt and its end.
-    waiting: Option<Pin<Box<dyn Future<Output = Upgrade> + Send + Sync>>>,
+    waiting: Option<JoinHandle<(Upgrade, Call<WriteCall>)>>,
+}
+
+impl Drop for UpgradeWait {
+    fn drop(&mut self) {
+        if let Some(task) = &self.waiting {
+            task.abort();
+        }
+    }
 }
 
 /// How an [`UpgradeWait`] ended.
 pub(crate) enum Upgrade {
-    /// The command can be sent, and this much of the write's timeout is left.
-    Done {
-        remaining: Duration,
-    },
+    /// The command is sent. Holds the answer if there already is one.
+    Done(Option<Result<Reply, CallError>>),
     /// This peer could not find out.
     Unanswered(Reply),
     Blocked(Box<Blockers>),
@@ -92,25 +107,51 @@ impl UpgradeWait {
         })
     }
 
-    /// Waits for at most `limit`. A poll after the end starts a new wait, for a client's retry.
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>, limit: Duration) -> Poll<Upgrade> {
-        let waiting = self.waiting.get_or_insert_with(|| {
-            let (handle, need) = (self.handle.clone(), self.need);
-            Box::pin(async move { wait(&handle, need, limit).await })
+    /// Sends `call` after a wait of at most its timeout. A poll after a failure starts a new wait,
+    /// for a client's retry.
+    pub(crate) fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        call: &mut Call<WriteCall>,
+    ) -> Poll<Upgrade> {
+        let (handle, need) = (&self.handle, self.need);
+        let task = self.waiting.get_or_insert_with(|| {
+            let (handle, mut call) = (handle.clone(), call.take());
+            let mut sending = Box::pin(maybe_done(async move {
+                let limit = call.timeout();
+                let send = |remaining| {
+                    call.set_timeout(remaining);
+                    (&mut call).now_or_never()
+                };
+                (wait(&handle, need, limit, send).await, call)
+            }));
+            // The write takes its place in the queue now, because tasks start in any order.
+            unconstrained(sending.as_mut()).now_or_never();
+            tokio::spawn(async move {
+                sending.as_mut().await;
+                sending.as_mut().take_output().expect("the future is done")
+            })
         });
-        let upgrade = ready!(waiting.as_mut().poll(cx));
+        let joined = ready!(task.poll_unpin(cx));
         self.waiting = None;
-        Poll::Ready(upgrade)
+        Poll::Ready(match joined {
+            Ok((upgrade, returned)) => {
+                *call = returned;
+                upgrade
+            }
+            // The runtime is shutting down, and the command may have been sent.
+            Err(_) => Upgrade::Done(Some(Err(CallError::Gone))),
+        })
     }
 }
 
 /// Waits until the group runs [`VERSION`], or fails as a write would.
 pub(crate) async fn require(handle: &Handle, limit: Duration) -> Result<(), WriteError<()>> {
-    let Some(mut wait) = UpgradeWait::new(handle, Need::Required) else {
+    if UpgradeWait::new(handle, Need::Required).is_none() {
         return Ok(());
-    };
-    match std::future::poll_fn(|cx| wait.poll(cx, limit)).await {
-        Upgrade::Done { .. } => Ok(()),
+    }
+    match wait(handle, Need::Required, limit, |_| None).await {
+        Upgrade::Done(_) => Ok(()),
         Upgrade::Unanswered(Reply::Closed) => Err(WriteError::Closed { value: () }),
         Upgrade::Unanswered(_) => Err(WriteError::Unavailable { value: () }),
         Upgrade::Blocked(blockers) => Err(Rejected::UpgradeRequired(blockers).into()),
@@ -118,7 +159,14 @@ pub(crate) async fn require(handle: &Handle, limit: Duration) -> Result<(), Writ
 }
 
 /// Waits until `need` is met, a member is known to be too old, or `limit` has passed.
-async fn wait(handle: &Handle, need: Need, limit: Duration) -> Upgrade {
+///
+/// If the command can be sent, calls `send` in its turn with the rest of `limit`.
+async fn wait(
+    handle: &Handle,
+    need: Need,
+    limit: Duration,
+    send: impl FnOnce(Duration) -> Option<Result<Reply, CallError>>,
+) -> Upgrade {
     let (start, mut status) = (Instant::now(), handle.group_shared.status.clone());
     // The semaphore is fair, so pipelined writes are sent in the order of their first polls.
     let mut turn = pin!(maybe_done(handle.group_shared.upgrade_turn.acquire()));
@@ -148,10 +196,10 @@ async fn wait(handle: &Handle, need: Need, limit: Duration) -> Upgrade {
     timeout(most, waiting).await.unwrap_or_default();
     if need == Need::Preferred || need.is_met(&status.borrow()) {
         let remaining = limit.saturating_sub(start.elapsed());
-        if timeout(TURN, turn).await.is_err() {
+        if timeout(TURN, turn.as_mut()).await.is_err() {
             handle.group_shared.upgrade_turn.close();
         }
-        return Upgrade::Done { remaining };
+        return Upgrade::Done(send(remaining));
     }
     match blockers {
         _ if status.borrow().closed => Upgrade::Unanswered(Reply::Closed),

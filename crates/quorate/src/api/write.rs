@@ -473,10 +473,12 @@ impl<I, O> Write<I, O> {
             retry.start(call.timeout());
         }
         if let Some(upgrade) = &mut self.upgrade {
-            match ready!(upgrade.poll(cx, call.timeout())) {
-                Upgrade::Done { remaining } => {
-                    call.set_timeout(remaining);
+            match ready!(upgrade.poll(cx, call)) {
+                Upgrade::Done(answer) => {
                     self.upgrade = None;
+                    if answer.is_some() {
+                        return Poll::Ready(answer);
+                    }
                 }
                 Upgrade::Unanswered(reply) => return Poll::Ready(Some(Ok(reply))),
                 Upgrade::Blocked(blockers) => {

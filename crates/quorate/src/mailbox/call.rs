@@ -94,6 +94,15 @@ impl<D: IntoRequest> Call<D> {
         }
     }
 
+    /// Moves the request out. `self` must not be polled until it is put back.
+    pub(crate) fn take(&mut self) -> Self {
+        Self {
+            shared: Arc::clone(&self.shared),
+            timeout: self.timeout,
+            stage: std::mem::replace(&mut self.stage, Stage::Over),
+        }
+    }
+
     /// Knocks; parks the request if there is no room.
     fn try_send(
         &mut self,

@@ -113,3 +113,23 @@ async fn a_member_whose_version_the_leader_does_not_know_is_named_at_the_deadlin
     };
     timeout(PATIENCE, named).await.unwrap();
 }
+
+#[tokio::test]
+async fn pipelined_writes_to_a_new_group_are_sent_in_order_without_another_poll() {
+    use futures::FutureExt as _;
+
+    let net = Network::builder("new").in_process(&MemoryNetwork::new());
+    let net = net.build().await.unwrap();
+    let group = net
+        .group(GroupKey::named("new"))
+        .bootstrap(Bootstrap::Alone);
+    let list = group.open().await.unwrap().list::<u64>("list");
+    let push = |n| Box::pin(list.push_back(n).timeout(Duration::from_secs(60)));
+    let mut writes = Vec::from_iter((0..300).map(push));
+    for write in &mut writes {
+        assert!(write.now_or_never().is_none());
+    }
+    let last = writes.pop().unwrap().await.unwrap().cursor;
+    let items = list.range(.., Read::AtLeast(last)).await.unwrap();
+    assert_eq!(items, Vec::from_iter(0..300));
+}
