@@ -243,8 +243,9 @@ async fn a_snapshot_after_few_changes_uploads_a_small_share() {
     let group = &cluster.peer(0).group;
     let map = group.map::<u64, String>("blobs");
     let item = |key: u64, round: u64| {
-        let hash = blake3::hash(&(key + round * ITEMS).to_le_bytes());
-        (key, hash.to_hex().repeat(15))
+        // Values that compress to almost nothing would leave mostly the keys' revisions.
+        let part = |n: u64| blake3::hash(&((key + round * ITEMS) * 15 + n).to_le_bytes());
+        (key, String::from_iter((0..15).map(|n| part(n).to_string())))
     };
     for first in (0..ITEMS).step_by(512) {
         let items = (first..first + 512).map(|key| item(key, 0));
