@@ -4,6 +4,7 @@
 //! there are several, [`survey`] chooses one, and [`call`] fails over to the others.
 
 mod answer;
+mod bench;
 mod call;
 mod cas;
 mod checkpoint;
@@ -23,6 +24,7 @@ mod member;
 mod member_list;
 mod screen;
 mod session;
+mod signals;
 mod sse;
 mod status;
 mod survey;
@@ -45,6 +47,7 @@ use crate::{
     words::parse,
 };
 
+pub(crate) use bench::{BenchArgs, bench};
 pub(crate) use cas::{CasArgs, cas};
 pub(crate) use checkpoint::{CreateCheckpointArgs, create_checkpoint};
 pub(crate) use export::{ExportArgs, export};

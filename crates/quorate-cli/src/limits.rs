@@ -184,3 +184,12 @@ pub(crate) const CALL_SURVEY: Duration = Duration::from_secs(1);
 
 /// Peers in the playground. The page has a colour for each.
 pub(crate) const PLAYGROUND_PEERS: usize = 9;
+
+/// Connections of `quorate bench`: fewer than one peer accepts, and than the usual limit on files.
+pub(crate) const BENCH_CONNECTIONS: u64 = 1_000;
+
+/// Keys, requests, and requests per second of `quorate bench`: more than any group can serve.
+pub(crate) const BENCH_COUNT: u64 = 1_000_000_000;
+
+/// The longest `--duration` of `quorate bench`, and the longest latency that it records.
+pub(crate) const BENCH_DURATION: Duration = Duration::from_secs(24 * 3_600);

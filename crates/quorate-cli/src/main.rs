@@ -92,6 +92,8 @@ enum Command {
     Status(client::StatusArgs),
     /// Print or open the address of a peer's dashboard.
     Ui(client::UiArgs),
+    /// Measure the throughput and latency of a running group.
+    Bench(client::BenchArgs),
     /// List the group's voters and learners.
     Members(client::MembersArgs),
     /// Manage the group's members.
@@ -154,6 +156,7 @@ fn main() -> ExitCode {
         Command::Elect(args) => client::elect(args),
         Command::Status(args) => client::status(args),
         Command::Ui(args) => client::ui(args),
+        Command::Bench(args) => client::bench(args),
         Command::Members(args) => client::members(args),
         Command::Member(args) => client::member(args),
         Command::Leave(args) => client::leave(args),

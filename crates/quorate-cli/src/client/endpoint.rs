@@ -1,5 +1,7 @@
 //! One HTTP request to one address.
 
+mod connection;
+
 use std::{
     fmt, io,
     net::{SocketAddr, ToSocketAddrs as _},
@@ -32,6 +34,8 @@ use super::{
     call::ApiRequest,
     tls::Trust,
 };
+
+pub(super) use connection::Connection;
 
 type Sender = SendRequest<Full<bytes::Bytes>>;
 
@@ -154,15 +158,23 @@ impl Endpoint {
         call: &ApiRequest,
         deadline: Instant,
     ) -> Result<Response<Incoming>, CallError> {
-        let authority = format!("{}:{}", self.host, self.port);
-        let is_name = authority.parse::<SocketAddr>().is_err();
-        if is_name && (self.token.is_some() || self.trust.is_some()) {
+        if self.prefers_name() {
+            let authority = self.authority();
             let response = self.send_to(call, Some(&authority), deadline).await?;
             if response.status() != StatusCode::FORBIDDEN {
                 return Ok(response);
             }
         }
         self.send_to(call, None, deadline).await
+    }
+
+    fn authority(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
+    fn prefers_name(&self) -> bool {
+        let is_name = self.authority().parse::<SocketAddr>().is_err();
+        is_name && (self.token.is_some() || self.trust.is_some())
     }
 
     /// Sends one request. `Host` is `name`, or else the address that was connected to.

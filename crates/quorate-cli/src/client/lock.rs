@@ -5,7 +5,6 @@
 mod hold;
 mod job;
 pub(crate) mod processes;
-mod signals;
 
 use std::{ffi::OsString, time::Duration};
 

@@ -148,6 +148,29 @@ impl<'a> Survey<'a> {
         Err(Failure { message, ..first })
     }
 
+    /// Returns the peers that have a quorum, or only the leader. Fails if there is none.
+    pub(super) fn available(self, only_leader: bool) -> Result<Vec<Endpoint>, Failure> {
+        if self.answers().next().is_none() {
+            let mut errors = self.results.into_iter().flatten().filter_map(Result::err);
+            let first = errors.next().expect("an endpoint has failed");
+            return Err(first.failure());
+        }
+        let mut available: Vec<_> = self.answers().filter(|it| it.1.is_available()).collect();
+        if available.is_empty() {
+            let hint = "run `quorate status` to see why";
+            return Err(Failure::new(Code::NoQuorum, "no peer has a quorum", hint));
+        }
+        available.retain(|(_, it)| !only_leader || it.leader.as_ref() == Some(&it.peer));
+        if available.is_empty() {
+            return Err(Failure::new(
+                Code::Failed,
+                "the leader is not among the peers that answered",
+                "name it with --http ADDRESS, or leave --leader out; `quorate members` shows it",
+            ));
+        }
+        Ok(available.into_iter().map(|it| it.0.clone()).collect())
+    }
+
     /// Returns the best peer of the history `genesis` that reports no conflict.
     pub(super) fn replacement(&self, genesis: &str, needs_quorum: bool) -> Option<&'a Endpoint> {
         let usable = self.answers().filter(|(_, status)| {

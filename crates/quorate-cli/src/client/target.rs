@@ -70,6 +70,14 @@ impl Target {
         self.choose(warn).await
     }
 
+    /// Returns the peers that have a quorum, or only the leader. The list is never empty.
+    pub(super) async fn available_peers(&self, leader: bool) -> Result<Vec<Endpoint>, Failure> {
+        let endpoints = self.endpoints()?;
+        let survey = Survey::take(&endpoints, self.timeout_ms).await;
+        survey.check_histories()?;
+        survey.available(leader)
+    }
+
     /// Returns the peer of a command that acts on that peer itself. Never chooses or fails over.
     pub(super) fn only_peer(&self) -> Result<Peer, Failure> {
         if self.http.is_empty()

@@ -7,6 +7,7 @@
 mod common;
 
 mod backup_maintenance;
+mod bench;
 mod checkpoints;
 mod commands;
 mod data_dir;

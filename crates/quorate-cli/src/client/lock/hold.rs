@@ -11,6 +11,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::{
+    client::signals::Signals,
     client::{
         self,
         call::ApiRequest,
@@ -24,7 +25,7 @@ use crate::{
     output::{self, Format},
 };
 
-use super::{Lock, Options, job::Job, signals::Signals};
+use super::{Lock, Options, job::Job};
 
 /// Acquires `lock`, and holds it for the command in `options` or until a signal.
 pub(super) fn run(lock: Lock<'_>, value: &str, options: &Options) -> Outcome {

@@ -12,16 +12,14 @@ use tokio::{
 };
 
 use crate::{
+    client::signals::{Signal, Signals},
     escape,
     limits::STOP_TIME,
     outcome::{Code, Failure, Outcome},
     output,
 };
 
-use super::{
-    processes,
-    signals::{Signal, Signals},
-};
+use super::processes;
 
 /// The time between two checks whether stopped processes have ended.
 const CHECK: Duration = Duration::from_millis(20);

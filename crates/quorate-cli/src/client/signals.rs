@@ -1,4 +1,4 @@
-//! The signals that a lock's holder receives and sends.
+//! The signals that a long-running client command receives and sends.
 
 use std::io;
 
@@ -89,7 +89,7 @@ impl Signals {
         for kind in [Hangup, Interrupt, Quit, Terminate, User1, User2, Child] {
             let number = kind.raw().as_raw();
             // A handler would undo `nohup`, also for the command.
-            if kind == Child || !super::processes::ignores(number) {
+            if kind == Child || !super::lock::processes::ignores(number) {
                 handlers.push((kind, signal(SignalKind::from_raw(number))?));
             }
         }
