@@ -1,11 +1,7 @@
-//! Quorate beside the raw transport and other libraries of consensus, in one run, on one machine.
+//! Measures Quorate beside the raw transport, other consensus libraries and etcd, in one run.
 //!
-//! Every figure that the documentation gives comes from here. The raw rows move the same bytes
-//! through plain iroh between two endpoints of the same process, so that the others can be judged
-//! against what the transport allows on the machine at hand rather than against a number from
-//! somewhere else. The rows of the core have no network at all and stand beside those of the crate
-//! `raft`, the rows of the driver beside those of `openraft`. Each value is the median of several
-//! rounds.
+//! The `raw` rows move the same bytes over plain iroh, so that the other rows can be judged by what
+//! the transport allows on this machine. [`row`] lists the rows and their targets.
 
 #![forbid(unsafe_code)]
 
@@ -16,8 +12,12 @@ mod core_loop;
 mod delta;
 mod disturbance;
 mod durable;
+mod etcd;
 mod history;
+mod http;
+mod http_client;
 mod in_process;
+mod measured;
 mod memory;
 mod mosaik;
 mod openraft_nodes;
@@ -30,6 +30,7 @@ mod raw;
 mod restore_memory;
 mod row;
 mod sample;
+mod servers;
 mod snapshot;
 mod start;
 mod summing;
@@ -102,12 +103,12 @@ async fn measure(arguments: Arguments) -> anyhow::Result<()> {
         return Ok(());
     }
     let wanted = row::select(&arguments.only)?;
-    let mut output = table::Output::new(arguments.json);
-    let mut measured = row::Measured::default();
+    let output = table::Output::new(arguments.json);
+    let mut measured = measured::Measured::default();
     for row in wanted {
-        let value = measured.value_of(row).await?;
-        let target = measured.target_of(row).await?;
-        output.print(row, value, target);
+        if let Some(value) = measured.value_of(row.name).await? {
+            output.print(row, value, measured.bound_of(row).await?);
+        }
     }
     Ok(())
 }

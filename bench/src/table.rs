@@ -2,10 +2,7 @@
 
 use serde::Serialize;
 
-use crate::{
-    row::{Row, Target},
-    version,
-};
+use crate::{measured::Bound, row::Row, version};
 
 /// Prints rows as they are measured.
 #[derive(Debug)]
@@ -30,7 +27,7 @@ impl Output {
     pub(crate) fn new(json: bool) -> Self {
         if !json {
             println!(
-                "{:<30} {:>12} {:<8} {:<26} target",
+                "{:<32} {:>12} {:<8} {:<26} target",
                 "row", "value", "unit", "of"
             );
         }
@@ -38,35 +35,35 @@ impl Output {
     }
 
     /// Prints one row.
-    pub(crate) fn print(&mut self, row: Row, value: f64, target: Option<Target>) {
+    pub(crate) fn print(&self, row: &Row, value: f64, target: Option<Bound>) {
         if self.json {
             let line = Line {
-                row: row.name(),
+                row: row.name,
                 value: round(value),
-                unit: row.unit(),
-                of: version::of(row.package()),
+                unit: row.unit,
+                of: version::of(row.package),
                 target: target.map(|target| match target {
-                    Target::AtMost(bound) | Target::AtLeast(bound) => round(bound),
+                    Bound::AtMost(bound) | Bound::AtLeast(bound) => round(bound),
                 }),
             };
             let line = serde_json::to_string(&line).expect("names and numbers become JSON");
             println!("{line}");
         } else {
-            let (name, value, unit) = (row.name(), number(value), row.unit());
-            let of = version::of(row.package());
+            let (name, value, unit) = (row.name, number(value), row.unit);
+            let of = version::of(row.package);
             println!(
-                "{name:<30} {value:>12} {unit:<8} {of:<26} {}",
+                "{name:<32} {value:>12} {unit:<8} {of:<26} {}",
                 verdict(target)
             );
         }
     }
 }
 
-fn verdict(target: Option<Target>) -> String {
+fn verdict(target: Option<Bound>) -> String {
     match target {
         None => String::new(),
-        Some(Target::AtMost(bound)) => format!("<= {}", number(bound)),
-        Some(Target::AtLeast(bound)) => format!(">= {}", number(bound)),
+        Some(Bound::AtMost(bound)) => format!("<= {}", number(bound)),
+        Some(Bound::AtLeast(bound)) => format!(">= {}", number(bound)),
     }
 }
 

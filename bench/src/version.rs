@@ -1,4 +1,4 @@
-//! Which versions were measured, as the lock files say.
+//! Which versions were measured, as the lock files and the installed etcd say.
 
 /// The lock files that this program and the one that it starts were built with.
 const LOCKS: &str = concat!(
@@ -8,6 +8,9 @@ const LOCKS: &str = concat!(
 
 /// Returns `name` with its version.
 pub(crate) fn of(name: &str) -> String {
+    if name == "etcd" {
+        return format!("etcd {}", crate::etcd::version().unwrap_or_default());
+    }
     let wanted = format!("name = \"{name}\"");
     let mut lines = LOCKS.lines().skip_while(|line| *line != wanted);
     let version = lines

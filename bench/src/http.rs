@@ -1,0 +1,155 @@
+//! Durable writes and linearizable reads over HTTP, beside etcd.
+//!
+//! Each system has three processes with data directories, and the same client loads its leader. The
+//! rounds alternate between the systems. etcd has one cluster per API, and the faster API counts.
+
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use tokio::task::JoinSet;
+
+use crate::{
+    cluster, etcd,
+    http_client::{Connection, request},
+    sample::median,
+    servers::Servers,
+};
+
+const ROUNDS: usize = 5;
+const ROUND: Duration = Duration::from_millis(1_500);
+
+/// A prime, so that consecutive requests use distant keys and still reach every key.
+const STRIDE: usize = 7_919;
+
+/// The method and the connections of each row.
+const LOADS: [(Method, usize); 4] = [
+    (Method::Put, 1),
+    (Method::Put, 64),
+    (Method::Put, 512),
+    (Method::Get, 64),
+];
+
+#[derive(Clone, Copy, Debug)]
+enum Method {
+    Put,
+    Get,
+}
+
+/// A running cluster, and its encoded requests for every key.
+struct System {
+    /// `None` for Quorate.
+    api: Option<etcd::Api>,
+    servers: Servers,
+    puts: Vec<Vec<u8>>,
+    gets: Vec<Vec<u8>>,
+    sent: AtomicUsize,
+}
+
+/// Returns Quorate's requests per second for each of [`LOADS`], and then etcd's if it is installed.
+pub(crate) async fn per_s(keys: u64) -> anyhow::Result<Vec<f64>> {
+    // The client has one thread, as most load generators do.
+    let measure = move || {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().build()?.block_on(measure(keys))
+    };
+    tokio::task::spawn_blocking(measure).await?
+}
+
+async fn measure(keys: u64) -> anyhow::Result<Vec<f64>> {
+    let mut systems = vec![System::start(None, keys).await?];
+    for api in etcd::apis() {
+        systems.push(System::start(Some(*api), keys).await?);
+    }
+    if systems.len() == 1 {
+        eprintln!("note: etcd is not installed, so its rows are left out (Debian: etcd-server)");
+    }
+    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    for (method, connections) in LOADS {
+        let mut rates = vec![Vec::new(); systems.len()];
+        for _ in 0..ROUNDS {
+            for (system, rates) in systems.iter().zip(&mut rates) {
+                let until = |_, elapsed| elapsed >= ROUND;
+                rates.push(system.load(method, connections, until).await?);
+            }
+        }
+        let mut medians = rates.into_iter().map(median);
+        ours.extend(medians.next());
+        theirs.extend(medians.reduce(f64::max));
+    }
+    Ok([ours, theirs].concat())
+}
+
+impl System {
+    /// Starts a cluster and writes every key.
+    async fn start(api: Option<etcd::Api>, keys: u64) -> anyhow::Result<Arc<Self>> {
+        let encode = |number| {
+            let (key, value) = (format!("key-{number:08}"), cluster::value(number));
+            let path = format!("/v1/kv/{key}");
+            match api {
+                Some(api) => (api.put(&key, &value), api.get(&key)),
+                None => (
+                    request("PUT", &path, "application/octet-stream", &value),
+                    request("GET", &path, "", ""),
+                ),
+            }
+        };
+        let (puts, gets) = (0..keys).map(encode).unzip();
+        let system = Arc::new(Self {
+            api,
+            servers: api.map_or_else(Servers::quorate, etcd::start)?,
+            puts,
+            gets,
+            sent: AtomicUsize::new(0),
+        });
+        let until = move |sent, _| sent >= keys as usize;
+        system.load(Method::Put, 64, until).await?;
+        Ok(system)
+    }
+
+    async fn leader(&self) -> anyhow::Result<SocketAddr> {
+        match self.api {
+            Some(_) => etcd::leader(&self.servers).await,
+            None => self.servers.quorate_leader().await,
+        }
+    }
+
+    /// Sends requests `until` it is true of their number and the elapsed time. Returns their rate.
+    async fn load(
+        self: &Arc<Self>,
+        method: Method,
+        connections: usize,
+        until: impl Fn(usize, Duration) -> bool + Copy + Send + 'static,
+    ) -> anyhow::Result<f64> {
+        let (leader, mut open) = (self.leader().await?, Vec::new());
+        for _ in 0..connections {
+            open.push(Connection::open(leader).await?);
+        }
+        let (first, began) = (self.sent.load(Ordering::Relaxed), Instant::now());
+        let send = |mut connection: Connection| {
+            let system = Arc::clone(self);
+            async move {
+                let requests = match method {
+                    Method::Put => &system.puts,
+                    Method::Get => &system.gets,
+                };
+                while !until(system.sent.load(Ordering::Relaxed) - first, began.elapsed()) {
+                    let number = system.sent.fetch_add(1, Ordering::Relaxed);
+                    let request = &requests[number * STRIDE % requests.len()];
+                    connection.exchange(request).await?;
+                }
+                anyhow::Ok(connection)
+            }
+        };
+        let tasks: JoinSet<_> = open.into_iter().map(send).collect();
+        let ended = tasks.join_all().await;
+        let seconds = began.elapsed().as_secs_f64();
+        ended.into_iter().try_for_each(|result| result.map(drop))?;
+        Ok((self.sent.load(Ordering::Relaxed) - first) as f64 / seconds)
+    }
+}
