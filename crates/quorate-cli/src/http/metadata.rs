@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use quorate::{Entry, ItemExpiry, Revision};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -26,11 +26,11 @@ pub(crate) struct MetadataBody {
     lease: Option<String>,
 }
 
-const CREATED: &str = "quorate-created";
-const MODIFIED: &str = "quorate-modified";
-const TTL: &str = "quorate-ttl-ms";
-const REMAINING: &str = "quorate-remaining-ms";
-const LEASE: &str = "quorate-lease";
+const CREATED: HeaderName = HeaderName::from_static("quorate-created");
+const MODIFIED: HeaderName = HeaderName::from_static("quorate-modified");
+const TTL: HeaderName = HeaderName::from_static("quorate-ttl-ms");
+const REMAINING: HeaderName = HeaderName::from_static("quorate-remaining-ms");
+const LEASE: HeaderName = HeaderName::from_static("quorate-lease");
 
 impl MetadataBody {
     pub(super) fn of<V>(entry: &Entry<V>, expiry: Option<ItemExpiry>) -> Self {

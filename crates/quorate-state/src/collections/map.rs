@@ -234,8 +234,13 @@ impl<'a> MapView<'a> {
 
     /// Returns the revisions and the lease of `key`, or `None` if it is absent; O(log n).
     pub fn metadata(&self, key: &[u8]) -> Option<Metadata> {
-        self.get(key)?;
-        Some(metadata(self.0.state, self.0.collection(), key))
+        self.entry(key).map(|(_, metadata)| metadata)
+    }
+
+    /// Returns the value of `key` with its metadata, in one lookup less than two calls take.
+    pub fn entry(&self, key: &[u8]) -> Option<(ValueRef<'a>, Metadata)> {
+        let value = self.get(key)?;
+        Some((value, metadata(self.0.state, self.0.collection(), key)))
     }
 
     /// Returns the number of items; O(log n).

@@ -1,6 +1,5 @@
 //! What a map's readers get: its view at one cursor, its entries and its events.
 
-use bytes::Bytes;
 use quorate_state::collections::{
     self, Cause, Event, Key, Kind, Lookup, Metadata, Revision, encode_key, encode_lookup,
     lease::{self, ItemExpiry, LeaseId},
@@ -89,9 +88,8 @@ impl<K: Key, V: DeserializeOwned> MapView<K, V> {
     pub fn entry<Q: Lookup<K> + ?Sized>(&self, key: &Q) -> Result<Option<Entry<V>>, ReadError> {
         let key = encode_lookup(key);
         let map = self.raw(|| Part::key(&key));
-        let found: Option<(Bytes, _)> =
-            map.and_then(|map| Some((map.get(&key)?.to_bytes(), map.metadata(&key)?)));
-        let entry = found.map(|(value, metadata)| Entry::decode(&value, metadata));
+        let found = map.and_then(|map| map.entry(&key));
+        let entry = found.map(|(value, metadata)| Entry::decode(&value.to_bytes(), metadata));
         Ok(entry.transpose()?)
     }
 
