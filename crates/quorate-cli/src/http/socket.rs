@@ -63,9 +63,21 @@ impl AsyncRead for Socket {
     ) -> Poll<io::Result<()>> {
         loop {
             ready!(self.stream.poll_read_ready(cx))?;
-            match self.stream.try_read_buf(buffer) {
+            let mut read = false;
+            let result = self.stream.try_io(Interest::READABLE, || {
+                let bytes = self.stream.try_read_buf(buffer)?;
+                read = true;
+                // A short read has emptied the socket. `WouldBlock` clears the readiness, which
+                // saves the next request a system call that would only fail.
+                if bytes > 0 && buffer.remaining() > 0 {
+                    return Err(io::ErrorKind::WouldBlock.into());
+                }
+                Ok(())
+            });
+            match result {
+                _ if read => return Poll::Ready(Ok(())),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                read => return Poll::Ready(read.map(drop)),
+                failed => return Poll::Ready(failed),
             }
         }
     }
@@ -106,5 +118,34 @@ impl AsyncWrite for Socket {
     /// hyper drops the connection right after this call, which closes the socket.
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        net::TcpListener,
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn reads_continue_after_a_full_buffer_and_after_a_short_read() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut client = TcpStream::connect(address).await.unwrap();
+        let mut socket = Socket::new(listener.accept().await.unwrap().0, false);
+        let mut buffer = [0; 4];
+        client.write_all(b"abcdef").await.unwrap();
+        assert_eq!(socket.read(&mut buffer).await.unwrap(), 4);
+        assert_eq!(socket.read(&mut buffer).await.unwrap(), 2);
+        // The end of the input arrives together with the last bytes.
+        client.write_all(b"gh").await.unwrap();
+        client.shutdown().await.unwrap();
+        assert_eq!(socket.read(&mut buffer).await.unwrap(), 2);
+        assert_eq!(&buffer[..2], b"gh");
+        assert_eq!(socket.first_byte().await, None);
+        assert_eq!(socket.read(&mut buffer).await.unwrap(), 0);
     }
 }
