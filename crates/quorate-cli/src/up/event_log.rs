@@ -15,7 +15,7 @@ use quorate::{
     Bootstrap, Checkpoints, CloseCode, Event, Group, GroupEvent, GroupStatus, LinkState, PeerId,
     StallReason, checkpoints::StartedFrom,
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     output::{self, log::Level},
@@ -52,6 +52,9 @@ const LASTING: Duration = Duration::from_millis(300);
 /// How long it may take to be let into a group, or to find the others after all were started again,
 /// before that is worth a line.
 const ADMISSION: Duration = Duration::from_secs(3);
+
+/// The least time between two looks at a status that keeps changing.
+const STATUS_PAUSE: Duration = Duration::from_millis(50);
 
 /// The time between two drawings of the progress line.
 const REDRAW: Duration = Duration::from_millis(50);
@@ -289,17 +292,33 @@ fn progress_line(done: u64, total: u64, left: Duration) -> String {
 async fn lasting(group: &Group, words: &Formatter, told: &State) -> Option<State> {
     let mut state = words.state(&group.status());
     loop {
-        let when = group.when();
-        let other = when.holds(|status| words.state(status) != state);
-        let status = if state == *told {
+        let other = next_state(group, words, &state);
+        let next = if state == *told {
             other.await
         } else {
             match timeout(state.lasting, other).await {
-                Ok(status) => status,
+                Ok(next) => next,
                 Err(_) => return Some(state),
             }
         };
-        state = words.state(&status.ok()?);
+        state = next?;
+    }
+}
+
+/// Waits for a state other than `state`. Returns `None` once the peer has stopped.
+async fn next_state(group: &Group, words: &Formatter, state: &State) -> Option<State> {
+    let mut status = group.status();
+    loop {
+        let next = words.state(&status);
+        if next != *state {
+            return Some(next);
+        }
+        let changed = group.when().holds(move |now| *now != status).await.ok()?;
+        // Every write changes the status, and must not wake this task.
+        if words.state(&changed) == *state {
+            sleep(STATUS_PAUSE).await;
+        }
+        status = group.status();
     }
 }
 
