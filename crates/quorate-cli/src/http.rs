@@ -1,6 +1,6 @@
 //! The HTTP interface of a peer, for programs in any language.
 //!
-//! [`router`] lists the routes, and [`openapi`] describes them.
+//! [`service()`] lists the routes, and [`openapi`] describes them.
 //!
 //! Every answer says in `Quorate-Cursor` where it stands in the log; every error is a JSON object
 //! that says what to do. The status code of a write says whether anything was changed.
@@ -33,6 +33,7 @@ mod params;
 mod peers;
 mod precondition;
 mod server;
+mod service;
 mod socket;
 mod status;
 mod tls;
@@ -46,10 +47,7 @@ use std::sync::Arc;
 
 use axum::{
     Router,
-    extract::{Request, State},
-    http::{HeaderValue, StatusCode, header},
-    middleware::{self, Next},
-    response::Response,
+    http::StatusCode,
     routing::{any, get, post},
 };
 
@@ -67,14 +65,13 @@ pub(crate) use member_list::{MemberBody, MembersBody};
 pub(crate) use metadata::MetadataBody;
 pub(crate) use peers::{CatalogPeer, PeersBody};
 pub(crate) use server::serve;
+pub(crate) use service::Service;
 pub(crate) use status::{PeerBody, SessionBody, StatusBody};
 pub(crate) use tls::{Tls, TlsOptions};
 pub(crate) use txn::{ResultBody, TxnResultBody};
 
-use app::{CURSOR, mark};
-
 /// Makes the interface of `app`, behind `guard`.
-pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
+pub(crate) fn service(app: Arc<App>, guard: Guard) -> Arc<Service> {
     let mode = guard.token.as_ref();
     let mode = mode.map_or(ui::Mode::Open, |_| ui::Mode::Token);
     let routes = Router::new()
@@ -140,16 +137,8 @@ pub(crate) fn router(app: Arc<App>, guard: Arc<Guard>) -> Router {
         )
         .merge(ui::routes(mode))
         .fallback(no_route)
-        .layer(middleware::from_fn_with_state(Arc::clone(&app), place))
-        .with_state(app);
-    guarded(routes, guard)
-}
-
-/// Puts `routes` behind `guard`, and adds the headers of every response.
-pub(crate) fn guarded(routes: Router, guard: Arc<Guard>) -> Router {
-    routes
-        .layer(middleware::from_fn_with_state(guard, guard::check))
-        .layer(middleware::map_response(add_common_headers))
+        .with_state(Arc::clone(&app));
+    Service::new(routes, guard, Some(app))
 }
 
 fn coordination_routes() -> Router<Arc<App>> {
@@ -207,24 +196,6 @@ fn member_routes() -> Router<Arc<App>> {
             "/v1/members/demote",
             post(member::demote).fallback(method("POST")),
         )
-}
-
-/// Keeps caches from serving stale values, and browsers from running a value as a page.
-async fn add_common_headers(mut response: Response) -> Response {
-    let headers = response.headers_mut();
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    let nosniff = HeaderValue::from_static("nosniff");
-    headers.insert(header::X_CONTENT_TYPE_OPTIONS, nosniff);
-    response
-}
-
-/// Says where the group stands in answers that do not say it themselves.
-async fn place(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    let mut response = next.run(request).await;
-    if !response.headers().contains_key(CURSOR) {
-        mark(&mut response, app.position());
-    }
-    response
 }
 
 async fn no_key() -> ApiError {

@@ -107,8 +107,8 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let mut app = App::new(network.clone(), group.clone(), stopping.clone());
     app.join_reason.clone_from(&policy.reason);
     let app = Arc::new(app.with_backup(backup));
-    let router = http::router(Arc::clone(&app), Arc::new(Guard { token }));
-    let server = tokio::spawn(http::serve(listener, tls, router, stopping, STOP_TIME / 2));
+    let service = http::service(Arc::clone(&app), Guard { token });
+    let server = tokio::spawn(http::serve(listener, tls, service, stopping, STOP_TIME / 2));
     signals.interruptible(network.wait_for_relay()).await;
     banner::print(&args, &network, &network.ticket(secret), http)?;
 

@@ -54,8 +54,14 @@ pub(super) async fn run(args: &DemoArgs, console: &mut Console) -> anyhow::Resul
 
     let address = format!("http://{}/ui", listener.local_addr()?);
     let (stop, stopping) = watch::channel(false);
-    let router = routes::router(Arc::clone(&peers), Arc::clone(&counters));
-    let server = tokio::spawn(http::serve(listener, None, router, stopping, STOP_TIME / 4));
+    let service = routes::service(Arc::clone(&peers), Arc::clone(&counters));
+    let server = tokio::spawn(http::serve(
+        listener,
+        None,
+        service,
+        stopping,
+        STOP_TIME / 4,
+    ));
     console.step(format!("the playground is at {address} (Ctrl-C stops it)"));
     if args.open {
         open_browser(&address);

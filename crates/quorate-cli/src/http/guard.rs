@@ -12,17 +12,16 @@
 //! Load balancers and orchestrators have no token. The probe routes answer them with a status code
 //! and nothing else. The dashboard's files need no token either, because the page asks for it.
 
-use std::{net::IpAddr, sync::Arc};
+use std::net::IpAddr;
 
 use axum::{
-    extract::{Request, State},
+    extract::Request,
     http::{HeaderMap, StatusCode, Uri, header},
-    middleware::Next,
     response::{IntoResponse as _, Response},
 };
 use subtle::ConstantTimeEq as _;
 
-use super::{error::ApiError, health, ui};
+use super::{app::CURSOR, error::ApiError, health, ui};
 
 /// What a request must show to be let in.
 #[derive(Debug)]
@@ -31,40 +30,58 @@ pub(crate) struct Guard {
     pub(crate) token: Option<String>,
 }
 
-/// Lets a request in or turns it away.
-pub(crate) async fn check(
-    State(guard): State<Arc<Guard>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let anonymous_probe = health::is_probe(request.uri().path())
-        && !request.headers().contains_key(header::AUTHORIZATION);
-    let is_page = ui::is_page(request.uri().path());
-    match guard.admit(request.uri(), request.headers()) {
-        Ok(()) => next.run(request).await,
-        Err(refused) if anonymous_probe && refused.status() == StatusCode::UNAUTHORIZED => {
-            health::bare(next.run(request).await.status())
-        }
-        Err(refused) if is_page && refused.status() == StatusCode::UNAUTHORIZED => {
-            let mut response = next.run(request).await;
-            response.headers_mut().remove(super::CURSOR);
-            response
-        }
-        Err(refused) => {
-            let unauthorized = refused.status() == StatusCode::UNAUTHORIZED;
-            let mut response = refused.into_response();
-            if unauthorized {
-                let scheme = header::HeaderValue::from_static("Bearer");
+/// How much of its response an admitted request may see.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Access {
+    Full,
+    /// A probe without a token sees only the status code.
+    Probe,
+    /// A request for the dashboard's files without a token does not see the cursor.
+    Page,
+}
+
+impl Access {
+    pub(super) fn restrict(self, mut response: Response) -> Response {
+        match self {
+            Self::Full => response,
+            Self::Probe => health::bare(response.status()),
+            Self::Page => {
+                response.headers_mut().remove(CURSOR);
                 response
-                    .headers_mut()
-                    .insert(header::WWW_AUTHENTICATE, scheme);
             }
-            response
         }
     }
 }
 
 impl Guard {
+    /// Admits or refuses a request.
+    pub(super) fn check(&self, request: &Request) -> Result<Access, ApiError> {
+        let (uri, headers) = (request.uri(), request.headers());
+        match self.admit(uri, headers) {
+            Ok(()) => Ok(Access::Full),
+            Err(refused) if refused.status() != StatusCode::UNAUTHORIZED => Err(refused),
+            Err(_)
+                if health::is_probe(uri.path()) && !headers.contains_key(header::AUTHORIZATION) =>
+            {
+                Ok(Access::Probe)
+            }
+            Err(_) if ui::is_page(uri.path()) => Ok(Access::Page),
+            Err(refused) => Err(refused),
+        }
+    }
+
+    /// Returns the response to a request that [`Self::check`] has refused.
+    pub(super) fn refusal(refused: ApiError) -> Response {
+        let mut response = refused.into_response();
+        if response.status() == StatusCode::UNAUTHORIZED {
+            let scheme = header::HeaderValue::from_static("Bearer");
+            response
+                .headers_mut()
+                .insert(header::WWW_AUTHENTICATE, scheme);
+        }
+        response
+    }
+
     fn admit(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
         if !self.is_same_origin(headers) {
             return Err(forbidden(

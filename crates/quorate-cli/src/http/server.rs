@@ -3,21 +3,14 @@
 use std::{collections::VecDeque, convert::Infallible, pin::Pin, sync::Arc, time::Duration};
 
 use axum::{
-    Router,
     body::Body,
     http::{HeaderValue, StatusCode, header},
     response::IntoResponse as _,
 };
-use hyper::{
-    Request,
-    body::Incoming,
-    server::conn::http1,
-    service::{Service as _, service_fn},
-};
+use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
     server::graceful::GracefulShutdown,
-    service::TowerToHyperService,
 };
 use rustix::process::{Resource, getrlimit};
 use tokio::{
@@ -35,17 +28,18 @@ use crate::{
 };
 
 use super::{
-    add_common_headers, body,
+    body,
     error::ApiError,
+    service::{Service, add_common_headers},
     socket::Socket,
     tls::{self, Accepted, Stream, Tls},
 };
 
-/// Serves `router` until `stopping` says so; then ends what is under way, within `grace`.
+/// Serves `service` until `stopping` says so; then ends what is under way, within `grace`.
 pub(crate) async fn serve(
     listener: TcpListener,
     tls: Option<Tls>,
-    router: Router,
+    service: Arc<Service>,
     mut stopping: watch::Receiver<bool>,
     grace: Duration,
 ) {
@@ -74,10 +68,11 @@ pub(crate) async fn serve(
             continue;
         };
         let handshake = tls::accept(tls.clone(), socket.clone());
-        let router = TowerToHyperService::new(router.clone());
+        let service = Arc::clone(&service);
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(socket.clone());
-            router.call(request)
+            let service = Arc::clone(&service);
+            async move { Ok::<_, Infallible>(service.respond(request.map(Body::new)).await) }
         });
         let (http, watcher) = (http.clone(), graceful.watcher());
         tokio::spawn(async move {
@@ -106,7 +101,8 @@ async fn answer_once(stream: Box<dyn Stream>, error: ApiError) {
         let mut response = error.clone().into_response();
         let close = HeaderValue::from_static("close");
         response.headers_mut().insert(header::CONNECTION, close);
-        async { Ok::<_, Infallible>(add_common_headers(response).await) }
+        add_common_headers(&mut response);
+        async { Ok::<_, Infallible>(response) }
     });
     let connection = http1::Builder::new()
         .half_close(true)
@@ -201,7 +197,8 @@ const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
-    use axum::routing::get;
+    use axum::{Router, routing::get};
+    use hyper_util::service::TowerToHyperService;
     use tokio::{
         io::{AsyncWriteExt as _, duplex},
         time::Instant,

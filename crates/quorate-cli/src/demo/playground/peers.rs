@@ -6,7 +6,6 @@ use std::{
 };
 
 use anyhow::Context as _;
-use axum::Router;
 use quorate::{
     Group, GroupKey, GroupProfile, PeerId,
     testing::{Cluster, ClusterError, ClusterPeer},
@@ -16,7 +15,7 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::{
     demo::{BOOTSTRAP_TIME, DemoArgs},
-    http::{self, App, Guard},
+    http::{self, App, Guard, Service},
     limits::{PLAYGROUND_PEERS, STOP_TIME},
 };
 
@@ -41,7 +40,7 @@ pub(super) struct Peer {
 #[derive(Clone, Debug)]
 pub(super) struct Api {
     pub(super) app: Arc<App>,
-    pub(super) router: Router,
+    pub(super) service: Arc<Service>,
     stop: watch::Sender<bool>,
 }
 
@@ -85,13 +84,13 @@ impl Peer {
     fn running(number: usize, peer: &ClusterPeer, isolated: bool) -> Self {
         let (stop, stopping) = watch::channel(false);
         let app = Arc::new(App::new(peer.net.clone(), peer.group.clone(), stopping));
-        let router = http::router(Arc::clone(&app), Arc::new(Guard { token: None }));
+        let service = http::service(Arc::clone(&app), Guard { token: None });
         Self {
             name: name(number),
             id: peer.net.peer(),
             state: State::Running,
             isolated,
-            api: Some(Api { app, router, stop }),
+            api: Some(Api { app, service, stop }),
         }
     }
 

@@ -9,8 +9,6 @@ use axum::{
     response::Response,
     routing::{get, post},
 };
-use hyper::service::Service as _;
-use hyper_util::service::TowerToHyperService;
 use quorate::with_causes;
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +17,7 @@ use super::{
     peers::{Action, ActionError, Peer, Peers, State},
 };
 use crate::{
-    http::{self, ApiError, CatchUpBody, Guard, StatusBody, json, method, ui},
+    http::{self, ApiError, CatchUpBody, Guard, Service, StatusBody, json, method, ui},
     limits::{PLAYGROUND_PEERS, SMALL_BODY},
 };
 
@@ -56,7 +54,7 @@ struct PartitionBody {
     isolate: Vec<String>,
 }
 
-pub(super) fn router(peers: Arc<Peers>, counters: Arc<Counters>) -> Router {
+pub(super) fn service(peers: Arc<Peers>, counters: Arc<Counters>) -> Arc<Service> {
     let only_post = || method("POST");
     let routes = Router::new()
         .route("/v1/playground", get(show).fallback(method("GET")))
@@ -73,7 +71,7 @@ pub(super) fn router(peers: Arc<Peers>, counters: Arc<Counters>) -> Router {
         .merge(ui::routes(ui::Mode::Playground))
         .fallback(forward)
         .with_state(Playground { peers, counters });
-    http::guarded(routes, Arc::new(Guard { token: None }))
+    Service::new(routes, Guard { token: None }, None)
 }
 
 impl Playground {
@@ -177,7 +175,7 @@ async fn forward(
     Shared(playground): Shared<Playground>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let router = {
+    let service = {
         let named = request.headers().get(PEER);
         let list = playground.peers.list();
         let running = list.iter().filter(|peer| peer.state == State::Running);
@@ -187,12 +185,11 @@ async fn forward(
             let is_named = named.is_some_and(|name| *name == peer.name);
             (is_named, status.commit, status.is_leader())
         });
-        best.map(|(_, api)| api.router.clone())
+        best.map(|(_, api)| Arc::clone(&api.service))
     };
-    let router = router.ok_or_else(|| {
+    let service = service.ok_or_else(|| {
         let (message, hint) = ("no peer is running", "restart or resume a peer");
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "no_quorum", message, hint)
     })?;
-    let Ok(response) = TowerToHyperService::new(router).call(request).await;
-    Ok(response)
+    Ok(service.respond(request).await)
 }

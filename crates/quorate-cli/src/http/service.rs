@@ -1,0 +1,79 @@
+//! The steps of every request: access control, routing and the common response headers.
+//!
+//! These steps are plain calls and not tower layers, because each layer clones and boxes the
+//! layers below it for every request.
+
+use std::sync::Arc;
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    http::{HeaderValue, Method, header},
+    response::{IntoResponse as _, Response},
+};
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
+
+use super::{
+    app::{App, CURSOR, mark},
+    guard::Guard,
+    kv,
+};
+
+/// Routes behind a guard.
+#[derive(Debug)]
+pub(crate) struct Service {
+    routes: TowerToHyperService<Router>,
+    guard: Guard,
+    /// The peer whose API the routes are. The playground's own routes have none.
+    app: Option<Arc<App>>,
+}
+
+impl Service {
+    pub(crate) fn new(routes: Router, guard: Guard, app: Option<Arc<App>>) -> Arc<Self> {
+        let routes = TowerToHyperService::new(routes);
+        Arc::new(Self { routes, guard, app })
+    }
+
+    pub(crate) async fn respond(&self, request: Request) -> Response {
+        let mut response = match self.guard.check(&request) {
+            Ok(access) => access.restrict(self.route(request).await),
+            Err(refused) => Guard::refusal(refused),
+        };
+        add_common_headers(&mut response);
+        response
+    }
+
+    async fn route(&self, request: Request) -> Response {
+        let Some(app) = &self.app else {
+            return self.call_router(request).await;
+        };
+        // The router allocates several times per request, so the two busiest routes skip it.
+        let key = request.uri().path().strip_prefix("/v1/kv/");
+        let has_key = key.is_some_and(|key| !key.is_empty());
+        let state = || State(Arc::clone(app));
+        let mut response = match *request.method() {
+            Method::GET if has_key => kv::get(state(), request).await.into_response(),
+            Method::PUT if has_key => kv::put(state(), request).await.into_response(),
+            _ => self.call_router(request).await,
+        };
+        if !response.headers().contains_key(CURSOR) {
+            mark(&mut response, app.position());
+        }
+        response
+    }
+
+    async fn call_router(&self, request: Request) -> Response {
+        let Ok(response) = self.routes.call(request).await;
+        response
+    }
+}
+
+/// Keeps caches from serving stale values, and browsers from running a value as a page.
+pub(super) fn add_common_headers(response: &mut Response) {
+    let headers = response.headers_mut();
+    let no_store = const { HeaderValue::from_static("no-store") };
+    headers.insert(header::CACHE_CONTROL, no_store);
+    let nosniff = const { HeaderValue::from_static("nosniff") };
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, nosniff);
+}
