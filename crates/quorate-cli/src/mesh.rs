@@ -50,7 +50,7 @@ pub(crate) fn run(
     command: impl AsyncFnOnce(&mut Session) -> Result<(), Failure>,
 ) -> Outcome {
     output::log::configure(args.log);
-    let runtime = match up::runtime() {
+    let runtime = match up::runtime::multi_threaded() {
         Ok(runtime) => runtime,
         Err(error) => return Outcome::Failed(error.into()),
     };

@@ -18,6 +18,7 @@ mod options;
 mod policy;
 mod recovery;
 mod role;
+pub(crate) mod runtime;
 pub(crate) mod secret_variable;
 mod stop;
 pub(crate) mod stored_secret;
@@ -56,7 +57,7 @@ pub(crate) const CERTIFICATE_NOTE: &str = "http-certificate";
 /// Runs a peer until it is told to stop.
 pub(crate) fn run(args: UpArgs) -> Outcome {
     output::log::configure(args.log);
-    let runtime = match runtime() {
+    let runtime = match runtime::for_this_machine() {
         Ok(runtime) => runtime,
         Err(error) => return Outcome::Failed(error.into()),
     };
@@ -64,15 +65,6 @@ pub(crate) fn run(args: UpArgs) -> Outcome {
     // What still runs has had its time.
     runtime.shutdown_background();
     ended.into()
-}
-
-/// Builds the runtime of a peer.
-pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    // At tokio's default event interval, a busy runtime lets small frames wait in the sockets.
-    tokio::runtime::Builder::new_multi_thread()
-        .event_interval(7)
-        .enable_all()
-        .build()
 }
 
 async fn up(mut args: UpArgs) -> Result<(), Failure> {

@@ -37,7 +37,7 @@ const START_AGAIN: &str = "to start a new, empty group instead, which can never 
     the other, add --bootstrap alone";
 
 /// What this machine knows about the group's history.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::up) struct JoinPolicy {
     /// The path of the record, if the user has a directory for data.
     record: Option<PathBuf>,

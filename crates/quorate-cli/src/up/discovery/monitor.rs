@@ -8,7 +8,10 @@ use quorate::{
     discovery::{DiscoveryStatus, Problem, Source},
     rendezvous,
 };
-use tokio::time::{Instant, sleep};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
 
 use super::JoinPolicy;
 use crate::output;
@@ -51,7 +54,8 @@ async fn watch(network: Network, group: Group, policy: JoinPolicy) {
         {
             recorded = Some(genesis);
             // Services and containers often have no writable home. The members' probes remain.
-            if let Err(error) = tokio::task::block_in_place(|| policy.record(genesis)) {
+            let policy = policy.clone();
+            if let Ok(Err(error)) = spawn_blocking(move || policy.record(genesis)).await {
                 tracing::debug!(%error, "cannot record the group's history in the user's data");
             }
         }
