@@ -1,6 +1,6 @@
 //! The driver's monotonic and wall clocks, which supply the core's time.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, Utc};
 use quorate_core::{Now, Time, Wall};
@@ -22,10 +22,11 @@ impl Clock {
 
     /// Reads both clocks.
     pub(crate) fn now(&self) -> Now {
-        let wall = today().timestamp_millis();
+        // The driver calls this several times per turn, so it avoids chrono's calendar arithmetic.
+        let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         Now {
             time: self.time(),
-            wall: Wall(u64::try_from(wall).unwrap_or(0)),
+            wall: Wall(u64::try_from(wall.as_millis()).unwrap_or(0)),
         }
     }
 

@@ -28,6 +28,8 @@ struct Queue {
     requests: Vec<Request>,
     bytes: usize,
     closed: bool,
+    /// Whether a caller has found the queue full since the driver last emptied it.
+    overflowed: bool,
     driver: Option<Waker>,
 }
 
@@ -48,32 +50,36 @@ impl Mailbox {
             return Err(TrySendError::Closed);
         }
         if !queue.has_room(&request) {
+            queue.overflowed = true;
             // Made under the lock, so that room made right after it is not missed.
             let room = Arc::clone(&self.room).notified_owned();
             return Err(TrySendError::Full(Box::new(request), Box::pin(room)));
         }
-        queue.push(request);
+        push(queue, request);
         Ok(())
     }
 
     /// Queues a request whether there is room or not; for the few that are not writes or reads.
     pub(crate) fn enter(&self, request: Request) -> Result<(), TrySendError> {
-        let mut queue = self.lock();
+        let queue = self.lock();
         if queue.closed {
             return Err(TrySendError::Closed);
         }
-        queue.push(request);
+        push(queue, request);
         Ok(())
     }
 
     /// Moves everything that is queued into `batch`, which is empty; wakes those who wait.
     pub(crate) fn take(&self, batch: &mut Vec<Request>) {
-        {
+        let overflowed = {
             let mut queue = self.lock();
             std::mem::swap(&mut queue.requests, batch);
             queue.bytes = 0;
+            std::mem::take(&mut queue.overflowed)
+        };
+        if overflowed {
+            self.room.notify_waiters();
         }
-        self.room.notify_waiters();
     }
 
     /// Returns how many requests are queued, and how many bytes they keep.
@@ -119,14 +125,17 @@ impl Queue {
         self.requests.len() < MAILBOX_REQUESTS
             && (self.bytes == 0 || self.bytes + request.bytes() <= MAILBOX_BYTES)
     }
+}
 
-    fn push(&mut self, request: Request) {
-        self.bytes += request.bytes();
-        self.requests.push(request);
-        // Waking under the lock is cheap, and only the first request of a batch does it.
-        if let Some(driver) = self.driver.take() {
-            driver.wake();
-        }
+/// Queues a request, and wakes the driver if it waits.
+fn push(mut queue: MutexGuard<'_, Queue>, request: Request) {
+    queue.bytes += request.bytes();
+    queue.requests.push(request);
+    let driver = queue.driver.take();
+    // A wake-up may be a system call, which other callers must not wait for.
+    drop(queue);
+    if let Some(driver) = driver {
+        driver.wake();
     }
 }
 
@@ -213,5 +222,22 @@ mod tests {
         mailbox.try_send(write(1).0).unwrap();
         assert_eq!(count.0.load(std::sync::atomic::Ordering::Relaxed), 1);
         assert!(mailbox.poll_ready(&cx).is_ready());
+    }
+
+    #[test]
+    fn the_driver_is_woken_without_the_lock() {
+        struct Probe(Arc<Mailbox>, Mutex<Option<bool>>);
+        impl std::task::Wake for Probe {
+            fn wake(self: Arc<Self>) {
+                *self.1.lock().unwrap() = Some(self.0.queue.try_lock().is_ok());
+            }
+        }
+        let mailbox = Arc::new(Mailbox::default());
+        let probe = Arc::new(Probe(Arc::clone(&mailbox), Mutex::default()));
+        let waker = Waker::from(Arc::clone(&probe));
+        let cx = Context::from_waker(&waker);
+        assert!(mailbox.poll_ready(&cx).is_pending());
+        mailbox.try_send(write(1).0).unwrap();
+        assert_eq!(*probe.1.lock().unwrap(), Some(true));
     }
 }

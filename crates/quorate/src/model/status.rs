@@ -345,7 +345,10 @@ impl GroupStatus {
             log_caught_up: view.is_log_caught_up(),
             absent: shown.absent(view),
             stalled: self.stalled.clone(),
-            ..Self::new(self.peer, self.group, self.form)
+            peer: self.peer,
+            group: self.group,
+            form: self.form,
+            closed: false,
         };
         if *self.configuration != *view.configuration {
             next.configuration = Arc::new(view.configuration.clone());
