@@ -228,3 +228,7 @@ pub const WIDE_OUTLINE_NODES: u64 = 1_024;
 
 /// Bytes of an outline: its nodes have some forty each, and those beside them count for few.
 pub const OUTLINE_BYTES: u64 = 64 << 10;
+
+/// Bytes of a sketch, which has room for four items of almost 4 KiB. A request for an outline with
+/// exactly this `max_bytes` accepts a sketch instead. Release 0.1.0 always sends [`OUTLINE_BYTES`].
+pub const SKETCH_BYTES: u64 = 16 << 10;

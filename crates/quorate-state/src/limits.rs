@@ -26,6 +26,12 @@ pub const OPAQUE_BLOCK: usize = PIECE;
 /// Bytes of encoded items joined into one chunk at most, whatever a fetch asks for.
 pub const CHUNK_BYTES: u64 = quorate_core::limits::FETCH_BYTES;
 
+/// Items or children of a node that travels as a sketch. One node in a billion is wider by chance.
+pub(crate) const SKETCH_ELEMENTS: usize = 512;
+
+/// Bytes of a sketch: what its request allows.
+pub(crate) const SKETCH_BYTES: usize = quorate_core::limits::SKETCH_BYTES as usize;
+
 /// Bytes of keys and values in a section: what one changed item has written anew in a place that
 /// keeps the tree, against the number of files that a state has there.
 pub const SECTION_BYTES: u64 = 1 << 20;

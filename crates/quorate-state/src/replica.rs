@@ -23,7 +23,7 @@ use bytes::Bytes;
 use quorate_core::{
     Applied, Body, Canary, ClientSequence, Cursor, Entry, Genesis, GenesisId, HistoryStatus, Index,
     Part, Planted, SessionCommand, SessionId, StateDone, StateOp, Versions,
-    limits::WIDE_OUTLINE_NODES,
+    limits::{SKETCH_BYTES, WIDE_OUTLINE_NODES},
 };
 
 use self::blocking_job::BlockingJobs;
@@ -516,6 +516,10 @@ impl Replica {
                 Some((chunk.encoded, items))
             }
             Part::Outline { start, end, told } => {
+                let accepts_sketch = told && max_bytes == SKETCH_BYTES;
+                if accepts_sketch && let Some(sketch) = tree?.read_sketch(start, end) {
+                    return Some((sketch, 0));
+                }
                 let nodes = max_items.min(WIDE_OUTLINE_NODES);
                 Some((tree?.read_outline((start, end), nodes, told).ok()?, 0))
             }

@@ -44,6 +44,7 @@ mod pieces;
 mod proof;
 mod salt;
 pub mod section;
+mod sketch;
 mod value;
 mod weighing;
 

@@ -9,8 +9,11 @@ use crate::{
     effect::{Effect, Effects, Lane},
     event::Event,
     id::{GenesisId, GroupId, Member},
+    limits::OUTLINE_BYTES,
+    state_op::Part,
     wire::{
-        Address, BulkChunk, Control, Encoder, Envelope, Extension, encode_bulk, encode_control_in,
+        Address, BulkChunk, Capabilities, Control, Encoder, Envelope, Extension, Message,
+        encode_bulk, encode_control_in,
     },
 };
 
@@ -81,7 +84,17 @@ impl Peer {
             genesis: genesis.unwrap_or(none),
             to: to.incarnation,
         };
-        for (to, history, message) in out.messages.drain(..) {
+        for (to, history, mut message) in out.messages.drain(..) {
+            if let Message::Fetch {
+                part: Part::Outline { .. },
+                max_bytes,
+                ..
+            } = &mut message
+                && let Some(link) = self.links.to(to, group).and_then(|it| self.links.get(it))
+                && !link.capabilities.contains(Capabilities::SKETCH)
+            {
+                *max_bytes = OUTLINE_BYTES;
+            }
             self.links.say(to, group, || {
                 let address = address(to, history.or(genesis));
                 Control::Group(Envelope { address, message })

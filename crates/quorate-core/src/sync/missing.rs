@@ -6,7 +6,8 @@
 //! short, late or doubled can neither lose a rank nor stall the rest.
 //!
 //! Where much of the snapshot may be here already, work begins with *outlines*: what they say is
-//! here is verified, and only what they say is not is asked for.
+//! here is verified, and only what they say is not is asked for. A differing node is first
+//! requested as a *sketch*, which is smaller than its outline but fails if the node differs much.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +28,9 @@ pub(super) struct Missing {
     nodes: BTreeMap<u64, Closed>,
     /// Ranges whose outlines have come.
     outlined: BTreeSet<(u64, u64)>,
+    /// Nodes whose sketch was requested and has not failed, with the size of the outline to request
+    /// if it does.
+    sketched: BTreeMap<(u64, u64), u64>,
     /// Leaves received in part: (where the range that began with it ends, offset) by first rank.
     resume: BTreeMap<u64, (u64, u64)>,
     /// Pieces of large values that are not kept, by rank.
@@ -43,6 +47,28 @@ struct Closed {
     most: u64,
     /// Whether it is one node, of which an outline has told.
     told: bool,
+    /// Whether to request a sketch of the node.
+    sketch: bool,
+}
+
+/// A request for an outline.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct OutlineRequest {
+    pub(super) part: Part,
+    pub(super) max_nodes: u64,
+    /// [`limits::SKETCH_BYTES`] asks for a sketch.
+    pub(super) max_bytes: u64,
+}
+
+impl Closed {
+    fn outline(end: u64, most: u64, told: bool) -> Self {
+        Self {
+            end,
+            most,
+            told,
+            sketch: false,
+        }
+    }
 }
 
 /// What an outline says.
@@ -77,6 +103,7 @@ impl Missing {
             todo: Ranges::of(0, total),
             nodes: BTreeMap::new(),
             outlined: BTreeSet::new(),
+            sketched: BTreeMap::new(),
             resume: BTreeMap::new(),
             wanted: BTreeMap::new(),
             pieces: BTreeMap::new(),
@@ -87,11 +114,7 @@ impl Missing {
     pub(super) fn look_first(&mut self) {
         *self = Self::new(self.total);
         self.todo = Ranges::default();
-        let whole = Closed {
-            end: self.total,
-            most: limits::OUTLINE_NODES,
-            told: false,
-        };
+        let whole = Closed::outline(self.total, limits::OUTLINE_NODES, false);
         self.nodes = BTreeMap::from([(0, whole)]);
     }
 
@@ -121,13 +144,24 @@ impl Missing {
         self.todo.count()
     }
 
-    /// Hands out the next outline, with how many nodes it is to have.
-    pub(super) fn take_outline(&mut self) -> Option<(Part, u64)> {
-        while let Some((start, Closed { end, most, told })) = self.nodes.pop_first() {
+    /// Hands out the next outline or sketch.
+    pub(super) fn take_outline(&mut self) -> Option<OutlineRequest> {
+        while let Some((start, closed)) = self.nodes.pop_first() {
+            let Closed { end, told, .. } = closed;
             // Another outline may have said more than it was asked for.
-            if !self.verified.gaps(start, end).is_empty() {
-                return Some((Part::Outline { start, end, told }, most));
+            if self.verified.gaps(start, end).is_empty() {
+                continue;
             }
+            let mut max_bytes = limits::OUTLINE_BYTES;
+            if closed.sketch {
+                self.sketched.insert((start, end), closed.most);
+                max_bytes = limits::SKETCH_BYTES;
+            }
+            return Some(OutlineRequest {
+                part: Part::Outline { start, end, told },
+                max_nodes: closed.most,
+                max_bytes,
+            });
         }
         None
     }
@@ -199,8 +233,7 @@ impl Missing {
             }
             Part::Outline { start, end, told } => {
                 if !elsewhere.contains(&part) && !self.outlined.contains(&(start, end)) {
-                    let most = limits::OUTLINE_NODES;
-                    self.look_into(start, Closed { end, most, told });
+                    self.look_into(start, Closed::outline(end, limits::OUTLINE_NODES, told));
                 }
             }
             Part::Items { start, end, offset } => {
@@ -261,7 +294,7 @@ impl Missing {
         outline: &Outline,
         elsewhere: &[Part],
     ) -> bool {
-        let Part::Outline { start, end, .. } = part else {
+        let Part::Outline { start, end, told } = part else {
             self.put_back(part, elsewhere);
             return false;
         };
@@ -273,6 +306,15 @@ impl Missing {
         for (start, end) in here {
             self.verified.insert(*start, (*end).min(self.total));
             self.todo.remove(*start, *end);
+        }
+        if nodes[..] == [(start, end)]
+            && let Some(most) = self.sketched.remove(&(start, end))
+        {
+            // An honest sketch can fail, so the provider is not blamed.
+            if !elsewhere.contains(&part) && !self.outlined.contains(&(start, end)) {
+                self.look_into(start, Closed::outline(end, most, told));
+            }
+            return true;
         }
         let all = || here.iter().chain(nodes).chain(leaves);
         // One that only says that the node is not here says nothing: it was asked what is in it.
@@ -287,13 +329,17 @@ impl Missing {
         }
         let upto = all().map(|(_, end)| *end).max().unwrap_or(end);
         let missing: u64 = nodes.iter().map(|(start, end)| end - start).sum();
-        let most = match missing > (upto - start) / 2 {
+        let is_dense = missing > (upto - start) / 2;
+        // A few scattered changes already touch most nodes of the first outline, and most children
+        // of a narrow node. Elsewhere, many differing nodes predict that their sketches would fail.
+        let sketch = !is_dense || !told || self.sketched.contains_key(&(start, end));
+        let most = match is_dense {
             true => limits::WIDE_OUTLINE_NODES,
             false => limits::OUTLINE_NODES,
         };
         for (start, end) in nodes {
-            let (end, told) = (*end, true);
-            self.look_into(*start, Closed { end, most, told });
+            let outline = Closed::outline(*end, most, true);
+            self.look_into(*start, Closed { sketch, ..outline });
         }
         for (start, end) in leaves {
             for (start, end) in self.verified.gaps(*start, (*end).min(self.total)) {
@@ -301,8 +347,7 @@ impl Missing {
             }
         }
         if upto < end {
-            let told = false;
-            self.look_into(upto, Closed { end, most, told });
+            self.look_into(upto, Closed::outline(end, most, false));
         }
         true
     }
@@ -523,6 +568,41 @@ mod tests {
         // The same leaf again names the same pieces; they are not wanted twice.
         missing.keep(part, &large, &[]);
         assert!(missing.is_complete() && !missing.has_work());
+    }
+
+    fn differing(nodes: &[(u64, u64)], here: &[(u64, u64)]) -> Outline {
+        Outline {
+            here: here.to_vec(),
+            nodes: nodes.to_vec(),
+            leaves: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_failed_sketch_is_followed_by_an_outline_and_is_excused_once() {
+        let mut missing = Missing::new(100);
+        missing.look_first();
+        let root = missing.take_outline().unwrap();
+        assert_eq!(root.max_bytes, limits::OUTLINE_BYTES);
+        assert!(missing.keep_outline(root.part, &differing(&[(0, 80)], &[(80, 100)]), &[]));
+        let sketch = missing.take_outline().unwrap();
+        assert_eq!(sketch.max_bytes, limits::SKETCH_BYTES);
+
+        let failed = differing(&[(0, 80)], &[]);
+        assert!(missing.keep_outline(sketch.part, &failed, &[]));
+        let outline = OutlineRequest {
+            part: sketch.part,
+            max_nodes: limits::WIDE_OUTLINE_NODES,
+            max_bytes: limits::OUTLINE_BYTES,
+        };
+        assert_eq!(missing.take_outline(), Some(outline));
+        assert!(!missing.keep_outline(outline.part, &failed, &[]));
+
+        // Most children differ too, so their sketches are not tried.
+        let part = missing.take_outline().unwrap().part;
+        assert!(missing.keep_outline(part, &differing(&[(0, 70)], &[(70, 80)]), &[]));
+        let child = missing.take_outline().unwrap();
+        assert_eq!(child.max_bytes, limits::OUTLINE_BYTES);
     }
 
     #[test]

@@ -186,13 +186,13 @@ impl Restore {
         free.find_map(|(member, source)| {
             let holds = self.swarm.holds(member);
             if holds.is_none()
-                && let Some((part, nodes)) = self.missing.take_outline()
+                && let Some(outline) = self.missing.take_outline()
             {
                 return Some(Request {
                     to: member,
-                    part,
-                    items: nodes,
-                    bytes: limits::OUTLINE_BYTES,
+                    part: outline.part,
+                    items: outline.max_nodes,
+                    bytes: outline.max_bytes,
                 });
             }
             let share = self.share(now, around, sources, source);

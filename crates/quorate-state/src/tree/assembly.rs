@@ -7,6 +7,7 @@
 
 mod gaps;
 mod relay;
+mod sketches;
 
 use std::{
     collections::{BTreeMap, btree_map::IntoValues},
@@ -20,14 +21,14 @@ use super::{
     build::Spine,
     chunk::{RANGE, VALUE, VERSION},
     codec::Reader,
-    digest::Hash,
     leaf::Leaf,
     local_index::LocalNodeIndex,
     node::{self, Child, Hashed, Kind},
-    outline::{OUTLINE, OUTLINE_OF_NODE, Outlined},
+    outline::{OUTLINE, OUTLINE_OF_NODE, Outlined, Sealed},
     pieces::Pieces,
     proof::{Found, FoundBody, piece_matches, summary_of, verify, verify_outline},
     salt::Salt,
+    sketch::SKETCH,
 };
 use crate::limits;
 use relay::Skeleton;
@@ -46,8 +47,8 @@ pub struct Assembly {
     oversize: BTreeMap<u64, Oversize>,
     /// Large values by rank, whole or not.
     values: BTreeMap<u64, Pieces>,
-    /// The hashes of nodes that are not here, by their ranges.
-    told: BTreeMap<(u64, u64), Hash>,
+    /// Proven nodes that are not here, by their ranges.
+    told: BTreeMap<(u64, u64), Sealed>,
     /// What proves the leaves that came in chunks, by the first rank of each chunk.
     skeletons: BTreeMap<u64, Skeleton>,
     /// Items in `nodes`.
@@ -205,7 +206,7 @@ impl Assembly {
         }
     }
 
-    /// Verifies the outline of the range `start..end`, and reuses the local nodes that it names.
+    /// Verifies the outline or sketch of `start..end`, and reuses the local nodes that it names.
     ///
     /// Costs a hash of the outline, and a step for each node that is taken over: none is copied.
     ///
@@ -218,38 +219,45 @@ impl Assembly {
         chunk: &[u8],
         local_index: &mut LocalNodeIndex,
     ) -> Result<Outlined, Rejected> {
-        let nodes = match chunk {
+        let mut nodes = match chunk {
             [VERSION, OUTLINE, rest @ ..] => verify_outline(rest, 0, |top| {
                 top.count == self.len && top.root_digest(&self.salt) == self.digest
             }),
             [VERSION, OUTLINE_OF_NODE, rest @ ..] => verify_outline(rest, start, |top| {
                 let told = self.told.get(&(start, end));
-                top.count == end - start && told == Some(&top.hash)
+                top.count == end - start && told.is_some_and(|told| told.hash == top.hash)
             }),
+            [VERSION, SKETCH, rest @ ..] => {
+                return self.offer_sketch((start, end), rest, local_index);
+            }
             _ => Err(Rejected::Malformed),
         }?;
         if nodes.iter().any(|node| node.height == 0) {
             local_index.look_around(start..end, self.len);
         }
+        nodes.retain(|node| start < node.rank + node.count && node.rank < end);
+        Ok(self.reuse(nodes, 1, local_index))
+    }
+
+    /// Reuses the proven `nodes` that the local index has. Of the others, those of height `lowest`
+    /// or more are to be looked into, and the rest are to be fetched.
+    fn reuse(&mut self, nodes: Vec<Sealed>, lowest: u8, local_index: &LocalNodeIndex) -> Outlined {
         let mut outlined = Outlined::default();
         for node in nodes {
             let next = node.rank + node.count;
-            if next <= start || node.rank >= end {
-                continue;
-            }
             let known = local_index.find(&self.salt, &node.hash);
             // A digest that somebody made up may name a node of another size.
             if let Some(child) = known.filter(|child| child.count == node.count) {
                 self.take_over(node.rank, child);
                 Outlined::push(&mut outlined.here, node.rank, next);
-            } else if node.height > 0 {
-                self.told.insert((node.rank, next), node.hash);
+            } else if node.height >= lowest {
+                self.told.insert((node.rank, next), node);
                 outlined.nodes.push((node.rank, next));
             } else {
                 Outlined::push(&mut outlined.leaves, node.rank, next);
             }
         }
-        Ok(outlined)
+        outlined
     }
 
     /// Takes a node that another tree has, but for what has come of it already.

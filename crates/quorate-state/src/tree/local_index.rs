@@ -14,10 +14,14 @@ use std::{
 
 use super::{
     Assembly, Digesting, Tree,
-    digest::Hash,
+    chunk::Leaves,
+    digest::{HASH_LEN, Hash},
+    leaf::Leaf,
     node::{Child, Kind},
     salt::Salt,
+    sketch::{Fingerprint, fingerprint},
 };
+use crate::limits;
 
 /// Nodes by their hashes, to be found again in another tree.
 ///
@@ -26,8 +30,8 @@ use super::{
 /// such node.
 #[derive(Clone, Debug)]
 pub struct LocalNodeIndex {
-    salt: Salt,
-    len: u64,
+    /// The state that the restore replaces.
+    tree: Tree,
     /// What is still to be hashed.
     digesting: Option<Digesting>,
     /// Nodes still to be gathered, with all below them, and the ranks at which they begin.
@@ -54,8 +58,11 @@ impl LocalNodeIndex {
     /// Starts with a tree; O(1).
     pub fn new(tree: &Tree) -> Self {
         Self {
-            salt: tree.salt(),
-            len: tree.len(),
+            tree: Tree {
+                salt: tree.salt(),
+                root: tree.root.clone(),
+                opaque: None,
+            },
             digesting: Some(tree.digesting()),
             left: vec![(0, tree.root.clone())],
             nodes: BTreeMap::new(),
@@ -125,7 +132,7 @@ impl LocalNodeIndex {
 
     /// Gathers the leaves that may be those of a range of another tree, which has `len` items.
     pub(super) fn look_around(&mut self, range: Range<u64>, len: u64) {
-        let around = FAR_AROUND.min(AROUND.saturating_add(self.len.abs_diff(len)));
+        let around = FAR_AROUND.min(AROUND.saturating_add(self.tree.len().abs_diff(len)));
         let start = range.start.saturating_sub(around);
         let end = range.end.saturating_add(around);
         let before = self.closed.range(..start).next_back();
@@ -148,6 +155,24 @@ impl LocalNodeIndex {
 
     /// Returns the node with this hash, if its tree could share it with one of `salt`.
     pub(super) fn find(&self, salt: &Salt, hash: &Hash) -> Option<&Child> {
-        self.nodes.get(hash).filter(|_| self.salt == *salt)
+        self.nodes.get(hash).filter(|_| self.tree.salt() == *salt)
+    }
+
+    /// Returns a node of this height whose hash starts with `prefix`.
+    pub(super) fn find_by_fingerprint(&self, prefix: &Fingerprint, height: u8) -> Option<&Child> {
+        let mut lowest = [0; HASH_LEN];
+        lowest[..prefix.len()].copy_from_slice(prefix);
+        let (hash, child) = self.nodes.range(lowest..).next()?;
+        (fingerprint(hash) == *prefix && child.node.height() == height).then_some(child)
+    }
+
+    /// Returns the state's leaves that hold `items` items from `key` on, up to two pieces in size.
+    pub(super) fn leaves_from(&self, key: &[u8], items: usize) -> impl Iterator<Item = &Leaf> {
+        let start = self.tree.rank(key);
+        let mut bytes = 0;
+        Leaves::at(&self.tree.root, start).map_while(move |(rank, _, leaf)| {
+            bytes += leaf.encoded().len();
+            (rank < start + items as u64 && bytes <= 2 * limits::PIECE).then_some(leaf)
+        })
     }
 }

@@ -65,6 +65,11 @@ impl Tree {
             return Err(ReadError::OutOfRange);
         }
         let node = told.then(|| self.node_of(start, end)).flatten();
+        // A node with one child shares its range, so the receiver may know either of the two.
+        let node = node.filter(|node| match &node.node.kind {
+            Kind::Inner(inner) => inner.children.len() > 1,
+            Kind::Leaf(_) => false,
+        });
         let (level, end) = self.level_of(
             start,
             end,
@@ -84,8 +89,8 @@ impl Tree {
         Ok(writer.out.into())
     }
 
-    /// Returns the node that holds just this range, if there is one and only one.
-    fn node_of(&self, start: u64, end: u64) -> Option<&Child> {
+    /// Returns the highest node that holds exactly this range.
+    pub(super) fn node_of(&self, start: u64, end: u64) -> Option<&Child> {
         let (mut node, mut rank) = (&self.root, 0);
         let holds = |rank: u64, node: &Child| (rank, rank + node.count) == (start, end);
         while !holds(rank, node) {
@@ -99,10 +104,7 @@ impl Tree {
             })?;
             rank -= node.count;
         }
-        let Kind::Inner(inner) = &node.node.kind else {
-            return None;
-        };
-        (inner.children.len() > 1).then_some(node)
+        Some(node)
     }
 
     /// Returns the lowest level at which `nodes` nodes or fewer hold the range, and where that ends
@@ -176,7 +178,7 @@ impl Writer {
 pub struct Outlined {
     /// Ranks that are here: start included, end excluded.
     pub here: Vec<(u64, u64)>,
-    /// Nodes that are not here, and may hold others that are.
+    /// Nodes that are not here, and may hold other nodes or items that are.
     pub nodes: Vec<(u64, u64)>,
     /// Leaves that are not here.
     pub leaves: Vec<(u64, u64)>,

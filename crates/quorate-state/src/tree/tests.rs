@@ -6,6 +6,7 @@ mod local_index;
 mod model;
 mod relay;
 mod section;
+mod sketch;
 mod spec;
 mod transfer;
 

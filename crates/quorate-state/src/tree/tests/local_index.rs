@@ -33,7 +33,7 @@ fn look(
     bytes
 }
 
-fn index_of(tree: &Tree) -> LocalNodeIndex {
+pub(super) fn index_of(tree: &Tree) -> LocalNodeIndex {
     let mut local_index = LocalNodeIndex::new(tree);
     while local_index.advance(10_000) {}
     local_index
