@@ -442,7 +442,11 @@ impl Assembly {
         let leaf = Leaf::decode(encoded).ok_or(Rejected::NotCanonical)?;
         // The first key of each leaf is a boundary (of the tree's first one it need not be), the
         // others are not: otherwise the next insert would meet a shape that cannot be.
+        let mut large = Vec::new();
         let misplaced = leaf.entries().enumerate().any(|(at, entry)| {
+            if entry.large {
+                large.push((at as u64, entry.len));
+            }
             let boundary = self.salt.level(entry.key) > 0;
             if at == 0 {
                 !boundary && rank > 0
@@ -453,10 +457,9 @@ impl Assembly {
         if misplaced || leaf.len() as u64 != count || leaf.bytes() != bytes {
             return Err(Rejected::NotCanonical);
         }
-        for (at, entry) in leaf.entries().enumerate().filter(|(_, entry)| entry.large) {
-            let rank = rank + at as u64;
-            accepted.wanted.push((rank, entry.len));
-            self.values.insert(rank, Pieces::new(entry.len));
+        for (at, len) in large {
+            accepted.wanted.push((rank + at, len));
+            self.values.insert(rank + at, Pieces::new(len));
             self.unfinished_values += 1;
         }
         self.items += count;
