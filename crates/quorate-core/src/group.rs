@@ -14,6 +14,7 @@
 //! | [`checkpoints`], [`compaction`] | local snapshots, which allow log compaction |
 //! | [`divergence`] | comparison of state digests |
 //! | [`members`] | names, and operator membership requests |
+//! | [`quiescence`] | the timers that idle groups share |
 //! | [`presence`], [`view`] | reachable peers, and the read-only status |
 
 pub(crate) mod applier;
@@ -25,6 +26,7 @@ mod dispatch;
 pub(crate) mod divergence;
 mod members;
 pub(crate) mod presence;
+pub(crate) mod quiescence;
 pub(crate) mod state;
 pub(crate) mod state_sync;
 pub(crate) mod view;
@@ -61,7 +63,7 @@ use crate::{
     random::{Purpose, Random},
     state_op::StateOp,
     time::{Now, Time},
-    wire::{GroupAnnouncement, Proposal},
+    wire::{GroupAnnouncement, Proposal, Slot},
 };
 
 /// One group.
@@ -113,6 +115,8 @@ pub(crate) struct Group {
     directory: Directory,
     /// Whether this peer has left before there was a history to leave.
     left: bool,
+    /// The group's number in the link heartbeats that this peer sends.
+    pub(crate) slot: Slot,
     /// When its peer knows it to be due.
     pub(crate) due: Time,
     /// Whether its peer knows that it is to settle.
@@ -182,6 +186,7 @@ impl Group {
             round_trips: BTreeMap::new(),
             directory: Directory::default(),
             left: false,
+            slot: 0,
             due: Time::NEVER,
             touched: false,
             seen: None,

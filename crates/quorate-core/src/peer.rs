@@ -17,6 +17,7 @@ mod link;
 mod log_fetch;
 mod log_hold;
 mod members;
+mod quiescence;
 mod round_trip;
 mod timers;
 
@@ -36,7 +37,7 @@ use crate::{
     disk_op::{DiskError, DiskId, Recovered, RecoveredGroup},
     effect::{CloseCode, Effect, Effects},
     event::Event,
-    group::{Group, Owner},
+    group::{Group, Owner, quiescence::QuiescentSets},
     id::{GroupId, LinkId, Member, NetworkId, PeerId},
     input::{Bootstrap, Input, OpenGroup},
     limits,
@@ -96,6 +97,7 @@ pub struct Peer {
     touched: Vec<GroupId>,
     /// When each group is due, as it says of itself.
     due: TimerQueue,
+    quiescent: QuiescentSets,
     /// Which group each disk operation under way is for.
     writing: VecDeque<(DiskId, GroupId)>,
     /// Whether there is no space for what is to be written.
@@ -140,6 +142,7 @@ impl Peer {
             groups: BTreeMap::new(),
             touched: Vec::new(),
             due: TimerQueue::default(),
+            quiescent: QuiescentSets::default(),
             writing: VecDeque::new(),
             full: false,
             free_space: None,
@@ -233,11 +236,17 @@ impl Peer {
             touched.sort_unstable();
         }
         for id in touched.drain(..) {
-            let mut news = false;
-            self.with_group(now, id, effects, |group, out| {
+            let (mut news, mut is_idle) = (false, false);
+            // A follower that has just quiesced may still owe an ack, and must not wake for it.
+            self.call_group(now, id, effects, |group, _, out| {
                 news = group.has_new_members();
                 group.settle(now, out);
+                let raft = group.raft.as_mut();
+                is_idle = raft.is_some_and(|raft| raft.take_quiesce_due(now.time));
             });
+            if is_idle {
+                self.quiesce_leader(now, id, effects);
+            }
             self.boots.due |= news;
             self.settled(id);
         }
@@ -249,6 +258,12 @@ impl Peer {
         }
         self.remember_boots(effects);
         self.flush_control(effects);
+    }
+
+    /// Returns the groups that have had an input since their last [`Peer::settle`]. The view of any
+    /// other group is unchanged, apart from [`MemberView::heard`].
+    pub fn unsettled_groups(&self) -> &[GroupId] {
+        &self.touched
     }
 
     /// Takes note of when a group is due that has settled.
@@ -276,6 +291,7 @@ impl Peer {
             self.links.deadline()
         };
         let at = self.due.next().min(dial).min(self.links.overdue_at());
+        let at = at.min(self.quiescent.deadline());
         (at != Time::NEVER).then_some(at)
     }
 
@@ -296,7 +312,7 @@ impl Peer {
     /// others made.
     #[inline(always)]
     pub fn view(&self, group: GroupId) -> Option<GroupView<'_>> {
-        Some(self.groups.get(&group)?.view())
+        Some(self.groups.get(&group)?.view(&self.quiescent))
     }
 
     fn open(&mut self, now: Now, open: &OpenGroup, effects: &mut Effects) {
@@ -324,6 +340,7 @@ impl Peer {
         // The log does not record whether an earlier boot of this incarnation asked to join.
         group.has_asked = self.restarted;
         group.free_space = self.free_space;
+        group.slot = self.groups.len();
         self.groups.insert(id, group);
         self.keys.add(id, &open);
         let enough = !self.full;
@@ -340,6 +357,7 @@ impl Peer {
         for id in self.due.at(now.time) {
             self.with_group(now, id, effects, |group, out| group.tick(now, out));
         }
+        self.tick_quiescent(now, effects);
         for (link, code) in self.links.overdue(now.time) {
             self.refuse(now, link, code, effects);
         }
@@ -503,7 +521,7 @@ impl Peer {
         }
     }
 
-    /// Calls into a group and turns what it asks for into effects.
+    /// Wakes a group if it is quiescent, calls into it, and turns its outputs into effects.
     fn with_group(
         &mut self,
         now: Now,
@@ -511,13 +529,29 @@ impl Peer {
         effects: &mut Effects,
         call: impl FnOnce(&mut Group, &mut Outbox),
     ) {
+        self.call_group(now, id, effects, |group, quiescent, out| {
+            if let Some(raft) = group.raft.as_mut().filter(|it| it.quiescent().is_some()) {
+                quiescent.wake(raft);
+            }
+            call(group, out);
+        });
+    }
+
+    /// Like [`Self::with_group`], but a quiescent group stays quiescent.
+    fn call_group(
+        &mut self,
+        now: Now,
+        id: GroupId,
+        effects: &mut Effects,
+        call: impl FnOnce(&mut Group, &mut QuiescentSets, &mut Outbox),
+    ) {
         let Some(group) = self.groups.get_mut(&id) else {
             return;
         };
         if group.looks_around() {
             group.note_unanswered(self.links.awaits_answers());
         }
-        call(group, &mut self.out);
+        call(group, &mut self.quiescent, &mut self.out);
         let genesis = group.genesis;
         if !std::mem::replace(&mut group.touched, true) {
             self.touched.push(id);

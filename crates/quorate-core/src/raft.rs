@@ -17,6 +17,7 @@
 //! | [`replication::progress`] | `nextIndex`, `matchIndex` and pipelining | D 10.2.2 |
 //! | [`replication::inflights`] | flow control | D 10.2.2; TCP Vegas |
 //! | [`replication::heartbeat`] | heartbeats and check-quorum | 5.2; D 6.2 |
+//! | [`quiescence`] | idle groups without timers of their own | CockroachDB |
 //! | [`replication::commit`] | the commit rule | 5.4.2, figure 8 |
 //! | [`replication::delegate`] | catch-up from other followers | ours |
 //! | [`replication::install_snapshot`] | InstallSnapshot, and staged entries | 7 |
@@ -62,6 +63,7 @@ mod log;
 pub(crate) mod membership;
 mod planted;
 mod proposal;
+mod quiescence;
 mod read;
 pub(crate) mod replication;
 mod role;
@@ -87,6 +89,7 @@ use self::{
         transfer::TransferRequest,
     },
     proposal::queue::Proposals,
+    quiescence::Quiescent,
     read::Reads,
     replication::{delegate::Delegations, install_snapshot::Staging},
     role::RoleState,
@@ -210,6 +213,8 @@ pub(crate) struct Raft {
     /// Whether digests speak against the state here: nothing is ordered for it, or read of it.
     diverged: bool,
     expiry_at: Time,
+    /// Present while link heartbeats stand in for this group's own.
+    quiescent: Option<Quiescent>,
 }
 
 /// The leader no longer has the entries that are needed here.
@@ -282,6 +287,7 @@ impl Raft {
             state_is_gone: false,
             diverged: false,
             expiry_at: Time::NEVER,
+            quiescent: None,
         };
         raft.reset_election(now);
         raft
@@ -358,14 +364,18 @@ impl Raft {
         } else {
             self.settle_follower(now, reachable, out);
         }
-        let nobody_waits = self.proposals.is_empty()
+        if self.expiry_at == Time::NEVER && self.has_requests() {
+            self.expiry_at = now.after(EXPIRY);
+        }
+    }
+
+    /// Returns true if a client's request waits here.
+    fn has_requests(&self) -> bool {
+        !(self.proposals.is_empty()
             && self.reads.is_empty()
             && self.transfer_requests.is_empty()
             && self.member_requests.is_empty()
-            && self.leaving.is_empty();
-        if self.expiry_at == Time::NEVER && !nobody_waits {
-            self.expiry_at = now.after(EXPIRY);
-        }
+            && self.leaving.is_empty())
     }
 
     /// Returns when [`Raft::tick`] is due.
@@ -374,6 +384,7 @@ impl Raft {
             return Time::NEVER;
         }
         let role = match &self.role {
+            _ if self.quiescent.is_some() => Time::NEVER,
             RoleState::Leader(leader) => leader.deadline(),
             RoleState::PreCandidate(campaign) | RoleState::Candidate(campaign) => {
                 campaign.ask_again_at.min(self.election_at)

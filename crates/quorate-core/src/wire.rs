@@ -22,6 +22,7 @@ mod control_frame;
 mod extension;
 mod log_fetch;
 mod membership;
+mod quiescence;
 mod replication;
 
 pub use capabilities::Capabilities;
@@ -35,6 +36,7 @@ pub use control_frame::{decode_control, decode_control_into, encode_control};
 pub(crate) use extension::Extension;
 pub use log_fetch::{LogFetch, LogReply, LogRequest};
 pub(crate) use membership::{MemberMessage, Report, Row};
+pub(crate) use quiescence::{Quiesce, QuiescenceMessage, Slot, Slots};
 pub(crate) use replication::Encoder;
 pub use replication::{
     Append, BulkChunk, Forward, ForwardOutcome, Outcomes, Proposal, Replayed, Replication,

@@ -12,8 +12,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use quorate_core::Bootstrap;
 use quorate_sim::{
-    Canary, Keep, Scenario,
+    Canary, DurationRange, Keep, Scenario, Storage, World,
     history::{Event, Function, Kind, Value},
     run_scenario,
 };
@@ -222,23 +223,40 @@ fn a_read_that_is_changed_to_an_older_value_is_not_linearizable() {
 
 #[test]
 fn the_stale_read_of_a_planted_bug_is_in_the_history_for_others_to_find() {
-    let found = (0..40).any(|seed| {
-        let mut scenario = Scenario::draw(seed, 5, 20);
-        scenario.bug = Some(Canary::ReadBeforeOwnEntry);
-        // With one key every stale state shows in what is read.
-        scenario.operations.truncate(JUDGED);
-        for operation in &mut scenario.operations {
-            use quorate_sim::Action::{Exchange, Insert, Read, Remove};
-            if let Insert { key, .. } | Exchange { key, .. } | Read { key, .. } | Remove { key } =
-                &mut operation.action
-            {
-                *key = 0;
-            }
-        }
-        let report = run_scenario(scenario, 20, Keep::History);
-        !report.violations.is_empty() && !broken(&report.history).is_empty()
-    });
-    assert!(found);
+    use quorate_sim::Action::{Insert, Read};
+    const PATIENCE: Duration = Duration::from_secs(4);
+    let mut scenario = Scenario::calm(0, Storage::Disk, &[Bootstrap::Expect(3); 3]);
+    scenario.bug = Some(Canary::ReadBeforeOwnEntry);
+    // The next leader confirms a read long before its first entry is durable.
+    for plan in &mut scenario.peers {
+        plan.disk_delay = DurationRange::micros(20_000, 21_000);
+    }
+    let mut world = World::new(scenario, Keep::History);
+    world.run_for(PATIENCE);
+    let leader = world.leader().unwrap();
+    let write = world
+        .ask(leader, Insert { key: 0, size: 16 }, PATIENCE)
+        .unwrap();
+    while world.client_result(write).is_none() && world.violation().is_none() {
+        world.run_for(Duration::from_micros(100));
+    }
+    // The followers have not yet heard that the write is committed.
+    world.kill(leader);
+    for follower in [(leader + 1) % 3, (leader + 2) % 3] {
+        let (key, linearizable) = (0, true);
+        world.ask(follower, Read { key, linearizable }, PATIENCE);
+    }
+    world.run_for(PATIENCE);
+    let report = world.report(0);
+    assert!(!report.violations.is_empty(), "{report}");
+    // The violation ends the run before the other read has its answer.
+    let has_ended = |event: &&Event| {
+        let later = report.history.iter().filter(|it| it.index >= event.index);
+        let mut ends = later.filter(|it| it.kind != Kind::Invoke);
+        ends.any(|it| it.process == event.process)
+    };
+    let history = Vec::from_iter(report.history.iter().filter(has_ended).cloned());
+    assert_eq!(broken(&history).len(), 1, "{history:?}");
 }
 
 #[test]

@@ -17,6 +17,7 @@ pub(crate) mod checkpoint;
 mod discovery;
 mod expiry;
 pub(crate) mod group;
+mod hosts;
 mod inbound;
 mod link_reports;
 pub(crate) mod log;
@@ -48,6 +49,7 @@ use self::{
     checkpoint::task::GroupOutcome,
     discovery::{addresses::Addresses, next_discovery_event, peer_exchange::PeerExchange},
     group::host::Host,
+    hosts::Hosts,
 };
 use crate::{
     base::{
@@ -58,7 +60,7 @@ use crate::{
     limits::{CHECKPOINT_RESULTS, LONG_TURN, SUBSCRIBER_EVENTS},
     mailbox::{request::Request, shared::Shared},
     model::{
-        peers::PeerTable,
+        peers::{PeerStatus, PeerTable},
         query::{Answer, Query},
     },
 };
@@ -83,7 +85,9 @@ pub(crate) struct Driver {
     peer_exchange: PeerExchange,
     /// How the links to them stand, for people.
     peer_table: PeerTable,
-    hosts: BTreeMap<GroupId, Host>,
+    /// The peer table as the status of every group has it.
+    shown_peers: Arc<[PeerStatus]>,
+    hosts: Hosts,
     /// The histories in the data directory that the peers of this machine are reminded of.
     reminded: BTreeMap<GroupId, GenesisId>,
     /// The group whose state was worked on when the last turn's share was used up.
@@ -187,7 +191,8 @@ impl Driver {
             peer_exchange: PeerExchange::new(parts.book),
             sources: parts.sources,
             addresses,
-            hosts: BTreeMap::new(),
+            shown_peers: Arc::default(),
+            hosts: Hosts::default(),
             reminded: BTreeMap::new(),
             served_last: GroupId([0; 16]),
             outcomes: mpsc::channel(CHECKPOINT_RESULTS),
@@ -315,11 +320,7 @@ impl Drop for Driver {
 }
 
 /// Passes the result of background work to its group, and queues the reply for the core.
-fn take_outcome(
-    hosts: &mut BTreeMap<GroupId, Host>,
-    done: &mut VecDeque<Input>,
-    (group, outcome): GroupOutcome,
-) {
+fn take_outcome(hosts: &mut Hosts, done: &mut VecDeque<Input>, (group, outcome): GroupOutcome) {
     let answer = hosts
         .get_mut(&group)
         .and_then(|host| host.complete(outcome));

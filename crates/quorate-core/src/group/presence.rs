@@ -48,6 +48,13 @@ impl Group {
         }
     }
 
+    /// Returns true if a round trip of `time` to `peer` could change the election timeouts.
+    pub(crate) fn depends_on_round_trip(&self, peer: PeerId, time: Duration) -> bool {
+        let before = self.round_trips.get(&peer).copied().unwrap_or_default();
+        let raft = self.raft.as_ref();
+        raft.is_some_and(|raft| raft.is_long_round_trip(before.max(time)))
+    }
+
     /// Notes, for people, when a link came or went.
     fn note_link(&mut self, now: Time, peer: PeerId) {
         self.links.insert(peer, now);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Group;
+use super::{Group, quiescence::QuiescentSets};
 use crate::{
     configuration::Configuration,
     cursor::{Cursor, Index, Term},
@@ -24,6 +24,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct GroupView<'a> {
     group: &'a Group,
+    quiescent: &'a QuiescentSets,
     /// The id of this peer's history, if it has one.
     pub genesis: Option<GenesisId>,
     /// This peer and its incarnation.
@@ -89,7 +90,7 @@ impl<'a> GroupView<'a> {
 
     /// Returns this peer's view of each other member of the latest configuration.
     pub fn members(&self) -> Vec<MemberView> {
-        let views = |raft| self.group.member_views(raft);
+        let views = |raft| self.group.member_views(raft, self.quiescent);
         self.raft().map(views).unwrap_or_default()
     }
 
@@ -118,6 +119,11 @@ impl<'a> GroupView<'a> {
     /// Returns the target of this leader's leadership transfer, if one is in progress.
     pub fn leader_transfer(&self) -> Option<Member> {
         self.raft().and_then(Raft::transferee)
+    }
+
+    /// Returns true if the group is idle, and link heartbeats stand in for its own.
+    pub fn is_quiescent(&self) -> bool {
+        self.group.is_quiescent()
     }
 
     /// Returns true if a request to leave the group is pending.
@@ -229,7 +235,8 @@ pub struct MemberView {
     pub linked: bool,
     /// When `linked` last changed, or `None` if this process never had a link to the member.
     pub since: Option<Time>,
-    /// The time of the member's last Raft message. A follower tracks only its leader.
+    /// The time of the member's last Raft message, or of the last link heartbeat or ack that stood
+    /// in for one. A follower tracks only its leader.
     pub heard: Option<Time>,
     /// The member's replication progress, known only on the leader.
     pub followed: Option<FollowerView>,
@@ -253,14 +260,15 @@ pub struct SessionView {
 impl Group {
     /// Looks into the group.
     #[inline(always)]
-    pub(crate) fn view(&self) -> GroupView<'_> {
+    pub(crate) fn view<'a>(&'a self, quiescent: &'a QuiescentSets) -> GroupView<'a> {
         // Asked once, and not for each field: this is what every step of a simulation does.
         let Some(raft) = &self.raft else {
-            return self.view_without_history();
+            return self.view_without_history(quiescent);
         };
         let (log, (configuration_index, configuration)) = (raft.log(), raft.configuration());
         GroupView {
             group: self,
+            quiescent,
             genesis: self.genesis,
             me: self.me,
             role: raft.role(),
@@ -283,7 +291,7 @@ impl Group {
     }
 
     #[inline(always)]
-    fn view_without_history(&self) -> GroupView<'_> {
+    fn view_without_history<'a>(&'a self, quiescent: &'a QuiescentSets) -> GroupView<'a> {
         static NO_ENTRIES: LogEntries = LogEntries::new();
         static NO_MEMBERS: Configuration = Configuration {
             voters: Vec::new(),
@@ -292,6 +300,7 @@ impl Group {
         };
         GroupView {
             group: self,
+            quiescent,
             genesis: self.genesis,
             me: self.me,
             role: self.role(),
@@ -314,7 +323,7 @@ impl Group {
     }
 
     /// Returns what is known of the other members.
-    fn member_views(&self, raft: &Raft) -> Vec<MemberView> {
+    fn member_views(&self, raft: &Raft, quiescent: &QuiescentSets) -> Vec<MemberView> {
         let mut members = raft.configuration().1.members();
         members.retain(|member| *member != self.me);
         members
@@ -325,7 +334,7 @@ impl Group {
                     member,
                     linked: self.peers.contains(&member),
                     since: link.copied(),
-                    heard: raft.last_contact(member),
+                    heard: quiescent.last_contact(raft, member),
                     followed: raft.followed(member),
                 }
             })

@@ -47,6 +47,9 @@ impl Peer {
                                 });
                             }
                         }
+                        Some(Extension::Quiescence(message)) => {
+                            self.on_quiescence_message(now, link, message, effects);
+                        }
                         None => {}
                     }
                     Ok(())
@@ -87,7 +90,7 @@ impl Peer {
     }
 
     /// Returns who sent a message, if it is for this life and its group is proven on the link.
-    fn sender(&self, link: LinkId, address: Address) -> Option<Member> {
+    pub(super) fn sender(&self, link: LinkId, address: Address) -> Option<Member> {
         let from = self.links.get(link)?;
         let mine = address.to == self.me.incarnation || self.planted.has(Canary::KeyIsIdentity);
         let reads = mine && !from.is_barred() && from.proven.contains(&address.group);
@@ -137,6 +140,9 @@ impl Peer {
                     if let Some(from) = self.sender(link, address) {
                         self.boots.is_talked_to(from);
                         self.take_boot(now, address.group, from, effects);
+                        if self.absorb_ack(now.time, from, address, &message) {
+                            continue;
+                        }
                         self.with_group(now, address.group, effects, |group, out| {
                             group.on_message(now, from, address, message, out);
                         });

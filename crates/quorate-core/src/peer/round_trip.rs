@@ -97,7 +97,10 @@ impl Peer {
             return;
         };
         let peer = state.peer;
-        for id in state.proven.clone() {
+        self.quiescent.note_traffic(peer, at);
+        let awake = self.groups.iter().filter(|(_, it)| !it.is_quiescent());
+        let awake = awake.map(|(id, _)| *id);
+        for id in Vec::from_iter(awake.filter(|id| state.proven.contains(id))) {
             self.with_group(now, id, effects, |group, _| {
                 if let Some(raft) = &mut group.raft {
                     raft.on_bulk_traffic(peer, at);
@@ -128,8 +131,14 @@ impl Peer {
         };
         let (peer, time) = (state.peer, state.round_trip.get());
         for id in state.proven.clone() {
-            self.with_group(now, id, effects, |group, _| {
-                group.set_round_trip(peer, time)
+            // Waking many groups lengthens the round trip, which must not wake them again.
+            self.call_group(now, id, effects, |group, quiescent, _| {
+                if group.depends_on_round_trip(peer, time)
+                    && let Some(raft) = &mut group.raft
+                {
+                    quiescent.wake(raft);
+                }
+                group.set_round_trip(peer, time);
             });
         }
     }

@@ -70,9 +70,15 @@ impl Timeouts {
 impl Raft {
     /// Sets the round-trip times of the linked peers.
     pub(crate) fn set_round_trips(&mut self, round_trips: &BTreeMap<PeerId, Duration>) {
-        let matter = |time: &Duration| *time * ROUND_TRIPS > self.timeouts.configured.0;
-        let far = round_trips.iter().filter(|(_, time)| matter(time));
+        let far = round_trips
+            .iter()
+            .filter(|(_, time)| self.is_long_round_trip(**time));
         self.timeouts.round_trips = far.map(|(peer, time)| (*peer, *time)).collect();
+    }
+
+    /// Returns true if a round trip of `time` could lengthen the election timeouts.
+    pub(crate) fn is_long_round_trip(&self, time: Duration) -> bool {
+        time * ROUND_TRIPS > self.timeouts.configured.0
     }
 
     /// Postpones the election if `peer` is the leader and its data was arriving at `at`.

@@ -32,13 +32,20 @@ impl Capabilities {
     pub const ROUND_TRIP: Self = Self(1);
     /// The peer exchanges names, takes operator membership requests and honours holds.
     pub const MEMBERSHIP: Self = Self(2);
+    /// The peer accepts one heartbeat per link in place of those of its idle groups.
+    pub const QUIESCENCE: Self = Self(1 << 3);
     /// The peer answers a [`super::LogRequest`] for committed entries.
     pub const LOG_FETCH: Self = Self(1 << 4);
     /// The peer may answer a request for an outline with a sketch.
     pub const SKETCH: Self = Self(1 << 6);
     /// All capabilities of this build.
-    pub const SUPPORTED: Self =
-        Self(Self::ROUND_TRIP.0 | Self::MEMBERSHIP.0 | Self::LOG_FETCH.0 | Self::SKETCH.0);
+    pub const SUPPORTED: Self = Self(
+        Self::ROUND_TRIP.0
+            | Self::MEMBERSHIP.0
+            | Self::QUIESCENCE.0
+            | Self::LOG_FETCH.0
+            | Self::SKETCH.0,
+    );
 
     /// Returns true if `self` includes every capability of `other`.
     pub fn contains(self, other: Self) -> bool {

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Address, Capabilities, Malformed, MemberMessage, membership};
+use super::{
+    Address, Capabilities, Malformed, MemberMessage, QuiescenceMessage, membership, quiescence,
+};
 
 /// The first byte of an extension frame.
 const TAG: u8 = 0x40;
@@ -24,6 +26,8 @@ pub(crate) enum Extension {
     RoundTrip(Duration),
     /// A membership message of one group.
     Member(Address, MemberMessage),
+    /// A message about the link's quiescent groups.
+    Quiescence(QuiescenceMessage),
 }
 
 impl Extension {
@@ -32,6 +36,7 @@ impl Extension {
         match self {
             Self::RoundTrip(_) => Capabilities::ROUND_TRIP,
             Self::Member(..) => Capabilities::MEMBERSHIP,
+            Self::Quiescence(_) => Capabilities::QUIESCENCE,
         }
     }
 
@@ -46,6 +51,11 @@ impl Extension {
             Self::Member(address, message) => {
                 let mut frame = vec![TAG];
                 message.encode(address, &mut frame);
+                frame.into()
+            }
+            Self::Quiescence(message) => {
+                let mut frame = vec![TAG];
+                message.encode(&mut frame);
                 frame.into()
             }
         }
@@ -67,6 +77,10 @@ impl Extension {
                 let (address, message) =
                     MemberMessage::decode(kind, Bytes::copy_from_slice(payload))?;
                 Ok(Some(Self::Member(address, message)))
+            }
+            [TAG, kind, ref payload @ ..] if quiescence::KINDS.contains(&kind) => {
+                let message = QuiescenceMessage::decode(kind, Bytes::copy_from_slice(payload))?;
+                Ok(Some(Self::Quiescence(message)))
             }
             [TAG, kind, ..] if kind != ROUND_TRIP => Ok(None),
             _ => Err(Malformed("truncated extension message")),

@@ -123,6 +123,10 @@ pub struct Wire {
     pub lost: fn(&Replication) -> bool,
     /// Which messages of the control lanes get lost.
     pub lost_control: fn(&Message) -> bool,
+    /// The kind of extension message that gets lost.
+    pub lost_extension: Option<u8>,
+    /// Senders and receivers between which all frames get lost, while the link stays up.
+    pub blocked: BTreeSet<(usize, usize)>,
     /// Whose acks get lost.
     pub mute: Option<usize>,
     /// After how many turns of peers which one dies.
@@ -168,6 +172,8 @@ impl Wire {
             apart: None,
             lost: |_| false,
             lost_control: |_| false,
+            lost_extension: None,
+            blocked: BTreeSet::new(),
             mute: None,
             fuse: None,
             control: (0, 0),
@@ -339,6 +345,7 @@ impl Wire {
                     self.nodes[other].inbox.push_back(down);
                 }
             }
+            Effect::Send { link, .. } if self.is_blocked(number, link) => {}
             Effect::Send { link, lane, frame } => {
                 let lost = matches!(lane, Lane::Entries(_))
                     && decode_replication(frame.clone()).is_ok_and(|(_, m)| (self.lost)(&m));
@@ -400,6 +407,11 @@ impl Wire {
         }
     }
 
+    fn is_blocked(&self, from: usize, link: LinkId) -> bool {
+        let ends = self.links.get(&link);
+        ends.is_some_and(|(a, b)| self.blocked.contains(&(from, a + b - from)))
+    }
+
     /// Passes a control frame on, without what gets lost, and counts.
     fn send_control(&mut self, number: usize, link: LinkId, frame: &Bytes) {
         let mut messages = decode_control(frame).expect("peers send what can be read");
@@ -423,7 +435,7 @@ impl Wire {
         if let Some((a, b)) = self.links.get(&link) {
             let other = if *a == number { *b } else { *a };
             let inbox = &mut self.nodes[other].inbox;
-            if is_extension {
+            if is_extension && self.lost_extension != Some(frame[1]) {
                 let (lane, bytes) = (Lane::Control, frame.clone());
                 inbox.push_back(Input::Frame { link, lane, bytes });
             }

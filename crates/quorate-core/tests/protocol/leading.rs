@@ -372,7 +372,9 @@ fn reads_and_changes_wait_while_the_lead_is_handed_over() {
 
 #[test]
 fn heartbeats_of_all_groups_to_one_peer_share_frames() {
-    let (mut wire, _) = three();
+    let mut wire = Wire::new(3, Bootstrap::Expect(3));
+    // Groups of released peers never quiesce.
+    wire.released.extend(0..3);
     let mut groups = vec![wire.group];
     groups.extend(
         (1..40).map(|number| wire.open_everywhere(&format!("g{number}"), Bootstrap::Expect(3))),

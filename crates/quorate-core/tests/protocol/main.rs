@@ -11,6 +11,7 @@ mod leading;
 mod log_fetch;
 mod long_ways;
 mod members;
+mod quiescence;
 mod rare;
 mod three_peers;
 mod timeouts;

@@ -19,6 +19,7 @@ mod machine_failure;
 mod meeting;
 mod membership;
 mod operators;
+mod quiescence;
 mod quorum_alone;
 mod replay;
 mod slow_ways;

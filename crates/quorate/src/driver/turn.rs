@@ -1,11 +1,9 @@
 //! One turn of the driver: inputs in, effects out, until nothing follows.
 
-use std::{
-    ops::Bound,
-    sync::{Arc, atomic::Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
+use chrono::{DateTime, Utc};
 use quorate_core::{
     Bootstrap, CheckpointPolicy, ClientOp, Command, Cursor, Effect, Event, Freshness, GroupEvent,
     GroupId, Input, Now, OpenGroup, Reply, RequestId, Role, StateOp, Time,
@@ -26,7 +24,7 @@ use crate::{
     limits::{TURN_ROUNDS, TURN_STATE},
     mailbox::{
         group_shared::GroupShared,
-        request::{ReadRequest, Request, SubmitRequest, WriteRequest, concerns},
+        request::{ReadRequest, Request, SubmitRequest, WriteRequest},
     },
     model::event::is_streamed,
     model::{event::EventsSubscriber, meter::CheckpointMeter},
@@ -52,9 +50,6 @@ impl Driver {
         }
         self.settle(now);
         let until = Instant::now() + TURN_STATE;
-        for host in self.hosts.values_mut() {
-            host.begin_turn();
-        }
         for _ in 0..TURN_ROUNDS {
             if !self.round(until) {
                 break;
@@ -71,7 +66,9 @@ impl Driver {
 
     /// Tells whether nothing waits that could be done now.
     pub(super) fn is_idle(&self) -> bool {
-        self.first.is_none() && self.done.is_empty() && self.hosts.values().all(Host::is_idle)
+        self.first.is_none()
+            && self.done.is_empty()
+            && self.hosts.active().all(|(_, host)| host.is_idle())
     }
 
     /// Follows up on finished work and does what groups' states were asked; false if there was
@@ -98,22 +95,18 @@ impl Driver {
     /// it up comes last in the next one, so that none waits for a busy one to be done.
     fn work(&mut self, until: Instant) -> bool {
         let mut any = false;
-        let last = self.served_last;
-        let after = (Bound::Excluded(last), Bound::Unbounded);
-        for groups in [after, (Bound::Unbounded, Bound::Included(last))] {
-            for (group, host) in self.hosts.range_mut(groups) {
-                while let Some(done) = host.work() {
-                    any = true;
-                    let group = *group;
-                    let state = done.map(|done| Input::State { group, done });
-                    self.done.extend(state);
-                    if Instant::now() >= until {
-                        self.served_last = group;
-                        return any;
-                    }
+        let stopped = self.hosts.visit_after(self.served_last, |group, host| {
+            while let Some(done) = host.work() {
+                any = true;
+                let state = done.map(|done| Input::State { group, done });
+                self.done.extend(state);
+                if Instant::now() >= until {
+                    return true;
                 }
             }
-        }
+            false
+        });
+        self.served_last = stopped.unwrap_or(self.served_last);
         any
     }
 
@@ -123,6 +116,7 @@ impl Driver {
     }
 
     fn settle(&mut self, now: Now) {
+        self.hosts.activate(self.peer.unsettled_groups());
         self.peer.settle(now, &mut self.effects);
         self.execute();
     }
@@ -279,10 +273,16 @@ impl Driver {
             _ => {}
         }
         trace::link(event, news);
-        for (group, host) in &mut self.hosts {
-            if concerns(event, *group) {
+        if let Event::Group { group, .. } = event {
+            if let Some(host) = self.hosts.get_mut(group) {
                 host.tell(event, self.now);
             }
+        } else {
+            self.hosts.activate_all();
+            self.hosts.retain_active(|_, host| {
+                host.tell(event, self.now);
+                true
+            });
         }
     }
 
@@ -577,22 +577,40 @@ impl Driver {
         }
     }
 
-    /// Shows how the groups stand.
+    /// Publishes the status of the active groups, and ends the turn for them.
     fn show(&mut self) {
         let date = Clock::date(self.now);
-        let mut leaderless = false;
-        for (group, host) in &mut self.hosts {
-            if let Some(view) = self.peer.view(*group) {
-                leaderless |= view.leader.is_none();
-                let members = view.members();
-                for other in &members {
-                    self.peer_table.expect(other.member.peer, date);
-                }
-                let peers = self.peer_table.show();
-                host.show(&view, &members, &peers, self.silence.peers(), date);
-            }
+        self.hosts.activate(self.peer.unsettled_groups());
+        let leaderless = self.show_active(date);
+        // Every status includes the peer table.
+        let peers = self.peer_table.show();
+        if !Arc::ptr_eq(&peers, &self.shown_peers) {
+            self.shown_peers = peers;
+            self.hosts.activate_all();
+            self.show_active(date);
         }
         self.silence
             .observe(self.now.time, &self.transport, leaderless);
+    }
+
+    /// Returns true if a group has no leader. Such a group stays active, because its status depends
+    /// on [`super::Silence`].
+    fn show_active(&mut self, date: DateTime<Utc>) -> bool {
+        let mut leaderless = false;
+        self.hosts.retain_active(|group, host| {
+            let Some(view) = self.peer.view(group) else {
+                return true;
+            };
+            leaderless |= view.leader.is_none();
+            let members = view.members();
+            for other in &members {
+                self.peer_table.expect(other.member.peer, date);
+            }
+            let peers = self.peer_table.show();
+            host.show(&view, &members, &peers, self.silence.peers(), date);
+            host.begin_turn();
+            view.leader.is_none() || !host.is_idle()
+        });
+        leaderless
     }
 }

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
-use quorate_core::{ClientOp, Event, Freshness, GroupId, OpenGroup, Reply, Time};
+use quorate_core::{ClientOp, Freshness, GroupId, OpenGroup, Reply, Time};
 use quorate_net::rendezvous::{BootstrapGuard, BootstrapLock};
 use quorate_state::Machine;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -137,13 +137,5 @@ impl Request {
             }) => key.len(),
             _ => 0,
         }
-    }
-}
-
-/// An event goes to those who watch its group, or to everybody if it is about a peer.
-pub(crate) fn concerns(event: &Event, group: GroupId) -> bool {
-    match event {
-        Event::Group { group: of, .. } => *of == group,
-        _ => true,
     }
 }

@@ -211,7 +211,7 @@ impl Raft {
     /// Without a link it has died a moment ago, or its next life has linked: a vote for it could
     /// leave the group without a majority. Two heartbeats, as the answer to the last one may still
     /// be on its way.
-    fn is_steady(&self, now: Time, member: Member, learner: &Progress) -> bool {
+    pub(in crate::raft) fn is_steady(&self, now: Time, member: Member, learner: &Progress) -> bool {
         self.linked.contains(&member)
             && now.since(learner.last_contact) <= self.profile.heartbeat * 2
             && now.since(learner.stable_since) >= self.profile.heartbeat * STEADY_BEATS

@@ -44,6 +44,13 @@ pub(in crate::raft) struct OperatorQueue {
     answered: VecDeque<(RequestKey, Result<Index, MemberError>)>,
 }
 
+impl OperatorQueue {
+    /// Returns true if no request is unanswered.
+    pub(in crate::raft) fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.proposed.is_none()
+    }
+}
+
 #[derive(Clone, Copy, Hash, Debug)]
 struct Request {
     key: RequestKey,

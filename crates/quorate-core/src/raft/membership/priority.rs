@@ -57,6 +57,14 @@ impl Raft {
         }
     }
 
+    /// Returns true if `member` is a voter with a higher priority than this peer.
+    pub(in crate::raft) fn has_higher_priority(&self, member: Member) -> bool {
+        let own = self.directory.own.leader_priority;
+        let contact = self.directory.others.get(&member.peer);
+        contact.is_some_and(|contact| contact.profile.leader_priority > own)
+            && self.configurations.latest().1.is_voter(member)
+    }
+
     fn preferred_voter(&self, now: Time) -> Option<Member> {
         let RoleState::Leader(leader) = &self.role else {
             return None;

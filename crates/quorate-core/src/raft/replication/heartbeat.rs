@@ -3,7 +3,8 @@
 //! A heartbeat is a message of its own, not an empty AppendEntries. It carries the term, the stream
 //! id, the commit index and the read sequence. It has no log position, so it needs no match and is
 //! always answered. All groups of a peer send heartbeats at the same multiples of their interval,
-//! so that their messages to one peer share frames.
+//! so that their messages to one peer share frames. An idle group stops them; see
+//! [`crate::raft::quiescence`].
 //!
 //! Check-quorum: a leader that has not heard from a quorum for an election timeout steps down. It
 //! cannot commit, and its clients should not wait for it.
@@ -114,7 +115,7 @@ impl Raft {
 
 /// Returns the next multiple of `every` after `now`: groups of one peer beat together and share
 /// frames.
-pub(in crate::raft) fn aligned(now: Time, every: Duration) -> Time {
+pub(crate) fn aligned(now: Time, every: Duration) -> Time {
     let every = u64::try_from(every.as_nanos()).unwrap_or(u64::MAX).max(1);
     Time((now.0 / every).saturating_add(1).saturating_mul(every))
 }

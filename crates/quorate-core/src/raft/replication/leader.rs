@@ -21,6 +21,7 @@ use crate::{
         Raft,
         membership::{operator::OperatorQueue, priority::PriorityTimers, transfer::LeaderTransfer},
         planted::PlantedProgress,
+        quiescence::IdleCounter,
         role::{Cause, RoleState},
         status::{FollowerView, LearnerReason},
     },
@@ -60,6 +61,7 @@ pub(crate) struct Leader {
     pub(in crate::raft) learners: BTreeMap<Member, LearnerReason>,
     pub(in crate::raft) operator: OperatorQueue,
     pub(in crate::raft) priority: PriorityTimers,
+    pub(in crate::raft) idle: IdleCounter,
     /// For a planted bug.
     pub(in crate::raft) planted_progress: PlantedProgress,
 }
@@ -83,6 +85,7 @@ impl Leader {
             learners: BTreeMap::new(),
             operator: OperatorQueue::default(),
             priority: PriorityTimers::default(),
+            idle: IdleCounter::default(),
             planted_progress: PlantedProgress::default(),
         }
     }
@@ -211,6 +214,7 @@ impl Raft {
         self.tick_membership(now, out);
         self.tick_upgrade(now, out);
         self.tick_priority(now, out);
+        self.count_idle_heartbeat(now);
     }
 
     /// Lets in who has just asked to join: the first at once, and those who come right after it

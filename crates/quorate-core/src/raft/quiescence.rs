@@ -1,0 +1,197 @@
+//! Quiescence: an idle group stops its own heartbeats and timers (as in CockroachDB).
+//!
+//! This module decides when a leader or a follower may quiesce. The link heartbeats that stand in
+//! for the group's own are in `peer::quiescence`.
+//!
+//! A quiescent group takes no input. The peer first wakes it with the time of the last link
+//! heartbeat or ack, which leaves the group in the state that its own heartbeats would have led to.
+//! Link heartbeats only move timers. They never commit an entry or confirm a read.
+//!
+//! A leader's periodic work stops too. The leader therefore quiesces only if that work has nothing
+//! to do, and if the passing of time alone cannot change that.
+
+use super::{
+    Raft,
+    replication::progress::{Mode, Progress},
+    role::RoleState,
+};
+use crate::{
+    cursor::Index,
+    id::Member,
+    outbox::Outbox,
+    time::Time,
+    wire::{Message, Quiesce, Slot},
+};
+
+/// Heartbeats without any change after which a leader quiesces: 0.2 s with the default profile.
+const IDLE_HEARTBEATS: u32 = 4;
+
+/// Counts a leader's idle heartbeats.
+#[derive(Clone, Hash, Debug, Default)]
+pub(in crate::raft) struct IdleCounter {
+    /// The log's base, its last index and the read sequence at the last heartbeat.
+    seen: (Index, Index, u64),
+    heartbeats: u32,
+}
+
+/// The record of a quiescent group.
+#[derive(Clone, Copy, Hash, Debug)]
+pub(crate) struct Quiescent {
+    /// The group's slot on its leader.
+    pub(crate) slot: Slot,
+    /// Earlier link heartbeats and acks did not cover this group.
+    pub(crate) since: Time,
+}
+
+impl Raft {
+    /// Returns the group's record if it is quiescent.
+    pub(crate) fn quiescent(&self) -> Option<Quiescent> {
+        self.quiescent
+    }
+
+    /// Counts the heartbeat that a leader has just sent.
+    pub(super) fn count_idle_heartbeat(&mut self, now: Time) {
+        let seen = (
+            self.log.base().index,
+            self.log.last().index,
+            self.reads.sequence(),
+        );
+        let is_idle = self.is_idle_leader(now);
+        if let RoleState::Leader(leader) = &mut self.role {
+            let unchanged = std::mem::replace(&mut leader.idle.seen, seen) == seen;
+            let count = leader.idle.heartbeats + 1;
+            leader.idle.heartbeats = if is_idle && unchanged { count } else { 0 };
+        }
+    }
+
+    /// Returns true if this peer leads and may quiesce now. The count then starts again, so a group
+    /// that stays awake is not checked at every step.
+    #[inline]
+    pub(crate) fn take_quiesce_due(&mut self, now: Time) -> bool {
+        match &mut self.role {
+            RoleState::Leader(leader) if leader.idle.heartbeats >= IDLE_HEARTBEATS => {
+                leader.idle.heartbeats = 0;
+                self.is_idle_leader(now)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns a leader's followers, each with the message that quiesces it.
+    pub(crate) fn quiesce_messages(&self, slot: Slot) -> Vec<(Member, Quiesce)> {
+        let RoleState::Leader(leader) = &self.role else {
+            return Vec::new();
+        };
+        let message = |progress: &Progress| Quiesce {
+            slot,
+            term: self.hard_state.term,
+            stream_id: progress.stream_id,
+            commit: self.commit,
+        };
+        let followers = leader.followers.iter();
+        followers.map(|(to, it)| (*to, message(it))).collect()
+    }
+
+    /// Returns true if this peer follows `from` and is in the state that `quiesce` describes.
+    pub(crate) fn accepts_quiesce(
+        &mut self,
+        from: Member,
+        quiesce: Quiesce,
+        out: &mut Outbox,
+    ) -> bool {
+        // The link takes over the election timeout, so it must be current.
+        self.adapt_timeouts(out);
+        matches!(self.role, RoleState::Follower)
+            && self.leader == Some(from)
+            && (self.hard_state.term, self.stream_id) == (quiesce.term, quiesce.stream_id)
+            && (self.matched, self.commit) == (quiesce.commit, quiesce.commit)
+            && self.is_at_rest()
+    }
+
+    /// Stops the group's heartbeat and election timers.
+    pub(crate) fn quiesce(&mut self, now: Time, slot: Slot) {
+        self.quiescent = Some(Quiescent { slot, since: now });
+    }
+
+    /// Restarts the timers. `heard` returns when a link last stood in for a member, if it has.
+    ///
+    /// A leader's heartbeat is usually overdue then, and is sent at once.
+    pub(crate) fn wake(&mut self, mut heard: impl FnMut(Member) -> Option<Time>) {
+        self.quiescent = None;
+        if let RoleState::Leader(leader) = &mut self.role {
+            for (member, progress) in &mut leader.followers {
+                let at = heard(*member).unwrap_or_default();
+                progress.last_contact = progress.last_contact.max(at);
+            }
+        } else if let Some(at) = self.leader.and_then(heard) {
+            self.leader_contact = at;
+            self.put_off_election(at);
+        }
+    }
+
+    /// Takes an ack that tells a quiescent leader nothing new; returns false for any other message.
+    ///
+    /// The acks to the last ordinary heartbeats arrive after the leader has quiesced, and must not
+    /// wake it.
+    pub(crate) fn absorb_ack(&mut self, now: Time, from: Member, message: &Message) -> bool {
+        let (RoleState::Leader(leader), Some(_)) = (&mut self.role, self.quiescent) else {
+            return false;
+        };
+        let Some(progress) = leader.followers.get_mut(&from) else {
+            return false;
+        };
+        let expected = progress.versions.map(|versions| Message::Ack {
+            term: self.hard_state.term,
+            run: progress.stream_id,
+            matched: progress.matched,
+            read: progress.read,
+            reader: progress.reader,
+            stateless: progress.stateless,
+            versions,
+        });
+        let is_expected = expected.as_ref() == Some(message);
+        if is_expected {
+            progress.last_contact = now;
+        }
+        is_expected
+    }
+
+    /// Returns true if the whole log is durable, committed and applied, and no request waits.
+    fn is_at_rest(&self) -> bool {
+        let last = self.log.last().index;
+        self.commit == last
+            && self.log.durable().index() == last
+            && self.active_version.upto == last
+            && self.pending_hard_states.is_empty()
+            && !self.has_requests()
+            && self.staging.is_none()
+            && self.disk.lets_campaign()
+            && self.poisoned.is_none()
+            && !self.left
+            && !self.lacks_state
+            && self.serves_clients()
+    }
+
+    fn is_idle_leader(&self, now: Time) -> bool {
+        let RoleState::Leader(leader) = &self.role else {
+            return false;
+        };
+        let is_level = |(member, progress): (&Member, &Progress)| {
+            progress.mode == Mode::Replicate
+                && progress.matched == self.commit
+                && progress.read == self.reads.sequence()
+                && !progress.stateless
+                // Promotions and transfers by priority wait until a member has been stable.
+                && self.is_steady(now, *member, progress)
+                && !self.has_higher_priority(*member)
+        };
+        self.is_at_rest()
+            && self.is_established_leader()
+            && !self.configurations.latest().1.is_joint()
+            && !self.is_transferring()
+            && self.joins.is_empty()
+            && self.leaves.is_empty()
+            && leader.operator.is_empty()
+            && leader.followers.iter().all(is_level)
+    }
+}
