@@ -16,6 +16,7 @@ mod etcd;
 mod history;
 mod http;
 mod http_client;
+mod idle;
 mod in_process;
 mod measured;
 mod memory;

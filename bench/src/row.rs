@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 
 use crate::{
-    backup, catch_up, delta, disturbance, durable, history, http, in_process, memory, mosaik,
+    backup, catch_up, delta, disturbance, durable, history, http, idle, in_process, memory, mosaik,
     order, providers, raw, restore_memory, snapshot, start, write,
 };
 
@@ -126,6 +126,14 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
         [costs.cut_us, costs.first_digest_ms, costs.drop_stall_us, costs.write_ratio]
     }),
     benchmark!([row("memory.4_peers_1m_mb", "MB").at_most(1_000.0)] => [memory::growth_mb()?]),
+    benchmark!([
+        row("idle.1_cpu_percent", "%"),
+        row("idle.1000_cpu_percent", "%").at_most(3.0).times(&["idle.1_cpu_percent"]),
+        row("idle.wakeups_per_s", "1/s"),
+    ] => {
+        let idle = idle::measure().await?;
+        [idle.one_cpu_percent, idle.thousand_cpu_percent, idle.wakeups_per_s]
+    }),
     benchmark!([row("start.3_ms", "ms").at_most(1_000.0)] => [start::first_write_ms().await?]),
     benchmark!([row("raw.sync_us", "us").of("quorate-bench")] => [durable::sync_us()?]),
     benchmark!([row("raw.sync3_us", "us").of("quorate-bench")] => [durable::sync3_us()?]),
