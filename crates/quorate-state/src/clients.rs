@@ -52,13 +52,13 @@ mod tests;
 mod write_behind;
 
 use bytes::Bytes;
-use quorate_core::{Applied, ClientSequence, Cursor, Index, Recalled, Remembered, Wall};
+use quorate_core::{Applied, ClientSequence, Cursor, Index, Recalled, Wall};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use write_behind::WriteBehind;
 
-use self::items::{Answer, Record, Totals};
-use crate::limits;
+use self::items::{Record, Totals};
+use crate::{limits, tree::Tree};
 
 /// The limits of the client table.
 ///
@@ -126,16 +126,15 @@ impl ClientLimits {
         let room = totals.clients < self.clients;
         if room {
             totals.clients += 1;
-            items::set_last_use(table, cursor.index, cursor.index);
             let record = Record {
                 used: cursor.index,
                 clock: totals.clock,
                 open: 0,
                 bytes: 0,
             };
-            record.store(table, cursor.index);
+            table.set_record(cursor.index, record);
         }
-        totals.store(table);
+        table.set_totals(totals);
         if room {
             Applied::Registered
         } else {
@@ -154,19 +153,20 @@ impl ClientLimits {
         at: Wall,
     ) -> Admission {
         let mut totals = self.begin(table, cursor, at);
-        let known = Record::load(table, name.client);
+        let known = table.record(name.client);
         let live = known.filter(|record| !self.is_idle(record, cursor.index, totals.clock));
         let Some(mut record) = live else {
-            totals.store(table);
+            table.set_totals(totals);
             return Admission::Refused(Applied::Expired);
         };
-        items::remove_last_use(table, record.used);
-        items::set_last_use(table, cursor.index, name.client);
         record.used = cursor.index;
         record.clock = totals.clock;
         if name.open > record.open {
-            let below = items::numbers(table, name.client, Some(name.open), u64::MAX);
-            forget(table, &mut totals, &mut record, name.client, &below);
+            let forgotten = table
+                .set_record(name.client, record)
+                .forget_below(name.open);
+            totals.numbers = totals.numbers.saturating_sub(forgotten.numbers);
+            release(&mut totals, &mut record, forgotten.bytes);
             record.open = name.open;
         }
         let refused = match find(table, &record, name) {
@@ -181,8 +181,8 @@ impl ClientLimits {
         match refused {
             None => Admission::Apply(Admitted { totals, record }),
             Some(refused) => {
-                record.store(table, name.client);
-                totals.store(table);
+                table.set_record(name.client, record);
+                table.set_totals(totals);
                 Admission::Refused(refused)
             }
         }
@@ -202,27 +202,21 @@ impl ClientLimits {
             mut record,
         } = admitted;
         totals.numbers = totals.numbers.saturating_add(1);
-        items::set_number(table, name, cursor.index);
         let size = outcome.len() as u64;
-        if size <= self.client_bytes && size <= self.bytes {
-            while record.bytes.saturating_add(size) > self.client_bytes {
-                let Some(oldest) = items::oldest_of(table, name.client) else {
-                    break;
-                };
-                drop_answer(table, &mut totals, &mut record, name.client, oldest);
-            }
+        let fits = size <= self.client_bytes && size <= self.bytes;
+        if fits {
             self.make_room(table, &mut totals, &mut record, name.client, size);
-            Answer::store(table, cursor, name, outcome);
             record.bytes = record.bytes.saturating_add(size);
             totals.bytes = totals.bytes.saturating_add(size);
         }
-        record.store(table, name.client);
-        totals.store(table);
+        let cached = table.set_record(name.client, record);
+        cached.remember(name.sequence, cursor, fits.then_some(outcome));
+        table.set_totals(totals);
     }
 
-    /// Drops the oldest outcomes of all clients until `size` bytes more fit.
+    /// Drops the oldest outcomes of `client`, and then of all clients, until `size` more bytes fit.
     ///
-    /// `record` is that of `client`, which the tree does not hold at the moment.
+    /// `record` is that of `client`, and is newer than the table's copy.
     fn make_room(
         &self,
         table: &mut WriteBehind,
@@ -231,15 +225,27 @@ impl ClientLimits {
         client: Index,
         size: u64,
     ) {
+        while record.bytes.saturating_add(size) > self.client_bytes {
+            let tree = table.flushed();
+            let Some(oldest) = items::oldest_of(tree, client) else {
+                break;
+            };
+            release(totals, record, items::remove_answer(tree, client, oldest));
+        }
         while totals.bytes.saturating_add(size) > self.bytes {
-            let Some((oldest, owner)) = items::oldest(table) else {
+            let tree = table.flushed();
+            let Some((oldest, owner)) = items::oldest(tree) else {
                 break;
             };
             if owner == client {
-                drop_answer(table, totals, record, owner, oldest);
-            } else if let Some(mut other) = Record::load(table, owner) {
-                drop_answer(table, totals, &mut other, owner, oldest);
-                other.store(table, owner);
+                release(totals, record, items::remove_answer(tree, owner, oldest));
+            } else if let Some(mut other) = Record::load(tree, owner) {
+                release(
+                    totals,
+                    &mut other,
+                    items::remove_answer(tree, owner, oldest),
+                );
+                other.store(tree, owner, Some(other.used));
             } else {
                 break;
             }
@@ -257,8 +263,8 @@ impl ClientLimits {
             // Registered after this state.
             return Recalled::NotSeen;
         }
-        let clock = Totals::load(table).clock;
-        match Record::load(table, name.client) {
+        let clock = table.totals().clock;
+        match table.record(name.client) {
             Some(record) if !self.is_idle(&record, applied, clock) => find(table, &record, name),
             _ => Recalled::Expired,
         }
@@ -267,34 +273,37 @@ impl ClientLimits {
     /// Moves the clock and removes some of those that are idle for too long.
     fn begin(&self, table: &mut WriteBehind, cursor: Cursor, at: Wall) -> Totals {
         table.write_if_many();
-        let mut totals = Totals::load(table);
+        let mut totals = table.totals();
         totals.tick(cursor.term, at, self.step);
         // Before so many entries nobody can be idle for that many.
         let old_enough = cursor.index.0 >= self.idle_entries;
-        let mut left = if old_enough { self.sweep } else { 0 };
-        while left > 0 {
-            let Some(client) = items::least_lately_used(table) else {
-                break;
-            };
-            let Some(mut record) = Record::load(table, client) else {
-                break;
-            };
-            if !self.is_idle(&record, cursor.index, totals.clock) {
-                break;
-            }
-            let some = items::numbers(table, client, None, left);
-            left -= some.len() as u64;
-            forget(table, &mut totals, &mut record, client, &some);
-            if left == 0 {
-                record.store(table, client);
-                break;
-            }
-            left -= 1;
-            items::remove_last_use(table, record.used);
-            Record::remove(table, client);
-            totals.clients = totals.clients.saturating_sub(1);
+        // A later use has a higher index and no lower clock, so its client cannot expire earlier.
+        let is_idle = |record: Record| self.is_idle(&record, cursor.index, totals.clock);
+        if old_enough && table.least_recent.is_none_or(is_idle) {
+            table.least_recent = self.expire(table.flushed(), &mut totals, cursor.index);
         }
         totals
+    }
+
+    /// Removes up to [`Self::sweep`] numbers and records of idle clients. Returns the record of the
+    /// least recently used client, if the removal has reached one that is not idle.
+    fn expire(&self, tree: &mut Tree, totals: &mut Totals, index: Index) -> Option<Record> {
+        for _ in 0..self.sweep {
+            let (client, mut record) = items::least_recently_used(tree)?;
+            if !self.is_idle(&record, index, totals.clock) {
+                return Some(record);
+            }
+            if let Some((sequence, at)) = items::lowest_number(tree, client) {
+                let bytes = items::remove_number(tree, client, sequence, at);
+                totals.numbers = totals.numbers.saturating_sub(1);
+                release(totals, &mut record, bytes);
+                record.store(tree, client, Some(record.used));
+            } else {
+                record.remove(tree, client);
+                totals.clients = totals.clients.saturating_sub(1);
+            }
+        }
+        None
     }
 
     fn is_idle(&self, record: &Record, index: Index, clock: u64) -> bool {
@@ -308,43 +317,11 @@ fn find(table: &WriteBehind, record: &Record, name: ClientSequence) -> Recalled 
     if name.sequence < record.open {
         return Recalled::Dropped;
     }
-    let Some(index) = items::number(table, name) else {
-        return Recalled::NotSeen;
-    };
-    match Answer::load(table, index) {
-        Some(answer) => Recalled::Applied(Remembered {
-            cursor: Cursor::new(answer.term, index),
-            outcome: answer.outcome,
-        }),
-        None => Recalled::Dropped,
-    }
+    table.find(name)
 }
 
-/// Forgets that numbers of a client were applied.
-fn forget(
-    table: &mut WriteBehind,
-    totals: &mut Totals,
-    record: &mut Record,
-    client: Index,
-    numbers: &[(u64, Index)],
-) {
-    for (sequence, index) in numbers {
-        drop_answer(table, totals, record, client, *index);
-        items::remove_number(table, client, *sequence);
-        totals.numbers = totals.numbers.saturating_sub(1);
-    }
-}
-
-/// Drops the outcome of the command at `index`, if it is remembered.
-fn drop_answer(
-    table: &mut WriteBehind,
-    totals: &mut Totals,
-    record: &mut Record,
-    client: Index,
-    index: Index,
-) {
-    if let Some(size) = Answer::remove(table, client, index) {
-        totals.bytes = totals.bytes.saturating_sub(size);
-        record.bytes = record.bytes.saturating_sub(size);
-    }
+/// Subtracts the bytes of dropped outcomes from the table's count and from their client's.
+fn release(totals: &mut Totals, record: &mut Record, bytes: u64) {
+    totals.bytes = totals.bytes.saturating_sub(bytes);
+    record.bytes = record.bytes.saturating_sub(bytes);
 }

@@ -170,11 +170,11 @@ pub const CLIENT_CLOCK_STEP: u64 = 60 * 1_000;
 /// millisecond, and more than one entry adds.
 pub const CLIENT_SWEEP: u64 = 64;
 
-/// Changes of the client table that wait to be written: those of some fifty clients that write one
-/// command after the other. They decide nothing.
-pub const CLIENT_CHANGES: usize = 512;
+/// Clients and commands in the client table's cache before it is flushed: one client with a full
+/// window, or 2,500 clients with one command each. The limit changes no result.
+pub const CLIENT_CHANGES: usize = 5_000;
 
-/// Bytes of values among these changes.
+/// Bytes that the cached commands will have in the tree.
 pub const CLIENT_CHANGED_BYTES: usize = 1 << 20;
 
 const _: () = assert!(CLIENT_CLOCK_STEP * 15 <= CLIENT_IDLE_TIME);

@@ -15,13 +15,12 @@
 //! that index, so no item has to be searched for. A snapshot is believed by its digest alone, so
 //! an item that is missing or has another length reads as absent and never as anything else.
 
-use std::ops::{Deref, Range};
+use std::ops::Deref;
 
 use bytes::Bytes;
-use quorate_core::{ClientSequence, Cursor, Index, Term, Wall};
+use quorate_core::{ClientSequence, Cursor, Index, Recalled, Remembered, Term, Wall};
 
-use super::write_behind::WriteBehind;
-use crate::tree::Tree;
+use crate::tree::{Tree, ValueRef};
 
 const TOTALS: u8 = 3;
 const RECORDS: u8 = 4;
@@ -30,105 +29,22 @@ const ANSWERS: u8 = 6;
 const ANSWERS_OF: u8 = 7;
 const LAST_USES: u8 = 8;
 
-/// The key of an item: its kind and two integers at most, in the order of the encodings.
-///
-/// No array: keys are compared all the time, and an array is compared in a loop.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Key {
-    kind: u8,
-    first: u64,
-    second: u64,
-}
-
-impl Key {
-    fn new<const N: usize>(kind: u8, words: [u64; N]) -> Self {
-        debug_assert_eq!(N, width(kind));
-        let word = |at: usize| words.get(at).copied().unwrap_or(0);
-        Self {
-            kind,
-            first: word(0),
-            second: word(1),
-        }
-    }
-
-    /// Returns the length of the encoding.
-    pub(super) fn len(self) -> usize {
-        2 + 8 * width(self.kind)
-    }
-
-    /// Returns the tree's key.
-    pub(super) fn encoded(self) -> Encoded {
-        let mut bytes = [0; 18];
-        bytes[1] = self.kind;
-        bytes[2..].copy_from_slice(value([self.first, self.second]).as_flattened());
-        let len = self.len();
-        Encoded { bytes, len }
-    }
-
-    /// Reads a key of the tree; nothing if it is none of the table's.
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (&[0, kind], rest) = bytes.split_first_chunk()? else {
-            return None;
-        };
-        let [first, second] = match width(kind) {
-            0 => words(rest).map(|[]| [0, 0]),
-            1 => words(rest).map(|[one]| [one, 0]),
-            _ => words(rest),
-        }?;
-        Some(Self {
-            kind,
-            first,
-            second,
-        })
-    }
-}
-
-/// How many integers the keys of a kind have.
-fn width(kind: u8) -> usize {
-    match kind {
-        TOTALS => 0,
-        NUMBERS | ANSWERS_OF => 2,
-        _ => 1,
-    }
-}
-
-/// The beginning of keys: all of a kind, or those of one client.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Prefix {
-    kind: u8,
-    client: Option<u64>,
-}
-
-impl Prefix {
-    /// Returns the keys that begin so.
-    pub(super) fn keys(self) -> Range<Key> {
-        let begin = |kind, first| Key {
-            kind,
-            first,
-            second: 0,
-        };
-        let end = match self.client.and_then(|client| client.checked_add(1)) {
-            Some(client) => begin(self.kind, client),
-            None => begin(self.kind + 1, 0),
-        };
-        begin(self.kind, self.client.unwrap_or(0))..end
-    }
-
-    /// Returns the beginning of the tree's keys.
-    pub(super) fn encoded(self) -> Encoded {
-        let mut encoded = self.keys().start.encoded();
-        encoded.len = if self.client.is_some() { 10 } else { 2 };
-        encoded
-    }
-}
-
-/// A key of the tree, or its beginning.
-pub(super) struct Encoded {
+/// A key of the tree, or a prefix: a kind and at most two integers.
+struct Key {
     bytes: [u8; 18],
     len: usize,
 }
 
-impl Deref for Encoded {
+impl Key {
+    fn new<const N: usize>(kind: u8, words: [u64; N]) -> Self {
+        let (mut bytes, len) = ([0; 18], 2 + 8 * N);
+        bytes[1] = kind;
+        bytes[2..len].copy_from_slice(value(words).as_flattened());
+        Self { bytes, len }
+    }
+}
+
+impl Deref for Key {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -147,8 +63,31 @@ fn words<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
     rest.is_empty().then(|| words.map(u64::from_be_bytes))
 }
 
-fn get<const N: usize>(table: &WriteBehind, key: Key) -> Option<[u64; N]> {
-    words(&table.get(key)?)
+fn get<const N: usize>(tree: &Tree, key: &Key) -> Option<[u64; N]> {
+    words(&tree.get(key)?.in_one_piece())
+}
+
+fn put(tree: &mut Tree, key: &Key, value: &[u8]) {
+    tree.put(key, value, &mut |_| {})
+        .expect("keys have a few bytes, and an outcome the limit of a client's outcomes");
+}
+
+fn put_words<const N: usize>(tree: &mut Tree, key: &Key, words: [u64; N]) {
+    put(tree, key, value(words).as_flattened());
+}
+
+/// Removes an item, and returns the length of its value.
+fn remove(tree: &mut Tree, key: &Key) -> Option<u64> {
+    let mut len = None;
+    tree.take_out(key, &mut |value| len = Some(value.len()));
+    len
+}
+
+/// Returns the first item whose key is `prefix` and one more integer, with that integer.
+fn first<'a>(tree: &'a Tree, prefix: &Key) -> Option<(u64, ValueRef<'a>)> {
+    let (key, value) = tree.first(prefix)?;
+    let [last] = words(&key[prefix.len()..])?;
+    Some((last, value))
 }
 
 /// What the table holds in all, and its clock.
@@ -169,20 +108,19 @@ pub(super) struct Totals {
 }
 
 impl Totals {
-    pub(super) fn load(table: &WriteBehind) -> Self {
-        let [term, stamp, clock, clients, numbers, bytes] =
-            get(table, Key::new(TOTALS, [])).unwrap_or_default();
-        Self {
+    pub(super) fn load(tree: &Tree) -> Option<Self> {
+        let [term, stamp, clock, clients, numbers, bytes] = get(tree, &Key::new(TOTALS, []))?;
+        Some(Self {
             term: Term(term),
             stamp: Wall(stamp),
             clock,
             clients,
             numbers,
             bytes,
-        }
+        })
     }
 
-    pub(super) fn store(&self, table: &mut WriteBehind) {
+    pub(super) fn store(&self, tree: &mut Tree) {
         let words = [
             self.term.0,
             self.stamp.0,
@@ -191,7 +129,7 @@ impl Totals {
             self.numbers,
             self.bytes,
         ];
-        table.put(Key::new(TOTALS, []), value(words).as_flattened());
+        put_words(tree, &Key::new(TOTALS, []), words);
     }
 
     /// Moves the clock by what passed between two stamps of one leader, at most `step`.
@@ -219,8 +157,8 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn load(table: &WriteBehind, client: Index) -> Option<Self> {
-        let [used, clock, open, bytes] = get(table, Key::new(RECORDS, [client.0]))?;
+    pub(super) fn load(tree: &Tree, client: Index) -> Option<Self> {
+        let [used, clock, open, bytes] = get(tree, &Key::new(RECORDS, [client.0]))?;
         Some(Self {
             used: Index(used),
             clock,
@@ -229,131 +167,111 @@ impl Record {
         })
     }
 
-    pub(super) fn store(&self, table: &mut WriteBehind, client: Index) {
+    /// Writes the record, and moves the item of the client's last use from `written_use`.
+    pub(super) fn store(&self, tree: &mut Tree, client: Index, written_use: Option<Index>) {
         let words = [self.used.0, self.clock, self.open, self.bytes];
-        table.put(Key::new(RECORDS, [client.0]), value(words).as_flattened());
+        put_words(tree, &Key::new(RECORDS, [client.0]), words);
+        if written_use != Some(self.used) {
+            if let Some(used) = written_use {
+                remove(tree, &Key::new(LAST_USES, [used.0]));
+            }
+            put_words(tree, &Key::new(LAST_USES, [self.used.0]), [client.0]);
+        }
     }
 
-    pub(super) fn remove(table: &mut WriteBehind, client: Index) {
-        table.take_out(Key::new(RECORDS, [client.0]));
+    /// Removes the record and the item of the client's last use.
+    pub(super) fn remove(&self, tree: &mut Tree, client: Index) {
+        remove(tree, &Key::new(LAST_USES, [self.used.0]));
+        remove(tree, &Key::new(RECORDS, [client.0]));
     }
 }
 
-/// Notes the entry of a client's last use, of which there is one.
-pub(super) fn set_last_use(table: &mut WriteBehind, used: Index, client: Index) {
-    table.put_new(
-        Key::new(LAST_USES, [used.0]),
-        value([client.0]).as_flattened(),
-    );
+/// Returns the least recently used client.
+pub(super) fn least_recently_used(tree: &Tree) -> Option<(Index, Record)> {
+    let (_, client) = first(tree, &Key::new(LAST_USES, []))?;
+    let [client] = words(&client.in_one_piece())?;
+    Some((Index(client), Record::load(tree, Index(client))?))
 }
 
-/// Forgets the entry of a client's last use.
-pub(super) fn remove_last_use(table: &mut WriteBehind, used: Index) {
-    table.take_out(Key::new(LAST_USES, [used.0]));
-}
-
-/// Returns the client whose last use is the longest ago.
-pub(super) fn least_lately_used(table: &WriteBehind) -> Option<Index> {
-    let (_, client) = table.first(all(LAST_USES))?;
-    let [client] = words(&client)?;
-    Some(Index(client))
-}
-
-/// Returns where a number was applied, if it is remembered.
-pub(super) fn number(table: &WriteBehind, name: ClientSequence) -> Option<Index> {
-    let [index] = get(table, Key::new(NUMBERS, [name.client.0, name.sequence]))?;
-    Some(Index(index))
-}
-
-/// Notes where a number was applied that is not remembered.
-pub(super) fn set_number(table: &mut WriteBehind, name: ClientSequence, index: Index) {
-    let key = Key::new(NUMBERS, [name.client.0, name.sequence]);
-    table.put(key, value([index.0]).as_flattened());
-}
-
-/// Forgets that a number was applied.
-pub(super) fn remove_number(table: &mut WriteBehind, client: Index, sequence: u64) {
-    table.take_out(Key::new(NUMBERS, [client.0, sequence]));
-}
-
-/// Returns a client's lowest applied numbers, at most `most`, and where each was applied; those
-/// below `end` only, if given.
-pub(super) fn numbers(
-    table: &WriteBehind,
-    client: Index,
-    end: Option<u64>,
-    most: u64,
-) -> Vec<(u64, Index)> {
-    let all = of(NUMBERS, client);
-    let end = end.map_or(all.keys().end, |end| Key::new(NUMBERS, [client.0, end]));
-    let most = usize::try_from(most).unwrap_or(usize::MAX);
-    let some = table.some(all, end, most).into_iter();
-    some.filter_map(|(key, index)| {
-        let [index] = words(&index)?;
-        Some((key.second, Index(index)))
-    })
-    .collect()
-}
-
-fn all(kind: u8) -> Prefix {
-    let client = None;
-    Prefix { kind, client }
-}
-
-fn of(kind: u8, client: Index) -> Prefix {
-    let client = Some(client.0);
-    Prefix { kind, client }
-}
-
-/// A remembered outcome.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Answer {
-    /// The term of the entry.
-    pub(super) term: Term,
-    /// What the command answered.
-    pub(super) outcome: Bytes,
+/// An applied command of a client.
+#[derive(Clone, Debug)]
+pub(super) struct Command {
+    pub(super) sequence: u64,
+    pub(super) cursor: Cursor,
+    /// `None` if the outcome is too large to be remembered.
+    pub(super) outcome: Option<Box<[u8]>>,
 }
 
 /// Bytes of a remembered outcome's item before the outcome.
 const BEFORE_OUTCOME: u64 = 24;
 
-impl Answer {
-    pub(super) fn store(
-        table: &mut WriteBehind,
-        cursor: Cursor,
-        name: ClientSequence,
-        outcome: &[u8],
-    ) {
-        let before = value([name.client.0, name.sequence, cursor.term.0]);
-        let answer = [before.as_flattened(), outcome].concat();
-        table.put_new(Key::new(ANSWERS, [cursor.index.0]), &answer);
-        let of = Key::new(ANSWERS_OF, [name.client.0, cursor.index.0]);
-        table.put_new(of, value([name.sequence]).as_flattened());
+impl Command {
+    /// Returns the items that [`Self::store`] adds, and the bytes of their keys and values.
+    pub(super) fn size(&self) -> (u64, u64) {
+        // An item of `NUMBERS` has the same size as one of `ANSWERS_OF`.
+        const INDEX_ITEM: u64 = 18 + 8;
+        const ANSWER_ITEM: u64 = 10 + BEFORE_OUTCOME;
+        match &self.outcome {
+            Some(outcome) => (3, 2 * INDEX_ITEM + ANSWER_ITEM + outcome.len() as u64),
+            None => (1, INDEX_ITEM),
+        }
     }
 
-    pub(super) fn load(table: &WriteBehind, index: Index) -> Option<Self> {
-        let answer = table.get(Key::new(ANSWERS, [index.0]))?;
-        let (before, outcome) = answer.split_at_checked(BEFORE_OUTCOME as usize)?;
-        let [_, _, term] = words(before)?;
-        Some(Self {
-            term: Term(term),
-            outcome: Bytes::copy_from_slice(outcome),
-        })
+    pub(super) fn store(&self, tree: &mut Tree, Index(client): Index) {
+        let (sequence, index) = (self.sequence, self.cursor.index.0);
+        put_words(tree, &Key::new(NUMBERS, [client, sequence]), [index]);
+        if let Some(outcome) = &self.outcome {
+            let before = value([client, sequence, self.cursor.term.0]);
+            let answer = [before.as_flattened(), outcome].concat();
+            put(tree, &Key::new(ANSWERS, [index]), &answer);
+            put_words(tree, &Key::new(ANSWERS_OF, [client, index]), [sequence]);
+        }
     }
+}
 
-    /// Removes the outcome at `index`; returns its size, if it was there.
-    pub(super) fn remove(table: &mut WriteBehind, client: Index, index: Index) -> Option<u64> {
-        // In any case: whoever looks for the oldest must not find it again.
-        table.take_out(Key::new(ANSWERS_OF, [client.0, index.0]));
-        let size = table.take_out(Key::new(ANSWERS, [index.0]))?;
-        Some(size.saturating_sub(BEFORE_OUTCOME))
-    }
+/// Returns what the tree knows of a number that is still open.
+pub(super) fn find(tree: &Tree, name: ClientSequence) -> Recalled {
+    let Some([index]) = get(tree, &Key::new(NUMBERS, [name.client.0, name.sequence])) else {
+        return Recalled::NotSeen;
+    };
+    answer(tree, Index(index)).map_or(Recalled::Dropped, Recalled::Applied)
+}
+
+fn answer(tree: &Tree, index: Index) -> Option<Remembered> {
+    let answer = tree.get(&Key::new(ANSWERS, [index.0]))?.in_one_piece();
+    let (before, outcome) = answer.split_at_checked(BEFORE_OUTCOME as usize)?;
+    let [_, _, term] = words(before)?;
+    Some(Remembered {
+        cursor: Cursor::new(Term(term), index),
+        outcome: Bytes::copy_from_slice(outcome),
+    })
+}
+
+/// Returns a client's lowest applied number, and where it was applied.
+pub(super) fn lowest_number(tree: &Tree, client: Index) -> Option<(u64, Index)> {
+    let (sequence, index) = first(tree, &Key::new(NUMBERS, [client.0]))?;
+    let [index] = words(&index.in_one_piece())?;
+    Some((sequence, Index(index)))
+}
+
+/// Forgets a number that was applied at `index`; returns the bytes of the outcome that this frees.
+pub(super) fn remove_number(tree: &mut Tree, client: Index, sequence: u64, index: Index) -> u64 {
+    remove(tree, &Key::new(NUMBERS, [client.0, sequence]));
+    remove_answer(tree, client, index)
+}
+
+/// Removes the outcome at `index`, if it is remembered, and returns its bytes.
+pub(super) fn remove_answer(tree: &mut Tree, client: Index, index: Index) -> u64 {
+    // Removed in any case, so that a search for the oldest outcome cannot find it again.
+    remove(tree, &Key::new(ANSWERS_OF, [client.0, index.0]));
+    let len = remove(tree, &Key::new(ANSWERS, [index.0]));
+    len.map_or(0, |len| len.saturating_sub(BEFORE_OUTCOME))
 }
 
 /// Forgets every client and all that was applied: a planted bug.
 pub(crate) fn drop_all(tree: &mut Tree) {
-    let start = tree.prefix_ranks(&all(TOTALS).encoded()).start;
-    let table = start..tree.prefix_ranks(&all(LAST_USES).encoded()).end;
+    let start = tree.prefix_ranks(&Key::new(TOTALS, [])).start;
+    let table = start..tree.prefix_ranks(&Key::new(LAST_USES, [])).end;
     let keys: Vec<Vec<u8>> = tree.range(table).map(|(key, _)| key.to_vec()).collect();
     for key in keys {
         tree.remove(&key);
@@ -361,14 +279,14 @@ pub(crate) fn drop_all(tree: &mut Tree) {
 }
 
 /// Returns where the oldest remembered outcome is, and whose it is.
-pub(super) fn oldest(table: &WriteBehind) -> Option<(Index, Index)> {
-    let (key, answer) = table.first(all(ANSWERS))?;
-    let [client] = words(answer.get(..8)?)?;
-    Some((Index(key.first), Index(client)))
+pub(super) fn oldest(tree: &Tree) -> Option<(Index, Index)> {
+    let (index, answer) = first(tree, &Key::new(ANSWERS, []))?;
+    let [client] = words(answer.slices().next()?.get(..8)?)?;
+    Some((Index(index), Index(client)))
 }
 
 /// Returns where the oldest remembered outcome of a client is.
-pub(super) fn oldest_of(table: &WriteBehind, client: Index) -> Option<Index> {
-    let (key, _) = table.first(of(ANSWERS_OF, client))?;
-    Some(Index(key.second))
+pub(super) fn oldest_of(tree: &Tree, client: Index) -> Option<Index> {
+    let (index, _) = first(tree, &Key::new(ANSWERS_OF, [client.0]))?;
+    Some(Index(index))
 }

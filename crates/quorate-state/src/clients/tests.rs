@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use quorate_core::Term;
+use quorate_core::{Remembered, Term};
 
 use super::*;
-use crate::tree::{Salt, Tree};
+use crate::tree::Salt;
 
 /// Small enough that everything is reached all the time.
 const LIMITS: ClientLimits = ClientLimits {
@@ -207,7 +207,7 @@ fn audit(table: &WriteBehind, model: &Model) {
     let whole = table.clone().written().clone();
     assert_eq!((table.len(), table.bytes()), (whole.len(), whole.bytes()));
     let tree = &whole;
-    let totals = Totals::load(table);
+    let totals = table.totals();
     let count = |kind: u8| tree.prefix(&[0, kind]).len() as u64;
     let clients = model.clients.len() as u64;
     assert_eq!(
@@ -225,7 +225,7 @@ fn audit(table: &WriteBehind, model: &Model) {
     };
     assert_eq!(totals.bytes, bytes(None));
     for client in model.clients.keys() {
-        let record = Record::load(table, Index(*client)).expect("the model has it");
+        let record = table.record(Index(*client)).expect("the model has it");
         assert_eq!(record.bytes, bytes(Some(*client)));
     }
 }

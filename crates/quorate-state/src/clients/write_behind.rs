@@ -1,112 +1,72 @@
-//! The group's tree, and changes of the client table that it does not have yet.
+//! A write-behind cache of the client table, together with the group's tree.
 //!
-//! A named command changes a dozen small items of the table, and the next command of its client
-//! removes or changes most of them again. Written at once, each of them is a way down the tree and
-//! back: several times what the command itself costs, and most of what a peer does that applies its
-//! log again. So the last changes of each item lie here, beside the tree, until there are many or
-//! somebody wants the whole tree: a snapshot, a digest, a reader.
+//! A command with an idempotency key changes a dozen small items of the table, and later commands
+//! of its client remove or overwrite them. Writing those items would cost several times as much as
+//! the command. The totals, the active clients and their recent commands therefore stay here,
+//! decoded, until there are many or a snapshot, a digest or a reader needs the whole tree. Most
+//! commands are forgotten before that. Expiry and eviction are rare, so they flush the cache and
+//! then work on the tree.
 //!
-//! Invariant: tree and changes together are what the tree would be. Nobody sees one without the
-//! other but the machine, which has no items of the table.
+//! Invariant: the tree and the cache together are the state, and the time of a flush changes no
+//! result. Only the machine sees the tree without the cache, and it cannot read the table's items.
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, btree_map::Entry},
-    ops::Range,
-};
+use std::collections::{BTreeMap, VecDeque};
 
-use crate::{
-    clients::items::{Key, Prefix},
-    limits,
-    tree::{Tree, ValueRef},
-};
+use bytes::Bytes;
+use quorate_core::{ClientSequence, Cursor, Index, Recalled, Remembered};
 
-/// The tree, and what it does not have yet.
+use super::items::{self, Command, Record, Totals};
+use crate::{limits, tree::Tree};
+
+/// The tree, and the changes of the client table that it does not have yet.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteBehind {
     tree: Tree,
-    changes: BTreeMap<Key, Change>,
-    sizes: Sizes,
+    /// Replaces an item of the same size in the tree.
+    totals: Option<Totals>,
+    clients: BTreeMap<Index, Client>,
+    pending: Pending,
+    /// A record whose last use is no later than that of any client.
+    pub(super) least_recent: Option<Record>,
 }
 
-/// What has become of an item.
+/// A client that has changed since the last flush.
 #[derive(Clone, Debug)]
-struct Change {
-    /// What it is now.
-    value: Value,
-    /// The length of the value that the tree has.
-    written: Option<u64>,
+struct Client {
+    /// Replaces an item of the same size in the tree.
+    record: Record,
+    /// The client's last use according to the tree.
+    written_use: Index,
+    /// The lowest of the client's numbers in the tree, which saves looking for lower ones.
+    lowest_written: Option<u64>,
+    /// The commands that the tree does not have, by ascending number.
+    commands: VecDeque<Command>,
 }
 
-#[derive(Clone, Debug)]
-enum Value {
-    /// What the tree has.
-    Written,
-    /// One integer, as most items are: it lies here itself.
-    Word([u8; 8]),
-    Changed(Vec<u8>),
-    Gone,
-}
-
-/// What the changes come to.
+/// The cached commands of all clients, and the items and bytes that they will add to the tree.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sizes {
-    /// Bytes of values among them.
-    held: usize,
-    /// How many more items there are than in the tree, and how many more bytes.
-    items: i64,
-    bytes: i64,
+struct Pending {
+    commands: usize,
+    items: u64,
+    bytes: u64,
 }
 
-impl Change {
-    /// An item that is as the tree has it, or not at all.
-    fn none(written: Option<u64>) -> Self {
-        let value = Value::Written;
-        Self { value, written }
-    }
-
-    /// Returns the length of its value, if it is there.
-    fn len(&self) -> Option<u64> {
-        match &self.value {
-            Value::Written => self.written,
-            Value::Word(word) => Some(word.len() as u64),
-            Value::Changed(value) => Some(value.len() as u64),
-            Value::Gone => None,
-        }
-    }
-
-    /// Returns its value, if it is there.
-    fn value(&self) -> Option<&[u8]> {
-        match &self.value {
-            Value::Word(word) => Some(word),
-            Value::Changed(value) => Some(value),
-            // Nothing stays in the table of changes without a change.
-            Value::Written | Value::Gone => None,
-        }
-    }
+/// The numbers and the bytes of outcomes that were forgotten.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Forgotten {
+    pub(super) numbers: u64,
+    pub(super) bytes: u64,
 }
 
-impl Sizes {
-    /// Gives an item another value, or none.
-    fn replace(&mut self, key: Key, change: &mut Change, value: Option<&[u8]>) {
-        let before = change.len();
-        self.held -= change.value().map_or(0, <[u8]>::len);
-        match (&mut change.value, value) {
-            // Most of what is changed was changed before: its memory is used again.
-            (Value::Changed(room), Some(value)) => {
-                room.clear();
-                room.extend_from_slice(value);
+impl Client {
+    fn position(&self, sequence: u64) -> Result<usize, usize> {
+        match self.commands.back() {
+            Some(last) if last.sequence >= sequence => {
+                let commands = &self.commands;
+                commands.binary_search_by_key(&sequence, |command| command.sequence)
             }
-            (place, Some(value)) => {
-                let word = value.try_into().map(Value::Word);
-                *place = word.unwrap_or_else(|_| Value::Changed(value.to_vec()));
-            }
-            (place, None) => *place = Value::Gone,
+            _ => Err(self.commands.len()),
         }
-        self.held += change.value().map_or(0, <[u8]>::len);
-        let size = |len: Option<u64>| len.map_or(0, |len| (key.len() as u64 + len) as i64);
-        self.items += i64::from(change.len().is_some()) - i64::from(before.is_some());
-        self.bytes += size(change.len()) - size(before);
     }
 }
 
@@ -115,8 +75,10 @@ impl WriteBehind {
     pub(crate) fn new(tree: Tree) -> Self {
         Self {
             tree,
-            changes: BTreeMap::new(),
-            sizes: Sizes::default(),
+            totals: None,
+            clients: BTreeMap::new(),
+            pending: Pending::default(),
+            least_recent: None,
         }
     }
 
@@ -135,146 +97,168 @@ impl WriteBehind {
         self.tree
     }
 
-    /// Writes what waits, and returns the whole tree.
+    /// Flushes the cache, and returns the whole tree.
     pub(crate) fn written(&mut self) -> &Tree {
-        write(&mut self.tree, &self.changes);
-        self.changes.clear();
-        self.sizes = Sizes::default();
-        &self.tree
+        self.flushed()
+    }
+
+    /// As [`Self::written`], to change the table's items in the tree.
+    pub(super) fn flushed(&mut self) -> &mut Tree {
+        let clients = std::mem::take(&mut self.clients);
+        write(&mut self.tree, self.totals.take(), &clients);
+        self.pending = Pending::default();
+        &mut self.tree
     }
 
     /// Returns what [`Self::written`] would, and leaves all as it is.
     pub(crate) fn written_apart(&self) -> Tree {
         let mut tree = self.tree.clone();
-        write(&mut tree, &self.changes);
+        write(&mut tree, self.totals, &self.clients);
         tree
     }
 
-    /// Writes what waits if it has become much.
+    /// Flushes the cache if it is over its limits.
     pub(crate) fn write_if_many(&mut self) {
-        if self.changes.len() > limits::CLIENT_CHANGES
-            || self.sizes.held > limits::CLIENT_CHANGED_BYTES
+        if self.clients.len() + self.pending.commands > limits::CLIENT_CHANGES
+            || self.pending.bytes > limits::CLIENT_CHANGED_BYTES as u64
         {
-            self.written();
+            self.flushed();
         }
     }
 
     /// Returns how many items there are.
     pub(crate) fn len(&self) -> u64 {
-        self.tree.len().saturating_add_signed(self.sizes.items)
+        self.tree.len() + self.pending.items
     }
 
     /// Returns how many bytes keys and values have.
     pub(crate) fn bytes(&self) -> u64 {
-        self.tree.bytes().saturating_add_signed(self.sizes.bytes)
+        self.tree.bytes() + self.pending.bytes
     }
 
-    /// Returns the value of an item of the table.
-    pub(super) fn get(&self, key: Key) -> Option<Cow<'_, [u8]>> {
-        match self.changes.get(&key) {
-            Some(change) => change.value().map(Cow::Borrowed),
-            None => Some(self.tree.get(&key.encoded())?.in_one_piece()),
+    pub(super) fn totals(&self) -> Totals {
+        let totals = self.totals.or_else(|| Totals::load(&self.tree));
+        totals.unwrap_or_default()
+    }
+
+    pub(super) fn set_totals(&mut self, totals: Totals) {
+        if self.totals.is_none() && Totals::load(&self.tree).is_none() {
+            totals.store(&mut self.tree);
         }
+        self.totals = Some(totals);
     }
 
-    /// Puts an item of the table in.
-    pub(super) fn put(&mut self, key: Key, value: &[u8]) {
-        let tree = &self.tree;
-        let written = || Some(tree.get(&key.encoded())?.len());
-        let change = self.changes.entry(key);
-        let change = change.or_insert_with(|| Change::none(written()));
-        self.sizes.replace(key, change, Some(value));
+    pub(super) fn record(&self, client: Index) -> Option<Record> {
+        let cached = self.clients.get(&client).map(|cached| cached.record);
+        cached.or_else(|| Record::load(&self.tree, client))
     }
 
-    /// Puts an item of the table in that the tree does not have.
-    pub(super) fn put_new(&mut self, key: Key, value: &[u8]) {
-        debug_assert!(self.changes.contains_key(&key) || !self.tree.contains(&key.encoded()));
-        let change = self.changes.entry(key).or_insert(Change::none(None));
-        self.sizes.replace(key, change, Some(value));
-    }
-
-    /// Removes an item of the table; returns the length of its value, if it was there.
-    pub(super) fn take_out(&mut self, key: Key) -> Option<u64> {
-        match self.changes.entry(key) {
-            Entry::Occupied(mut place) => {
-                let change = place.get_mut();
-                let before = change.len()?;
-                self.sizes.replace(key, change, None);
-                if change.written.is_none() {
-                    // It came and went, and the tree never hears of it.
-                    place.remove();
-                }
-                Some(before)
+    /// Adds a client or replaces its record, and with it the item of its last use.
+    pub(super) fn set_record(&mut self, client: Index, record: Record) -> Cached<'_> {
+        let tree = &mut self.tree;
+        let cached = self.clients.entry(client).or_insert_with(|| {
+            let written = Record::load(tree, client).unwrap_or_else(|| {
+                record.store(tree, client, None);
+                record
+            });
+            Client {
+                record,
+                written_use: written.used,
+                lowest_written: items::lowest_number(tree, client).map(|(sequence, _)| sequence),
+                commands: VecDeque::new(),
             }
-            Entry::Vacant(place) => {
-                let written = self.tree.get(&key.encoded())?.len();
-                let change = place.insert(Change::none(Some(written)));
-                self.sizes.replace(key, change, None);
-                Some(written)
-            }
+        });
+        cached.record = record;
+        Cached {
+            client,
+            cached,
+            tree,
+            pending: &mut self.pending,
         }
     }
 
-    /// Returns the first item of the table whose key begins so.
-    pub(super) fn first(&self, prefix: Prefix) -> Option<(Key, Cow<'_, [u8]>)> {
-        let late = self.late(prefix.keys()).next();
-        let late = late.map(|(key, value)| (key, Cow::Borrowed(value)));
-        let written = self.untouched(prefix).next();
-        let written = written.map(|(key, value)| (key, value.in_one_piece()));
-        match (late, written) {
-            (Some(late), Some(written)) if late.0 < written.0 => Some(late),
-            (late, None) => late,
-            (_, written) => written,
+    /// Returns what is known of a number that is still open.
+    pub(super) fn find(&self, name: ClientSequence) -> Recalled {
+        let Some(cached) = self.clients.get(&name.client) else {
+            return items::find(&self.tree, name);
+        };
+        if let Ok(at) = cached.position(name.sequence) {
+            let command = &cached.commands[at];
+            let outcome = command.outcome.as_deref().map(Bytes::copy_from_slice);
+            let cursor = command.cursor;
+            let applied = |outcome| Recalled::Applied(Remembered { cursor, outcome });
+            return outcome.map_or(Recalled::Dropped, applied);
         }
-    }
-
-    /// Returns the first items of the table whose keys begin so and are less than `end`, at most
-    /// `most`.
-    pub(super) fn some(&self, prefix: Prefix, end: Key, most: usize) -> Vec<(Key, Cow<'_, [u8]>)> {
-        let written = self
-            .untouched(prefix)
-            .take_while(|(key, _)| *key < end)
-            .take(most)
-            .map(|(key, value)| (key, value.in_one_piece()));
-        let late = self.late(prefix.keys().start..end).take(most);
-        let late = late.map(|(key, value)| (key, Cow::Borrowed(value)));
-        let mut some: Vec<_> = written.chain(late).collect();
-        some.sort_unstable_by_key(|(key, _)| *key);
-        some.truncate(most);
-        some
-    }
-
-    /// Items that were changed and are there.
-    fn late(&self, keys: Range<Key>) -> impl Iterator<Item = (Key, &[u8])> {
-        let changes = self.changes.range(keys);
-        changes.filter_map(|(key, change)| Some((*key, change.value()?)))
-    }
-
-    /// Items that are as the tree has them.
-    fn untouched(&self, prefix: Prefix) -> impl Iterator<Item = (Key, ValueRef<'_>)> {
-        let encoded = prefix.encoded();
-        // Mostly there is none, or it is the first; a look is cheaper than a range.
-        let first = self.tree.first(&encoded);
-        let rest = std::iter::once_with(move || self.tree.prefix(&encoded).skip(1));
-        let rest = rest.take(usize::from(first.is_some())).flatten();
-        let items = first.into_iter().chain(rest);
-        items
-            .filter_map(|(key, value)| Some((Key::decode(key)?, value)))
-            .filter(|(key, _)| !self.changes.contains_key(key))
+        match cached.lowest_written {
+            Some(lowest) if lowest <= name.sequence => items::find(&self.tree, name),
+            _ => Recalled::NotSeen,
+        }
     }
 }
 
-/// Writes changes to a tree; what it is then does not depend on their order.
-fn write(tree: &mut Tree, changes: &BTreeMap<Key, Change>) {
-    for (key, _) in changes
-        .iter()
-        .filter(|(_, change)| change.value().is_none())
-    {
-        tree.take_out(&key.encoded(), &mut |_| {});
+/// One cached client, to change its commands.
+pub(super) struct Cached<'a> {
+    client: Index,
+    cached: &'a mut Client,
+    tree: &'a mut Tree,
+    pending: &'a mut Pending,
+}
+
+impl Cached<'_> {
+    /// Remembers a number that was not seen before, with its outcome unless that is too large.
+    pub(super) fn remember(self, sequence: u64, cursor: Cursor, outcome: Option<&[u8]>) {
+        let command = Command {
+            sequence,
+            cursor,
+            outcome: outcome.map(Box::from),
+        };
+        let (items, bytes) = command.size();
+        self.pending.commands += 1;
+        self.pending.items += items;
+        self.pending.bytes += bytes;
+        let (Ok(at) | Err(at)) = self.cached.position(sequence);
+        self.cached.commands.insert(at, command);
     }
-    let there = changes
-        .iter()
-        .filter_map(|(key, change)| Some((key.encoded(), change.value()?)));
-    tree.put_all(there)
-        .expect("keys have a few bytes, and an outcome the limit of a client's outcomes");
+
+    /// Forgets the numbers below `open`, and their outcomes.
+    pub(super) fn forget_below(self, open: u64) -> Forgotten {
+        let mut forgotten = Forgotten::default();
+        let commands = &mut self.cached.commands;
+        while commands.front().is_some_and(|first| first.sequence < open)
+            && let Some(command) = commands.pop_front()
+        {
+            let (items, bytes) = command.size();
+            self.pending.commands -= 1;
+            self.pending.items -= items;
+            self.pending.bytes -= bytes;
+            forgotten.numbers += 1;
+            forgotten.bytes += command.outcome.map_or(0, |outcome| outcome.len() as u64);
+        }
+        // A client that once had many open numbers must not keep the memory for them.
+        if commands.capacity() > 4 * (commands.len() + 1) {
+            commands.shrink_to(2 * (commands.len() + 1));
+        }
+        let lowest_written = &mut self.cached.lowest_written;
+        while lowest_written.is_some_and(|lowest| lowest < open) {
+            let lowest = items::lowest_number(self.tree, self.client);
+            *lowest_written = lowest.map(|(sequence, _)| sequence);
+            if let Some((sequence, index)) = lowest.filter(|(sequence, _)| *sequence < open) {
+                forgotten.numbers += 1;
+                forgotten.bytes += items::remove_number(self.tree, self.client, sequence, index);
+            }
+        }
+        forgotten
+    }
+}
+
+fn write(tree: &mut Tree, totals: Option<Totals>, clients: &BTreeMap<Index, Client>) {
+    if let Some(totals) = totals {
+        totals.store(tree);
+    }
+    for (&client, cached) in clients {
+        cached.record.store(tree, client, Some(cached.written_use));
+        for command in &cached.commands {
+            command.store(tree, client);
+        }
+    }
 }
