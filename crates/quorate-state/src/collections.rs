@@ -52,6 +52,7 @@ pub use op::{
 };
 pub use priority_queue::PriorityQueueView;
 pub use queue::QueueView;
+pub(crate) use registry::KnownMap;
 pub use registry::{CollectionInfo, check_kind, kind_of, len, list, modified};
 pub use revision::{ParseRevisionError, Revision};
 pub use set::SetView;

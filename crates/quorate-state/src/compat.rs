@@ -109,7 +109,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     /// Removes `key`. Returns its value, or `None` if it was absent or undecodable.
     #[deprecated(note = "discards an undecodable row; use `try_remove` or `delete`")]
     pub fn remove(&self, cx: &mut ApplyContext<'_>, key: &(impl Lookup<K> + ?Sized)) -> Option<V> {
-        let value = cx.remove_own(self.own(key))?;
+        let value = cx.remove_own(&self.own(key))?;
         lenient(cx.view(), self.number, decode_value(&value.into_bytes()))
     }
 

@@ -13,6 +13,7 @@
 
 #![forbid(unsafe_code)]
 
+mod changes;
 pub mod clients;
 pub mod collections;
 mod compat;
@@ -28,9 +29,11 @@ pub mod staged;
 pub mod table;
 pub mod tree;
 pub mod typed;
+mod undo;
 pub mod value;
 mod verdict;
 
+pub use changes::PackedChanges;
 pub use clients::ClientLimits;
 pub use collections::Collections;
 pub use compat::UndecodableRows;

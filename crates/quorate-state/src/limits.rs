@@ -72,6 +72,14 @@ pub const LIST_MOVED_BYTES: u64 = 4 << 20;
 /// reported as one range, because listing a million keys would stall the group.
 pub const REPORTED_REMOVALS: u64 = 4_096;
 
+/// Bytes of a change's key and value up to which [`crate::PackedChanges`] copies them into its
+/// buffer. A larger change has its own allocations, which its readers share.
+pub(crate) const PACKED_CHANGE: usize = 1 << 10;
+
+/// Changes for which a replica keeps its buffers allocated between batches, at 64 bytes of key and
+/// value each.
+pub(crate) const RETAINED_CHANGES: usize = 512;
+
 /// Previous values that a transaction logs for a rollback, before it takes a snapshot instead: at
 /// most 5 MiB of copies.
 pub const UNDO_ITEMS: usize = 128;

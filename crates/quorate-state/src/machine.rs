@@ -10,14 +10,16 @@
 
 use std::ops::{Range, RangeInclusive};
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use quorate_core::{Cursor, Planted};
 
 use crate::{
-    collections::{Refusal, Revision},
+    changes::{Feed, PackedChanges},
+    collections::{KnownMap, Refusal, Revision},
     compat::UndecodableRows,
     space::MACHINE,
     tree::{Difference, InsertError, Iter, Opaque, OpaqueKind, Tree, Value, ValueRef},
+    undo::Undo,
 };
 
 /// What a group's commands do.
@@ -232,7 +234,7 @@ pub struct ApplyContext<'a> {
     cursor: Cursor,
     version: u32,
     /// Where changes are reported, if anybody watches.
-    feed: Option<&'a mut Vec<Change>>,
+    feed: Option<Feed<'a>>,
     /// The length of the feed before this command.
     feed_start: usize,
     /// The changes of this command up to which a range removal reports each key.
@@ -247,15 +249,7 @@ pub struct ApplyContext<'a> {
     /// Ranges that were cut out of the tree. The replica frees them in slices.
     removed: Vec<Tree>,
     undo: Option<Undo>,
-}
-
-/// The way back to the state before [`ApplyContext::atomic`].
-#[derive(Default, Debug)]
-struct Undo {
-    /// The previous value of each key that was written before the snapshot, in order.
-    items: Vec<(Vec<u8>, Option<Value>)>,
-    /// The tree before the first write that `items` does not cover.
-    snapshot: Option<Tree>,
+    known_map: Option<&'a mut KnownMap>,
 }
 
 impl<'a> ApplyContext<'a> {
@@ -273,7 +267,7 @@ impl<'a> ApplyContext<'a> {
             cursor,
             version,
             feed_start: feed.as_ref().map_or(0, |feed| feed.len()),
-            feed,
+            feed: feed.map(Feed::List),
             removal_limit: crate::limits::REPORTED_REMOVALS,
             wants_outcome: true,
             undecodable: UndecodableRows::default(),
@@ -282,23 +276,35 @@ impl<'a> ApplyContext<'a> {
             is_custom: false,
             removed: Vec::new(),
             undo: None,
+            known_map: None,
         }
     }
 
     /// Passes in a replica's settings, and its copy of the epoch, which saves a lookup.
-    pub(crate) fn in_replica(self, epoch: u64, planted: Planted, removal_limit: u64) -> Self {
-        Self {
-            removal_limit,
-            epoch: Some(epoch),
-            planted,
-            ..self
-        }
+    pub(crate) fn set_replica(&mut self, epoch: u64, planted: Planted, removal_limit: u64) {
+        (self.epoch, self.planted, self.removal_limit) = (Some(epoch), planted, removal_limit);
     }
 
-    /// Names the group's machine, which [`Self::version`] is a version of.
-    pub(crate) fn of_machine(self, name: &str) -> Self {
-        let is_custom = name != crate::Collections.name();
-        Self { is_custom, ..self }
+    /// Reports the command's changes to `changes`.
+    pub(crate) fn set_feed(&mut self, changes: &'a mut PackedChanges) {
+        self.feed_start = changes.len();
+        self.feed = Some(Feed::Packed(changes));
+    }
+
+    /// Passes in the replica's cache of the registry.
+    pub(crate) fn set_known_map(&mut self, known_map: &'a mut KnownMap) {
+        self.known_map = Some(known_map);
+    }
+
+    /// Returns the replica's cache of the registry, if the command runs in a replica.
+    pub(crate) fn known_map(&mut self) -> Option<&mut KnownMap> {
+        self.known_map.as_deref_mut()
+    }
+
+    /// Says whether the group's machine, which [`Self::version`] is a version of, is another than
+    /// [`crate::Collections`].
+    pub(crate) fn set_custom(&mut self, is_custom: bool) {
+        self.is_custom = is_custom;
     }
 
     /// Returns the version of [`crate::Collections`] that applies the command. Another machine's
@@ -317,12 +323,9 @@ impl<'a> ApplyContext<'a> {
         self.removed
     }
 
-    /// Says that nobody is told the command's outcome.
-    pub(crate) fn without_outcome(self) -> Self {
-        Self {
-            wants_outcome: false,
-            ..self
-        }
+    /// Says whether the command's outcome is sent or stored.
+    pub(crate) fn set_wants_outcome(&mut self, wants_outcome: bool) {
+        self.wants_outcome = wants_outcome;
     }
 
     /// Tells whether the outcome goes to somebody or is remembered; else it may be left empty.
@@ -379,7 +382,9 @@ impl<'a> ApplyContext<'a> {
     ///
     /// Refuses what is beyond the limits of the tree; every peer refuses the same.
     pub fn insert(&mut self, key: &[u8], value: &[u8]) -> Result<Option<Value>, InsertError> {
-        self.insert_own(own(key), value)
+        let mut old = None;
+        self.replace_own(&own(key), value, |it| old = it.map(|it| it.to_value()))?;
+        Ok(old)
     }
 
     /// Puts `value` in the place of `key`'s, which is not copied.
@@ -388,53 +393,50 @@ impl<'a> ApplyContext<'a> {
     ///
     /// As [`Self::insert`].
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), InsertError> {
-        self.put_own(own(key), value)
+        self.put_own(&own(key), value)
     }
 
     /// Removes `key`; returns its value.
     pub fn remove(&mut self, key: &[u8]) -> Option<Value> {
-        self.remove_own(own(key))
-    }
-
-    /// As [`Self::insert`], with the tree's own key.
-    pub(crate) fn insert_own(
-        &mut self,
-        own: Vec<u8>,
-        value: &[u8],
-    ) -> Result<Option<Value>, InsertError> {
-        self.remember(&own);
-        let old = self.tree.insert(&own, value)?;
-        self.report(own, Some(value));
-        Ok(old)
+        self.remove_own(&own(key))
     }
 
     /// As [`Self::put`], with the tree's own key.
-    pub(crate) fn put_own(&mut self, own: Vec<u8>, value: &[u8]) -> Result<(), InsertError> {
-        self.remember(&own);
-        self.tree.put(&own, value, &mut |_| {})?;
-        self.report(own, Some(value));
-        Ok(())
+    pub(crate) fn put_own(&mut self, own: &[u8], value: &[u8]) -> Result<(), InsertError> {
+        self.replace_own(own, value, |_| {})
+    }
+
+    /// As [`Self::put_own`], and passes the previous value to `previous`. The write can still be
+    /// refused after that call.
+    pub(crate) fn replace_own(
+        &mut self,
+        own: &[u8],
+        value: &[u8],
+        previous: impl FnOnce(Option<ValueRef<'_>>),
+    ) -> Result<(), InsertError> {
+        self.update_own(own, |old| {
+            previous(old);
+            Some(value)
+        })
     }
 
     /// Puts what `change` makes of a value in its place, or nothing; with the tree's own key.
-    pub(crate) fn update_own(
+    pub(crate) fn update_own<'v>(
         &mut self,
-        own: Vec<u8>,
-        change: impl FnOnce(Option<ValueRef<'_>>) -> Option<Vec<u8>>,
+        own: &[u8],
+        change: impl FnOnce(Option<ValueRef<'_>>) -> Option<&'v [u8]>,
     ) -> Result<(), InsertError> {
-        self.remember(&own);
-        if let Some(value) = self.tree.update(&own, change)? {
-            self.report_bytes(own, Some(value.into()));
+        if let Some(value) = self.write(own, change)? {
+            self.report(own, Some(value));
         }
         Ok(())
     }
 
     /// As [`Self::remove`], with the tree's own key.
-    pub(crate) fn remove_own(&mut self, own: Vec<u8>) -> Option<Value> {
-        self.remember(&own);
-        let old = self.tree.remove(&own)?;
-        self.report(own, None);
-        Some(old)
+    pub(crate) fn remove_own(&mut self, own: &[u8]) -> Option<Value> {
+        let mut old = None;
+        self.take_out(own, |value| old = Some(value.to_value()));
+        old.inspect(|_| self.report(own, None))
     }
 
     /// Returns the value of the tree's own key.
@@ -444,33 +446,30 @@ impl<'a> ApplyContext<'a> {
 
     /// Writes the tree's own key without reporting a change.
     pub(crate) fn put_hidden(&mut self, own: &[u8], value: &[u8]) -> Result<(), Refusal> {
-        self.remember(own);
-        Ok(self.tree.put(own, value, &mut |_| {})?)
+        self.update_hidden(own, |_| value)
     }
 
     /// As [`Self::update_own`], without reporting a change.
-    pub(crate) fn update_hidden(
+    pub(crate) fn update_hidden<'v>(
         &mut self,
         own: &[u8],
-        change: impl FnOnce(Option<ValueRef<'_>>) -> Vec<u8>,
+        change: impl FnOnce(Option<ValueRef<'_>>) -> &'v [u8],
     ) -> Result<(), Refusal> {
-        self.remember(own);
-        self.tree.update(own, |value| Some(change(value)))?;
+        self.write(own, |value| Some(change(value)))?;
         Ok(())
     }
 
     /// Removes the tree's own key without reporting a change. Returns true if it existed.
     pub(crate) fn remove_hidden(&mut self, own: &[u8]) -> bool {
         let mut existed = false;
-        self.remember(own);
-        self.tree.take_out(own, &mut |_| existed = true);
+        self.take_out(own, |_| existed = true);
         existed
     }
 
     /// Removes the tree's items with these ranks in O(log n), without reporting changes.
     pub(crate) fn remove_ranks(&mut self, ranks: Range<u64>) {
         if let Some(undo) = &mut self.undo {
-            undo.snapshot.get_or_insert_with(|| self.tree.clone());
+            undo.snapshot(self.tree);
         }
         self.removed.extend(self.tree.remove_ranks(ranks));
     }
@@ -486,11 +485,7 @@ impl<'a> ApplyContext<'a> {
     pub(crate) fn report_with(&mut self, change: impl FnOnce() -> (Vec<u8>, Option<Vec<u8>>)) {
         if let Some(feed) = &mut self.feed {
             let (key, value) = change();
-            feed.push(Change {
-                cursor: self.cursor,
-                key: key.into(),
-                value: value.map(Bytes::from),
-            });
+            feed.push(self.cursor, &key, value.as_deref());
         }
     }
 
@@ -504,82 +499,73 @@ impl<'a> ApplyContext<'a> {
         work: impl FnOnce(&mut Self) -> Result<T, E>,
     ) -> Result<T, E> {
         let before = self.tree.clone();
-        let reported = self.feed.as_ref().map_or(0, |feed| feed.len());
+        let reported = self.feed.as_ref().map_or(0, Feed::len);
         let result = work(self);
         if result.is_err() {
             *self.tree = before;
-            if let Some(feed) = &mut self.feed {
-                feed.truncate(reported);
-            }
+            self.after_rollback(reported);
         }
         result
     }
 
-    /// As [`Self::transaction`], for items only, and without nesting.
-    ///
-    /// After a snapshot, each write copies the nodes on its path. A short command therefore logs
-    /// the previous values instead. The tree is canonical, so writing them back restores it.
+    /// As [`Self::transaction`], for items only, and without nesting. It takes no snapshot
+    /// for a short command; see [`Undo`].
     pub(crate) fn atomic<T, E>(
         &mut self,
         work: impl FnOnce(&mut Self) -> Result<T, E>,
     ) -> Result<T, E> {
         debug_assert!(self.undo.is_none());
-        let reported = self.feed.as_ref().map_or(0, |feed| feed.len());
-        self.undo = Some(Undo::default());
+        let reported = self.feed.as_ref().map_or(0, Feed::len);
+        self.undo = Some(Undo::new());
         let result = work(self);
         let Some(undo) = self.undo.take().filter(|_| result.is_err()) else {
             return result;
         };
-        if let Some(snapshot) = undo.snapshot {
-            *self.tree = snapshot;
-        }
-        for (own, value) in undo.items.into_iter().rev() {
-            match value {
-                Some(value) => self.tree.insert(&own, &value.into_bytes()),
-                None => Ok(self.tree.remove(&own)),
-            }
-            .expect("the tree has held this item before");
-        }
-        if let Some(feed) = &mut self.feed {
-            feed.truncate(reported);
-        }
+        undo.roll_back(self.tree);
+        self.after_rollback(reported);
         result
     }
 
-    /// Makes the coming write of a key reversible, within [`Self::atomic`].
-    fn remember(&mut self, own: &[u8]) {
-        let Some(undo) = self.undo.as_mut().filter(|undo| undo.snapshot.is_none()) else {
-            return;
-        };
-        if undo.items.len() < crate::limits::UNDO_ITEMS {
-            let previous = self.tree.get(own).map(|value| value.to_value());
-            undo.items.push((own.to_vec(), previous));
-        } else {
-            undo.snapshot = Some(self.tree.clone());
-        }
-    }
-
-    /// Reports the change of a key, as the tree has it.
-    fn report(&mut self, own: Vec<u8>, value: Option<&[u8]>) {
-        if self.feed.is_some() {
-            self.report_bytes(own, value.map(Bytes::copy_from_slice));
-        }
-    }
-
-    fn report_bytes(&mut self, own: Vec<u8>, value: Option<Bytes>) {
+    /// Discards the changes after the first `reported`, and what was cached from the undone state.
+    fn after_rollback(&mut self, reported: usize) {
         if let Some(feed) = &mut self.feed {
-            // Room that is left over would cost one allocation more, and stay with the change.
-            let mut key = if own.capacity() == own.len() {
-                Bytes::from(own)
-            } else {
-                Bytes::copy_from_slice(&own)
-            };
-            key.advance(1);
-            feed.push(Change {
-                cursor: self.cursor,
-                key,
-                value,
-            });
+            feed.truncate(reported);
+        }
+        if let Some(known_map) = self.known_map() {
+            known_map.clear();
+        }
+    }
+
+    /// As [`Tree::update`], and logs the previous value within [`Self::atomic`].
+    fn write<'v>(
+        &mut self,
+        own: &[u8],
+        change: impl FnOnce(Option<ValueRef<'_>>) -> Option<&'v [u8]>,
+    ) -> Result<Option<&'v [u8]>, InsertError> {
+        let undo = self.undo.as_mut().and_then(|it| it.before_write(self.tree));
+        self.tree.update(own, |old| {
+            if let Some(undo) = undo {
+                undo.record(own, old);
+            }
+            change(old)
+        })
+    }
+
+    /// As [`Tree::take_out`], and logs the previous value within [`Self::atomic`].
+    fn take_out(&mut self, own: &[u8], mut last: impl FnMut(ValueRef<'_>)) {
+        let mut undo = self.undo.as_mut().and_then(|it| it.before_write(self.tree));
+        self.tree.take_out(own, &mut |old| {
+            if let Some(undo) = &mut undo {
+                undo.record(own, Some(old));
+            }
+            last(old);
+        });
+    }
+
+    /// Reports the change of the tree's own key.
+    fn report(&mut self, own: &[u8], value: Option<&[u8]>) {
+        if let Some(feed) = &mut self.feed {
+            feed.push(self.cursor, &own[1..], value);
         }
     }
 }

@@ -28,7 +28,9 @@ use quorate_core::{
 
 use self::blocking_job::BlockingJobs;
 use crate::{
+    changes::PackedChanges,
     clients::{self, Admission, ClientLimits, WriteBehind},
+    collections::KnownMap,
     limits,
     machine::{ApplyContext, Change, Machine, View},
     space,
@@ -44,6 +46,8 @@ pub use crate::compat::replica::*;
 /// A machine, its state, and the snapshots and restores of that state.
 pub struct Replica {
     machine: Arc<dyn Machine>,
+    /// Whether the machine is another than [`crate::Collections`].
+    is_custom: bool,
     state: WriteBehind,
     applied: Cursor,
     /// What has become of the history, as the tree says too.
@@ -52,6 +56,7 @@ pub struct Replica {
     version: u32,
     /// A copy of the tree's epoch, which the driver reads at every turn.
     epoch: u64,
+    known_map: KnownMap,
     clients: ClientLimits,
     snapshots: BTreeMap<Cursor, Snapshot>,
     restore: Option<Restore>,
@@ -66,7 +71,7 @@ pub struct Replica {
     /// Whether the drop queue may hold a range that a command has removed.
     has_removed_ranges: bool,
     /// Changes since they were last taken, if anybody watches.
-    changes: Option<Vec<Change>>,
+    changes: Option<PackedChanges>,
     /// The changes of one command up to which a range removal reports each key.
     removal_limit: u64,
     /// Whether the machine failed: until a history begins, nothing is done.
@@ -89,11 +94,13 @@ impl Clone for Replica {
     fn clone(&self) -> Self {
         Self {
             machine: self.machine.clone(),
+            is_custom: self.is_custom,
             state: self.state.clone(),
             applied: self.applied,
             fate: self.fate,
             version: self.version,
             epoch: self.epoch,
+            known_map: self.known_map.clone(),
             clients: self.clients,
             snapshots: self.snapshots.clone(),
             restore: self.restore.clone(),
@@ -116,12 +123,14 @@ impl Replica {
     /// [`StateOp::Begin`].
     pub fn new(machine: Arc<dyn Machine>) -> Self {
         Self {
+            is_custom: machine.name() != crate::Collections.name(),
             machine,
             state: WriteBehind::new(Tree::new(Salt([0; 32]))),
             applied: Cursor::ZERO,
             fate: HistoryStatus::Empty,
             version: Versions::BEGINNING,
             epoch: 0,
+            known_map: KnownMap::default(),
             clients: ClientLimits::default(),
             snapshots: BTreeMap::new(),
             restore: None,
@@ -204,7 +213,7 @@ impl Replica {
     /// Starts or stops collecting changes.
     pub fn watch(&mut self, on: bool) {
         match (on, &self.changes) {
-            (true, None) => self.changes = Some(Vec::new()),
+            (true, None) => self.changes = Some(PackedChanges::default()),
             (false, _) => self.changes = None,
             (true, Some(_)) => {}
         }
@@ -225,10 +234,13 @@ impl Replica {
     /// To be called after each batch: their number is bounded only by what a batch changes. An
     /// install is no change; whoever watches learns of it from [`StateDone::Installed`].
     pub fn take_changes(&mut self) -> Vec<Change> {
-        self.changes
-            .as_mut()
-            .map(std::mem::take)
-            .unwrap_or_default()
+        self.take_packed_changes().iter().collect()
+    }
+
+    /// As [`Self::take_changes`], without allocating for each change.
+    pub fn take_packed_changes(&mut self) -> PackedChanges {
+        let changes = self.changes.as_mut();
+        changes.map(PackedChanges::take).unwrap_or_default()
     }
 
     /// Executes one operation; returns its answer, if it has one.
@@ -337,6 +349,7 @@ impl Replica {
 
     fn replace(&mut self, tree: Tree) {
         self.epoch = space::epoch(&tree);
+        self.known_map.clear();
         let before = std::mem::replace(&mut self.state, WriteBehind::new(tree));
         self.drop_queue.defer_drop(before.into_machines());
     }
@@ -348,9 +361,6 @@ impl Replica {
 
     fn apply(&mut self, first: Cursor, entries: &[Entry], wanted: bool) -> StateDone {
         let mut outcomes = Vec::with_capacity(if wanted { entries.len() } else { 0 });
-        if let Some(changes) = &mut self.changes {
-            changes.reserve(entries.len());
-        }
         let mut index = first.index;
         for entry in entries {
             let cursor = Cursor::new(entry.term, index);
@@ -416,12 +426,13 @@ impl Replica {
     }
 
     fn run(&mut self, cursor: Cursor, command: &[u8], wants_outcome: bool) -> Bytes {
-        let feed = self.changes.as_mut();
-        let mut cx = ApplyContext::new(self.state.machines_mut(), cursor, self.version, feed)
-            .in_replica(self.epoch, self.planted, self.removal_limit)
-            .of_machine(self.machine.name());
-        if !wants_outcome {
-            cx = cx.without_outcome();
+        let mut cx = ApplyContext::new(self.state.machines_mut(), cursor, self.version, None);
+        cx.set_replica(self.epoch, self.planted, self.removal_limit);
+        cx.set_known_map(&mut self.known_map);
+        cx.set_custom(self.is_custom);
+        cx.set_wants_outcome(wants_outcome);
+        if let Some(changes) = &mut self.changes {
+            cx.set_feed(changes);
         }
         let outcome = self.machine.apply(&mut cx, command);
         for removed in cx.into_removed() {

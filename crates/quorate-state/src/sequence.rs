@@ -147,7 +147,7 @@ impl<T> Sequence<T> {
     }
 
     fn put(&self, cx: &mut ApplyContext<'_>, id: ItemId, encoded: &[u8]) -> Result<(), ItemError> {
-        cx.put_own(value_key(self.number, id), encoded)
+        cx.put_own(&value_key(self.number, id), encoded)
             .map_err(refusal)
     }
 }
@@ -263,7 +263,7 @@ impl<T: Serialize + DeserializeOwned> Sequence<T> {
     pub fn remove(&self, cx: &mut ApplyContext<'_>, rank: u64) -> Result<T, SequenceError> {
         let (id, writes) = Order::read(cx.view(), self.number)?.remove(rank)?;
         let value = self.listed(cx.view(), id)?;
-        cx.remove_own(value_key(self.number, id));
+        cx.remove_own(&value_key(self.number, id));
         writes.apply(cx);
         Ok(value)
     }

@@ -10,7 +10,7 @@
 //! A row does not decode if the table's types changed after it was written. The `try_` methods
 //! return an error for such a row and leave it in place, on every peer alike.
 
-use std::{fmt, marker::PhantomData};
+use std::{cell::OnceCell, fmt, marker::PhantomData};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -94,7 +94,7 @@ impl<K, V> Table<K, V> {
     /// Removes `key` without decoding its value, so it also removes an undecodable row. Returns
     /// true if there was a row. O(log n).
     pub fn delete(&self, cx: &mut ApplyContext<'_>, key: &(impl Lookup<K> + ?Sized)) -> bool {
-        cx.remove_own(self.own(key)).is_some()
+        cx.remove_own(&self.own(key)).is_some()
     }
 
     /// The tree's own key of an item.
@@ -190,7 +190,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
         key: &(impl Lookup<K> + ?Sized),
         encoded: &[u8],
     ) -> Result<(), ItemError> {
-        cx.put_own(self.own(key), encoded).map_err(refusal)
+        cx.put_own(&self.own(key), encoded).map_err(refusal)
     }
 
     /// Reads and replaces a row in one descent of the tree. `change` returns the new value with its
@@ -203,13 +203,13 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     ) -> Result<V, ItemError> {
         // The tree skips the closure only for a key that is too long.
         let mut result = Err(ItemError::Key);
-        let updated = cx.update_own(self.own(key), |before| {
-            let mut encoded = None;
+        let encoded = OnceCell::new();
+        let updated = cx.update_own(&self.own(key), |before| {
             result = change(before.map(decode).transpose()).map(|(bytes, after)| {
-                encoded = Some(bytes);
+                encoded.get_or_init(|| bytes);
                 after
             });
-            encoded
+            encoded.get().map(Vec::as_slice)
         });
         updated.map_err(refusal)?;
         result

@@ -11,10 +11,9 @@
 //! - *Counts*: every node knows the items and bytes below it, so ranks cost O(log n).
 //! - *Hashes* are computed when asked for and remembered: a digest costs what changed since the
 //!   last one. [`Digesting`] computes it in slices, [`DropQueue`] frees a dropped tree in slices.
-//! - *Compact*: a leaf is one buffer, its canonical encoding. Measured with 1,000,000 items of 8 +
-//!   100 bytes on x86-64 Linux: 25 bytes of overhead per item after inserts in key order or a bulk
-//!   build (28 with what the allocator adds), 31 after inserts in random order
-//!   (`bench/components/examples/tree_figures.rs` measures it again).
+//! - *Compact*: a leaf is one buffer, its canonical encoding. An item's lengths and its share of
+//!   the nodes take about 10 bytes, and its offset usually 0 or 2. A buffer that has grown also
+//!   has spare capacity (`bench/components/examples/tree_figures.rs` measures the total).
 //! - *Large values* (over 32 KiB) lie beside the leaf in pieces of at most 256 KiB; the leaf's
 //!   encoding holds their hashes. They are hashed when they are written: a value is hashed once in
 //!   its life, and the leaf's encoding never has holes.
@@ -37,12 +36,14 @@ mod leaf;
 mod local_index;
 mod memory;
 mod node;
+mod offsets;
 mod opaque;
 pub mod outline;
 mod packed;
 mod pieces;
 mod proof;
 mod salt;
+mod search;
 pub mod section;
 mod sketch;
 mod value;
@@ -66,12 +67,9 @@ pub use section::{Rebuild, Section};
 pub use value::{Value, ValueRef};
 pub(crate) use weighing::Weighing;
 
-use std::{cell::OnceCell, ops::Deref};
-
 use crate::limits;
 use leaf::Leaf;
 use node::{Child, Kind};
-use value::Draft;
 
 #[allow(deprecated)]
 pub use crate::compat::tree::*;
@@ -192,46 +190,28 @@ impl Tree {
         last: &mut dyn FnMut(ValueRef<'_>),
     ) -> Result<(), InsertError> {
         check_lengths(key, value)?;
-        let mut draft = Some(Draft::new(key, value));
         edit::insert(&mut self.root, &self.salt, key, &mut |before| {
             before.into_iter().for_each(&mut *last);
-            draft.take()
+            Some(value)
         });
         Ok(())
     }
 
-    /// Puts items in the places of those with their keys, in whose order they come.
-    pub(crate) fn put_all<'a, K: Deref<Target = [u8]>>(
-        &mut self,
-        items: impl Iterator<Item = (K, &'a [u8])>,
-    ) -> Result<(), InsertError> {
-        let mut lengths = Ok(());
-        let fitting = items.map_while(|(key, value)| {
-            lengths = check_lengths(&key, value);
-            lengths.is_ok().then_some((key, value))
-        });
-        edit::insert_all(&mut self.root, &self.salt, fitting);
-        lengths
-    }
-
     /// Puts what `change` makes of `key`'s value in its place, on one way down the tree, and
     /// returns it; changes nothing if it makes nothing.
-    pub(crate) fn update(
+    pub(crate) fn update<'v>(
         &mut self,
         key: &[u8],
-        change: impl FnOnce(Option<ValueRef<'_>>) -> Option<Vec<u8>>,
-    ) -> Result<Option<Vec<u8>>, InsertError> {
+        change: impl FnOnce(Option<ValueRef<'_>>) -> Option<&'v [u8]>,
+    ) -> Result<Option<&'v [u8]>, InsertError> {
         check_lengths(key, &[])?;
-        let (mut change, mut lengths) = (Some(change), Ok(()));
-        // Outlives the item that is made of it, and is not copied for whoever wants it after that.
-        let made = OnceCell::new();
+        let (mut change, mut written) = (Some(change), Ok(None));
         edit::insert(&mut self.root, &self.salt, key, &mut |before| {
             let value = change.take()?(before)?;
-            lengths = check_lengths(key, &value);
-            lengths.ok()?;
-            Some(Draft::new(key, made.get_or_init(|| value)))
+            written = check_lengths(key, value).map(|()| Some(value));
+            written.ok()?
         });
-        lengths.map(|()| made.into_inner())
+        written
     }
 
     /// Removes the item with `key`; returns its value. O(log n).

@@ -87,13 +87,16 @@ pub(crate) fn encode_value_after(
 ///
 /// Two values count as the same if they serialize the same fields, variants and contents. The
 /// order within collections is ignored, so the result does not depend on any hash order. Costs one
-/// decoding and two more serializations.
+/// decoding and two more serializations, except for plain integers, strings and bytes.
 ///
 /// # Errors
 ///
 /// The value cannot be encoded, its encoding does not decode, or it decodes as another value.
 pub fn encode_checked<V: Serialize + DeserializeOwned>(value: &V) -> Result<Vec<u8>, ValueError> {
     let bytes = encode_value(value)?;
+    if always_round_trips::<V>() {
+        return Ok(bytes);
+    }
     let original = Trace::of(value, Sorting::None, bytes.len())?;
     let same = |decoded: &V| -> postcard::Result<bool> {
         let trace = |value, sorting| Trace::of(value, sorting, bytes.len()).map(|it| it.bytes);
@@ -132,6 +135,17 @@ pub fn compare<V: Serialize + DeserializeOwned>(value: &V, stored: &[u8]) -> Com
         found if found == read() => Comparison::Different,
         _ => Comparison::Unstable,
     }
+}
+
+/// Returns true for the common standard types that postcard always reads back unchanged. `TypeId`
+/// would require `V: 'static`. The compiler evaluates the comparisons.
+fn always_round_trips<V>() -> bool {
+    fn is<V, T>() -> bool {
+        std::any::type_name::<V>() == std::any::type_name::<T>()
+    }
+    let is_integer = is::<V, u32>() || is::<V, u64>() || is::<V, i32>() || is::<V, i64>();
+    let is_bytes = is::<V, Vec<u8>>() || std::any::type_name::<V>().starts_with("[u8; ");
+    is_integer || is_bytes || is::<V, bool>() || is::<V, String>()
 }
 
 fn decode<V: DeserializeOwned>(bytes: &[u8]) -> Result<V, Undecodable> {

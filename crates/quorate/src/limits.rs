@@ -78,6 +78,9 @@ pub const BUFFERED_CHANGES: usize = 8_192;
 /// Bytes of keys and values in a group's buffer of changes.
 pub const BUFFERED_CHANGE_BYTES: usize = 8 << 20;
 
+/// Bytes of evicted changes that stay allocated because the rest of their batch is still buffered.
+pub(crate) const EVICTED_CHANGE_BYTES: usize = 1 << 20;
+
 /// Replays of old changes that run at once, per group. Each holds its own copy of the state, so
 /// more of them would multiply a peer's memory.
 pub const RUNNING_REPLAYS: usize = 2;

@@ -76,8 +76,8 @@ fn set(
 ) -> Result<(), Refusal> {
     let own = open.collection.own(&[]);
     open.changed = match value {
-        Some(value) => cx.put_own(own, value.0).map(|()| true)?,
-        None => cx.remove_own(own).is_some(),
+        Some(value) => cx.put_own(&own, value.0).map(|()| true)?,
+        None => cx.remove_own(&own).is_some(),
     };
     Ok(())
 }

@@ -130,12 +130,16 @@ fn clear(cx: &mut ApplyContext<'_>, collection: Collection<'_>) -> u64 {
     ranks.end - ranks.start
 }
 
+/// The start of an encoded [`Outcome::One`].
+const ONE: [u8; 2] = [super::command::VERSION, 0];
+
 /// The encoding of a command's outcome, which grows by one operation at a time.
 ///
 /// An outcome borrows from the tree, and the next operation changes the tree. Each outcome is
 /// therefore encoded at once.
 pub(super) struct Outcomes {
-    /// The encoding so far, or `None` if this peer does not need the outcome.
+    /// The encoding so far, or `None` if this peer does not need the outcome. The encoding of an
+    /// [`Outcome::One`] is empty until its only outcome is pushed.
     encoded: Option<Vec<u8>>,
     /// The bytes that are left, if there is a limit. Every peer counts them.
     room: Option<usize>,
@@ -145,29 +149,31 @@ pub(super) struct Outcomes {
 
 impl Outcomes {
     pub(super) fn one(cx: &ApplyContext<'_>) -> Self {
-        Self::new(cx, &Outcome::One(OpOutcome::Done), None, false)
+        Self {
+            encoded: cx.wants_outcome().then(Vec::new),
+            room: None,
+            mismatch: false,
+        }
     }
 
     pub(super) fn all(cx: &ApplyContext<'_>, ops: usize, limited: bool) -> Self {
-        Self::new(cx, &Outcome::All(Vec::new()), Some(ops), limited)
+        Self::new(cx, &Outcome::All(Vec::new()), ops, limited)
     }
 
     fn transaction(cx: &ApplyContext<'_>, failed: Option<u32>, ops: usize) -> Self {
         let outcomes = Vec::new();
         let empty = Outcome::Transaction { failed, outcomes };
-        Self::new(cx, &empty, Some(ops), true)
+        Self::new(cx, &empty, ops, true)
     }
 
-    /// Starts like `empty`, whose last byte stands for the outcomes or their number.
-    fn new(cx: &ApplyContext<'_>, empty: &Outcome<'_>, ops: Option<usize>, limited: bool) -> Self {
+    /// Starts like `empty`, whose last byte stands for the number of outcomes.
+    fn new(cx: &ApplyContext<'_>, empty: &Outcome<'_>, ops: usize, limited: bool) -> Self {
         let encoded = cx.wants_outcome().then(|| {
             let mut encoded = Vec::with_capacity(16);
             encoded.push(super::command::VERSION);
             append(&mut encoded, empty);
             encoded.pop();
-            if let Some(ops) = ops {
-                append(&mut encoded, &ops);
-            }
+            append(&mut encoded, &ops);
             encoded
         });
         Self {
@@ -192,10 +198,25 @@ impl Outcomes {
             *room = room.checked_sub(len).ok_or(Refusal::OutcomeTooLarge)?;
         }
         if let Some(encoded) = &mut self.encoded {
+            if encoded.is_empty() {
+                // A vector without spare capacity becomes `Bytes` without another allocation.
+                *encoded = Vec::with_capacity(ONE.len() + len);
+                encoded.extend_from_slice(&ONE);
+            }
             encoded.reserve(len);
             append(encoded, outcome);
         }
         Ok(())
+    }
+
+    /// Appends the outcome of a write that has replaced `previous`.
+    pub(super) fn push_previous(&mut self, previous: Option<ValueRef<'_>>) -> Result<(), Refusal> {
+        if !self.needs_values() {
+            return Ok(());
+        }
+        let previous = previous.map(|value| value.in_one_piece());
+        let previous = MapOutcome::Previous(previous.as_deref().map(Raw));
+        self.push(&OpOutcome::Map(previous))
     }
 
     pub(super) fn push_value(&mut self, value: Option<ValueRef<'_>>) -> Result<(), Refusal> {
@@ -235,6 +256,7 @@ impl Outcomes {
     }
 
     pub(super) fn finish(self) -> Bytes {
+        debug_assert!(self.encoded.as_ref().is_none_or(|it| !it.is_empty()));
         self.encoded.map(Bytes::from).unwrap_or_default()
     }
 }

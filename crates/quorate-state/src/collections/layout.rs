@@ -55,7 +55,6 @@ impl<'a> Collection<'a> {
     }
 
     fn key(self, head: &[u8], key: &[u8]) -> Vec<u8> {
-        // The capacity is exact, so the vector becomes the key of a change without a copy.
         [head, &[self.name.len() as u8], self.name.as_bytes(), key].concat()
     }
 
@@ -72,6 +71,11 @@ impl<'a> Collection<'a> {
     /// Returns the tree's key of an index entry.
     pub(super) fn index_key(self, index: Index, key: &[u8]) -> Vec<u8> {
         self.key(&[INDEX, index as u8], key)
+    }
+
+    /// Turns the tree's key of an item into the key of its index entry.
+    pub(super) fn make_index_key(index: Index, own: &mut [u8]) {
+        own[..2].copy_from_slice(&[INDEX, index as u8]);
     }
 
     /// Returns the number of bytes before the item's key, in the tree's key of an item or an index.

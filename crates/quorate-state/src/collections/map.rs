@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use super::{
     Cause, Collection, End, Kind, MapOp, MapOutcome, Metadata, OpOutcome, Raw, RawRange, Refusal,
     Revision,
-    command::to_vec,
     event::Note,
     execute::Outcomes,
     layout::{CollectionView, Index, count, record},
@@ -38,6 +37,13 @@ enum Created {
 }
 
 impl Stored {
+    /// Three varints for each revision, one for the lease, and two tags.
+    const MAX_LEN: usize = 7 * 10 + 2;
+
+    fn encode(self, buffer: &mut [u8; Self::MAX_LEN]) -> &[u8] {
+        postcard::to_slice(&self, buffer).expect("the buffer fits the longest encoding")
+    }
+
     fn created(self) -> Option<Revision> {
         match self.created {
             Created::WhenModified => Some(self.modified),
@@ -62,9 +68,9 @@ pub(super) fn apply(
 ) -> Result<(), Refusal> {
     let map = open.collection;
     match *op {
-        MapOp::Insert { key, value } => {
-            push_previous(out, put(cx, open, key, value, NewLease::Set(None))?)
-        }
+        MapOp::Insert { key, value } => put(cx, open, (key, value), NewLease::Set(None), |old| {
+            out.push_previous(old)
+        })?,
         MapOp::Put {
             key,
             value,
@@ -72,7 +78,7 @@ pub(super) fn apply(
             if_absent,
         } => {
             if if_absent && let Some(existing) = map.get(cx.view(), key.0) {
-                return push_previous(out, Some(existing.to_value()));
+                return out.push_previous(Some(existing));
             }
             // The write must not fail after the key is attached. `attach` checks the key.
             if value.0.len() as u64 > limits::VALUE {
@@ -80,7 +86,7 @@ pub(super) fn apply(
             }
             let lease = expiry.map(|expiry| lease::attach(cx, expiry, &map.item_key(key.0)));
             let lease = NewLease::Set(lease.transpose()?);
-            push_previous(out, put(cx, open, key, value, lease)?)
+            put(cx, open, (key, value), lease, |old| out.push_previous(old))?
         }
         MapOp::Remove { key } => push_previous(out, remove(cx, open, key)),
         MapOp::CompareExchange { key, expect, value } => {
@@ -88,15 +94,17 @@ pub(super) fn apply(
                 return Ok(());
             }
             match value {
-                Some(value) => put(cx, open, key, value, NewLease::Keep)?,
-                None => remove(cx, open, key),
-            };
+                Some(value) => put(cx, open, (key, value), NewLease::Keep, |_| ())?,
+                None => drop(remove(cx, open, key)),
+            }
             out.push_swapped(value)
         }
         MapOp::Extend(ref items) => {
             let mut new = 0;
-            for &(key, value) in items {
-                new += u64::from(put(cx, open, key, value, NewLease::Set(None))?.is_none());
+            for &item in items {
+                new += u64::from(put(cx, open, item, NewLease::Set(None), |old| {
+                    old.is_none()
+                })?);
             }
             out.push(&OpOutcome::Count(new))
         }
@@ -127,45 +135,53 @@ fn push_previous(out: &mut Outcomes, previous: Option<Value>) -> Result<(), Refu
     )))
 }
 
-/// Writes a key and returns its previous value. The caller has attached it to its new lease.
-fn put(
+/// Writes a key, and returns what `previous` makes of its previous value. The caller has attached
+/// the key to its new lease.
+fn put<T>(
     cx: &mut ApplyContext<'_>,
     open: &mut Open<'_>,
-    Raw(key): Raw<'_>,
-    Raw(value): Raw<'_>,
+    (Raw(key), Raw(value)): (Raw<'_>, Raw<'_>),
     new_lease: NewLease,
-) -> Result<Option<Value>, Refusal> {
+    previous: impl FnOnce(Option<ValueRef<'_>>) -> T,
+) -> Result<T, Refusal> {
     let map = open.collection;
-    let previous = cx.insert_own(map.own(key), value)?;
+    let (mut own, mut found) = (map.own(key), None);
+    cx.replace_own(&own, value, |old| {
+        found = Some((old.is_some(), previous(old)))
+    })?;
+    let (existed, result) = found.expect("a write that succeeds has seen the previous value");
     open.changed = true;
     let (modified, mut old_lease) = (cx.revision(), None);
-    cx.update_hidden(&map.index_key(Index::Metadata, key), |old| {
+    let buffer = &mut [0; Stored::MAX_LEN];
+    Collection::make_index_key(Index::Metadata, &mut own);
+    cx.update_hidden(&own, |old| {
         let old = old.and_then(record::<Stored>);
         old_lease = old.and_then(|old| old.lease);
         let created = match old.and_then(Stored::created) {
             Some(revision) => Created::At(revision),
-            None if previous.is_some() => Created::UnderVersion1,
+            None if existed => Created::UnderVersion1,
             None => Created::WhenModified,
         };
         let lease = match new_lease {
             NewLease::Keep => old_lease,
             NewLease::Set(lease) => lease,
         };
-        to_vec(&Stored {
+        let stored = Stored {
             modified,
             created,
             lease,
-        })
+        };
+        stored.encode(buffer)
     })?;
     if let (NewLease::Set(None), Some(lease)) = (new_lease, old_lease) {
         lease::detach(cx, lease, &map.item_key(key));
     }
-    Ok(previous)
+    Ok(result)
 }
 
 fn remove(cx: &mut ApplyContext<'_>, open: &mut Open<'_>, Raw(key): Raw<'_>) -> Option<Value> {
     let map = open.collection;
-    let previous = cx.remove_own(map.own(key))?;
+    let previous = cx.remove_own(&map.own(key))?;
     open.changed = true;
     if let Some(lease) = metadata(cx.view(), map, key).lease {
         lease::detach(cx, lease, &map.item_key(key));
@@ -177,7 +193,7 @@ fn remove(cx: &mut ApplyContext<'_>, open: &mut Open<'_>, Raw(key): Raw<'_>) -> 
 /// Removes a key as expired.
 pub(super) fn expire(cx: &mut ApplyContext<'_>, map: Collection<'_>, key: &[u8]) {
     map.note(cx, &Note::Cause(Cause::Expired, Raw(&map.item_key(key))));
-    cx.remove_own(map.own(key));
+    cx.remove_own(&map.own(key));
     cx.remove_hidden(&map.index_key(Index::Metadata, key));
 }
 

@@ -122,7 +122,7 @@ fn put(
         priority,
         value,
     };
-    cx.put_own(queue.own(key), &to_vec(&stored))?;
+    cx.put_own(&queue.own(key), &to_vec(&stored))?;
     open.changed = true;
     if let Some(old) = old {
         cx.remove_hidden(&order_key(queue, &old.parts.priority, old.arrival));
@@ -142,7 +142,7 @@ fn next_arrival(view: View<'_>, highest: &[u8]) -> u64 {
 }
 
 fn remove(cx: &mut ApplyContext<'_>, queue: Collection<'_>, item: &Item) {
-    cx.remove_own(queue.own(&item.parts.key));
+    cx.remove_own(&queue.own(&item.parts.key));
     cx.remove_hidden(&order_key(queue, &item.parts.priority, item.arrival));
 }
 

@@ -31,7 +31,7 @@ pub(super) fn apply(
         QueueOp::Push(value) => {
             // The id must not depend on the cursor: an optimistic transaction predicts it.
             let id = open.record.next_id.max(1);
-            cx.put_own(queue.own(&id.to_be_bytes()), value.0)?;
+            cx.put_own(&queue.own(&id.to_be_bytes()), value.0)?;
             open.record.next_id = id + 1;
             open.changed = true;
             out.push(&OpOutcome::Count(id))
@@ -45,7 +45,7 @@ pub(super) fn apply(
             lease::detach(cx, lease, &queue.item_key(&key));
             if matches!(op, QueueOp::Ack(..)) {
                 cx.remove_hidden(&queue.index_key(Index::Claimed, &key));
-                cx.remove_own(queue.own(&key));
+                cx.remove_own(&queue.own(&key));
                 open.changed = true;
             } else {
                 release(cx, open, id, deliveries)?;

@@ -31,7 +31,7 @@ pub struct CollectionInfo {
     pub len: u64,
 }
 
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Record {
     kind: Kind,
     /// The last write. A map records its first write instead, because each of its keys has a
@@ -51,6 +51,39 @@ pub(super) struct Open<'a> {
     pub(super) changed: bool,
 }
 
+/// The name of the last map whose record was found, which saves the next operation a lookup.
+///
+/// A map's record never changes. The cache is cleared whenever a record may disappear: by a drop,
+/// by a rollback, or because the replica replaces its tree.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct KnownMap {
+    name: String,
+    record: Option<Record>,
+}
+
+impl KnownMap {
+    pub(crate) fn clear(&mut self) {
+        self.record = None;
+    }
+}
+
+/// As [`checked`], through the replica's [`KnownMap`].
+fn cached(cx: &mut ApplyContext<'_>, it: Collection<'_>) -> Result<Option<Record>, Refusal> {
+    if it.kind != Kind::Map {
+        return checked(cx.view(), it);
+    }
+    let known = cx.known_map().filter(|known| known.name == it.name);
+    if let Some(record) = known.and_then(|known| known.record) {
+        return Ok(Some(record));
+    }
+    let record = checked(cx.view(), it)?;
+    if let Some(known) = cx.known_map() {
+        it.name.clone_into(&mut known.name);
+        known.record = record;
+    }
+    Ok(record)
+}
+
 /// Runs an operation on a collection unless its name belongs to another kind, and records a write.
 pub(super) fn with(
     cx: &mut ApplyContext<'_>,
@@ -59,7 +92,7 @@ pub(super) fn with(
     operation: impl FnOnce(&mut ApplyContext<'_>, &mut Open<'_>) -> Result<(), Refusal>,
 ) -> Result<(), Refusal> {
     let collection = Collection::new(kind, name)?;
-    let existing = checked(cx.view(), collection)?;
+    let existing = cached(cx, collection)?;
     let mut open = Open {
         collection,
         record: existing.unwrap_or(Record {
@@ -80,6 +113,9 @@ pub(super) fn with(
 
 pub(super) fn remove(cx: &mut ApplyContext<'_>, collection: Collection<'_>) {
     with_key(collection.name, |key| cx.remove_hidden(key));
+    if let Some(known) = cx.known_map() {
+        known.clear();
+    }
 }
 
 /// Builds the record's key on the stack, because every operation needs it.

@@ -20,15 +20,15 @@ pub(super) fn apply(
         SetOp::Contains(key) => {
             return out.push(&OpOutcome::Flag(set.get(cx.view(), key.0).is_some()));
         }
-        SetOp::Insert(key) => changes += insert(cx, set.own(key.0))?,
-        SetOp::Remove(key) => changes += remove(cx, set.own(key.0)),
+        SetOp::Insert(key) => changes += insert(cx, &set.own(key.0))?,
+        SetOp::Remove(key) => changes += remove(cx, &set.own(key.0)),
         SetOp::Extend(keys) => {
             for Raw(key) in keys {
-                changes += insert(cx, set.own(key))?;
+                changes += insert(cx, &set.own(key))?;
             }
         }
         SetOp::RemoveMany(keys) => {
-            changes = keys.iter().map(|key| remove(cx, set.own(key.0))).sum();
+            changes = keys.iter().map(|key| remove(cx, &set.own(key.0))).sum();
         }
         SetOp::RemoveRange(range) => changes = set.remove_range(cx, *range, Cause::Removed),
     }
@@ -40,17 +40,17 @@ pub(super) fn apply(
 }
 
 /// Returns the number of keys that were added.
-fn insert(cx: &mut ApplyContext<'_>, own: Vec<u8>) -> Result<u64, Refusal> {
+fn insert(cx: &mut ApplyContext<'_>, own: &[u8]) -> Result<u64, Refusal> {
     let mut is_new = false;
     cx.update_own(own, |existing| {
         is_new = existing.is_none();
-        is_new.then(Vec::new)
+        is_new.then_some(&[][..])
     })?;
     Ok(is_new.into())
 }
 
 /// Returns the number of keys that were removed.
-fn remove(cx: &mut ApplyContext<'_>, own: Vec<u8>) -> u64 {
+fn remove(cx: &mut ApplyContext<'_>, own: &[u8]) -> u64 {
     cx.remove_own(own).is_some().into()
 }
 

@@ -18,6 +18,8 @@ use crate::{
 struct Fixture {
     tree: Tree,
     follower: Tree,
+    /// Only the follower has the cache, so every test compares results with and without it.
+    known_map: KnownMap,
     version: u32,
     index: u64,
     /// The outcome and the changes of the last command.
@@ -30,6 +32,7 @@ impl Fixture {
         let tree = Tree::new(Salt([3; 32]));
         Self {
             follower: tree.clone(),
+            known_map: KnownMap::default(),
             tree,
             version: 2,
             index: 0,
@@ -59,8 +62,10 @@ impl Fixture {
             Some(&mut self.changes),
         );
         self.outcome = Collections.apply(&mut cx, &command);
-        let cx = ApplyContext::new(&mut self.follower, cursor, self.version, None);
-        Collections.apply(&mut cx.without_outcome(), &command);
+        let mut cx = ApplyContext::new(&mut self.follower, cursor, self.version, None);
+        cx.set_wants_outcome(false);
+        cx.set_known_map(&mut self.known_map);
+        Collections.apply(&mut cx, &command);
         assert_eq!(self.digest(), self.follower.digest());
         let outcome = Outcome::decode(&self.outcome).unwrap();
         assert_eq!(outcome.encode(), self.outcome);

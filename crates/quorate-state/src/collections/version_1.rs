@@ -65,19 +65,22 @@ fn apply_op(cx: &mut ApplyContext<'_>, op: &Op<'_>, out: &mut Outcomes) -> Resul
     let Op::Map { name, op } = op;
     let map = Collection::new(Kind::Map, name)?;
     let previous = match *op {
-        MapOp::Insert { key, value } if !out.needs_values() => {
-            return Ok(cx.put_own(map.own(key.0), value.0)?);
+        MapOp::Insert { key, value } => {
+            let mut pushed = Ok(());
+            cx.replace_own(&map.own(key.0), value.0, |old| {
+                pushed = out.push_previous(old)
+            })?;
+            return pushed;
         }
-        MapOp::Insert { key, value } => cx.insert_own(map.own(key.0), value.0)?,
-        MapOp::Remove { key } => cx.remove_own(map.own(key.0)),
+        MapOp::Remove { key } => cx.remove_own(&map.own(key.0)),
         MapOp::CompareExchange { key, expect, value } => {
             let own = map.own(key.0);
             if out.push_if_unexpected(cx.get_own(&own), expect)? {
                 return Ok(());
             }
             match value {
-                Some(value) => cx.put_own(own, value.0)?,
-                None => drop(cx.remove_own(own)),
+                Some(value) => cx.put_own(&own, value.0)?,
+                None => drop(cx.remove_own(&own)),
             }
             return out.push_swapped(value);
         }

@@ -72,8 +72,8 @@ impl Writes {
     pub(super) fn apply(self, cx: &mut ApplyContext<'_>) {
         for (key, value) in self.0 {
             match value {
-                Some(value) => cx.put_own(key, &value).expect("a page is small"),
-                None => drop(cx.remove_own(key)),
+                Some(value) => cx.put_own(&key, &value).expect("a page is small"),
+                None => drop(cx.remove_own(&key)),
             }
         }
     }

@@ -4,12 +4,12 @@
 //! joins what it separated. The one exception is the first key of all: it starts the first node of
 //! every height whatever its level is, so its level counts only once a smaller key comes before it.
 
-use std::{ops::Deref, sync::Arc};
+use std::sync::Arc;
 
 use super::{
     leaf::Leaf,
     node::{Child, Inner, Kind, Node, edit, take},
-    packed::{Packed, compare},
+    packed::Packed,
     salt::Salt,
     value::{Draft, ValueRef},
 };
@@ -29,68 +29,30 @@ enum Put {
 /// Is shown the value that is removed, before it is.
 pub(super) type Last<'a> = &'a mut dyn FnMut(ValueRef<'_>);
 
-/// Is shown the value that a key has, if it has one, and makes the item that takes its place;
-/// nothing if all is to stay as it is.
-pub(super) type Make<'a, 'item> = &'a mut dyn FnMut(Option<ValueRef<'_>>) -> Option<Draft<'item>>;
-
-/// Does what there is to do in the leaf that a key belongs to. That leaf ends before the other key,
-/// if it is not the last one.
-type InLeaf<'a> = &'a mut dyn FnMut(&mut Leaf, Option<&[u8]>) -> Put;
+/// Receives the value of a key, if there is one, and returns the new value. `None` changes nothing.
+pub(super) type Make<'a, 'value> = &'a mut dyn FnMut(Option<ValueRef<'_>>) -> Option<&'value [u8]>;
 
 /// Puts what `make` makes into the tree under `root`.
 pub(super) fn insert(root: &mut Child, salt: &Salt, key: &[u8], make: Make<'_, '_>) {
-    from_root(root, key, &mut |leaf, _| put_in_leaf(leaf, salt, key, make));
-}
-
-/// Puts items into the tree under `root`, in the order of their keys: for all that go into one leaf
-/// there is one way down.
-pub(super) fn insert_all<'a, K: Deref<Target = [u8]>>(
-    root: &mut Child,
-    salt: &Salt,
-    items: impl Iterator<Item = (K, &'a [u8])>,
-) {
-    let mut items = items.peekable();
-    let put = |leaf: &mut Leaf, key: &[u8], value| {
-        let mut draft = Some(Draft::new(key, value));
-        put_in_leaf(leaf, salt, key, &mut |_| draft.take())
-    };
-    while let Some((first, value)) = items.next() {
-        from_root(root, &first, &mut |leaf, end| {
-            let mut last = put(leaf, &first, value);
-            while matches!(last, Put::Done)
-                && let Some((key, value)) =
-                    items.next_if(|(key, _)| end.is_none_or(|end| **key < *end))
-            {
-                last = put(leaf, &key, value);
-            }
-            last
-        });
-    }
-}
-
-fn from_root(root: &mut Child, key: &[u8], in_leaf: InLeaf<'_>) {
-    if let Put::Split { key, level, right } = put(root, key, None, in_leaf) {
+    if let Put::Split { key, level, right } = put(root, salt, key, make) {
         grow(root, &key, level, right);
     }
 }
 
-fn put(child: &mut Child, key: &[u8], end: Option<&[u8]>, in_leaf: InLeaf<'_>) -> Put {
+fn put(child: &mut Child, salt: &Salt, key: &[u8], make: Make<'_, '_>) -> Put {
     let inner = match edit(&mut child.node) {
         Kind::Leaf(leaf) => {
-            let put = in_leaf(leaf, end);
-            child.recount();
+            let put = put_in_leaf(leaf, salt, key, make);
+            (child.count, child.bytes) = (leaf.len() as u64, leaf.bytes());
             return put;
         }
         Kind::Inner(inner) => inner,
     };
-    // Keys often come in their order: at the tree's end, one look may save the search.
-    let last = inner.keys.len();
-    let behind = end.is_none() && last > 0 && compare(inner.keys.get(last - 1), key).is_le();
-    let at = if behind { last } else { inner.covering(key) };
-    let end = (at < inner.keys.len()).then(|| inner.keys.get(at)).or(end);
+    let at = inner.covering(key);
+    inner.hint.record(at);
     let below = &mut inner.children[at];
     let (count, bytes) = (below.count, below.bytes);
-    let put = match put(below, key, end, in_leaf) {
+    let put = match put(below, salt, key, make) {
         Put::Split { key, level, right } if level > inner.height => Put::Split {
             key,
             level,
@@ -112,18 +74,24 @@ fn put(child: &mut Child, key: &[u8], end: Option<&[u8]>, in_leaf: InLeaf<'_>) -
 }
 
 fn put_in_leaf(leaf: &mut Leaf, salt: &Salt, key: &[u8], make: Make<'_, '_>) -> Put {
-    let at = match leaf.search(key) {
-        Ok(at) => {
-            if let Some(draft) = make(Some(leaf.value(at))) {
-                leaf.replace(at, draft);
-            }
-            return Put::Done;
-        }
-        Err(at) => at,
-    };
-    let Some(draft) = make(None) else {
+    let found = leaf.search(key);
+    let (Ok(at) | Err(at)) = found;
+    leaf.hint.record(at);
+    let old = found.is_ok().then(|| leaf.value(at));
+    let Some(value) = make(old) else {
         return Put::Done;
     };
+    match old {
+        Some(old) if old.pieces().is_none() && old.len() == value.len() as u64 => {
+            leaf.overwrite(at, value);
+        }
+        Some(_) => leaf.replace(at, Draft::new(key, value)),
+        None => return insert_in_leaf(leaf, salt, at, Draft::new(key, value)),
+    }
+    Put::Done
+}
+
+fn insert_in_leaf(leaf: &mut Leaf, salt: &Salt, at: usize, draft: Draft<'_>) -> Put {
     // Only the first leaf can be asked for a place before its first key: every other leaf is
     // reached by keys at or behind its first one.
     if at == 0 && !leaf.is_empty() {
@@ -203,6 +171,7 @@ fn take_out(from: &mut Child, key: &[u8], last: Last<'_>) {
         Kind::Inner(inner) => inner,
     };
     let at = inner.covering(key);
+    inner.hint.record(at);
     if at > 0 && inner.keys.get(at - 1) == key {
         // The key is what separates this child from the one before: join them without it.
         let right = inner.remove(at);

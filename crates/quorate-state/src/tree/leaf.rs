@@ -4,7 +4,8 @@ use super::{
     codec::Reader,
     digest::{HASH_LEN, Hash},
     edit::Last,
-    packed::{Packed, compare, trim},
+    packed::Packed,
+    search::Hint,
     value::{Draft, Pieces, ValueRef, nth_hash, piece_count},
 };
 use crate::limits;
@@ -13,9 +14,10 @@ use crate::limits;
 pub(super) struct Leaf {
     items: Packed,
     /// The large values, in the order of their items.
-    large: Vec<Pieces>,
+    large: Box<[Pieces]>,
     /// Bytes of all keys and values, large ones included.
     bytes: u64,
+    pub(super) hint: Hint,
 }
 
 /// One item as its encoding says it.
@@ -62,8 +64,19 @@ impl<'a> Entry<'a> {
     }
 
     /// Reads only the key: what a search looks at.
-    #[inline]
+    #[inline(always)]
     fn key_of(encoded: &'a [u8]) -> &'a [u8] {
+        match encoded {
+            [len @ 0..0x80, 0..0x80, rest @ ..] | [len @ 0..0x80, _, 0..0x80, rest @ ..] => {
+                &rest[..usize::from(*len)]
+            }
+            _ => Self::key_of_long(encoded),
+        }
+    }
+
+    /// As [`Self::key_of`], for a key of 128 bytes or more, or a value of 8 KiB or more.
+    #[inline(never)]
+    fn key_of_long(encoded: &'a [u8]) -> &'a [u8] {
         let mut reader = Reader::new(encoded);
         let key = reader.varint().and_then(|len| {
             reader.pass_varint()?;
@@ -89,29 +102,36 @@ impl Leaf {
     /// the shortest, anything left over. Costs one pass.
     pub(super) fn decode(encoded: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(encoded);
-        let mut ends = Vec::new();
+        let mut lengths = Vec::with_capacity(4 * super::MEAN_FANOUT as usize);
         let mut bytes = 0_u64;
         let mut last: Option<&[u8]> = None;
         while !reader.is_empty() {
+            let before = reader.remaining();
             let entry = Entry::read(&mut reader)?;
             if last.is_some_and(|last| last >= entry.key) {
                 return None;
             }
             last = Some(entry.key);
             bytes = bytes.checked_add(entry.bytes())?;
-            ends.push(encoded.len() - reader.remaining());
+            lengths.push(before - reader.remaining());
         }
-        ends.shrink_to_fit();
         Some(Self {
-            items: Packed::from_parts(encoded.to_vec(), ends),
-            large: Vec::new(),
+            items: Packed::from_parts(encoded.to_vec(), &lengths),
             bytes,
+            ..Self::default()
         })
     }
 
     /// Puts the large values in place, in the order of their items.
     pub(super) fn set_large(&mut self, large: Vec<Pieces>) {
-        self.large = large;
+        self.large = large.into();
+    }
+
+    fn edit_large<T>(&mut self, edit: impl FnOnce(&mut Vec<Pieces>) -> T) -> T {
+        let mut large = std::mem::take(&mut self.large).into_vec();
+        let result = edit(&mut large);
+        self.large = large.into();
+        result
     }
 
     pub(super) fn len(&self) -> usize {
@@ -132,9 +152,10 @@ impl Leaf {
     }
 
     pub(super) fn overhead(&self) -> usize {
-        self.items.overhead() + self.large.capacity() * size_of::<Pieces>()
+        self.items.overhead() + size_of_val(&*self.large)
     }
 
+    #[inline]
     pub(super) fn entry(&self, at: usize) -> Entry<'_> {
         Entry::of(self.items.get(at))
     }
@@ -149,7 +170,8 @@ impl Leaf {
 
     /// Where `key` is, or where it belongs.
     pub(super) fn search(&self, key: &[u8]) -> Result<usize, usize> {
-        self.items.search(|item| compare(Entry::key_of(item), key))
+        let next = self.hint.get().map(|at| at + 1);
+        self.items.search(next, key, |item| Entry::key_of(item))
     }
 
     /// The large values, in the order of their items.
@@ -170,6 +192,7 @@ impl Leaf {
         }
     }
 
+    #[inline]
     pub(super) fn value(&self, at: usize) -> ValueRef<'_> {
         let entry = self.entry(at);
         let before = if entry.large {
@@ -194,23 +217,30 @@ impl Leaf {
         self.bytes += draft.bytes();
         self.items.insert(at, &draft.parts());
         if let Some(pieces) = draft.into_pieces() {
-            self.large.insert(before, pieces);
+            self.edit_large(|large| large.insert(before, pieces));
         }
     }
 
-    /// Replaces the item at `at`; shows its value to `last` before.
+    /// Overwrites the value at `at`, which must be inline and as long as `value`.
+    #[inline]
+    pub(super) fn overwrite(&mut self, at: usize, value: &[u8]) {
+        let item = self.items.get_mut(at);
+        let start = item.len() - value.len();
+        item[start..].copy_from_slice(value);
+    }
+
+    /// Replaces the item at `at`.
     pub(super) fn replace(&mut self, at: usize, draft: Draft<'_>) {
         let before = self.large_before(at);
         let old = self.entry(at);
         let (was_large, bytes) = (old.large, old.bytes());
         if was_large {
-            self.large.remove(before);
-            trim(&mut self.large);
+            self.edit_large(|large| large.remove(before));
         }
         self.bytes = self.bytes - bytes + draft.bytes();
         self.items.replace(at, &draft.parts());
         if let Some(pieces) = draft.into_pieces() {
-            self.large.insert(before, pieces);
+            self.edit_large(|large| large.insert(before, pieces));
         }
     }
 
@@ -221,8 +251,7 @@ impl Leaf {
         last(self.value_of(entry, self.large_before(at)));
         if large {
             let before = self.large_before(at);
-            self.large.remove(before);
-            trim(&mut self.large);
+            self.edit_large(|large| large.remove(before));
         }
         self.bytes -= bytes;
         self.items.remove(at);
@@ -231,8 +260,7 @@ impl Leaf {
     /// Cuts off the items from position `at` on.
     pub(super) fn split_off(&mut self, at: usize) -> Self {
         let before = self.large_before(at);
-        let large = self.large.split_off(before);
-        trim(&mut self.large);
+        let large = self.edit_large(|large| large.split_off(before)).into();
         let items = self.items.split_off(at);
         let bytes = items.iter().map(|item| Entry::of(item).bytes()).sum();
         self.bytes -= bytes;
@@ -240,12 +268,13 @@ impl Leaf {
             items,
             large,
             bytes,
+            hint: Hint::default(),
         }
     }
 
-    pub(super) fn append(&mut self, mut other: Self) {
+    pub(super) fn append(&mut self, other: Self) {
         self.items.append(&other.items);
-        self.large.append(&mut other.large);
+        self.edit_large(|large| large.extend(other.large));
         self.bytes += other.bytes;
     }
 }

@@ -5,7 +5,8 @@ use std::sync::{Arc, OnceLock};
 use super::{
     digest::Hash,
     leaf::Leaf,
-    packed::{Packed, compare, trim},
+    packed::{Packed, trim},
+    search::Hint,
 };
 
 /// A node and its remembered hash.
@@ -38,6 +39,7 @@ pub(super) struct Inner {
     /// The first key of every child but the first: one less than children.
     pub(super) keys: Packed,
     pub(super) children: Vec<Child>,
+    pub(super) hint: Hint,
 }
 
 /// A node with what its parent must know without touching it.
@@ -84,6 +86,7 @@ impl Child {
 }
 
 /// Makes a node writable: copies it if another tree shares it, forgets its hash.
+#[inline]
 pub(super) fn edit(node: &mut Arc<Node>) -> &mut Kind {
     let node = Arc::make_mut(node);
     node.hash.take();
@@ -125,6 +128,7 @@ impl Child {
             height,
             keys,
             children,
+            hint: Hint::default(),
         }))
     }
 
@@ -142,8 +146,10 @@ impl Child {
 impl Inner {
     /// The child whose span contains `key`.
     pub(super) fn covering(&self, key: &[u8]) -> usize {
-        self.keys
-            .partition_point(|first| compare(first, key).is_le())
+        match self.keys.search(self.hint.get(), key, |first| first) {
+            Ok(at) => at + 1,
+            Err(at) => at,
+        }
     }
 
     /// Inserts `child`, which begins with `key`, after the child at `at`.

@@ -1,17 +1,18 @@
 //! A list of byte strings in one buffer: how nodes hold their items and separators.
 //!
-//! One allocation for a whole node's bytes instead of one per item: about 10 bytes of overhead per
-//! item instead of 60, one `memcpy` to copy a node, and the buffer of a leaf is also its
+//! One allocation for a whole node's bytes instead of one per item: at most 2 bytes of overhead per
+//! usual item instead of 60, one `memcpy` to copy a node, and the buffer of a leaf is also its
 //! canonical encoding, so hashing and sending it need no encoding step. The price is that an insert
 //! moves the bytes behind it: about a kilobyte in a usual leaf.
 
-use std::{cmp::Ordering, ops::Range};
+use std::ops::Range;
+
+use super::{offsets::Offsets, search::search};
 
 #[derive(Default, Debug)]
 pub(super) struct Packed {
     data: Vec<u8>,
-    /// Where each string ends; it starts where the one before ends.
-    ends: Vec<usize>,
+    offsets: Offsets,
 }
 
 /// A node is copied to be changed: without room in the copy, the change would copy it once more.
@@ -19,24 +20,26 @@ impl Clone for Packed {
     fn clone(&self) -> Self {
         Self {
             data: with_room(&self.data),
-            ends: with_room(&self.ends),
+            offsets: self.offsets.clone(),
         }
     }
 }
 
 impl Packed {
-    /// Takes over `data`, of which `ends` says where each string ends.
-    pub(super) fn from_parts(data: Vec<u8>, ends: Vec<usize>) -> Self {
-        debug_assert_eq!(ends.last().copied().unwrap_or(0), data.len());
-        Self { data, ends }
+    /// Takes over `data`, which consists of strings of these lengths.
+    pub(super) fn from_parts(data: Vec<u8>, lengths: &[usize]) -> Self {
+        let offsets = Offsets::of(lengths.iter().copied());
+        debug_assert_eq!(offsets.start(lengths.len()), data.len());
+        Self { data, offsets }
     }
 
+    #[inline]
     pub(super) fn len(&self) -> usize {
-        self.ends.len()
+        self.offsets.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.ends.is_empty()
+        self.len() == 0
     }
 
     /// All strings, one after the other.
@@ -46,97 +49,76 @@ impl Packed {
 
     #[inline]
     pub(super) fn get(&self, at: usize) -> &[u8] {
-        &self.data[self.span(at)]
+        &self.data[self.offsets.span(at)]
+    }
+
+    #[inline]
+    pub(super) fn get_mut(&mut self, at: usize) -> &mut [u8] {
+        &mut self.data[self.offsets.span(at)]
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {
         (0..self.len()).map(|at| self.get(at))
     }
 
-    /// Returns the first position whose string is not `before`; all strings before it must be.
-    pub(super) fn partition_point(&self, before: impl Fn(&[u8]) -> bool) -> usize {
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = usize::midpoint(low, high);
-            if before(self.get(middle)) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
+    /// Searches the keys that `key_of` reads from the strings; see [`search`].
+    #[inline]
+    pub(super) fn search(
+        &self,
+        start: Option<usize>,
+        key: &[u8],
+        key_of: impl Fn(&[u8]) -> &[u8],
+    ) -> Result<usize, usize> {
+        let (len, data) = (self.len(), &self.data[..]);
+        // One loop per form keeps the choice of the form out of the loop.
+        match &self.offsets {
+            Offsets::Uniform { width, .. } => search(len, start, key, |at| {
+                key_of(&data[at.wrapping_mul(*width)..][..*width])
+            }),
+            Offsets::Narrow(ends) => search(len, start, key, |at| key_of(&data[ends.span(at)])),
+            Offsets::Wide(_) => search(len, start, key, |at| key_of(self.get(at))),
         }
-        low
-    }
-
-    /// Finds a string by how it compares to the one that is sought: where it is, or belongs.
-    pub(super) fn search(&self, compare: impl Fn(&[u8]) -> Ordering) -> Result<usize, usize> {
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = usize::midpoint(low, high);
-            match compare(self.get(middle)) {
-                Ordering::Less => low = middle + 1,
-                Ordering::Equal => return Ok(middle),
-                Ordering::Greater => high = middle,
-            }
-        }
-        Err(low)
     }
 
     /// Inserts the string made of `parts` at position `at`.
     pub(super) fn insert(&mut self, at: usize, parts: &[&[u8]]) {
-        let start = self.start(at);
+        let start = self.offsets.start(at);
         let added = self.write(start..start, parts);
-        shift(&mut self.ends[at..], added);
-        reserve(&mut self.ends, 1);
-        self.ends.insert(at, start + added);
+        self.offsets.splice(at..at, Some(added));
     }
 
     /// Puts the string made of `parts` in the place of the one at position `at`.
     pub(super) fn replace(&mut self, at: usize, parts: &[&[u8]]) {
-        let span = self.span(at);
-        let removed = span.len();
-        let added = self.write(span, parts);
-        shift(&mut self.ends[at..], added.wrapping_sub(removed));
+        let added = self.write(self.offsets.span(at), parts);
+        self.offsets.splice(at..at + 1, Some(added));
         trim(&mut self.data);
     }
 
     pub(super) fn remove(&mut self, at: usize) {
-        let span = self.span(at);
-        let removed = span.len();
-        self.write(span, &[]);
-        self.ends.remove(at);
-        shift(&mut self.ends[at..], removed.wrapping_neg());
-        self.trim();
+        self.write(self.offsets.span(at), &[]);
+        self.offsets.splice(at..at + 1, None);
+        trim(&mut self.data);
     }
 
     /// Cuts off the strings from position `at` on.
     pub(super) fn split_off(&mut self, at: usize) -> Self {
-        let start = self.start(at);
-        let data = self.data.split_off(start);
-        let mut ends = self.ends.split_off(at);
-        shift(&mut ends, start.wrapping_neg());
-        self.trim();
-        Self { data, ends }
+        let data = self.data.split_off(self.offsets.start(at));
+        let offsets = Offsets::of(self.offsets.lengths(at..self.len()));
+        self.offsets = Offsets::of(self.offsets.lengths(0..at));
+        trim(&mut self.data);
+        Self { data, offsets }
     }
 
     pub(super) fn append(&mut self, other: &Self) {
-        let base = self.data.len();
         reserve(&mut self.data, other.data.len());
         self.data.extend_from_slice(&other.data);
-        reserve(&mut self.ends, other.ends.len());
-        self.ends.extend(other.ends.iter().map(|end| base + end));
+        let lengths = self.offsets.lengths(0..self.len());
+        self.offsets = Offsets::of(lengths.chain(other.offsets.lengths(0..other.len())));
     }
 
     /// Bytes allocated beyond the strings themselves.
     pub(super) fn overhead(&self) -> usize {
-        self.data.capacity() - self.data.len() + self.ends.capacity() * size_of::<usize>()
-    }
-
-    fn start(&self, at: usize) -> usize {
-        if at == 0 { 0 } else { self.ends[at - 1] }
-    }
-
-    fn span(&self, at: usize) -> Range<usize> {
-        self.start(at)..self.ends[at]
+        self.data.capacity() - self.data.len() + self.offsets.allocated()
     }
 
     /// Replaces the bytes of `span` by `parts`; returns how many bytes those are.
@@ -161,26 +143,6 @@ impl Packed {
         }
         added
     }
-
-    fn trim(&mut self) {
-        trim(&mut self.data);
-        trim(&mut self.ends);
-    }
-}
-
-/// Compares as slices do, eight bytes at a time: for usual keys, calling the system's comparison
-/// costs more than comparing.
-#[inline]
-pub(super) fn compare(mut a: &[u8], mut b: &[u8]) -> Ordering {
-    while let (Some((x, after_x)), Some((y, after_y))) =
-        (a.split_first_chunk(), b.split_first_chunk())
-    {
-        if x != y {
-            return u64::from_be_bytes(*x).cmp(&u64::from_be_bytes(*y));
-        }
-        (a, b) = (after_x, after_y);
-    }
-    a.iter().cmp(b)
 }
 
 /// Gives back memory when less than half of it is in use: else what is left of a node that somebody
@@ -191,16 +153,8 @@ pub(super) fn trim<T>(list: &mut Vec<T>) {
     }
 }
 
-/// Moves ends by as many bytes as there are more, or wrapped around, fewer before them: without a
-/// check of each, several are moved at once.
-fn shift(ends: &mut [usize], by: usize) {
-    for end in ends {
-        *end = end.wrapping_add(by);
-    }
-}
-
 /// Copies a list, with room for a little more.
-fn with_room<T: Copy>(list: &[T]) -> Vec<T> {
+pub(super) fn with_room<T: Copy>(list: &[T]) -> Vec<T> {
     let mut copy = Vec::with_capacity(list.len() + list.len() / 8 + 1);
     copy.extend_from_slice(list);
     copy
@@ -208,21 +162,8 @@ fn with_room<T: Copy>(list: &[T]) -> Vec<T> {
 
 /// Makes room for `more`, by an eighth or a few at a time: a vector's own doubling would leave a
 /// third of all memory unused.
-fn reserve<T>(list: &mut Vec<T>, more: usize) {
+pub(super) fn reserve<T>(list: &mut Vec<T>, more: usize) {
     if list.capacity() - list.len() < more {
         list.reserve_exact(more.max(list.len() / 8).max(4));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    proptest! {
-        #[test]
-        fn keys_compare_as_slices_do(both in "[ab]{0,20}", a in "[\0a]{0,12}", b in "[\0a]{0,12}") {
-            let (a, b) = (format!("{both}{a}"), format!("{both}{b}"));
-            prop_assert_eq!(super::compare(a.as_bytes(), b.as_bytes()), a.cmp(&b));
-        }
     }
 }

@@ -60,6 +60,14 @@ fn values_come_back_whole_or_not_at_all() {
 }
 
 #[test]
+fn only_standard_types_skip_the_check() {
+    enum String {}
+    assert!(always_round_trips::<u64>() && always_round_trips::<[u8; 16]>());
+    assert!(always_round_trips::<std::string::String>());
+    assert!(!always_round_trips::<String>() && !always_round_trips::<[Sparse; 2]>());
+}
+
+#[test]
 fn types_that_postcard_cannot_read_are_refused_with_the_cause() {
     assert_refused(&json!({"a": 1}), "`serde_json::Value`");
     assert_refused(&vec![Some(json!(null))], "`quorate::Cbor`");

@@ -1,6 +1,5 @@
 //! The driver's part of one group: its replica, change log, staged chunks and blocking jobs.
 
-pub(crate) mod buffered_change;
 pub(crate) mod change_log;
 pub(crate) mod host;
 pub(crate) mod jobs;

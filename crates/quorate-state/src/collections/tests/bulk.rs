@@ -189,3 +189,15 @@ fn the_version_of_another_machine_does_not_upgrade_its_maps() {
     assert_eq!(replica.view().count(&[]), 1);
     assert!(replica.tree().first(&[crate::space::INDEX]).is_none());
 }
+
+#[test]
+fn a_map_is_registered_again_in_a_new_history() {
+    let mut replica = filled_replica(1);
+    let write = || Body::Command(Command::One(insert("m", b"k", b"v")).encode());
+    apply(&mut replica, write());
+    let genesis = GenesisId([6; 16]);
+    replica.execute(StateOp::Begin { genesis });
+    apply(&mut replica, Body::Upgrade { version: 2 });
+    apply(&mut replica, write());
+    assert_eq!(replica.tree().prefix(&layout::REGISTRY).len(), 1);
+}

@@ -146,3 +146,17 @@ fn a_revision_reads_back_and_orders_by_epoch_first() {
         assert_eq!(bad.parse::<Revision>(), Err(ParseRevisionError));
     }
 }
+
+#[test]
+fn a_map_is_registered_again_after_a_rollback_or_a_drop() {
+    let mut fixture = Fixture::new();
+    let write = || insert("m", b"k", b"v");
+    let refused = Command::All(vec![write(), write(), add("c", -1)]);
+    assert!(matches!(fixture.run(&refused), Outcome::Refused(_)));
+    for _ in 0..2 {
+        fixture.one(write()).unwrap();
+        fixture.one(write()).unwrap();
+        assert_eq!(fixture.follower.prefix(&layout::REGISTRY).len(), 1);
+        fixture.one(Op::Drop { name: "m" }).unwrap();
+    }
+}

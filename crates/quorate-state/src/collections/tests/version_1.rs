@@ -138,7 +138,8 @@ proptest! {
             let outcome = apply(&mut tree, &mut feed, index as u64, &command.encode());
             // Where nobody hears what came of it, the same is done.
             let at = cursor(index as u64);
-            let mut cx = ApplyContext::new(&mut silent, at, 1, Some(&mut told)).without_outcome();
+            let mut cx = ApplyContext::new(&mut silent, at, 1, Some(&mut told));
+            cx.set_wants_outcome(false);
             Collections.apply(&mut cx, &command.encode());
             prop_assert_eq!(silent.digest(), tree.digest());
             prop_assert_eq!(&told, &feed);

@@ -72,6 +72,15 @@ fn a_wide_node_that_is_emptied_gives_its_room_back() {
 }
 
 #[test]
+fn small_items_of_one_length_have_little_overhead() {
+    let mut tree = Tree::new(SALT);
+    for key in 0..20_000_u64 {
+        tree.insert(&key.to_be_bytes(), &[0; 8]).unwrap();
+    }
+    assert!(tree.overhead() < 16 * tree.len(), "{}", tree.overhead());
+}
+
+#[test]
 fn values_that_shrink_give_their_room_back() {
     let mut tree = Tree::new(SALT);
     for len in [10_000, 1] {

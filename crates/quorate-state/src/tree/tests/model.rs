@@ -84,9 +84,11 @@ proptest! {
     }
 
     #[test]
-    fn items_put_in_at_once_give_the_tree_of_the_content(mut model in model(), more in model()) {
+    fn items_put_in_key_order_give_the_tree_of_the_content(mut model in model(), more in model()) {
         let mut tree = build(&model);
-        tree.put_all(more.iter().map(|(key, value)| (key.clone(), &value[..]))).unwrap();
+        for (key, value) in &more {
+            tree.insert(key, value).unwrap();
+        }
         model.extend(more);
         prop_assert_eq!(spec::shape(&tree), spec::shape_of(&model));
         prop_assert_eq!(tree.digest(), build(&model).digest());

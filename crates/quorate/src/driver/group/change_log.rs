@@ -1,24 +1,22 @@
 //! A group's change log: a bounded buffer of recent changes, and the live subscribers.
 
+mod buffer;
 mod replay;
 mod resume;
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use quorate_core::{Cursor, GenesisId};
-use quorate_state::{Change, collections::concerns};
+use quorate_state::{Change, PackedChanges, collections::concerns};
 
-use super::buffered_change::BufferedChange;
+use self::buffer::ChangeBuffer;
 use crate::{
     base::{
         broadcast::{Broadcast, Limit},
         replacement::Replacement,
     },
-    limits::{BUFFERED_CHANGE_BYTES, BUFFERED_CHANGES, SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
+    limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
     model::changes::{Batch, ChangesError, ChangesSubscriber, Notification, Since},
 };
 #[cfg(feature = "backup")]
@@ -37,8 +35,7 @@ pub(crate) struct ChangeLog {
     genesis: Option<GenesisId>,
     /// Everything after this cursor is in `past`.
     from: Cursor,
-    past: VecDeque<BufferedChange>,
-    bytes: usize,
+    past: ChangeBuffer,
     /// Up to where those who listen know all, while a state that was lost is made anew.
     known: Option<Cursor>,
     /// Subscribers by the prefix of the keys they listen to.
@@ -54,28 +51,22 @@ impl ChangeLog {
     }
 
     /// Takes the changes that the state has just made, in order.
-    pub(in crate::driver) fn record(&mut self, mut changes: Vec<Change>) {
-        if let Some(known) = self.known
-            && let Some(last) = changes.last()
-        {
-            if last.cursor.index > known.index {
-                self.known = None;
-            }
-            changes.retain(|change| change.cursor.index > known.index);
+    pub(in crate::driver) fn record(&mut self, changes: impl Into<PackedChanges>) {
+        let mut changes = changes.into();
+        if let Some(known) = self.known {
+            let is_new = |change: &Change| change.cursor.index > known.index;
+            changes = changes.iter().filter(is_new).collect();
+            self.known = self.known.filter(|_| changes.is_empty());
         }
         self.broadcasts.retain(|_, broadcast| !broadcast.is_idle());
         if !self.broadcasts.is_empty() {
+            let changes = Vec::from_iter(changes.iter());
             for entry in changes.chunk_by(|a, b| a.cursor == b.cursor) {
                 self.publish(entry);
             }
         }
-        for change in changes {
-            let remembered = BufferedChange::from(change);
-            self.bytes += remembered.len() + OVERHEAD;
-            self.past.push_back(remembered);
-        }
-        while self.past.len() > BUFFERED_CHANGES || self.bytes > BUFFERED_CHANGE_BYTES {
-            self.forget_oldest();
+        if let Some(evicted) = self.past.push(changes) {
+            self.from = evicted;
         }
     }
 
@@ -107,8 +98,7 @@ impl ChangeLog {
     /// The state was replaced by the one at `anchor`: what led there is not known. `replaced` is
     /// for those who listen; nothing if nobody does.
     pub(in crate::driver) fn replace(&mut self, anchor: Cursor, replaced: Option<Replacement>) {
-        self.past.clear();
-        self.bytes = 0;
+        self.past = ChangeBuffer::default();
         self.from = anchor;
         if self.known.take().is_some() {
             // The state that they know is gone: nobody can tell how this one differs.
@@ -177,17 +167,9 @@ impl ChangeLog {
 
     /// Gives a new subscriber what is remembered after a cursor.
     fn preload(&self, subscriber: &ChangesSubscriber, prefix: &Bytes, after: Cursor) {
-        let old = |change: &BufferedChange| change.cursor().index <= after.index;
-        let first = self.past.partition_point(old);
-        let (front, back) = self.past.as_slices();
-        let late: Vec<Change> = front
-            .iter()
-            .chain(back)
-            .skip(first)
-            .filter(|change| change.key().starts_with(prefix) || change.key().starts_with(NOTE))
-            .map(BufferedChange::change)
-            .filter(|change| concerns(change, prefix))
-            .collect();
+        let may_concern = |key: &[u8]| key.starts_with(prefix) || key.starts_with(NOTE);
+        let late = self.past.after(after.index, may_concern);
+        let late = Vec::from_iter(late.filter(|change| concerns(change, prefix)));
         subscriber.preload(late.chunk_by(|a, b| a.cursor == b.cursor).map(|entry| {
             let bytes = entry.iter().map(cost).sum();
             (Notification::Changes(Batch::from(entry)), bytes)
@@ -204,19 +186,6 @@ impl ChangeLog {
                 broadcast.push(&Notification::Changes(batch), bytes, &cursor);
             }
         }
-    }
-
-    /// Forgets the oldest entry, all its changes at once.
-    fn forget_oldest(&mut self) {
-        let Some(oldest) = self.past.front().map(BufferedChange::cursor) else {
-            return;
-        };
-        while self.past.front().map(BufferedChange::cursor) == Some(oldest) {
-            if let Some(change) = self.past.pop_front() {
-                self.bytes -= change.len() + OVERHEAD;
-            }
-        }
-        self.from = oldest;
     }
 }
 
@@ -242,7 +211,7 @@ mod tests {
     use super::*;
     use crate::{
         base::{broadcast::Taken, position::Position},
-        limits::SLICE_DIFFERENCES,
+        limits::{BUFFERED_CHANGES, SLICE_DIFFERENCES},
         model::changes::{Changes, Feed, Subscription},
     };
 
@@ -584,7 +553,7 @@ mod tests {
         assert_eq!(take(&mut installed, 3).await, expected);
         // One that lost all this with what else had waited for it goes on all the same.
         let many = SUBSCRIBER_CHANGES as u64 + 1;
-        history.record((0..many).map(|i| live(51 + i, 2)).collect());
+        history.record(Vec::from_iter((0..many).map(|i| live(51 + i, 2))));
         let mut seen = take(&mut overrun, 1).await;
         let Some(Err(ChangesError::Missed(missed))) = seen.pop() else {
             panic!("a queue that ran over says so");

@@ -349,7 +349,7 @@ impl Host {
                 }
                 (self.items, self.bytes) = (*items, *bytes);
                 self.commands = self.commands.zip(commands).map(|(sum, more)| sum + more);
-                let changes = self.state.replica_mut().take_changes();
+                let changes = self.state.replica_mut().take_packed_changes();
                 self.change_log.record(changes);
             }
             Some(StateDone::Failed { .. }) => {
