@@ -57,6 +57,16 @@ pub const TURN_STATE: Duration = Duration::from_millis(2);
 /// relative to a network round trip.
 pub const LONG_TURN: Duration = Duration::from_micros(200);
 
+/// Bytes that the background thread hashes before it yields: about 100 microseconds.
+pub(crate) const IDLE_HASH_SLICE: usize = 64 << 10;
+
+/// Applied commands that count as a burst, after which the state is hashed in advance. The changes
+/// of fewer commands take some milliseconds to hash when a snapshot is requested.
+pub(crate) const IDLE_HASH_COMMANDS: u64 = 1_024;
+
+/// A burst has ended once this time has passed without another [`IDLE_HASH_COMMANDS`] commands.
+pub(crate) const IDLE_HASH_DELAY: Duration = Duration::from_secs(1);
+
 /// The duration of a state fork above which a warning is logged. A fork is O(1), except for an
 /// opaque state with an expensive `clone`.
 pub const SLOW_FORK: Duration = Duration::from_millis(10);

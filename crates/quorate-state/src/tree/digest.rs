@@ -189,13 +189,18 @@ impl Node {
     }
 
     fn hashed(&self) -> &Hashed {
-        self.hash.get_or_init(|| match &self.kind {
+        if let Some(hashed) = self.hash.get() {
+            return hashed;
+        }
+        // Hashing inside `get_or_init` would let a low-priority thread block the driver.
+        let hashed = match &self.kind {
             Kind::Leaf(leaf) => hash_leaf(leaf.len() as u64, leaf.bytes(), leaf.encoded()),
             Kind::Inner(inner) => Hashed {
                 node: inner.hash(),
                 pieces: Box::default(),
             },
-        })
+        };
+        self.hash.get_or_init(|| hashed)
     }
 }
 

@@ -2,5 +2,6 @@
 
 pub(crate) mod change_log;
 pub(crate) mod host;
+mod idle_hashing;
 pub(crate) mod jobs;
 pub(crate) mod staging;

@@ -9,6 +9,8 @@
 //! peer's checkpoint runs at once. An idle group is not throttled. Throttling also ends once a
 //! checkpoint has taken 30 seconds, because the log grows in memory and on disk until it is done.
 //!
+//! The thread also hashes the states of idle groups.
+//!
 //! Work that a group waits for does not run here: loading a checkpoint, and writing that of an
 //! installed snapshot.
 

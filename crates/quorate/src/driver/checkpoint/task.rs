@@ -126,6 +126,8 @@ pub(in crate::driver) enum Outcome {
     Written { anchor: Cursor, kept: bool },
     /// A blocking job has finished. Jobs share the queue of the checkpoint task.
     Ran(BlockingJob),
+    /// A burst of writes has ended.
+    Quiet,
 }
 
 impl CheckpointTask {

@@ -11,6 +11,7 @@ mod tap;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use chrono::{DateTime, Utc};
+use futures::FutureExt as _;
 use quorate_core::{
     Bootstrap, Cursor, Event, GenesisId, GroupEvent, GroupView, Index, MemberView, Now, OpenGroup,
     Reply, RequestId, StateDone, StateOp,
@@ -30,6 +31,7 @@ use tokio::{
 use self::readiness::Readiness;
 use super::{
     change_log::{ChangeLog, Pending, Recovery, Replays},
+    idle_hashing::IdleHashing,
     jobs::{BlockingJobs, warn_of_slow_fork},
     staging::Staging,
 };
@@ -41,7 +43,10 @@ use crate::{
     },
     data_dir::STAGING,
     driver::{
-        checkpoint::task::{CheckpointTask, Counted, Outcome},
+        checkpoint::{
+            background,
+            task::{CheckpointTask, Counted, Outcome},
+        },
         trace,
     },
     limits::{SUBMITTED_COMMANDS, SUBSCRIBER_EVENTS},
@@ -67,6 +72,7 @@ pub(in crate::driver) struct Host {
     status: watch::Sender<GroupStatus>,
     state: StateHost,
     jobs: BlockingJobs,
+    idle_hashing: IdleHashing,
     /// Present if the peer has a data directory.
     checkpoint_task: Option<CheckpointTask>,
     /// Present if the peer has a data directory.
@@ -144,6 +150,7 @@ impl Host {
             status: sender,
             state: StateHost::new(replica).with_storage(checkpoint_task.is_some()),
             jobs,
+            idle_hashing: IdleHashing::default(),
             checkpoint_task,
             staging: shared.data_dir().map(|dir| Staging::new(dir.join(STAGING))),
             feed: Broadcast::new(Limit {
@@ -252,6 +259,14 @@ impl Host {
             }
             Outcome::Written { anchor, kept } => self.state.checkpoint_written(anchor, kept),
             Outcome::Ran(job) => self.finish_job(job),
+            Outcome::Quiet => {
+                let (items, _) = self.current_items();
+                let hashing = self.idle_hashing.hash(items.digesting());
+                if let Some(thread) = background::handle() {
+                    thread.spawn(hashing);
+                }
+                None
+            }
         }
     }
 
@@ -346,6 +361,9 @@ impl Host {
             Some(StateDone::Applied { items, bytes, .. }) => {
                 if let Some(checkpoint_task) = &self.checkpoint_task {
                     checkpoint_task.note_writes();
+                }
+                if let Some(burst) = self.idle_hashing.on_applied(commands.unwrap_or(0)) {
+                    self.jobs.report(burst.map(|()| Outcome::Quiet));
                 }
                 (self.items, self.bytes) = (*items, *bytes);
                 self.commands = self.commands.zip(commands).map(|(sum, more)| sum + more);

@@ -40,6 +40,17 @@ impl BlockingJobs {
                 .unwrap_or_default();
         });
     }
+
+    /// Runs `work` in a task, and passes its outcome to the driver.
+    pub(super) fn report(&self, work: impl Future<Output = Outcome> + Send + 'static) {
+        let (group, told) = (self.group, self.told.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                outcome = work => told.send((group, outcome)).await.unwrap_or_default(),
+                () = told.closed() => {}
+            }
+        });
+    }
 }
 
 /// Logs a warning if forking the state has delayed writes.
