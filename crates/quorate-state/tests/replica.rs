@@ -544,6 +544,33 @@ impl quorate_state::Machine for Stamp {
 }
 
 #[test]
+fn a_sketch_answers_only_a_request_that_accepts_one() {
+    use quorate_core::limits::{OUTLINE_BYTES, OUTLINE_NODES, SKETCH_BYTES};
+
+    let mut provider = replica();
+    apply(&mut provider, &history(2), 10);
+    let (anchor, end, _) = cut(&mut provider);
+    let mut chunk_kind = |told, max_bytes| {
+        let start = 0;
+        let op = StateOp::Read {
+            fetch: FetchId(1),
+            anchor,
+            part: Part::Outline { start, end, told },
+            max_items: OUTLINE_NODES,
+            max_bytes,
+        };
+        match provider.execute(op) {
+            Some(StateDone::Read { chunk, .. }) => chunk.unwrap()[1],
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(chunk_kind(true, SKETCH_BYTES), 4);
+    // The request of release 0.1.0, and one for a node whose hash the peer does not know.
+    assert!(matches!(chunk_kind(true, OUTLINE_BYTES), 2 | 3));
+    assert_eq!(chunk_kind(false, SKETCH_BYTES), 2);
+}
+
+#[test]
 fn an_upgrade_is_in_effect_for_every_command_after_it_and_never_goes_back() {
     let command = || entry(Body::Command(Bytes::new()));
     let upgrade = |version| entry(Body::Upgrade { version });

@@ -300,6 +300,38 @@ fn who_starts_again_is_not_level_before_it_has_what_was_committed_meanwhile() {
     }
 }
 
+#[test]
+fn a_returning_peer_rebuilds_changed_leaves_from_sketches() {
+    let mut world = world(1, &FOUNDERS, |scenario| {
+        scenario.profile.reserve_entries = 32;
+        scenario.profile.voters = 3;
+    });
+    wait(&mut world, 10, "leader", |world| world.leader().is_some());
+    let leader = world.leader().expect("it was waited for");
+    write(&mut world, leader, 0..12_000, 100);
+    world.run_for(Duration::from_secs(1));
+    let gone = (leader + 1) % 3;
+    let ways = world.ways_of(gone);
+    world.cut(&ways);
+    // The links must time out, or they would deliver the missed entries later.
+    world.run_for(Duration::from_secs(30));
+    let last = world.view(gone).expect("it runs").last.index;
+    while world.view(leader).expect("it runs").base.index <= last {
+        for key in [2_000, 5_000, 8_000, 11_000] {
+            write(&mut world, leader, key..key + 1, 90);
+        }
+    }
+    world.mend(&ways);
+    wait(&mut world, 10, "restore", |world| caught_up(world, gone));
+    let in_ranges = events(&world, gone, |event| match event {
+        GroupEvent::RestoreProgress { bytes, .. } => Some(*bytes),
+        _ => None,
+    });
+    // The four leaves have about 20,000 bytes.
+    assert!(in_ranges.iter().sum::<u64>() < 4_000, "{in_ranges:?}");
+    settle(&mut world);
+}
+
 /// Ten joiners that come at once, to founders with so many values of such a size.
 fn crowd(seed: u64, (keys, size): (u32, u32)) -> World {
     let mut world = world(seed, &FOUNDERS, |scenario| {
