@@ -81,7 +81,10 @@ pub(crate) async fn restore_here(ticket: &Ticket) -> anyhow::Result<f64> {
     let mut events = peer.group.events().await?;
     catch_up::restored(&mut events).await?;
     let peak = memory::of_this_process(memory::PEAK)? - before;
+    // The driver publishes the status after the events of the same turn.
+    peer.group.when().caught_up().await?;
     let bytes = peer.group.status().bytes;
+    anyhow::ensure!(bytes > 0, "the status does not show the restored state");
     peer.net.close().await;
     Ok((peak - ALLOWANCE) / bytes as f64)
 }
