@@ -45,7 +45,7 @@ Examples:
 ")]
 pub(crate) struct BenchArgs {
     /// The requests to send.
-    #[arg(ignore_case = true)]
+    #[arg(value_name = "put|get|mixed", ignore_case = true)]
     pub(super) workload: Workload,
     /// The number of connections. They are spread over all available peers.
     #[arg(short, long, value_name = "N", default_value = "64", value_parser = connections)]

@@ -131,7 +131,7 @@ impl Method {
     fn text(&self, name: &str) -> String {
         let latency = &self.latency_us;
         let mut text = format!(
-            "\n{name}: {} requests/s\n  p50 {}, p90 {}, p99 {}, p99.9 {}, max {}\n",
+            "\n{name}: {} requests/s\n  latency: p50 {}, p90 {}, p99 {}, p99.9 {}, max {}\n",
             HumanCount(self.per_second.round() as u64),
             time(latency.p50),
             time(latency.p90),
@@ -204,7 +204,7 @@ mod tests {
         let text = Method::new(&latencies, 2.0).unwrap().text("PUT");
         let wanted = "
 PUT: 4 requests/s
-  p50 1 ms, p90 2.9 ms, p99 2.9 ms, p99.9 2.9 ms, max 2.9 ms
+  latency: p50 1 ms, p90 2.9 ms, p99 2.9 ms, p99.9 2.9 ms, max 2.9 ms
   <=  700 us  1   12.5%  ##########
   <=    1 ms  2   25.0%  ####################
   <=  1.5 ms  4   50.0%  ########################################
