@@ -10,6 +10,7 @@ use object_store::{ObjectStore, local::LocalFileSystem};
 use url::Url;
 
 use crate::{
+    Time,
     error::{Result, StoreError},
     key::BackupKey,
     limits,
@@ -41,6 +42,17 @@ pub struct StoreConfig {
     pub(crate) cache_dir: Option<PathBuf>,
     downloads: usize,
     pub(crate) retries: usize,
+    pub(crate) clock: Clock,
+}
+
+/// A source of wall-clock time.
+#[derive(Clone)]
+pub(crate) struct Clock(pub(crate) Arc<dyn Fn() -> Time + Send + Sync>);
+
+impl fmt::Debug for Clock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Clock")
+    }
 }
 
 impl StoreConfig {
@@ -111,6 +123,7 @@ impl StoreConfig {
             cache_dir: None,
             downloads: limits::DOWNLOADS,
             retries: limits::RETRIES,
+            clock: Clock(Arc::new(chrono::Utc::now)),
         }
     }
 
@@ -157,6 +170,19 @@ impl StoreConfig {
         let name = name.to_ascii_lowercase();
         self.options.push((name, value.to_owned()));
         self
+    }
+
+    /// Replaces the system's wall clock, which dates the backup's points and is compared with
+    /// stored times by a plan and by a prune.
+    #[must_use]
+    pub fn clock(mut self, now: impl Fn() -> Time + Send + Sync + 'static) -> Self {
+        self.clock = Clock(Arc::new(now));
+        self
+    }
+
+    /// Reads the wall clock; see [`StoreConfig::clock`].
+    pub fn now(&self) -> Time {
+        (self.clock.0)()
     }
 
     /// Returns the location, for messages.
