@@ -8,6 +8,7 @@
 
 /// One terminal, as a page shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Transcript {
     /// The line of the page on which it begins, counted from one.
     pub line: usize,

@@ -50,6 +50,7 @@ pub fn s3(prefix: &str) -> Option<StoreConfig> {
 
 /// The faults of a [`FaultyStore`]. Build a value with `..Faults::default()`, which has none.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Faults {
     /// The probability that a request fails without an effect.
     pub errors: f64,

@@ -25,6 +25,7 @@ use crate::limits;
 
 /// One start of an incarnation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Boot {
     /// Which one it is, counting this one and those before it that were taken.
     pub number: u64,

@@ -19,6 +19,7 @@ use stories::describe;
 /// `Canary::story` describes each variant.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 #[allow(missing_docs, reason = "`Canary::story` describes each variant")]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Canary {
     AckBeforeSync,
     VoteBeforeSync,

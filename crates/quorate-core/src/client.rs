@@ -6,10 +6,12 @@ use crate::{cursor::Cursor, entry::Command, id::PeerId, time::Time};
 
 /// Numbers the requests of one driver; never re-used in a process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct RequestId(pub u64);
 
 /// What a client asks of a group.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum ClientOp {
     /// Replicate a command and say what it answered; if it has a name, apply it at most once.
     Write {
@@ -85,6 +87,7 @@ impl ClientOp {
 
 /// How fresh a read must be.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Freshness {
     /// At least as fresh as this cursor of the present history.
     AtLeast(Cursor),
@@ -94,6 +97,7 @@ pub enum Freshness {
 
 /// What became of a client's request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Reply {
     /// The command is committed and was applied at `cursor`.
     ///

@@ -17,6 +17,7 @@ use crate::{
 
 /// The members of a group at one cursor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Configuration {
     /// The members whose votes and durable copies count toward a quorum, sorted.
     pub voters: Vec<Member>,

@@ -6,16 +6,19 @@ use serde::{Deserialize, Serialize};
 
 /// A Raft term. Each term has at most one leader.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Term(pub u64);
 
 /// A log index. The first entry has index 1, and index 0 means no entry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Index(pub u64);
 
 /// The id of a log entry: its term and its index.
 ///
 /// Ordered by term first, then index, which is the order in which logs are compared in elections.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Cursor {
     /// The term the entry was proposed in.
     pub term: Term,

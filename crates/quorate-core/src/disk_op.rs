@@ -22,10 +22,12 @@ pub use crate::compat::disk_op::*;
 
 /// Numbers the disk operations of one peer; never re-used in a process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct DiskId(pub u64);
 
 /// The promise a peer has given in elections: its term, and for whom it voted in it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct HardState {
     /// The latest term the peer has heard of.
     pub term: Term,
@@ -35,6 +37,7 @@ pub struct HardState {
 
 /// One operation on the durable log of one group.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct DiskOp {
     /// Names the operation in its completion.
     pub id: DiskId,
@@ -46,6 +49,7 @@ pub struct DiskOp {
 
 /// What a disk operation writes.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum DiskWrite {
     /// Replaces the group's hard state.
     Ballot(HardState),
@@ -96,6 +100,7 @@ pub enum DiskWrite {
 
 /// Where a log starts.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct LogBase {
     /// The cursor before the first entry.
     pub cursor: Cursor,
@@ -119,6 +124,7 @@ pub enum DiskError {
 
 /// What the durable log of one peer held when the peer was started.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Recovered {
     /// Which life of the data directory this is.
     pub incarnation: Incarnation,
@@ -137,6 +143,7 @@ pub struct Recovered {
 
 /// What the durable log held of one group.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct RecoveredGroup {
     /// The group.
     pub group: GroupId,

@@ -15,6 +15,7 @@ use crate::{
 ///
 /// Frames of one lane arrive in order; lanes do not wait for each other.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Lane {
     /// Small frames that must never wait behind large ones: handshake, votes, heartbeats, acks.
     Control,
@@ -26,6 +27,7 @@ pub enum Lane {
 
 /// One thing for the driver to do, in the order in which a step asked for it.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Effect {
     /// Connect to a peer; ends in [`crate::Input::LinkUp`] or [`crate::Input::DialFailed`].
     Dial(PeerId),

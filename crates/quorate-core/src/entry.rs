@@ -17,6 +17,7 @@ pub use crate::compat::entry::*;
 ///
 /// Its index is its place. Clones share the command's bytes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Entry {
     /// The term in which a leader proposed it.
     pub term: Term,
@@ -26,6 +27,7 @@ pub struct Entry {
 
 /// What an entry says.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Body {
     /// Nothing: the first entry of a leader's term, whose commit proves all before it committed.
     Noop,
@@ -84,6 +86,7 @@ impl Body {
 
 /// A write for the state machine as a client sends it, with the name under which it may repeat it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Command {
     /// Who sent it; [`ClientSequence::ANONYMOUS`] if it must never be repeated.
     pub client: ClientSequence,
@@ -93,6 +96,7 @@ pub struct Command {
 
 /// A write under a name, as it stands in the log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SessionCommand {
     /// Its name.
     pub client: ClientSequence,
@@ -111,6 +115,7 @@ pub struct SessionCommand {
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct ClientSequence {
     /// The index of the entry that registered the client; 0 for nobody.
     pub client: Index,
@@ -146,6 +151,7 @@ impl Command {
 
 /// The entry that cuts a snapshot: every peer takes one exactly at the marker's index.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Marker {
     /// Who asked for it.
     pub requesters: Vec<Requester>,
@@ -155,6 +161,7 @@ pub struct Marker {
 
 /// A peer that asks for a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Requester {
     /// Who asks, as its authenticated link or a member that vouches for it says.
     pub member: Member,
@@ -168,6 +175,7 @@ pub struct Requester {
 ///
 /// It is the log's first entry at [`Genesis::CURSOR`], and it fixes the salt of the state's tree.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Genesis {
     /// The group that begins.
     pub group: GroupId,

@@ -254,6 +254,7 @@ pub enum GroupEvent {
 
 /// A peer's Raft role. A learner is a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Role {
     /// Follows a leader, or waits for one.
     Follower,
@@ -267,6 +268,7 @@ pub enum Role {
 
 /// The reason why a provider did not serve a request, or is in backoff.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, serde::Serialize, serde::Deserialize)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Refusal {
     /// The provider has no snapshot at that anchor.
     UnknownAnchor,
@@ -286,6 +288,7 @@ pub enum Refusal {
 
 /// A peer's status after state digests have differed, in order of severity.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum DivergenceState {
     /// No digest has a known majority of the voters. The peer applies nothing until one has, or
     /// until the peers that differ are gone.

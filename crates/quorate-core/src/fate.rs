@@ -18,6 +18,7 @@ pub const STEPPED_ASIDE: GenesisId = GenesisId([0; 16]);
 
 /// What has become of a history.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum HistoryStatus {
     /// No user command was applied.
     #[default]

@@ -14,6 +14,7 @@ macro_rules! byte_id {
     ($(#[$doc:meta])* $name:ident, $len:expr) => {
         $(#[$doc])*
         #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        #[allow(clippy::exhaustive_structs, reason = "released")]
         pub struct $name(pub [u8; $len]);
 
         // The order of the bytes, by words: what is looked up by an id, which is most of what a
@@ -172,6 +173,7 @@ impl fmt::Debug for GroupKey {
 /// The id is chosen at random at the first start. A peer that loses its data gets a new one. Only
 /// equality is meaningful: the order does not tell which incarnation is newer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Incarnation(pub u64);
 
 impl fmt::Debug for Incarnation {
@@ -182,6 +184,7 @@ impl fmt::Debug for Incarnation {
 
 /// One incarnation of one peer, as configurations and messages name it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Member {
     /// The peer's public key.
     pub peer: PeerId,
@@ -197,10 +200,12 @@ impl fmt::Debug for Member {
 
 /// One QUIC connection to a peer, as the driver numbers them; never re-used in a process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct LinkId(pub u64);
 
 /// The id of one catch-up, unique within an incarnation of the lagging peer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SessionId(pub u64);
 
 /// Hashes `parts`, each with its length, under `context` into a 16-byte id.

@@ -18,6 +18,7 @@ pub use crate::compat::input::*;
 
 /// One thing that happened outside.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Input {
     /// An address of a peer of this network is known: it can be dialed.
     Found(PeerId),
@@ -100,6 +101,7 @@ pub enum Input {
 
 /// How the application wants a group to be opened.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct OpenGroup {
     /// The group's key.
     pub key: GroupKey,
@@ -118,6 +120,7 @@ pub struct OpenGroup {
 /// In every mode, a peer that finds an existing group joins it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Bootstrap {
     /// Bootstrap the group with this peer as its only voter.
     Alone,

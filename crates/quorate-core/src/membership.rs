@@ -12,6 +12,7 @@ use crate::{
 
 /// The reason why a learner has not been promoted to voter.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum LearnerReason {
     /// The learner has not caught up with the log.
     NotCaughtUp,

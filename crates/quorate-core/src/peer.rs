@@ -58,6 +58,7 @@ pub use crate::compat::peer::*;
 
 /// What a peer is started with.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct PeerConfig {
     /// Its public key.
     pub peer: PeerId,

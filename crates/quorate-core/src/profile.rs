@@ -13,6 +13,7 @@ use crate::limits;
 /// The timeouts, sizes and limits of a group on one peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct GroupProfile {
     /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
@@ -79,6 +80,7 @@ pub struct GroupProfile {
 /// Without limits, checkpoints are written only on request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct CheckpointPolicy {
     /// The number of applied entries.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -9,6 +9,7 @@ use crate::id::PeerId;
 /// What a random number is for; each purpose counts for itself.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Purpose {
     /// How long until a follower campaigns.
     Election = 1,

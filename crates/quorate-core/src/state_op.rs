@@ -19,6 +19,7 @@ use crate::{
 
 /// One operation on a group's state.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum StateOp {
     /// Starts the state of a history: from its latest checkpoint that is whole, where checkpoints
     /// are kept, and empty otherwise. Answered by [`StateDone::Begun`]. Always the first operation;
@@ -151,12 +152,14 @@ pub enum StateOp {
 
 /// Numbers the fetches of one peer's group, as provider or as session.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct FetchId(pub u64);
 
 /// A part of a snapshot, as sessions ask for it.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize,
 )]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Part {
     /// Items by rank, `start` included, `end` excluded.
     Items {
@@ -188,6 +191,7 @@ pub enum Part {
 
 /// The answer to one operation on a group's state.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum StateDone {
     /// Entries were applied.
     Applied {
@@ -305,6 +309,7 @@ pub enum StateDone {
 ///
 /// Equal on every peer that applies the entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Applied {
     /// It is no command of a client's: nothing to tell.
     Silent,
@@ -327,6 +332,7 @@ pub enum Applied {
 
 /// What a named command answered when it was applied.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Remembered {
     /// Where it stands in the log.
     pub cursor: Cursor,
@@ -336,6 +342,7 @@ pub struct Remembered {
 
 /// What the client table knows of a named command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Recalled {
     /// It was applied, and answered this.
     Applied(Remembered),
@@ -350,6 +357,7 @@ pub enum Recalled {
 
 /// What a chunk was worth.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Verdict {
     /// It was verified and is kept.
     Kept {
@@ -383,6 +391,7 @@ pub enum Verdict {
 
 /// The state after an install, or as a checkpoint held it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Restored {
     /// The cursor of the snapshot.
     pub anchor: Cursor,

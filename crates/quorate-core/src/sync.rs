@@ -114,6 +114,7 @@ pub use crate::compat::sync::*;
 
 /// One thing that a part of state sync wants done.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum SyncOut {
     /// Do something with the group's state, in order.
     State(StateOp),
@@ -159,6 +160,7 @@ pub enum SyncOut {
 
 /// What a leader adds to its own offers: its permission to use the anchor.
 #[derive(Clone, Copy, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Leading<'a> {
     /// Its term.
     pub term: Term,

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// A point of one peer's monotonic clock, in nanoseconds since its driver's origin.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Time(pub u64);
 
 impl Time {
@@ -47,10 +48,12 @@ impl fmt::Debug for Time {
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug, Serialize, Deserialize,
 )]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Wall(pub u64);
 
 /// What the driver's clocks show at a step.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Now {
     /// The monotonic clock; never goes back.
     pub time: Time,

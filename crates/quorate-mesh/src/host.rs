@@ -15,6 +15,7 @@ use crate::{
 
 /// The name and the tags with which a peer joins.
 #[derive(Clone, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Profile {
     /// The peer's display name.
     pub name: Option<String>,

@@ -60,6 +60,7 @@ pub(crate) struct CloseDelay {
 /// The mesh is closed on this peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the mesh is closed on this peer")]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct MeshClosed;
 
 /// The per-mesh state of one protocol.

@@ -59,6 +59,7 @@ struct Attached {
 /// A peer with this key is already attached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("peer {} is already attached to this in-process network", .0.short())]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct AlreadyAttached(pub PeerId);
 
 /// One peer's transport on a [`MemoryNetwork`]. Clones refer to the same links.

@@ -43,6 +43,7 @@ use crate::limits::{BULK_STREAMS, ENTRIES_LANES, HANDSHAKE_WINDOW, STREAM_WINDOW
 
 /// QUIC parameters of links.
 #[derive(Clone, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Tuning {
     /// The receive window of an authenticated link, over all streams, in bytes.
     pub link_window: u32,
@@ -155,6 +156,7 @@ impl Default for Tuning {
 
 /// The preset for an endpoint that listens only on 127.0.0.1.
 #[derive(Clone, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Loopback {
     /// The UDP port; 0 for any free one.
     pub port: u16,
@@ -174,6 +176,7 @@ impl Preset for Loopback {
 
 /// The preset for an endpoint that listens on one local address, without relays.
 #[derive(Clone, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Lan {
     /// Where to listen; an unspecified address listens on all interfaces of its family.
     pub listen: SocketAddr,

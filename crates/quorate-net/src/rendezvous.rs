@@ -64,6 +64,7 @@ pub struct BootstrapLock {
 
 /// A running peer in the rendezvous directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Found {
     /// The id that the peer claims.
     pub peer: PeerId,

@@ -87,6 +87,7 @@ struct Inner {
 /// The limit of concurrent dials is reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("too many dials in progress (limit: {DIALS})")]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct TooManyDials;
 
 impl Transport {

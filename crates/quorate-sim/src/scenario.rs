@@ -32,6 +32,7 @@ use crate::util::rng::DurationRange;
 /// Where the peers keep their logs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Storage {
     /// In memory. A peer restarts as a new incarnation, with nothing.
     Memory,
@@ -42,6 +43,7 @@ pub enum Storage {
 /// The configuration of one peer in a scenario.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct PeerPlan {
     /// The number from which the peer's key and random draws derive. Defaults to the peer's
     /// position. Shrinking sets it, so that removing other peers does not change this one.
@@ -81,6 +83,7 @@ pub struct PeerPlan {
 /// The complete description of a run: peers, network, faults and client operations.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Scenario {
     /// The seed of all random draws during the run.
     pub seed: u64,

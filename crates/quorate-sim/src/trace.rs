@@ -22,6 +22,7 @@ use crate::util::hash::Rolling;
 
 /// What a run records in addition to its trace hash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Keep {
     /// Nothing.
     #[default]

@@ -66,6 +66,7 @@ use crate::{limits, tree::Tree};
 /// choose them; simulations make them small.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct ClientLimits {
     /// Clients in the table; beyond, registrations are refused.
     pub clients: u64,

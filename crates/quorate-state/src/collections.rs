@@ -69,6 +69,7 @@ use lease::LeaseId;
 ///
 /// Inside a machine with another name, it applies every command under its own version 1.
 #[derive(Clone, Copy, Default, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Collections;
 
 /// The kind of a collection. Numbers are part of the tree's keys: they are never re-used.

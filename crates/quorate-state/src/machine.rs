@@ -49,6 +49,7 @@ pub trait Machine: Send + Sync + 'static {
 
 /// One change of one item, as reported to whoever watches.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Change {
     /// The entry that made it.
     pub cursor: Cursor,

@@ -66,6 +66,7 @@ pub struct Sequence<T> {
 
 /// What an item is known by while its rank changes; no other of its sequence ever has the same.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct ItemId {
     /// The entry that made it; that of the item made before, if indexes began anew and are lower.
     pub index: Index,

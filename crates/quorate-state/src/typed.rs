@@ -129,6 +129,7 @@ pub trait StateMachine: Send + Sync + 'static {
 }
 
 /// A typed machine, as one of bytes.
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Typed<M>(pub Arc<M>);
 
 /// Bytes that are no outcome of a command.

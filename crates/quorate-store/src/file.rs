@@ -23,14 +23,17 @@ use bytes::Bytes;
 
 /// Names a request in its result; never re-used by one store.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct FileOpId(pub u64);
 
 /// An open file, numbered by the store.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct FileId(pub u64);
 
 /// One operation on the files of the store's directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct FileRequest {
     /// Names it in its result.
     pub id: FileOpId,
@@ -131,6 +134,7 @@ pub enum FileDone {
 
 /// A file of the directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Listed {
     /// Its name.
     pub name: String,

@@ -19,6 +19,7 @@ use crate::{
 
 /// What a directory holds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Inspection {
     /// Which life of the directory it is; nothing if both copies of the superblock are bad, or if
     /// there is none yet.
@@ -43,6 +44,7 @@ pub struct Inspection {
 
 /// A segment of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SegmentFound {
     /// Its number.
     pub number: u64,
@@ -56,6 +58,7 @@ pub struct SegmentFound {
 
 /// What the log holds of a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct GroupFound {
     /// The group.
     pub group: GroupId,

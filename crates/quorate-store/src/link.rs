@@ -16,6 +16,7 @@ use quorate_core::GroupId;
 
 /// Stands for a record and all those of its group before it: 16 bytes of the record's BLAKE3.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Link(pub [u8; 16]);
 
 impl Link {

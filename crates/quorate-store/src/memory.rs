@@ -104,6 +104,7 @@ pub enum Unsynced<'a> {
 
 /// What a crash makes of something unsynced.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Fate {
     /// It reached the disk.
     Kept,

@@ -97,6 +97,7 @@ const LINKED: u8 = 0x80;
 
 /// A place in the log: a byte of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Position {
     /// The segment's number.
     pub segment: u64,
@@ -106,6 +107,7 @@ pub struct Position {
 
 /// What a segment begins with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SegmentHeader {
     /// The segment's number.
     pub number: u64,
@@ -117,6 +119,7 @@ pub struct SegmentHeader {
 
 /// What a batch begins with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct BatchHeader {
     /// The batch's number.
     pub sequence: u64,
@@ -130,6 +133,7 @@ pub struct BatchHeader {
 
 /// One change to one group's log, as recovery reads it.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Record {
     /// The log restarts with this genesis entry.
     Genesis(Genesis),
@@ -162,6 +166,7 @@ pub enum Record {
 
 /// Where a log starts, and where it ended when that was written.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Base {
     /// The last cursor that the log does not hold.
     pub base: Cursor,
@@ -258,6 +263,7 @@ pub fn seed(marker: u64, sequence: u64) -> u32 {
 
 /// What a record says of its place, beside its kind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Head {
     /// From which its checksum starts: [`seed`].
     pub seed: u32,
@@ -334,6 +340,7 @@ pub fn put_base(out: &mut Vec<u8>, head: Head, base: &Base) {
 
 /// A record as it was read.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Taken {
     /// Whose log it changes.
     pub group: GroupId,
@@ -347,6 +354,7 @@ pub struct Taken {
 
 /// A record that could not be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct BadRecord {
     /// The group it names, if there were bytes enough; not to be trusted.
     pub group: Option<GroupId>,

@@ -57,6 +57,7 @@ use crate::{
 
 /// How to start a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct StoreOptions {
     /// The incarnation of the directory, if it is new; at random.
     pub incarnation: Incarnation,
@@ -90,6 +91,7 @@ impl StoreOptions {
 
 /// A store that has started.
 #[derive(Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Opened {
     /// The store.
     pub store: Store,

@@ -6,6 +6,7 @@ use crate::record::Position;
 
 /// What recovery found, for people.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Report {
     /// Whether the directory was new.
     pub fresh: bool,
@@ -25,6 +26,7 @@ pub struct Report {
 
 /// The end of a log that a crash left in pieces; nobody was told that it is durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Torn {
     /// Where it began.
     pub at: Position,
@@ -34,6 +36,7 @@ pub struct Torn {
 
 /// Bytes that had been synced and are bad or gone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Damage {
     /// Where, if a place can be named.
     pub at: Option<Position>,

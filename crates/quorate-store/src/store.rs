@@ -57,6 +57,7 @@ use removal::Removals;
 
 /// What the store wants done and has done.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct StoreEffects {
     /// Requests for the files, in the order in which they are to be carried out.
     pub files: Vec<FileRequest>,
@@ -69,6 +70,7 @@ pub struct StoreEffects {
 
 /// The end of one operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct DiskCompletion {
     /// Which operation.
     pub id: DiskId,

@@ -78,6 +78,7 @@ const UNTAKEN: u8 = 8;
 
 /// What a data directory knows besides its log.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Superblock {
     /// Grows at each rewrite.
     pub version: u64,
@@ -105,6 +106,7 @@ pub struct Superblock {
 
 /// What must be known of a group whatever segments are left.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Facts {
     /// Its ballot.
     pub ballot: HardState,
@@ -125,6 +127,7 @@ pub struct Facts {
 
 /// Why a copy of the superblock does not count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum BadCopy {
     /// It is torn, rotten or missing.
     Unreadable,

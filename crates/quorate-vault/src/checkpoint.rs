@@ -17,6 +17,7 @@ use crate::{
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
 #[serde(transparent)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct CheckpointId(pub u64);
 
 impl fmt::Display for CheckpointId {
@@ -35,6 +36,7 @@ impl FromStr for CheckpointId {
 
 /// The metadata of a checkpoint, supplied by its creator.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct About {
     /// An optional name; see [`check_identifier`].
     pub identifier: Option<String>,

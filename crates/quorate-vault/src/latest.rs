@@ -23,6 +23,7 @@ use crate::{
 
 /// The criteria for choosing a checkpoint to load.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Wanted<'a> {
     /// The kind of state that the caller can load.
     pub fingerprint: &'a str,

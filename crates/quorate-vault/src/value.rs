@@ -101,6 +101,7 @@ impl Checkpoint for () {
 
 /// A wrapper for a value that is not stored. Restoring it gives `T::default()`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Stateless<T>(pub T);
 
 impl<T: Default> Checkpoint for Stateless<T> {

@@ -18,6 +18,7 @@ use crate::{
 
 /// The depth of a verification.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Depth {
     /// Reads catalogs and manifests, and checks that each part exists with the right length.
     Shallow,

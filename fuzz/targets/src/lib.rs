@@ -32,6 +32,7 @@ use mutation::mutate;
 
 /// One function that must survive any bytes.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub struct Target {
     /// Its name, which is that of its corpus.
     pub name: &'static str,

@@ -46,6 +46,8 @@ fn the_lints_are_on() {
         "disallowed_methods = \"deny\"",
         "disallowed_types = \"deny\"",
         "unwrap_used = \"warn\"",
+        "exhaustive_enums = \"warn\"",
+        "exhaustive_structs = \"warn\"",
         "overflow-checks = true",
     ];
     let mut violations: Vec<String> = lints

@@ -15,6 +15,7 @@ use crate::{
 
 /// A network secret. It never appears in `Debug` output.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Secret(pub Vec<u8>);
 
 impl fmt::Debug for Secret {

@@ -228,6 +228,7 @@ impl<'a> GroupView<'a> {
 
 /// This peer's view of another member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct MemberView {
     /// The member.
     pub member: Member,
@@ -244,6 +245,7 @@ pub struct MemberView {
 
 /// The progress of a catch-up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SessionView {
     /// The id of the catch-up.
     pub session: SessionId,

@@ -5,6 +5,7 @@ pub use crate::membership::LearnerReason;
 
 /// The leader's view of one follower.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct FollowerView {
     /// The last index that the follower has durably and that matches the leader's log.
     pub matched: Index,

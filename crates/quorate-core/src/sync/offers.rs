@@ -26,6 +26,7 @@ const QUESTIONS: usize = 8;
 
 /// What a provider states about its snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SnapshotMeta {
     /// How many items it has.
     pub items: u64,

@@ -5,6 +5,7 @@ use crate::{cursor::Cursor, id::Member, time::Time};
 
 /// How far a catch-up is, for people.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Progress {
     /// Where it stands.
     pub phase: Phase,
@@ -28,6 +29,7 @@ pub struct Progress {
 
 /// What one provider brought so far.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SourceProgress {
     /// Who.
     pub member: Member,

@@ -33,6 +33,7 @@ const IDLE: u32 = 4;
 
 /// A marker that was applied, and what decides whether it is cut for.
 #[derive(Clone, Copy, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct MarkerApplied<'a> {
     /// The marker's cursor: the last entry handed to the state.
     pub anchor: Cursor,
@@ -48,6 +49,7 @@ pub struct MarkerApplied<'a> {
 
 /// A fetch as it came from another peer: nothing of it is to be trusted but who sent it.
 #[derive(Clone, Copy, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct FetchRequest {
     /// Who asks, as its link proves.
     pub from: Member,

@@ -42,6 +42,7 @@ const LEAST_RETRY: Duration = Duration::from_millis(20);
 
 /// Where a catch-up stands.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Phase {
     /// It asked for a snapshot and has no offer.
     Asking,
@@ -69,6 +70,7 @@ pub(super) const STEPS: &[(Phase, Phase)] = &[
 
 /// Who catches up, and with what.
 #[derive(Clone, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SessionStart {
     /// The catch-up; its id is not used for another one of this incarnation.
     pub session: SessionId,

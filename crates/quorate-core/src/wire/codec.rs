@@ -14,6 +14,7 @@ use crate::{
 /// The bytes are not what the format says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed: {0}")]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Malformed(pub &'static str);
 
 /// Appends `value` in seven bits a byte, lowest first, the top bit saying that more follow.

@@ -17,6 +17,7 @@ pub const PROTOCOL_VERSION: u16 = 1;
 
 /// One message of the control lane.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Control {
     /// The first message in each direction.
     Hello(Hello),
@@ -43,6 +44,7 @@ impl Control {
 
 /// The handshake: the first message in each direction of a link.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Hello {
     /// The version of the protocol.
     pub version: u16,
@@ -58,6 +60,7 @@ pub struct Hello {
 
 /// Proves a group's key, bound to the TLS session and to the side that proves.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Proof {
     /// A hash of what people call the group and of what runs in it: tells a wrong key from another
     /// group.
@@ -68,6 +71,7 @@ pub struct Proof {
 
 /// A message of one group, with whom and which history it is for.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Envelope {
     /// For whom.
     pub address: Address,
@@ -77,6 +81,7 @@ pub struct Envelope {
 
 /// The history and the incarnation that a message is for. Any other receiver drops it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Address {
     /// The group.
     pub group: GroupId,
@@ -88,6 +93,7 @@ pub struct Address {
 
 /// A control message of one group. AppendEntries with entries is [`super::Append`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Message {
     // Formation and membership.
     /// The sender's status, sent when the group's key is proven on a link and on every change.
@@ -397,6 +403,7 @@ pub enum Message {
 
 /// What a leader sends in the place of committed entries that another member has, too.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct DelegatedAppend {
     /// The leader's term.
     pub term: Term,
@@ -414,6 +421,7 @@ pub struct DelegatedAppend {
 
 /// A peer's status in a group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct GroupAnnouncement {
     /// The history it takes part in, or has accepted.
     pub genesis: Option<GenesisId>,
@@ -429,6 +437,7 @@ pub struct GroupAnnouncement {
 
 /// Whether and how a peer bootstraps the group if it finds none to join.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum BootstrapIntent {
     /// It waits for others.
     Never,

@@ -20,6 +20,7 @@ use crate::{
 
 /// One message of an entries lane, with whom it is for.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Replication {
     /// AppendEntries, from the leader.
     Append(Append),
@@ -33,6 +34,7 @@ pub enum Replication {
 
 /// The answer to [`super::Message::FetchEntries`]; worth nothing but by the leader's hash.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Replayed {
     /// The cursor before the first entry that was asked for.
     pub previous: Cursor,
@@ -45,6 +47,7 @@ pub struct Replayed {
 /// AppendEntries request (Raft, section 5.3). The response is [`super::Message::Ack`] or
 /// [`super::Message::Reject`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Append {
     /// The leader's term.
     pub term: Term,
@@ -65,6 +68,7 @@ pub struct Append {
 /// Valid for one leader's term: another leader drops them, and the follower knows that they were
 /// never appended by it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Forward {
     /// The term whose leader is meant.
     pub term: Term,
@@ -76,6 +80,7 @@ pub struct Forward {
 
 /// What a client wants to have ordered.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Proposal {
     /// A command.
     Command(Command),
@@ -96,6 +101,7 @@ impl Proposal {
 
 /// What became of forwarded commands.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Outcomes {
     /// The leader's term.
     pub term: Term,
@@ -105,6 +111,7 @@ pub struct Outcomes {
 
 /// What became of one forwarded command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum ForwardOutcome {
     /// It is committed and applied, now or, if it has a name, before.
     Committed {
@@ -134,6 +141,7 @@ pub enum ForwardOutcome {
 
 /// A chunk of a snapshot: the counterpart of the data in the paper's InstallSnapshot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct BulkChunk {
     /// For whom.
     pub address: Address,

@@ -25,6 +25,7 @@ pub struct Timer(topic::Timer<PeerId>);
 
 /// An input of [`Gossip::handle`].
 #[derive(Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Input {
     /// Joins the overlay through this peer.
     Join(PeerId),
@@ -40,6 +41,7 @@ pub enum Input {
 
 /// An effect of [`Gossip::handle`].
 #[derive(Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Output {
     /// Send a message, and connect first if necessary.
     Send(PeerId, Bytes),

@@ -32,6 +32,7 @@ pub struct MeshTransport {
 /// The transport already belongs to a mesh.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("this peer has already joined the mesh")]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct AlreadyJoined;
 
 /// No connection could be made. Nothing was sent.

@@ -32,6 +32,7 @@ const HEAD: &[u8] = b"quorate-reminder 1\ndirectory ";
 /// A marker that a data directory on this machine holds a group. It stops other peers from
 /// bootstrapping that group a second time.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct BootstrapGuard {
     /// The peer that owns the data directory.
     pub peer: PeerId,

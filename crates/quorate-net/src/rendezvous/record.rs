@@ -24,6 +24,7 @@ const VERSION: &str = "quorate-peer 1";
 
 /// The record that a running peer publishes in the rendezvous directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct PeerRecord {
     /// The peer's process id, for information only.
     pub pid: u32,

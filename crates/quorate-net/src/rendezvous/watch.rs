@@ -29,6 +29,7 @@ const QUIET_LOOKS: u32 = 50;
 
 /// What changed in the directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum DiscoveryEvent {
     /// A peer is there, or says something new of itself.
     Found(Found),

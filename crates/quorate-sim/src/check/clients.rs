@@ -41,6 +41,7 @@ use crate::{
 
 /// The result of a client operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum ClientResult {
     /// The write was committed at this cursor.
     Written(Cursor),

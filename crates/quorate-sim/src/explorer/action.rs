@@ -85,6 +85,7 @@ impl Action {
 /// Their consequences, such as frames, disk operations and restarts, are not limited. These bounds
 /// make the state space finite.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Bounds {
     /// The number of times that each peer's timer fires.
     pub wakes: [u8; HOSTS],

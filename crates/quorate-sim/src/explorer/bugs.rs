@@ -16,6 +16,7 @@ use super::{
 
 /// A planted bug, with the exploration that finds it.
 #[derive(Clone, Copy, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Planting {
     /// The bug.
     pub bug: Canary,

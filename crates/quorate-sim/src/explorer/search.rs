@@ -20,6 +20,7 @@ use crate::util::violation::Found;
 
 /// The result of an exploration.
 #[derive(Clone, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Explored {
     /// The name of the exploration.
     pub name: &'static str,
@@ -45,6 +46,7 @@ pub struct Explored {
 
 /// A violated invariant, with a shortest path to it.
 #[derive(Clone, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Counterexample {
     /// The invariant's name.
     pub invariant: &'static str,

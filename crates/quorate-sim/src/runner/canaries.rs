@@ -20,6 +20,7 @@ use crate::{
 
 /// The result of [`hunt`].
 #[derive(Clone, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Hunt {
     /// The planted bug.
     pub canary: Canary,

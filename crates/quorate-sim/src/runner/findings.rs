@@ -15,6 +15,7 @@ use crate::{
 ///
 /// `Display` prints a summary. `{:#}` also prints each shrunk scenario file.
 #[derive(Clone, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Findings {
     /// The totals of all runs.
     pub batch: Batch,
@@ -24,6 +25,7 @@ pub struct Findings {
 
 /// A violated invariant, with the smallest scenario that was found to violate it.
 #[derive(Clone, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Finding {
     /// The first seed that violated the invariant.
     pub seed: u64,

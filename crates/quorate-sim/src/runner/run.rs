@@ -24,6 +24,7 @@ use crate::{
 
 /// The result of one run. `Display` prints the failure report.
 #[derive(Clone, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Report {
     /// The seed.
     pub seed: u64,
@@ -65,6 +66,7 @@ pub struct Report {
 
 /// Counts of client operations by result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Operations {
     /// Operations that were started.
     pub begun: u64,
@@ -80,6 +82,7 @@ pub struct Operations {
 
 /// The combined result of several runs.
 #[derive(Clone, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Batch {
     /// The number of runs.
     pub seeds: u64,

@@ -39,6 +39,7 @@ const ROUNDS: usize = 4;
 
 /// The result of [`shrink`].
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Shrunk {
     /// The smallest failing scenario that was found.
     pub scenario: Scenario,

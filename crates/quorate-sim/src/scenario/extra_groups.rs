@@ -32,6 +32,7 @@ const LOSSES: [&str; 10] = [
 /// An additional group on every peer, which shares the links and the log of the main group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct ExtraGroup {
     /// The delay between a peer's start and its opening of the group.
     pub opened: DurationRange,

@@ -12,6 +12,7 @@ use crate::util::rng::DurationRange;
 /// A fault and its start time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Fault {
     /// The time since the start of the run.
     pub at: Duration,
@@ -27,6 +28,7 @@ pub(crate) type Place = u32;
 /// Peers are identified by their position in [`Scenario::peers`](crate::Scenario::peers).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum FaultKind {
     /// The peer crashes and restarts. An in-memory peer restarts as a new incarnation.
     Crash {

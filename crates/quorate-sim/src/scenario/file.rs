@@ -47,6 +47,7 @@ const PEER_FIELDS: [&str; 8] = [
 
 /// A scenario with a description, as stored in a JSON file.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct ScenarioFile {
     /// One line that says what the scenario shows.
     pub story: String,

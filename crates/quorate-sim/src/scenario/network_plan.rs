@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The parameters of the simulated network.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct NetworkPlan {
     /// The one-way latency of a frame.
     pub delay: DurationRange,

@@ -14,6 +14,7 @@ use crate::util::{
 /// One client request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Operation {
     /// The time since the start of the run.
     pub at: Duration,
@@ -32,6 +33,7 @@ pub struct Operation {
 /// The content of a client request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Action {
     /// Writes a value that is unique in the run.
     Insert {

@@ -7,6 +7,7 @@ use crate::util::rng::{DurationRange, Rng};
 /// Faults of single frames on open links. Probabilities are in parts per million.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct PacketFaults {
     /// The probability that a frame is lost.
     pub loss: u32,

@@ -14,6 +14,7 @@ use crate::util::rng::Rng;
 /// A fault that persists while the rest of the cluster must recover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct PermanentFault {
     /// The affected peer.
     pub peer: usize,
@@ -24,6 +25,7 @@ pub struct PermanentFault {
 /// The kind of a [`PermanentFault`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum PermanentFaultKind {
     /// The peer is down.
     Down,

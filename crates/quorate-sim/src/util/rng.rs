@@ -124,6 +124,7 @@ impl Rng {
 
 /// A range of durations, both ends included.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct DurationRange {
     /// The lower bound, in nanoseconds.
     pub low: u64,

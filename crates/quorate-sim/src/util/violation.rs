@@ -40,6 +40,7 @@ impl Found {
 
 /// A violated invariant.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Violation {
     /// The invariant's name.
     pub invariant: &'static str,

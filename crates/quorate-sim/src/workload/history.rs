@@ -20,6 +20,7 @@ use serde::Serialize;
 /// The type of a history event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Kind {
     /// The operation began.
     Invoke,
@@ -34,6 +35,7 @@ pub enum Kind {
 /// The function of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Function {
     /// Reads a key.
     Read,
@@ -46,6 +48,7 @@ pub enum Function {
 /// The value that an operation reads or writes. `None` stands for an absent key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(untagged)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Value {
     /// One value.
     One(Option<String>),
@@ -55,6 +58,7 @@ pub enum Value {
 
 /// One event of a history.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Event {
     /// The event's position in the history.
     pub index: u64,

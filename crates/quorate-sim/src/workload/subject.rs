@@ -70,6 +70,7 @@ type TransitionCheck = dyn Fn(&Transition<'_, Bytes, Bytes>) -> Result<(), Strin
 
 /// One applied command, with its outcome and the states before and after it.
 #[derive(Clone, Copy, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Transition<'a, C, O> {
     /// The state before the command.
     pub before: View<'a>,

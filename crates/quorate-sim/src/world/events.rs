@@ -9,6 +9,7 @@ use crate::{util::text::text, workload::machine::DIVERGES};
 
 /// An event that a peer reported to its application.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct ObservedEvent {
     /// The time since the start of the run.
     pub at: Duration,

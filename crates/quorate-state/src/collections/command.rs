@@ -154,6 +154,7 @@ pub enum Refusal {
 /// The bytes are not an outcome that this version knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the outcome comes from another version or another state machine")]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct OutcomeError;
 
 impl<'a> Command<'a> {
@@ -305,6 +306,7 @@ const _: () = assert!(limits::TRANSACTION <= limits::COMMAND_ITEMS);
 
 /// Bytes, encoded and decoded as such and not one by one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Raw<'a>(pub &'a [u8]);
 
 impl Serialize for Raw<'_> {

@@ -40,6 +40,7 @@ use crate::{
 ///
 /// The caller of a grant picks the id at random, so a grant can be repeated safely.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct LeaseId(pub u64);
 
 impl LeaseId {

@@ -97,6 +97,7 @@ impl FromStr for FencingToken {
 
 /// The condition of a transaction that a lock's holder has a given token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Fence<'a> {
     /// The namespace of `name`.
     pub kind: LockKind,
@@ -108,6 +109,7 @@ pub struct Fence<'a> {
 
 /// A command on a lock or an election. Repeating one is harmless.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct LockCommand<'a> {
     /// The namespace of `name`.
     pub kind: LockKind,

@@ -349,6 +349,7 @@ pub enum QueueOp<'a> {
 
 /// One end of an ordered collection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum End {
     /// The lowest index, key or priority.
     Front,

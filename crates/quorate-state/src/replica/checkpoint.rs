@@ -9,6 +9,7 @@ use crate::{space, tree::Tree};
 
 /// A state at one cursor, to be kept as a checkpoint.
 #[derive(Clone, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Fork {
     /// The last entry that was applied.
     pub anchor: Cursor,

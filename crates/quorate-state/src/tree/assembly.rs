@@ -73,6 +73,7 @@ struct Oversize {
 
 /// What an accepted chunk brought that was not known.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Accepted {
     /// The ranks that the chunk covers with whole leaves; empty for a piece, or for a part of a
     /// leaf that is not whole yet.

@@ -44,6 +44,7 @@ const LEAF_HEAD: usize = 32;
 
 /// What to read of a tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Want {
     /// The rank of the first item.
     pub start: u64,
@@ -59,6 +60,7 @@ pub struct Want {
 
 /// A range of a tree, encoded with its proof.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Chunk {
     /// The encoded chunk.
     pub encoded: Bytes,

@@ -15,6 +15,7 @@ use super::{
 
 /// An item in which two trees differ.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Difference<'a> {
     /// The item's key.
     pub key: &'a [u8],

@@ -175,6 +175,7 @@ impl Writer {
 
 /// What an outline says to whoever has some of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Outlined {
     /// Ranks that are here: start included, end excluded.
     pub here: Vec<(u64, u64)>,

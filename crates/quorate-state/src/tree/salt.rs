@@ -37,6 +37,7 @@ const _: () = assert!(THRESHOLDS[MAX_HEIGHT as usize - 1] > 0);
 ///
 /// It is no secret among peers: it is part of snapshots and covered by their digest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Salt(pub [u8; 32]);
 
 impl Salt {

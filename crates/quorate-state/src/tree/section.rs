@@ -188,6 +188,7 @@ fn show_leaf(leaf: &Leaf, show: &mut dyn FnMut(&[u8]) -> bool) -> bool {
 /// The parts do not make the tree that was meant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the parts do not form a valid tree")]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct NotTheTree;
 
 /// Puts a tree together again from its parts.

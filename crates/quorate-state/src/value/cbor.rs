@@ -49,6 +49,7 @@ use crate::limits::CBOR_DEPTH;
 /// # Ok::<(), quorate_state::value::ValueError>(())
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Cbor<T>(pub T);
 
 impl<T> From<T> for Cbor<T> {

@@ -53,6 +53,7 @@ pub trait Collection: Sized {
 
 /// The access level of a handle that can read and write. The default.
 #[derive(Clone, Copy, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum ReadWrite {}
 
 /// The access level of a handle without write methods.
@@ -66,6 +67,7 @@ pub enum ReadWrite {}
 /// # }
 /// ```
 #[derive(Clone, Copy, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum ReadOnly {}
 
 /// The name and the types of a collection, as a constant that several programs can share.

@@ -27,6 +27,7 @@ use crate::{mailbox::shared::Shared, model::query::ReadError};
 
 /// The outcome of [`crate::Map::compare_exchange`] and [`crate::Cell::compare_exchange`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Exchange<V> {
     /// True if the stored value matched and was replaced.
     pub swapped: bool,

@@ -29,6 +29,7 @@ collection!(Once<V: [DeserializeOwned]>, CellView<V>, CellEvent<V>);
 
 /// The outcome of [`Once::set`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum FirstWrite<V> {
     /// This write set the value.
     Won,

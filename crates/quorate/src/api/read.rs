@@ -27,6 +27,7 @@ use crate::{
 
 /// The consistency of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Read {
     /// Reads this peer's state, which may be stale. Sends no messages.
     ///

@@ -57,6 +57,7 @@ pub struct Transaction<T = (), E = ()> {
 
 /// The branch of a [`Transaction`] that was applied, with the outcomes of its operations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Branch<T, E = ()> {
     /// All conditions held.
     Then(T),

@@ -33,6 +33,7 @@ use crate::{
 
 /// A write that a quorum has committed, with the outcome of applying it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Committed<O> {
     /// The write's log position. A [`crate::Read::AtLeast`] of this cursor sees the write.
     pub cursor: Cursor,

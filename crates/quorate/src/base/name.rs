@@ -15,6 +15,7 @@ use super::position::{parse_genesis, parse_number};
 ///
 /// The text form is `GENESIS/INDEX`, with the genesis in lower-case hexadecimal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct ClientId {
     /// The history in which the client is registered. The id is not valid in any other.
     pub genesis: GenesisId,
@@ -37,6 +38,7 @@ pub struct ClientId {
 /// # Ok::<(), quorate::NameError>(())
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct IdempotencyKey {
     /// The client that sends the write.
     pub client: ClientId,

@@ -22,6 +22,7 @@ use quorate_core::{Cursor, GenesisId, Index, Term};
 /// # Ok::<(), quorate::PositionError>(())
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Position {
     /// The history.
     pub genesis: GenesisId,

@@ -48,6 +48,7 @@ use crate::limits::{TICKET_ADDRESSES, TICKET_TEXT};
 /// assert_eq!(error.to_string(), "the ticket was cut short: copy all of it");
 /// ```
 #[derive(Clone, PartialEq, Eq)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Ticket {
     /// The network's name.
     pub network: String,

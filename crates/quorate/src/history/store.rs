@@ -42,6 +42,7 @@ pub trait Store: Send {
 /// [`Handler`](super::Handler) that takes a transaction may return `Err(Conflict.into())`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the transaction conflicted with another transaction")]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Conflict;
 
 /// A [`Store`] in memory, for a recovery that need not survive its process. Each transaction copies

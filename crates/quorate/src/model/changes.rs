@@ -87,6 +87,7 @@ pub(crate) enum Replayed {
 
 /// The starting point of a change stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Since {
     /// Just after this cursor of the current history, such as the cursor of a write or a snapshot.
     Cursor(Cursor),
@@ -99,6 +100,7 @@ pub enum Since {
 
 /// An insert, update or removal of one item.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Change<K, V> {
     /// The cursor of the entry that made the change, or of the snapshot that contained it.
     pub cursor: Cursor,

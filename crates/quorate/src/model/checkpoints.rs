@@ -92,6 +92,7 @@ impl Activity {
 
 /// The checkpoint that a peer loaded at startup.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct StartedFrom {
     /// The checkpoint's cursor. Later entries come from the log.
     pub cursor: Cursor,
@@ -105,6 +106,7 @@ pub struct StartedFrom {
 
 /// A failure to write or read a checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct CheckpointFailure {
     /// The time of the failure.
     pub at: DateTime<Utc>,

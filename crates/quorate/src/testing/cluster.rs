@@ -54,6 +54,7 @@ struct Slot {
 
 /// One peer of a cluster.
 #[derive(Clone, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct ClusterPeer {
     /// The peer's network handle.
     pub net: Network,

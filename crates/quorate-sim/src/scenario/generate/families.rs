@@ -33,6 +33,7 @@ use crate::{
 
 /// A scenario generator. [`AnyFamily`] also covers newer ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Family {
     /// All faults, as [`Scenario::draw`] generates them.
     General,

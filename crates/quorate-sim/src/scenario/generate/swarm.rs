@@ -35,6 +35,7 @@ use crate::{
 
 /// The options of the scenario generator.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct GenOptions {
     /// The number of peers.
     pub nodes: usize,
@@ -48,6 +49,7 @@ pub struct GenOptions {
 
 /// The kinds of faults that a generated scenario may contain.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Kinds {
     /// A subset of all kinds, chosen by the seed.
     #[default]
