@@ -4,6 +4,7 @@
 //! head, and is the only place where fencing and the safety of garbage collection are decided.
 
 pub(crate) mod history;
+pub(crate) mod succession;
 
 use quorate_core::{GenesisId, Index};
 use serde::{Deserialize, Serialize};
@@ -135,19 +136,16 @@ impl Catalog {
         &self.histories
     }
 
-    /// Returns the history `id`, or for `None` the newest history that has a restorable point.
+    /// Returns the history `id`, or for `None` the newest history that has a restorable point: of
+    /// those without a [`Catalog::successor`], the one that held the lease last.
     ///
     /// # Errors
     /// [`StoreError::Unknown`] or [`StoreError::NothingRestorable`].
     pub fn history(&self, id: Option<GenesisId>) -> Result<&History> {
-        let mut newest_first = self.histories.iter().rev();
         match id {
-            Some(id) => newest_first
-                .find(|history| history.info.id == id)
+            Some(id) => (self.histories.iter().rfind(|history| history.info.id == id))
                 .ok_or_else(|| StoreError::Unknown(format!("history {id}"))),
-            None => newest_first
-                .find(|history| history.restorable_index().is_some())
-                .ok_or(StoreError::NothingRestorable),
+            None => (self.by_preference().first().copied()).ok_or(StoreError::NothingRestorable),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::{io, path::PathBuf};
 
+use quorate_core::Index;
 use quorate_vault::{is_denied, is_out_of_space};
 
 /// An operation on a backup store failed. [`StoreError::hint`] gives the next step.
@@ -111,6 +112,21 @@ pub enum StoreError {
         /// The ranges that the backup has.
         available: String,
     },
+    /// The stored times do not show which index the group had reached at the target time.
+    #[error(
+        "cannot tell the state at {time}, because {reason}; it is probably between index {} and {}",
+        first.0, last.0
+    )]
+    UncertainTime {
+        /// The time that was asked for.
+        time: String,
+        /// The reason.
+        reason: String,
+        /// The earliest candidate.
+        first: Index,
+        /// The latest candidate.
+        last: Index,
+    },
     /// The backup has no restorable point yet.
     #[error("the backup has no restorable point yet")]
     NothingRestorable,
@@ -182,6 +198,10 @@ impl StoreError {
                 "the file system is read-only: mount it for writing"
             }
             Self::Request { .. } => "check that the store is reachable, then try again",
+            Self::Missing { object } if object.ends_with(crate::header::HEADER) => {
+                "put backup.json back from a copy; if the backup was deleted on purpose, delete \
+                 the objects that remain there"
+            }
             Self::Missing { .. } | Self::Damaged { .. } => {
                 "run `quorate backup verify --deep` on the backup to see all damage"
             }
@@ -189,6 +209,10 @@ impl StoreError {
             Self::Fenced => "no action is needed if another member writes the backup",
             Self::Conflict => "try again",
             Self::OutOfRange { .. } => "choose a target within a range, or none for the latest",
+            Self::UncertainTime { .. } => {
+                "choose the point with `--to-index N`; `quorate history` shows the change at each \
+                 index"
+            }
             Self::NothingRestorable => "wait until the group has uploaded its first snapshot",
             Self::Unknown(_) | Self::Invalid(_) => "`quorate backup list` shows the contents",
         };

@@ -13,7 +13,7 @@ use crate::{
     objects::Client,
 };
 
-const HEADER: &str = "backup.json";
+pub(crate) const HEADER: &str = "backup.json";
 const FORMAT: u32 = 1;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -43,13 +43,17 @@ impl Header {
         serde_json::to_vec(self).unwrap_or_default().into()
     }
 
-    /// Reads the header. Returns `None` if the location holds no object of a backup.
-    pub(crate) async fn read(client: &Client) -> Result<Option<Self>> {
+    /// Reads the header. Returns `None` if the location holds no backup.
+    ///
+    /// A writer whose store is deleted can leave segments and parts there. They are useless without
+    /// a journal, so they do not stop a caller that `creates` a new backup.
+    pub(crate) async fn read(client: &Client, creates: bool) -> Result<Option<Self>> {
         let limit = limits::SMALL_BYTES as u64;
         let mut stored = client.get(HEADER, limit).await?;
         if stored.is_none() {
+            let other = if creates { Kind::Floor } else { Kind::Part };
             if !client
-                .has_any(&[Kind::Journal, Kind::Summary, Kind::Part])
+                .has_any(&[Kind::Journal, Kind::Summary, other])
                 .await?
             {
                 return Ok(None);
@@ -79,7 +83,7 @@ impl Header {
         if client.create(HEADER, header.encode()).await? {
             return Ok(header);
         }
-        let other = Self::read(client).await?;
+        let other = Self::read(client, true).await?;
         other.ok_or_else(|| client.missing(HEADER))
     }
 

@@ -52,6 +52,9 @@ pub(crate) struct Journal {
     objects: Objects,
     pub(crate) author: Hash,
     pub(crate) view: View,
+    /// Whether the last request showed that the store has lost the view's newest record.
+    pub(crate) is_lost: bool,
+    idle_polls: u64,
 }
 
 impl Journal {
@@ -61,6 +64,8 @@ impl Journal {
             objects,
             author,
             view,
+            is_lost: false,
+            idle_polls: 0,
         })
     }
 
@@ -205,9 +210,8 @@ impl Journal {
     /// the new floors, or `None` if the journal was truncated beyond the view.
     async fn confirm(&self) -> Result<Option<View>> {
         let (mut view, head) = (self.view.clone(), self.view.catalog.head);
-        let name = Name::numbered(Kind::Journal, head).to_string();
         // This request comes first, so a record that a truncation has deleted implies a new floor.
-        let is_present = head == 0 || self.objects.client.exists(&name).await?;
+        let is_present = self.has_head().await?;
         self.read_floors(&mut view).await?;
         match view.floor <= head {
             true if !is_present => Err(self.lost()),
@@ -215,9 +219,48 @@ impl Journal {
         }
     }
 
+    /// Returns true if the store still has the view's newest record. A damaged record counts,
+    /// because a summary can replace it.
+    async fn has_head(&self) -> Result<bool> {
+        let catalog = &self.view.catalog;
+        if catalog.head == 0 {
+            return Ok(true);
+        }
+        let name = Name::numbered(Kind::Journal, catalog.head);
+        match self.objects.find(&name).await {
+            Ok(found) => Ok(found.is_some_and(|it| Hash::of(&it) == catalog.head_hash)),
+            Err(error) if error.is_damage() => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Refreshes the view with one request if nothing has changed. A truncation or a loss shows
+    /// only after [`limits::PRESENCE_POLLS`] calls, or at the next commit.
+    pub(crate) async fn refresh_idle(&mut self) -> Result<()> {
+        self.idle_polls += 1;
+        let next = Name::numbered(Kind::Journal, self.view.catalog.head + 1).to_string();
+        let checks_head = self.idle_polls.is_multiple_of(limits::PRESENCE_POLLS);
+        if self.is_lost
+            || self.objects.client.exists(&next).await?
+            || (checks_head && !self.has_head().await?)
+        {
+            return self.refresh(false).await;
+        }
+        Ok(())
+    }
+
     /// Reads the records that others have added. `listed` uses a listing, which is faster for many
     /// records and dearer for none.
     pub(crate) async fn refresh(&mut self, listed: bool) -> Result<()> {
+        let refreshed = self.try_refresh(listed).await;
+        match &refreshed {
+            Ok(()) => self.is_lost = false,
+            Err(error) => self.is_lost |= error.is_damage(),
+        }
+        refreshed
+    }
+
+    async fn try_refresh(&mut self, listed: bool) -> Result<()> {
         let mut ahead = self.view.clone();
         let read = match listed {
             true => self.read_listed(&mut ahead).await,
@@ -244,8 +287,13 @@ impl Journal {
     /// committed, so the caller derives its next attempt from the catalog.
     pub(crate) async fn commit(&mut self, change: Change) -> Result<()> {
         for _ in 0..limits::ATTEMPTS {
+            self.view.catalog.check(self.author, &change)?;
+            // A record in an emptied store would keep a new backup from starting there.
+            if !self.has_head().await? {
+                self.refresh(false).await?;
+                continue;
+            }
             let catalog = &self.view.catalog;
-            catalog.check(self.author, &change)?;
             let name = Name::numbered(Kind::Journal, catalog.head + 1);
             let content = json(&Record {
                 previous: catalog.head_hash,

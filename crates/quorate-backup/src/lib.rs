@@ -26,13 +26,15 @@
 //! - A deleted name is never used again, because a garbage collection starts a new generation. A
 //!   delete that arrives late cannot remove a live object.
 //! - A [`Writer`] never deletes. Only [`Reader::prune`] and [`Reader::compact`] do.
-//! - No decision compares the wall clocks of two machines.
+//! - The lease never depends on a wall clock. If stored times are in doubt, a prune keeps and a plan
+//!   refuses.
 //! - Invalid bytes cause an error that names the object, and no allocation beyond [`limits`].
 //!
 //! Start with [`StoreConfig`], then open a [`Reader`] or a [`Writer`].
 
 #![forbid(unsafe_code)]
 
+mod audit;
 mod cache;
 mod catalog;
 mod codec;
@@ -52,6 +54,7 @@ mod segment;
 mod status;
 mod task;
 pub mod testing;
+mod timeline;
 mod verify;
 mod writer;
 
@@ -75,7 +78,10 @@ pub use reader::Reader;
 pub use segment::{Chain, Mark, Segment};
 pub use status::{Gap, GapCause, HistoryStatus, Range, Status};
 pub use verify::{Problem, Report};
-pub use writer::{Position, Uploaded, Writer, lease::Role};
+pub use writer::{
+    Position, Uploaded, Writer,
+    lease::{LeaseStep, Role},
+};
 
 /// A wall-clock time, as the backup's writer saw it.
 pub type Time = chrono::DateTime<chrono::Utc>;

@@ -68,6 +68,25 @@ pub const ATTEMPTS: usize = 32;
 /// The default time after which a silent writer loses its lease.
 pub const LEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// An idle member checks at one in this many polls that the store still has its newest record.
+pub(crate) const PRESENCE_POLLS: u64 = 12;
+
+/// Clock readings that differ by no more than this do not contradict each other. It covers the skew
+/// of synchronized clocks.
+pub(crate) const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
+
+/// A stored time that is further ahead of the reader's clock comes from a wrong clock.
+pub(crate) const CLOCK_AHEAD: Duration = Duration::from_secs(5);
+
+/// The start of 2026 in Unix time. No backup is older, so an earlier time comes from a reset clock.
+pub(crate) const EARLIEST_TIME: i64 = 1_767_225_600;
+
+/// The most segments whose marks are read to place one time. Each clock error can add one.
+pub(crate) const TIME_SEGMENTS: usize = 32;
+
+/// Pauses longer than a prune's whole duration that do not count towards it.
+pub(crate) const SKIPPED_PAUSES: usize = 3;
+
 /// Pins of one history.
 pub const PINS: usize = 1024;
 

@@ -5,11 +5,16 @@ use quorate_core::{GenesisId, Index};
 
 use crate::{
     Time,
-    catalog::history::{ConfigRecord, History, HistoryInfo, Snapshot},
+    catalog::{
+        Catalog,
+        history::{ConfigRecord, History, HistoryInfo, Snapshot, Span},
+    },
     error::{Result, StoreError},
+    limits,
     reader::Reader,
     segment::Mark,
     status::Range,
+    timeline::{Located, Reading, Timeline, ends},
 };
 
 /// The point that a restore is to reach.
@@ -20,7 +25,8 @@ pub enum Target {
     Latest,
     /// The state after the entry at this index.
     Index(Index),
-    /// The newest index that is known to have been committed by this time.
+    /// The newest index that is known to have been committed by this time. A past time after the
+    /// last stored entry means that entry, with a warning in the plan.
     Time(Time),
 }
 
@@ -44,6 +50,8 @@ pub struct Plan {
     pub segments: u64,
     /// The bytes to download. [`History::plan`] gives an upper bound.
     pub bytes: u64,
+    /// The reasons why the plan may not be what was meant, as sentences. Show them to the user.
+    pub warnings: Vec<String>,
 }
 
 impl Plan {
@@ -82,6 +90,7 @@ impl History {
             configuration: configurations.rfind(|it| it.index <= target).cloned(),
             segments: spans.iter().map(|span| span.segments).sum(),
             bytes: snapshot.map_or(0, |it| it.bytes) + spans.iter().map(|it| it.bytes).sum::<u64>(),
+            warnings: Vec::new(),
         })
     }
 
@@ -103,19 +112,23 @@ impl History {
 }
 
 impl Reader {
-    /// Refreshes the catalog and plans a restore. The plan depends only on the backup's contents.
+    /// Refreshes the catalog and plans a restore.
     ///
     /// Without `history`, an index refers to the newest restorable history, and a time to the
     /// newest history that covers the time.
     ///
     /// # Errors
-    /// The target is not restorable, or the metadata that the plan needs cannot be read.
+    /// The target is not restorable, the stored times do not show the index at a time, or the
+    /// metadata that the plan needs cannot be read.
     pub async fn plan(&self, history: Option<GenesisId>, target: Target) -> Result<Plan> {
         match self.refresh().await {
             // A damaged journal hides the newest points, but the catalog before it is valid.
             Err(error) if error.is_damage() && target != Target::Latest => {
                 let plan = self.plan_known(history, target).await;
-                plan.map_err(|_| error)
+                // The hidden points may be before a time that is after the catalog's end.
+                let is_inside =
+                    |it: &Plan| matches!(target, Target::Index(_)) || it.warnings.is_empty();
+                plan.ok().filter(is_inside).ok_or(error)
             }
             Err(error) => Err(error),
             Ok(()) => loop {
@@ -137,21 +150,17 @@ impl Reader {
                 history.plan(latest.ok_or(StoreError::NothingRestorable)?)?
             }
             Target::Index(index) => history.plan(index)?,
-            Target::Time(time) => {
-                let covers = |it: &Range| it.first_time <= time && time <= it.last_time;
-                let candidates = catalog.histories.iter().rev();
-                let found = candidates
-                    .filter(|it| id.is_none_or(|id| id == it.info.id))
-                    .find_map(|it| Some((it, it.ranges().into_iter().rfind(covers)?)));
-                let Some((history, range)) = found else {
-                    return Err(out_of_range(text(time), &history.ranges()));
-                };
-                let mark = self.mark_at(history, range, time).await?;
-                let mut plan = history.plan(mark.index)?;
-                plan.time = Some(mark.time);
-                plan
-            }
+            Target::Time(time) => Box::pin(self.plan_time(&catalog, id, time)).await?,
         };
+        let last_writer = catalog.histories.last().filter(|_| id.is_none());
+        let source = catalog.history(Some(plan.history.id))?;
+        if let Some(other) = last_writer.filter(|it| source.supersedes(it)) {
+            plan.warnings.push(format!(
+                "the older history {} has written to the store after this one; pass its id to \
+                 restore it instead",
+                other.info.id.short()
+            ));
+        }
         let segments = self.segment_list(plan.history.id, plan.first_entry(), plan.target);
         let segments = segments.await?;
         plan.segments = segments.len() as u64;
@@ -160,25 +169,95 @@ impl Reader {
         Ok(plan)
     }
 
-    /// Returns the newest mark or snapshot of `range` at or before `time`.
-    async fn mark_at(&self, history: &History, range: Range, time: Time) -> Result<Mark> {
-        let snapshots = history.snapshots.iter();
-        let snapshots = snapshots.map(|it| Mark::new(it.index(), it.about.created));
-        let mut marks: Vec<Mark> = snapshots.collect();
-        let spans = history.spans(range.first, range.last);
-        if let Some(span) = spans.iter().rfind(|span| span.first_time <= time) {
-            let segments = self.expand(span).await?;
-            match segments.iter().rfind(|span| span.first_time <= time) {
-                Some(span) if span.last_time <= time => {
-                    marks.push(Mark::new(span.last.index, span.last_time));
+    /// Plans a restore to `time` from the first history that covers it, or else from the first one
+    /// that ends before it.
+    async fn plan_time(
+        &self,
+        catalog: &Catalog,
+        id: Option<GenesisId>,
+        time: Time,
+    ) -> Result<Plan> {
+        // A time in the future shows that this machine's clock is no measure for the stored ones.
+        let now = Some((self.clock.0)()).filter(|now| time <= *now + limits::CLOCK_TOLERANCE);
+        let (mut histories, mut ended) = (catalog.by_preference(), None::<(&History, Plan)>);
+        histories.retain(|it| id.is_none_or(|id| id == it.info.id));
+        for history in histories {
+            if ended.as_ref().is_some_and(|it| it.0.supersedes(history)) {
+                continue;
+            }
+            let mut timeline = Timeline::new(history, now);
+            self.add_marks(history, &mut timeline, time).await?;
+            let (reading, is_last) = match timeline.locate(time) {
+                Located::At(reading) => (reading, false),
+                Located::AfterEnd(reading) => (reading, true),
+                Located::Outside => continue,
+                Located::Uncertain(reason, first, last) => {
+                    return Err(StoreError::UncertainTime {
+                        time: text(time),
+                        reason: reason.to_owned(),
+                        first,
+                        last,
+                    });
                 }
-                Some(span) => marks.extend(self.read_segment(span).await?.marks),
-                None => {}
+            };
+            let Ok(mut plan) = history.plan(reading.index) else {
+                continue;
+            };
+            plan.time = Some(reading.time);
+            if timeline.has_errors() {
+                let warning = "a member's clock was wrong at some point of this history, so check \
+                               the restored state";
+                plan.warnings.push(warning.to_owned());
+            }
+            let next = reading.index.next();
+            if reading.time == time || !history.spans(next, next).is_empty() {
+                return Ok(plan);
+            }
+            if is_last && now.is_some() && ended.is_none() {
+                plan.warnings.push(format!(
+                    "the backup ends at {}, and cannot show whether the group had later writes",
+                    text(reading.time)
+                ));
+                ended = Some((history, plan));
             }
         }
-        marks.retain(|it| it.time <= time && range.first <= it.index && it.index <= range.last);
-        let newest = marks.into_iter().max_by_key(|mark| mark.index);
-        newest.ok_or_else(|| out_of_range(text(time), &[range]))
+        let ranges = catalog.history(id)?.ranges();
+        ended
+            .map(|it| it.1)
+            .ok_or_else(|| out_of_range(text(time), &ranges))
+    }
+
+    /// Adds the marks of the segments in which the timeline passes `time`.
+    pub(crate) async fn add_marks(
+        &self,
+        history: &History,
+        timeline: &mut Timeline,
+        time: Time,
+    ) -> Result<()> {
+        let (mut spans, mut reads) = (history.log.clone(), 0);
+        loop {
+            let crossings = timeline.crossings(time);
+            let hides_marks = |span: &Span| {
+                let is_inside = |at: &Index| {
+                    span.overlaps(*at, *at) && (*at > span.first.index || span.first_time <= time)
+                };
+                crossings.iter().any(is_inside)
+            };
+            let found = spans.iter().position(hides_marks);
+            let Some(at) = found.filter(|_| reads < limits::TIME_SEGMENTS) else {
+                return Ok(());
+            };
+            let span = spans.swap_remove(at);
+            if span.is_page() {
+                let segments = self.expand(&span).await?;
+                timeline.add(segments.iter().flat_map(ends));
+                spans.extend(segments);
+            } else {
+                let marks = self.read_segment(&span).await?.marks.into_iter();
+                timeline.add(marks.map(|Mark { index, time, .. }| Reading { index, time }));
+                reads += 1;
+            }
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use crate::{
         Catalog, Change,
         history::{PartRef, Snapshot, Span},
     },
-    config::StoreConfig,
+    config::{Clock, StoreConfig},
     error::{Result, StoreError},
     header::Header,
     journal::{Journal, View},
@@ -33,6 +33,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Reader {
     pub(crate) objects: Objects,
+    pub(crate) clock: Clock,
     cache: Option<Cache>,
     shared: Arc<Shared>,
 }
@@ -102,6 +103,7 @@ impl Reader {
         });
         let reader = Self {
             objects,
+            clock: config.clock.clone(),
             cache,
             shared,
         };
@@ -400,7 +402,7 @@ async fn find_header(config: &StoreConfig, create: bool) -> Result<(Client, Head
         Err(StoreError::NoBackup(_)) => return Err(absent()),
         connected => connected?,
     };
-    let header = match Header::read(&client).await? {
+    let header = match Header::read(&client, create).await? {
         Some(header) => header,
         None if create => Header::create(&client, config).await?,
         None => return Err(absent()),
@@ -424,7 +426,7 @@ async fn load(objects: &Objects, cache: Option<&Cache>) -> Result<(Journal, Opti
     for error in skipped {
         tracing::warn!(target: "quorate::backup", %error, "skipped a summary of the backup");
     }
-    if journal.view.catalog.head == 0 && objects.client.has_any(&Kind::CONTENT).await? {
+    if journal.view.catalog.head == 0 && has_own_content(objects).await? {
         // The first writer may have started after the journal was read.
         Box::pin(journal.refresh(true)).await?;
         if journal.view.catalog.head == 0 {
@@ -432,4 +434,20 @@ async fn load(objects: &Objects, cache: Option<&Cache>) -> Result<(Journal, Opti
         }
     }
     Ok((journal, damage))
+}
+
+/// Returns true if the store has content objects, other than leftovers of an earlier store at the
+/// same location. Those do not open with this store's keys.
+async fn has_own_content(objects: &Objects) -> Result<bool> {
+    for kind in Kind::CONTENT {
+        let listed = objects.client.list(kind, None).await?;
+        for name in listed.keys().take(1).chain(listed.keys().next_back()) {
+            match objects.find(name).await {
+                Ok(Some(_)) => return Ok(true),
+                Err(error) if !error.is_damage() => return Err(error),
+                _ => {}
+            }
+        }
+    }
+    Ok(false)
 }

@@ -25,6 +25,7 @@ use crate::{
     name::Kind,
     objects::Objects,
     task::blocking,
+    timeline::{Note, Reading},
 };
 
 /// A link of the hash chain. It covers all entries since the log's start or its last gap.
@@ -62,12 +63,23 @@ pub struct Mark {
     pub index: Index,
     /// The writer's wall clock. It is stored in whole microseconds.
     pub time: Time,
+    /// For a late mark, the earliest time at which its entries may have been committed, if known.
+    late: Option<Option<Time>>,
 }
 
 impl Mark {
     /// Creates a mark.
     pub fn new(index: Index, time: Time) -> Self {
-        Self { index, time }
+        let late = None;
+        Self { index, time, late }
+    }
+
+    /// States that the entries since the previous mark were committed at any time from `since` on,
+    /// and not just before this mark. A plan refuses the times in between.
+    #[must_use]
+    pub fn late(mut self, since: Option<Time>) -> Self {
+        self.late = Some(since);
+        self
     }
 }
 
@@ -93,9 +105,15 @@ impl Segment {
 
     /// Takes the entries for one segment from the front of `entries`.
     ///
-    /// The segment gets a mark at its last entry. Its times are at least `not_before`, so times
-    /// never go back when a clock does or when another machine takes over.
-    pub(crate) fn cut(first: Index, entries: &[Entry], marks: &[Mark], not_before: Time) -> Self {
+    /// The segment gets a mark at its last entry, at `now` if `marks` has none. `previous` is the
+    /// history's last stored reading. The notes must be stored before the segment.
+    pub(crate) fn cut(
+        first: Index,
+        entries: &[Entry],
+        marks: &[Mark],
+        previous: Option<Reading>,
+        now: Time,
+    ) -> (Self, Vec<Note>) {
         let mut bytes = 0;
         let fitting = entries
             .iter()
@@ -118,17 +136,39 @@ impl Segment {
             .copied()
             .collect();
         marks.sort_by_key(|mark| (mark.index, mark.time));
-        marks.push(Mark::new(last, chrono::Utc::now()));
-        let mut micros = not_before.timestamp_micros().max(0);
+        marks.push(Mark::new(last, now));
+        let (mut notes, mut previous) = (Vec::new(), previous);
         for mark in marks {
             let index = mark.index.min(last);
-            if segment.marks.last().is_none_or(|it| it.index < index) {
-                micros = micros.max(mark.time.timestamp_micros());
-                let time = DateTime::from_timestamp_micros(micros).unwrap_or(not_before);
-                segment.marks.push(Mark::new(index, time));
+            if segment.marks.last().is_some_and(|it| it.index >= index) {
+                continue;
             }
+            let micros = mark.time.timestamp_micros().max(0);
+            let time = DateTime::from_timestamp_micros(micros).unwrap_or_default();
+            let mut after = Reading { index, time };
+            // The first reading of a history has no earlier time that a restore could ask for.
+            if let Some(before) = previous {
+                if time < before.time - limits::CLOCK_TOLERANCE {
+                    notes.push(Note::Step { before, after });
+                } else {
+                    after.time = time.max(before.time);
+                }
+                let first = before.index.next().max(first);
+                match (mark.late, notes.last_mut()) {
+                    (None, _) => {}
+                    (Some(_), Some(Note::Late { last, .. })) if last.next() == first => {
+                        *last = index;
+                    }
+                    (Some(since), _) => {
+                        let last = index;
+                        notes.push(Note::Late { first, last, since });
+                    }
+                }
+            }
+            segment.marks.push(Mark::new(index, after.time));
+            previous = Some(after);
         }
-        segment
+        (segment, notes)
     }
 
     /// Drops the entries outside `first..=last`, which must overlap the segment.
@@ -253,7 +293,7 @@ mod tests {
             body: Body::Command(command.into()),
         };
         let entries: Vec<Entry> = commands.into_iter().map(entry).collect();
-        Segment::cut(Index(5), &entries, &[], Time::default())
+        Segment::cut(Index(5), &entries, &[], None, Time::default()).0
     }
 
     proptest! {

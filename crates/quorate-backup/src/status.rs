@@ -19,9 +19,9 @@ pub struct Range {
     pub first: Index,
     /// The last index.
     pub last: Index,
-    /// The earliest time that a restore can target.
+    /// The time of the first index, on the clock of the member that stored it.
     pub first_time: Time,
-    /// The latest time that a restore can target.
+    /// The time of the last index, on the clock of the member that stored it.
     pub last_time: Time,
 }
 
@@ -95,7 +95,7 @@ pub struct Status {
     pub group: Option<String>,
     /// The holder of the lease; see [`Catalog::writer`].
     pub writer: Option<String>,
-    /// All histories, newest last.
+    /// All histories. The one that held the lease most recently is last.
     pub histories: Vec<HistoryStatus>,
 }
 
@@ -142,14 +142,15 @@ impl History {
         for (first, first_time) in bases {
             let (mut last, mut last_time) = (first, first_time);
             let run = runs.get(runs.partition_point(|run| run.1.last.index < first));
-            if let Some((_, end)) = run.filter(|run| run.0.first.index <= first.next()) {
-                (last, last_time) = (end.last.index, end.last_time.max(first_time));
+            let run = run.filter(|run| run.0.first.index <= first.next());
+            if let Some((_, end)) = run.filter(|run| run.1.last.index > first) {
+                (last, last_time) = (end.last.index, end.last_time);
             }
             match ranges.last_mut().filter(|it| it.last.next() >= first) {
                 Some(range) => {
-                    range.last = range.last.max(last);
-                    range.first_time = range.first_time.min(first_time);
-                    range.last_time = range.last_time.max(last_time);
+                    if last >= range.last {
+                        (range.last, range.last_time) = (last, last_time);
+                    }
                 }
                 None => ranges.push(Range {
                     first,

@@ -1,6 +1,9 @@
 //! Verification of every object that the catalog refers to.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use futures::{StreamExt, stream};
 use quorate_vault::Depth;
@@ -71,11 +74,15 @@ pub(crate) enum Need {
 }
 
 impl Need {
-    pub(crate) fn bytes(&self) -> u64 {
+    fn object(&self) -> ObjectRef {
         match self {
-            Self::Log(span) => span.object.bytes,
-            Self::Snapshot(object, _) => object.bytes,
+            Self::Log(span) => span.object,
+            Self::Snapshot(object, _) => *object,
         }
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.object().bytes
     }
 
     fn role(&self) -> String {
@@ -90,7 +97,7 @@ impl Need {
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     pub(crate) needed: BTreeMap<Name, Need>,
-    damage: BTreeMap<Name, StoreError>,
+    pub(crate) damage: BTreeMap<Name, StoreError>,
 }
 
 impl Inventory {
@@ -103,6 +110,12 @@ impl Inventory {
             }
             Err(error) => Err(error),
         }
+    }
+
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        let role = |name| self.needed.get(name).map(Need::role).unwrap_or_default();
+        let damage = self.damage.iter();
+        damage.map(|it| Problem::of(it.1, &role(it.0))).collect()
     }
 
     /// Fails with the first damage.
@@ -129,7 +142,7 @@ impl Reader {
         let catalog = view.catalog;
         let mut inventory = Box::pin(reader.inventory(&catalog)).await?;
         let is_deep = depth == Depth::Deep;
-        reader.check_objects(&mut inventory, |_| is_deep).await?;
+        reader.check_objects(&mut inventory, |_, _| is_deep).await?;
         if !inventory.damage.is_empty() {
             // A concurrent prune or compaction deletes objects that the older catalog needed.
             let (newer, _) = Box::pin(reader.verify_journal()).await?;
@@ -140,9 +153,9 @@ impl Reader {
                     .retain(|name, _| newer.needed.contains_key(name));
             }
         }
-        for (name, error) in &inventory.damage {
-            let role = inventory.needed.get(name).map(Need::role);
-            problems.push(Problem::of(error, &role.unwrap_or_default()));
+        problems.extend(inventory.problems());
+        for history in &catalog.histories {
+            problems.extend(Box::pin(reader.check_terms(history)).await?);
         }
         let statuses: Vec<_> = catalog.histories.iter().map(History::status).collect();
         Ok(Report {
@@ -152,6 +165,31 @@ impl Reader {
             objects: inventory.needed.len() as u64,
             bytes: inventory.needed.values().map(Need::bytes).sum(),
         })
+    }
+
+    /// Checks that the terms of a history's segments and snapshots fit one log.
+    async fn check_terms(&self, history: &History) -> Result<Option<Problem>> {
+        let mut cursors = Vec::from_iter(history.snapshots.iter().map(|it| it.about.cursor));
+        let mut segments = self.expand_all(history.log.clone());
+        while let Some(span) = segments.next().await {
+            match span {
+                Ok(span) => cursors.extend([span.first, span.last]),
+                // The inventory reports the page.
+                Err(error) if error.is_damage() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        cursors.sort_by_key(|cursor| (cursor.index, Reverse(cursor.term)));
+        let mixed = cursors.windows(2).find(|it| it[1].term < it[0].term);
+        Ok(mixed.map(|pair| {
+            let object = format!("history {}", history.info.id.short());
+            let message = format!(
+                "{object} mixes two logs: cursor {} follows cursor {}. The group was probably put \
+                 back from a copy, and the points from there to the next snapshot are wrong",
+                pair[1], pair[0]
+            );
+            Problem::new(object, message)
+        }))
     }
 
     /// Loads the catalog from the store, and reads all records and summaries above the floor.
@@ -248,19 +286,21 @@ impl Reader {
         Ok(inventory)
     }
 
-    /// Reads the segments and parts that `must_read` selects, and those that the listing lacks or
-    /// shows with another size. A listing alone never proves damage.
+    /// Reads the segments and parts that `must_read` selects, and the objects that the listing
+    /// lacks or shows with another size. A listing alone never proves damage.
     pub(crate) async fn check_objects(
         &self,
         inventory: &mut Inventory,
-        must_read: impl Fn(&Need) -> bool,
+        must_read: impl Fn(&Name, &Need) -> bool,
     ) -> Result<()> {
-        let mut listed = self.objects.client.list(Kind::Segment, None).await?;
-        listed.append(&mut self.objects.client.list(Kind::Part, None).await?);
+        let mut listed = BTreeMap::new();
+        for kind in BTreeSet::from_iter(inventory.needed.keys().map(|name| name.kind)) {
+            listed.append(&mut self.objects.client.list(kind, None).await?);
+        }
         let mut suspects = Vec::new();
         for (name, need) in &inventory.needed {
             let is_data = matches!(name.kind, Kind::Segment | Kind::Part);
-            if is_data && (must_read(need) || listed.get(name) != Some(&need.bytes())) {
+            if (is_data && must_read(name, need)) || listed.get(name) != Some(&need.bytes()) {
                 suspects.push((name.clone(), need.clone()));
             }
         }
@@ -269,10 +309,14 @@ impl Reader {
             let reader = reader.clone();
             async move {
                 let read = match need {
-                    Need::Log(span) => reader.read_segment(&span).await.map(drop),
-                    Need::Snapshot(part, _) => {
-                        reader.objects.read(Kind::Part, part).await.map(drop)
+                    Need::Log(span) if !span.is_page() => {
+                        reader.read_segment(&span).await.map(drop)
                     }
+                    need => reader
+                        .objects
+                        .read(name.kind, need.object())
+                        .await
+                        .map(drop),
                 };
                 (name, read)
             }

@@ -22,6 +22,7 @@ use crate::{
     limits,
     reader::Reader,
     segment::{Chain, Mark, Segment},
+    timeline::{self, Note},
 };
 
 /// The progress of one history's backup, as the store records it.
@@ -36,6 +37,8 @@ pub struct Position {
     pub configuration: Option<ConfigRecord>,
     /// The newest restorable index.
     pub restorable: Option<Index>,
+    /// The last segment that was appended. Its object may have been pruned or merged since.
+    pub tip: Option<Span>,
 }
 
 /// The work that an upload did.
@@ -115,6 +118,7 @@ impl Writer {
             snapshot: history.snapshots.last().map(Snapshot::index),
             configuration: history.configurations.last().cloned(),
             restorable: history.restorable_index(),
+            tip: history.tip.clone(),
         }
     }
 
@@ -180,6 +184,7 @@ impl Writer {
         }
         let (mut uploaded, mut conflicts) = (Uploaded::default(), 0);
         loop {
+            self.require_store().await?;
             let catalog = self.reader.catalog();
             let (tip, generation) = (self.writable(&catalog)?.tip.clone(), catalog.generation);
             drop(catalog);
@@ -190,24 +195,97 @@ impl Writer {
             let Some(rest) = entries.get(stored..).filter(|rest| !rest.is_empty()) else {
                 break;
             };
-            let not_before = tip.as_ref().map(|tip| tip.last_time).unwrap_or_default();
+            let previous = tip.as_ref().map(|tip| timeline::ends(tip)[1]);
             let chain = match tip.filter(|tip| tip.last.index.next() == next) {
                 Some(tip) => tip.chain_out,
                 None => Chain::start(self.info.id, next),
             };
-            let segment = Segment::cut(next, rest, marks, not_before);
+            let now = (self.reader.clock.0)();
+            let (segment, notes) = Segment::cut(next, rest, marks, previous, now);
             let span = segment
                 .write(&self.reader.objects, generation, chain)
                 .await?;
             uploaded.bytes += span.bytes;
             uploaded.objects += 1;
-            match self.reader.commit(Change::Segment(Box::new(span))).await {
+            match self.commit_segment(span, &notes).await {
                 Err(StoreError::Conflict) if conflicts < limits::ATTEMPTS => conflicts += 1,
                 result => result?,
             }
         }
         self.tidy().await;
         Ok(uploaded)
+    }
+
+    /// Fails while the store lacks its journal, so that a retry does not fill an unmounted path.
+    async fn require_store(&self) -> Result<()> {
+        let mut guard = self.reader.lock().await;
+        match guard.journal.is_lost {
+            true => Box::pin(guard.journal.refresh(false)).await,
+            false => Ok(()),
+        }
+    }
+
+    async fn commit_segment(&self, span: Span, notes: &[Note]) -> Result<()> {
+        let catalog = self.reader.catalog();
+        if let Some(attribute) = self.writable(&catalog)?.attribute_for(notes) {
+            // Taking the lease again is the only record of format 1 that adds attributes.
+            self.reader
+                .commit(self.acquire(&catalog, attribute))
+                .await?;
+        }
+        drop(catalog);
+        self.reader.commit(Change::Segment(Box::new(span))).await
+    }
+
+    /// Returns the earliest link of the stored log's hash chain that is not before `index`, with
+    /// the index of the entry before the link.
+    ///
+    /// A member folds [`Chain::next`] over its own entries from there, and compares the result with
+    /// [`Position::tip`], to learn whether the store has its log. Reads at most a page and a
+    /// segment.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub async fn link_from(&self, index: Index) -> Result<Option<(Index, Chain)>> {
+        let catalog = self.reader.catalog();
+        let history = catalog.history(Some(self.info.id)).ok();
+        let Some((history, tip)) = history.and_then(|it| Some((it, it.tip.as_ref()?))) else {
+            return Ok(None);
+        };
+        let before = |span: &Span| (Index(span.first.index.0 - 1), span.chain_in);
+        let mut links = vec![before(tip), (tip.last.index, tip.chain_out)];
+        let run = history.log.chunk_by(Span::precedes).next_back();
+        let run = run.filter(|run| run.last().is_some_and(|it| it.last == tip.last));
+        let run = run.unwrap_or_default();
+        links.extend(run.iter().map(before));
+        let is_split = |it: &&Span| it.first.index <= index && index < it.last.index;
+        let mut found = run.iter().find(is_split).cloned();
+        // A missing object only means that fewer entries are compared.
+        let tolerate = |error: StoreError| {
+            if error.is_damage() {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        };
+        if let Some(page) = found.take_if(|span| span.is_page()) {
+            let segments = self.reader.expand(&page).await;
+            let segments = segments.or_else(|it| tolerate(it).map(|()| Vec::new()))?;
+            links.extend(segments.iter().map(before));
+            found = segments.iter().find(is_split).cloned();
+        }
+        if let Some(span) = found {
+            match self.reader.read_segment(&span).await {
+                Ok(segment) => {
+                    let entries = (span.first.index.0..=index.0).zip(&segment.entries);
+                    let next = |link: Chain, (at, entry)| link.next(Index(at), entry);
+                    links.push((index, entries.fold(span.chain_in, next)));
+                }
+                Err(error) => tolerate(error)?,
+            }
+        }
+        links.retain(|link| link.0 >= index);
+        Ok(links.into_iter().min_by_key(|link| link.0))
     }
 
     /// Writes a page and a summary if they are due. The data is already committed, so a failure is

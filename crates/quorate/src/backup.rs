@@ -33,6 +33,8 @@ pub(crate) mod replay;
 mod restore;
 mod status;
 pub(crate) mod tap;
+#[cfg(test)]
+mod tests;
 mod verify;
 
 pub use error::{BackupError, RestoreError};

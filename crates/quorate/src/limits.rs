@@ -253,6 +253,28 @@ pub const BACKUP_POLL: Duration = Duration::from_millis(100);
 /// Time marks that wait for an upload. Beyond this number, every second mark is dropped.
 pub const BACKUP_MARKS: usize = 16_384;
 
+/// The delay beyond which a time mark is stored as late, so that a restore does not rely on it.
+#[cfg(feature = "backup")]
+pub(crate) const BACKUP_MARK_DELAY: Duration = Duration::from_secs(1);
+
+/// Entries that are stored before a snapshot after a gap. They let the next writer check that the
+/// snapshot is of its own log.
+#[cfg(feature = "backup")]
+pub(crate) const BACKUP_TAIL_ENTRIES: u64 = 16;
+
+/// The least time between two audits of the newest point, and so the longest delay after an upload.
+#[cfg(feature = "backup")]
+pub(crate) const BACKUP_AUDIT_NEWEST: Duration = Duration::from_secs(20);
+
+/// The time between two audits of all points while they fail.
+#[cfg(feature = "backup")]
+pub(crate) const BACKUP_AUDIT_RETRY: Duration = Duration::from_secs(60);
+
+/// How long the log stays held after a backup has stopped. A peer that is shutting down thus keeps
+/// the entries that the store lacks for its next start.
+#[cfg(feature = "backup")]
+pub(crate) const BACKUP_HOLD_GRACE: Duration = Duration::from_secs(60);
+
 /// The longest backoff after a failed upload.
 pub const BACKUP_BACKOFF: Duration = Duration::from_secs(10);
 

@@ -147,9 +147,9 @@ fn queues_are_bounded() {
 #[test]
 fn nobody_sleeps() {
     let mut violations = search(&rust_files(), &["thread::sleep"]);
-    // That file sleeps only on a paused clock, and checks that it is paused.
+    // Such a file sleeps only on a paused clock, and checks that it is paused.
     let mut tests = test_files();
-    tests.retain(|file| !file.path.ends_with("/history/simulated_time.rs"));
+    tests.retain(|file| !file.path.ends_with("/simulated_time.rs"));
     violations.extend(search(&tests, &["time::sleep", "sleep_until"]));
     report(
         "nobody sleeps and hopes",

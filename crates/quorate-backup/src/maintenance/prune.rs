@@ -14,8 +14,10 @@ use crate::{
     },
     error::{Result, StoreError},
     limits,
+    name::Name,
     reader::Reader,
     status::Status,
+    timeline::Timeline,
     verify::Need,
 };
 
@@ -29,7 +31,8 @@ pub struct Retention {
     /// Keeps this many of the newest snapshots, and every index after the oldest of them.
     pub keep_last: Option<usize>,
     /// Keeps every point within this duration before the history's newest point. The duration does
-    /// not count from the current time, so a wrong clock or a stopped group expires nothing.
+    /// not count from the current time, so a stopped group expires nothing. A point whose stored
+    /// time is in doubt stays.
     pub keep_for: Option<Duration>,
     /// Keeps all segments, for recovery from history.
     pub keep_log: bool,
@@ -49,27 +52,8 @@ pub struct Pruned {
     pub deleted_bytes: u64,
     /// The backup after the prune.
     pub status: Status,
-}
-
-impl Retention {
-    /// Returns the index from which everything stays: that of a snapshot, or 0.
-    fn horizon(&self, history: &History) -> Index {
-        let snapshots = &history.snapshots;
-        let index = |snapshot: Option<&Snapshot>| snapshot.map_or(Index(0), Snapshot::index);
-        let by_count = self
-            .keep_last
-            .map(|count| snapshots.iter().rev().nth(count.max(1) - 1));
-        let by_age = self.keep_for.map(|age| {
-            let newest = history.ranges().last()?.last_time;
-            let cutoff = newest.checked_sub_signed(TimeDelta::from_std(age).ok()?)?;
-            snapshots
-                .iter()
-                .take_while(|it| it.about.created <= cutoff)
-                .last()
-        });
-        let horizons = by_count.into_iter().chain(by_age).map(index);
-        horizons.min().unwrap_or(Index(0))
-    }
+    /// The reasons why more than the policy asks for may have stayed, as sentences.
+    pub warnings: Vec<String>,
 }
 
 /// The snapshots and entries of one history that stay.
@@ -80,12 +64,12 @@ struct Kept {
 }
 
 impl Kept {
-    fn new(history: &History, retention: &Retention) -> Self {
+    fn new(history: &History, horizon: Index) -> Self {
         let base = |index| history.snapshots.iter().rfind(|it| it.index() <= index);
         let pins = history.pins.iter().map(|pin| pin.index);
         let pinned = pins.map(|index| (base(index).map_or(Index(0), Snapshot::index), index));
         Self {
-            horizon: retention.horizon(history),
+            horizon,
             pinned: pinned.collect(),
         }
     }
@@ -141,7 +125,8 @@ impl Reader {
             }
         }
         let mut inventory = Box::pin(self.inventory(&after)).await?;
-        let is_newest = |it: &Need| matches!(it, Need::Snapshot(_, at) if must_read.contains(at));
+        let is_newest =
+            |_: &Name, it: &Need| matches!(it, Need::Snapshot(_, at) if must_read.contains(at));
         self.check_objects(&mut inventory, is_newest).await?;
         inventory.require_intact()?;
         let (deleted, status) = if dry_run || catalog.head == 0 {
@@ -169,7 +154,68 @@ impl Reader {
             deleted_objects: deleted.objects,
             deleted_bytes: deleted.bytes,
             status,
+            warnings: self.clock_warnings(catalog, retention),
         })
+    }
+
+    fn clock_warnings(&self, catalog: &Catalog, retention: &Retention) -> Vec<String> {
+        let now = Some((self.clock.0)());
+        let histories = catalog
+            .histories
+            .iter()
+            .filter(|_| retention.keep_for.is_some());
+        let warning = |history: &History| {
+            format!(
+                "history {} has times that go back or are ahead of this machine's clock, so points \
+                 of uncertain age were kept",
+                history.info.id.short()
+            )
+        };
+        let doubtful = histories.filter(|it| Timeline::new(it, now).has_errors());
+        doubtful.map(warning).collect()
+    }
+
+    /// Returns the index from which everything stays: that of a snapshot, or 0.
+    async fn horizon(&self, history: &History, retention: &Retention) -> Result<Index> {
+        let nth_newest = |count: usize| history.snapshots.iter().rev().nth(count.max(1) - 1);
+        let by_count = retention
+            .keep_last
+            .map(|it| nth_newest(it).map(Snapshot::index));
+        let by_age = match retention.keep_for {
+            Some(age) => Some(self.snapshot_older_than(history, age).await?),
+            None => None,
+        };
+        let horizons = by_count.into_iter().chain(by_age);
+        Ok(horizons.min().flatten().unwrap_or(Index(0)))
+    }
+
+    /// Returns the newest snapshot that is certainly `age` older than the history's newest point.
+    async fn snapshot_older_than(&self, history: &History, age: Duration) -> Result<Option<Index>> {
+        let mut timeline = Timeline::new(history, Some((self.clock.0)()));
+        let Some((newest, age)) = timeline.newest().zip(TimeDelta::from_std(age).ok()) else {
+            return Ok(None);
+        };
+        let Some(mut cutoff) = newest.checked_sub_signed(age) else {
+            return Ok(None);
+        };
+        // A clock that jumps ahead looks like a pause. If this machine has the same wrong clock,
+        // nothing tells them apart, so one pause never uses up the whole duration.
+        for _ in 0..limits::SKIPPED_PAUSES {
+            match self.add_marks(history, &mut timeline, cutoff).await {
+                // A prune is how damaged segments are removed.
+                Err(error) if !error.is_damage() => return Err(error),
+                _ => {}
+            }
+            let step = timeline.step_over(cutoff);
+            let Some((before, after)) = step.filter(|it| it.1 - it.0 > age) else {
+                break;
+            };
+            match before.checked_sub_signed(age.min(after - cutoff)) {
+                Some(earlier) => cutoff = earlier,
+                None => return Ok(None),
+            }
+        }
+        Ok(timeline.snapshot_by(history, cutoff))
     }
 
     /// Plans the prune of one history. The segments that stay of a page are not paged again yet.
@@ -180,7 +226,7 @@ impl Reader {
         retention: &Retention,
     ) -> Result<Rewrite> {
         let (kept, mut rewrite) = (
-            Kept::new(history, retention),
+            Kept::new(history, Box::pin(self.horizon(history, retention)).await?),
             Rewrite::new(catalog, history),
         );
         let snapshots = history.snapshots.iter().map(Snapshot::index);

@@ -5,14 +5,14 @@
 //! arrives in time, measured on the challenger's own monotonic clock, the challenger takes the
 //! lease. The timing affects only availability: the journal's order fences the former holder.
 
-use std::{sync::PoisonError, time::Duration};
+use std::{collections::BTreeMap, sync::PoisonError, time::Duration};
 
 use quorate_core::{GenesisId, Index};
 use tokio::time::Instant;
 
 use super::Writer;
 use crate::{
-    catalog::{Catalog, Change, Lease},
+    catalog::{Catalog, Change, Lease, succession::SEQUENCE},
     error::{Result, StoreError},
 };
 
@@ -39,6 +39,17 @@ pub enum Role {
     },
 }
 
+/// A change of the lease that is due; see [`Writer::lease_step`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct LeaseStep {
+    /// The step makes this member the writer, so its log must continue the stored one.
+    pub acquires: bool,
+    /// The step claims the store against another history, so this history must have a quorum.
+    pub needs_quorum: bool,
+    change: Change,
+}
+
 /// This member's observation of another member's lease.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
@@ -62,24 +73,71 @@ impl Writer {
     /// Reads the journal, and takes, keeps or waits for the lease. `applied` is the newest index
     /// that this member could back up.
     ///
-    /// Call this at least four times per lease timeout, also during uploads. It costs three reads,
-    /// and writes only when the lease is contested.
+    /// Call this at least four times per lease timeout while there is something to upload or the
+    /// lease is contested, and otherwise after at most 0.6 timeouts. It costs three reads, and
+    /// writes only when the lease is contested.
     ///
     /// - A free lease of this history is taken at once.
     /// - A standby that has entries which the store lacks takes over from a silent holder after the
     ///   timeout. A holder that is behind the standby stays silent, so a member that is cut off
     ///   from its group does not keep the lease.
     /// - A member of another history takes over only if no member of the holder's history has
-    ///   answered for a whole timeout.
+    ///   answered for 1.3 timeouts. A history that has replaced the holder's takes over at once.
+    ///
+    /// This method takes every step that is due. A caller that can check the conditions of a
+    /// [`LeaseStep`] uses [`Self::refresh`], [`Self::lease_step`] and [`Self::advance`] instead.
     ///
     /// # Errors
     /// The store fails, has lost data, or now belongs to another group.
     pub async fn poll(&self, applied: Index) -> Result<Role> {
-        Box::pin(self.reader.lock().await.journal.refresh(false)).await?;
+        self.refresh(false).await?;
+        self.advance(self.lease_step(applied)).await
+    }
+
+    /// Reads the journal with three requests. If `is_idle`, one request usually does, but it takes
+    /// up to twelve calls to notice a store that has lost data.
+    ///
+    /// # Errors
+    /// Those of [`Self::poll`].
+    pub async fn refresh(&self, is_idle: bool) -> Result<()> {
+        let mut guard = self.reader.lock().await;
+        match is_idle {
+            true => Box::pin(guard.journal.refresh_idle()).await?,
+            false => Box::pin(guard.journal.refresh(false)).await?,
+        }
+        self.check_group(&guard.journal.view.catalog)
+    }
+
+    /// Returns the step that [`Self::poll`] would take, without a request.
+    pub fn lease_step(&self, applied: Index) -> Option<LeaseStep> {
         let catalog = self.reader.catalog();
-        self.check_group(&catalog)?;
-        if let Some(change) = self.next_step(&catalog, applied) {
-            match self.reader.commit(change).await {
+        let change = self.next_step(&catalog, applied)?;
+        let is_disputed = |lease: &Lease| {
+            let is_foreign = lease.challenge.is_some_and(|it| it.applied == Index(0));
+            is_foreign || lease.history != self.info.id
+        };
+        Some(LeaseStep {
+            acquires: matches!(change, Change::Acquire { .. }),
+            needs_quorum: catalog.lease.as_ref().is_some_and(is_disputed),
+            change,
+        })
+    }
+
+    /// Returns true if the lease was released or challenged within the last two timeouts.
+    pub fn is_lease_contested(&self) -> bool {
+        self.reader.catalog().lease.as_ref().is_some_and(|lease| {
+            let is_recent = self.observe(lease).0 / 2 < Duration::from_millis(lease.timeout_ms);
+            is_recent && (lease.released || lease.challenge.is_some())
+        })
+    }
+
+    /// Commits a step unless the lease has changed meanwhile, and returns this member's role.
+    ///
+    /// # Errors
+    /// Those of [`Self::poll`]. [`StoreError::Conflict`] if nobody has ever held the lease.
+    pub async fn advance(&self, step: Option<LeaseStep>) -> Result<Role> {
+        if let Some(step) = step {
+            match self.reader.commit(step.change).await {
                 Ok(()) => self.reader.save_cache().await,
                 Err(StoreError::Conflict | StoreError::Fenced) => {}
                 Err(error) => return Err(error),
@@ -119,14 +177,29 @@ impl Writer {
         (watch.silence(lease), watch.saw_renewal)
     }
 
-    fn next_step(&self, catalog: &Catalog, applied: Index) -> Option<Change> {
-        let renewed = catalog.renewed();
-        let acquire = || Change::Acquire {
-            renewed,
+    /// Returns the change that takes the lease, and adds `attributes` to the history.
+    pub(super) fn acquire(
+        &self,
+        catalog: &Catalog,
+        attributes: BTreeMap<String, String>,
+    ) -> Change {
+        let mut info = Box::new(self.info.as_ref().clone());
+        info.attributes.extend(attributes);
+        if catalog.history(Some(info.id)).is_err() {
+            let sequence = catalog.histories.len().to_string();
+            info.attributes.insert(SEQUENCE.to_owned(), sequence);
+        }
+        Change::Acquire {
+            renewed: catalog.renewed(),
             holder: self.holder.as_ref().to_owned(),
             timeout_ms: u64::try_from(self.timeout.as_millis()).unwrap_or(u64::MAX),
-            info: Box::new(self.info.as_ref().clone()),
-        };
+            info,
+        }
+    }
+
+    fn next_step(&self, catalog: &Catalog, applied: Index) -> Option<Change> {
+        let renewed = catalog.renewed();
+        let acquire = || self.acquire(catalog, BTreeMap::new());
         let Some(lease) = &catalog.lease else {
             return Some(acquire());
         };
@@ -137,11 +210,21 @@ impl Writer {
         let (silence, saw_renewal) = self.observe(lease);
         let timeout = Duration::from_millis(lease.timeout_ms);
         let challenge = |applied| Change::Challenge { renewed, applied };
+        let is_behind = || self.position().restorable < Some(applied);
         if lease.history != self.info.id {
-            // The wait for a released lease lets a standby of its own history take it first.
+            let own = catalog.history(Some(self.info.id)).ok();
+            if own
+                .zip(catalog.histories.last())
+                .is_some_and(|it| it.0.supersedes(it.1))
+            {
+                return Some(acquire());
+            }
+            // Both waits let an idle standby of the holder's history, which polls every 0.6
+            // timeouts, take the lease first.
             return match (lease.released, lease.challenge) {
-                (true, _) => (silence >= timeout / 4).then(acquire),
-                (false, Some(_)) => (silence >= timeout).then(acquire),
+                _ if own.is_some_and(|it| catalog.successor(it).is_some()) && !is_behind() => None,
+                (true, _) => (silence >= timeout / 10 * 7).then(acquire),
+                (false, Some(_)) => (silence >= timeout / 10 * 13).then(acquire),
                 (false, None) => (!saw_renewal || silence >= timeout * RECHALLENGE_TIMEOUTS)
                     .then(|| challenge(Index(0))),
             };
@@ -150,7 +233,6 @@ impl Writer {
         if lease.released || (*lease.holder == *self.holder && !saw_renewal) {
             return Some(acquire());
         }
-        let is_behind = || self.position().restorable < Some(applied);
         match lease.challenge {
             _ if silence < timeout / 2 => None,
             Some(_) => Some(acquire()),

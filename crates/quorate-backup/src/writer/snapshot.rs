@@ -49,6 +49,7 @@ impl Writer {
         parts: impl Iterator<Item = Part<'a>> + Send,
     ) -> Result<Uploaded> {
         let is_stored = || self.position().snapshot >= Some(about.cursor.index);
+        self.require_store().await?;
         self.writable(&self.reader.catalog())?;
         if !is_stored() {
             self.reader.commit(Change::BeginSnapshot).await?;

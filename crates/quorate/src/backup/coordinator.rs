@@ -10,11 +10,18 @@
 //! is a task that repeats one step, and each step derives its work from the store's position. A
 //! retry, a restart and a takeover are therefore the same case.
 //!
-//! Invariant: the configuration records up to an index are stored before any segment or snapshot
-//! that reaches that index.
+//! Invariants:
+//!
+//! - The configuration records up to an index are stored before any segment or snapshot that
+//!   reaches that index.
+//! - A member takes the lease only if the stored log is a prefix of its own ([`log_match`]).
+//! - The entries just before a snapshot are stored before the snapshot, so that this check covers
+//!   snapshots too.
 
+mod audit;
 mod configurations;
 mod lease;
+mod log_match;
 mod marks;
 mod report;
 mod segments;
@@ -113,6 +120,8 @@ impl Running {
         let session = Arc::new(session);
         let mut tasks = JoinSet::new();
         tasks.spawn(lease::run(Arc::clone(&session)));
+        tasks.spawn(audit::run(Arc::clone(&session)));
+        tasks.spawn(Arc::clone(&session).confirm_marks());
         for worker in session::WORKERS {
             tasks.spawn(Arc::clone(&session).work(worker));
         }

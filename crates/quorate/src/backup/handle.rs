@@ -10,8 +10,9 @@ use futures::{Stream, stream};
 use quorate_backup::{Reader, StoreError};
 use quorate_core::{GroupId, Index};
 use tokio::{
+    runtime::Handle,
     task::JoinHandle,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
@@ -24,7 +25,7 @@ use super::{
 };
 use crate::{
     api::group::Group,
-    limits::BACKUP_CHECK,
+    limits::{BACKUP_CHECK, BACKUP_HOLD_GRACE},
     mailbox::{
         request::Request,
         shared::Shared,
@@ -38,7 +39,8 @@ use crate::{
 /// when the writer fails. A backup never delays a write, and it retries every failure.
 ///
 /// Dropping the handle stops the backup at once, as a crash would. [`Self::close`] first uploads
-/// the remaining entries.
+/// the remaining entries. Either way the log keeps what the store lacks for another minute, so that
+/// a peer that shuts down leaves no gap.
 #[must_use = "dropping the handle stops the backup"]
 pub struct Backup {
     context: Arc<Context>,
@@ -46,8 +48,12 @@ pub struct Backup {
     attached: Mutex<Option<Attached>>,
 }
 
-/// Ends the driver's forks and its hold on the log when dropped.
-struct Attached(Arc<Shared>, GroupId);
+/// Ends the driver's forks when dropped, and its hold on the log some time later.
+struct Attached {
+    shared: Arc<Shared>,
+    group: GroupId,
+    runtime: Handle,
+}
 
 impl Backup {
     /// Starts to back up `group`.
@@ -77,10 +83,14 @@ impl Backup {
             Some(false) => return Err(BackupError::AlreadyRunning),
             None => return Err(BackupError::Closed),
         }
-        let attached = Attached(Arc::clone(shared), id);
+        let attached = Attached {
+            shared: Arc::clone(shared),
+            group: id,
+            runtime: Handle::current(),
+        };
         let machine = tap::ask(shared, id, TapRequest::Machine).await;
         let machine = machine.ok_or(BackupError::Closed)?;
-        if let Ok(checked) = timeout(BACKUP_CHECK, check_store(&options, id)).await {
+        if let Ok(checked) = timeout(BACKUP_CHECK, check_store(&options, group)).await {
             checked?;
         }
         let context = Arc::new(Context::new(group, machine.name(), options));
@@ -157,23 +167,33 @@ impl Backup {
 }
 
 /// Returns the errors that no retry can fix and that the user causes at the start.
-async fn check_store(options: &BackupOptions, group: GroupId) -> Result<(), BackupError> {
+async fn check_store<M>(options: &BackupOptions, group: &Group<M>) -> Result<(), BackupError> {
     let reader = match Reader::open(&options.store.clone().retries(0)).await {
         Ok(reader) => reader,
         Err(error) if is_misconfigured(&error) => return Err(error.into()),
         Err(_) => return Ok(()),
     };
     let catalog = reader.catalog();
-    let owner = attributes::owner(&catalog, group).or(options.store_group);
-    let ours = owner.unwrap_or(group);
-    match catalog.histories().last() {
-        Some(history) if history.info.group != ours => Err(BackupError::OtherGroup {
-            location: options.store.location().to_owned(),
-            network: history.info.network.clone(),
-            group: history.info.group_name.clone(),
-        }),
-        _ => Ok(()),
+    let owner = attributes::owner(&catalog, group.id()).or(options.store_group);
+    let ours = owner.unwrap_or(group.id());
+    let stored = catalog.histories().last().map(|history| &history.info);
+    let Some(other) = stored.filter(|info| info.group != ours) else {
+        return Ok(());
+    };
+    // A group that was restored under a new key is unknown to the store until its first peer has
+    // taken over. A peer that joins it meanwhile has the same name, and a later epoch.
+    if other.group_name == group.group_shared.label
+        && let Ok(status) = group.when().caught_up().await
+        && status.epoch > 0
+        && status.configuration.members().len() > 1
+    {
+        return Ok(());
     }
+    Err(BackupError::OtherGroup {
+        location: options.store.location().to_owned(),
+        network: other.network.clone(),
+        group: other.group_name.clone(),
+    })
 }
 
 fn is_misconfigured(error: &StoreError) -> bool {
@@ -195,9 +215,19 @@ impl Drop for Backup {
 
 impl Drop for Attached {
     fn drop(&mut self) {
-        let detach = Request::Tap(self.1, Box::new(TapRequest::Detach));
+        let group = self.group;
         // A closed network holds nothing.
-        drop(self.0.mailbox.enter(detach));
+        let send = move |shared: &Shared, request| {
+            drop(shared.mailbox.enter(Request::Tap(group, Box::new(request))));
+        };
+        send(&self.shared, TapRequest::Detach);
+        let shared = Arc::downgrade(&self.shared);
+        self.runtime.spawn(async move {
+            sleep(BACKUP_HOLD_GRACE).await;
+            if let Some(shared) = shared.upgrade() {
+                send(&shared, TapRequest::EndHold);
+            }
+        });
     }
 }
 

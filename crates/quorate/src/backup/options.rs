@@ -8,6 +8,7 @@ use quorate_core::GroupId;
 use super::error::BackupError;
 use crate::limits::BACKUP_HELD_BYTES;
 
+const AUDIT_PERIOD: Duration = Duration::from_secs(3_600);
 const SEGMENT: u64 = 100_000;
 const SNAPSHOT_INTERVAL: u64 = 1_000_000;
 
@@ -21,6 +22,7 @@ pub struct BackupOptions {
     pub(super) max_lag: Duration,
     pub(super) held_bytes: u64,
     pub(super) lease_timeout: Duration,
+    pub(super) audit_period: Duration,
     pub(super) secret: Option<Secret>,
     pub(super) attributes: BTreeMap<String, String>,
     pub(super) store_group: Option<GroupId>,
@@ -36,6 +38,7 @@ impl BackupOptions {
             max_lag: Duration::from_secs(1),
             held_bytes: BACKUP_HELD_BYTES,
             lease_timeout: LEASE_TIMEOUT,
+            audit_period: AUDIT_PERIOD,
             secret: None,
             attributes: BTreeMap::new(),
             store_group: None,
@@ -78,6 +81,13 @@ impl BackupOptions {
     /// on every member. The default is [`LEASE_TIMEOUT`].
     pub fn lease_timeout(mut self, timeout: Duration) -> Self {
         self.lease_timeout = timeout;
+        self
+    }
+
+    /// Sets how often this member checks that the store has the objects of all restorable points.
+    /// Each check lists the store. The default is one hour.
+    pub fn audit_period(mut self, period: Duration) -> Self {
+        self.audit_period = period;
         self
     }
 

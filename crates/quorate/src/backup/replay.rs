@@ -5,7 +5,7 @@ use std::{pin::pin, sync::Arc};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use quorate_backup::{HistoryInfo, Reader, Snapshot};
-use quorate_core::{Cursor, Digest, Entry, GenesisId, Index, StateDone, StateOp};
+use quorate_core::{Body, Cursor, Digest, Entry, GenesisId, Index, StateDone, StateOp};
 use quorate_state::{Fork, Machine, Replica, replica::salt, tree::Rebuild};
 use tokio::task::spawn_blocking;
 
@@ -104,6 +104,7 @@ pub(super) async fn apply(
         let count = |upto: Index| usize::try_from(upto.next().since(first)).unwrap_or(usize::MAX);
         entries.truncate(count(last));
         entries.drain(..count(after).min(entries.len()));
+        check_terms(replica.applied(), &entries)?;
         check_versions(&replica, &entries)?;
         let Some(term) = entries.first().map(|entry| entry.term) else {
             return Ok(replica);
@@ -132,6 +133,23 @@ pub(super) fn check_reached(replica: &Replica, last: Index) -> Result<(), Restor
     }
     let reason = format!("the entries up to index {} are missing", last.0);
     Err(RestoreError::Replay { after, reason })
+}
+
+/// Checks that the entries can follow `last` in one log: each term starts with its leader's no-op.
+fn check_terms(mut last: Cursor, entries: &[Entry]) -> Result<(), RestoreError> {
+    for entry in entries {
+        let starts_term = entry.body == Body::Noop || last.index == Index(0);
+        if entry.term < last.term || (entry.term > last.term && !starts_term) {
+            let reason = "the backup mixes two logs there, as after the group was put back from a \
+                          copy";
+            return Err(RestoreError::Replay {
+                after: last.index,
+                reason: reason.to_owned(),
+            });
+        }
+        last = Cursor::new(entry.term, last.index.next());
+    }
+    Ok(())
 }
 
 fn check_versions(replica: &Replica, entries: &[Entry]) -> Result<(), RestoreError> {

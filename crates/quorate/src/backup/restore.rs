@@ -37,6 +37,7 @@ pub struct Restore {
     machine: Arc<dyn Machine>,
     network: String,
     group: GroupId,
+    epoch_above: u64,
     files: Vec<(String, Vec<u8>)>,
     report: Box<dyn Fn(RestoreProgress) + Send + Sync>,
 }
@@ -92,6 +93,7 @@ impl Restore {
             network: plan.history.network.clone(),
             group: attributes::group(&plan.history),
             plan,
+            epoch_above: 0,
             files: Vec::new(),
             report: Box::new(|_| {}),
         }
@@ -107,6 +109,13 @@ impl Restore {
     pub fn into_group(mut self, network: &str, key: &GroupKey) -> Self {
         network.clone_into(&mut self.network);
         self.group = key.group_id(&self.plan.history.machine);
+        self
+    }
+
+    /// Makes the new epoch higher than `epoch`, such as that of an earlier restore which never
+    /// wrote to the store. Fencing tokens and revisions then keep growing, whatever the clock says.
+    pub fn epoch_above(mut self, epoch: u64) -> Self {
+        self.epoch_above = self.epoch_above.max(epoch);
         self
     }
 
@@ -163,6 +172,7 @@ impl Restore {
         let machine = self.machine.name();
         let created = NewHistory::new(&self.network, self.group, machine, Fork { anchor, tree })
             .epoch_above(attributes::highest_epoch(&self.reader.catalog()))
+            .epoch_above(self.epoch_above)
             .create(&staging.data_dir())
             .await?;
         let files = self.files;
@@ -175,6 +185,13 @@ impl Restore {
             items: created.items,
             resumed_objects: downloads.reused(),
         })
+    }
+
+    /// Builds the state at the plan's target, and writes only the downloads.
+    #[cfg(test)]
+    pub(super) async fn state(&self, downloads: PathBuf) -> Result<Replica, RestoreError> {
+        std::fs::create_dir(&downloads).unwrap();
+        self.rebuild(&Downloads::new(&self.reader, downloads)).await
     }
 
     /// Builds the state at the plan's target.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use quorate_core::{GenesisId, Index};
 
-/// The progress of a backup. A standby learns the positions from the store, about once a second.
+/// The progress of a backup. A standby learns the positions from the store, about once a second
+/// while the group writes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct BackupStatus {
@@ -31,8 +32,11 @@ pub struct BackupStatus {
     pub gaps: usize,
     /// The number of failed operations since the backup started.
     pub failures: u64,
-    /// The latest failure, until a retry succeeds.
+    /// The latest failure, until a retry succeeds. Missing objects count as a failure until they
+    /// are pruned.
     pub failure: Option<BackupFailure>,
+    /// The history that has replaced this one in the store. A restore uses that one by default.
+    pub superseded_by: Option<GenesisId>,
 }
 
 /// A member's part in a backup.

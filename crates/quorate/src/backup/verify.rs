@@ -25,7 +25,7 @@ pub async fn verify_replay(reader: &Reader) -> Result<Vec<Problem>, RestoreError
 /// the next snapshot. Returns all problems; an empty list means that everything matches.
 ///
 /// Holds one state in memory, or two for an opaque state that is not canonical. The opaque part of
-/// such a state cannot be compared. Cancel-safe.
+/// such a state cannot be compared. A range that a prune removes meanwhile is skipped. Cancel-safe.
 ///
 /// # Errors
 /// The store is unavailable, or the backup needs another machine or machine version.
@@ -37,8 +37,8 @@ pub async fn verify_replay_with<M: StateMachine>(
 }
 
 async fn verify(reader: &Reader, machine: Arc<dyn Machine>) -> Result<Vec<Problem>, RestoreError> {
-    let (catalog, mut problems) = (reader.catalog(), Vec::new());
-    for history in catalog.histories() {
+    let mut problems = Vec::new();
+    for history in reader.catalog().histories() {
         check_machine(&history.info, &*machine)?;
         let replay = Replay {
             reader,
@@ -47,15 +47,22 @@ async fn verify(reader: &Reader, machine: Arc<dyn Machine>) -> Result<Vec<Proble
         };
         let mut state = None;
         for leg in legs(history) {
-            match replay.check(state.take(), &leg).await {
-                Ok(reached) => state = Some(reached),
-                Err(error) if error.is_damage() => {
-                    let (id, first) = (history.info.id.short(), leg.start().0 + 1);
-                    let object = format!("history {id}, entries {first} to {}", leg.last.0);
-                    problems.push(Problem::new(object, with_causes(&error)));
+            let error = match replay.check(state.take(), &leg).await {
+                Ok(reached) => {
+                    state = Some(reached);
+                    continue;
                 }
-                Err(error) => return Err(error),
+                Err(error) => error,
+            };
+            if replay.was_pruned(&leg).await? {
+                continue;
             }
+            if !error.is_damage() {
+                return Err(error);
+            }
+            let (id, first) = (history.info.id.short(), leg.start().0 + 1);
+            let object = format!("history {id}, entries {first} to {}", leg.last.0);
+            problems.push(Problem::new(object, with_causes(&error)));
         }
     }
     Ok(problems)
@@ -104,6 +111,20 @@ impl Replay<'_> {
         load_snapshot(self.reader, self.genesis, snapshot, machine).await
     }
 
+    /// Returns true if a prune has removed a snapshot or entries of the range meanwhile.
+    async fn was_pruned(&self, leg: &Leg<'_>) -> Result<bool, RestoreError> {
+        match self.reader.refresh().await {
+            Err(error) if !error.is_damage() => return Err(error.into()),
+            _ => {}
+        }
+        let catalog = self.reader.catalog();
+        let history = catalog.history(Some(self.genesis))?;
+        let covers = |run: &(Index, Index)| run.0 <= leg.start().next() && leg.last <= run.1;
+        let has_log = leg.last == leg.start() || history.log_ranges().iter().any(covers);
+        let mut snapshots = leg.from.into_iter().chain(leg.to);
+        Ok(!has_log || !snapshots.all(|it| history.snapshots.contains(it)))
+    }
+
     /// Replays one range, from `state` if that is at its start, and returns the state at its end.
     async fn check(&self, state: Option<Replica>, leg: &Leg<'_>) -> Result<Replica, RestoreError> {
         let mut replica = match state.filter(|it| it.applied().index == leg.start()) {
@@ -131,7 +152,10 @@ impl Replay<'_> {
             if replayed == expected {
                 return Ok(replica);
             }
-            let reason = format!("its digest is {expected}, but the log leads to {replayed}");
+            let reason = format!(
+                "its digest is {expected}, but the log leads to {replayed}; the backup mixes two \
+                 logs, or the state machine is not deterministic"
+            );
             Err(RestoreError::Snapshot { index, reason })
         })
         .await

@@ -48,6 +48,7 @@ pub struct Recovery {
     path: PathBuf,
     group: Option<GroupId>,
     machine: Arc<dyn Machine>,
+    epoch_above: u64,
 }
 
 /// The contents of a survivor's data directory, as [`Recovery`] would keep them.
@@ -95,6 +96,7 @@ impl Recovery {
             path: path.into(),
             group: None,
             machine: Arc::new(Collections),
+            epoch_above: 0,
         }
     }
 
@@ -108,6 +110,12 @@ impl Recovery {
     pub fn machine(mut self, key: &GroupKey, machine: impl StateMachine) -> Self {
         self.machine = Arc::new(Typed(Arc::new(machine)));
         self.group = Some(key.group_id(self.machine.name()));
+        self
+    }
+
+    /// Makes the new epoch higher than `epoch`; see [`NewHistory::epoch_above`].
+    pub fn epoch_above(mut self, epoch: u64) -> Self {
+        self.epoch_above = self.epoch_above.max(epoch);
         self
     }
 
@@ -142,6 +150,7 @@ impl Recovery {
             let (survivor, state) = recovery.load(runtime)?;
             let machine = recovery.machine.name();
             let history = NewHistory::new(&survivor.network, survivor.group, machine, state);
+            let history = history.epoch_above(recovery.epoch_above);
             Ok((survivor, history.write(directory, runtime)?))
         })
         .await

@@ -42,7 +42,30 @@ pub(crate) enum Log {
     Disk(Box<DiskLog>),
 }
 
+type Requests = (Vec<FileRequest>, InFlight);
 type Results = Vec<(FileOpId, FileResult)>;
+
+/// Keeps the paused clock of a test from advancing while the disk thread has work. tokio knows
+/// only of its own blocking threads.
+#[derive(Debug)]
+struct InFlight {
+    #[cfg(test)]
+    _done: std_mpsc::SyncSender<()>,
+}
+
+impl InFlight {
+    #[cfg(not(test))]
+    fn begin() -> Self {
+        Self {}
+    }
+
+    #[cfg(test)]
+    fn begin() -> Self {
+        let (_done, ended) = std_mpsc::sync_channel(0);
+        drop(tokio::task::spawn_blocking(move || ended.recv()));
+        Self { _done }
+    }
+}
 
 /// A log on a disk.
 #[derive(Debug)]
@@ -50,7 +73,7 @@ pub(crate) struct DiskLog {
     path: PathBuf,
     store: Store,
     effects: StoreEffects,
-    requests: Option<std_mpsc::SyncSender<Vec<FileRequest>>>,
+    requests: Option<std_mpsc::SyncSender<Requests>>,
     results: mpsc::Receiver<Results>,
     /// What woke the driver and was taken from the queue by it.
     first: Option<Results>,
@@ -263,7 +286,8 @@ impl DiskLog {
             let files = std::mem::take(&mut self.effects.files);
             // The store waits for results before it asks for more, so the queue is never full for
             // long; what does not fit goes with the next results.
-            if let Err(std_mpsc::TrySendError::Full(files)) = requests.try_send(files) {
+            let sent = requests.try_send((files, InFlight::begin()));
+            if let Err(std_mpsc::TrySendError::Full((files, _))) = sent {
                 self.effects.files = files;
             }
         }
@@ -284,13 +308,13 @@ impl DiskLog {
 fn carry_out(
     mut files: RealFiles,
     mut monitor: SpaceMonitor,
-    asked: &std_mpsc::Receiver<Vec<FileRequest>>,
+    asked: &std_mpsc::Receiver<Requests>,
     told: &mpsc::Sender<Results>,
 ) {
     loop {
-        let requests = match asked.recv_timeout(monitor.period()) {
-            Ok(requests) => requests,
-            Err(RecvTimeoutError::Timeout) => Vec::new(),
+        let (requests, _in_flight) = match asked.recv_timeout(monitor.period()) {
+            Ok((requests, in_flight)) => (requests, Some(in_flight)),
+            Err(RecvTimeoutError::Timeout) => (Vec::new(), None),
             Err(RecvTimeoutError::Disconnected) => return,
         };
         let mut results = Vec::with_capacity(requests.len());

@@ -14,8 +14,10 @@ pub(crate) enum TapRequest {
         hold: Hold,
         reply: oneshot::Sender<bool>,
     },
-    /// Stop forking, and end the hold.
+    /// Stop forking. The hold stays.
     Detach,
+    /// End the hold, unless another backup has started.
+    EndHold,
     /// Move the hold, and report the group's state.
     Poll {
         hold: Hold,
@@ -60,11 +62,12 @@ pub(crate) struct GroupState {
     pub(crate) epoch: u64,
     /// The log has the entries after this index.
     pub(crate) base: Index,
+    pub(crate) base_term: Term,
     pub(crate) applied: Index,
     /// Whether the history has a user's command.
     pub(crate) has_writes: bool,
-    /// The term, if this peer is the leader.
-    pub(crate) leads: Option<Term>,
+    pub(crate) term: Term,
+    pub(crate) leads: bool,
     pub(crate) members: usize,
 }
 

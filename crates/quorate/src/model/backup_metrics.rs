@@ -26,6 +26,8 @@ pub(crate) struct BackupMetrics {
     pub(crate) lag_milliseconds: Family<OfGroup, Gauge>,
     /// Ranges of the history that cannot be restored
     pub(crate) gaps: Family<OfGroup, Gauge>,
+    /// 1 while an upload fails, the store lacks objects, or the group's log is not the stored one
+    pub(crate) failing: Family<OfGroup, Gauge>,
     /// Failed operations on the store
     pub(crate) failures: Family<OfGroup, Counter>,
     /// Bytes of segments and snapshots that this peer has uploaded

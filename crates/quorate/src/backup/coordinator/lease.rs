@@ -9,14 +9,19 @@
 //! | has no writes, while the store has another history | Does not ask. |
 //! | lacks the next entry of the backup | Asks late, so that a member with the entry wins. |
 //! | leads | Offers the lease to the others once per term and group size. |
+//! | has a log that the stored one is no prefix of | Does not ask, and reports a failure. |
+//! | has no quorum | Neither takes the store from another history nor defends it against one. |
 
 use std::{sync::Arc, time::Duration};
 
 use quorate_backup::{HistoryInfo, Reader, Role, StoreError, Writer};
 use quorate_core::{Index, Term};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::session::{Backoff, Session, Task, resume};
+use super::{
+    log_match::{self, LogMatch},
+    session::{Backoff, Session, State, StepError, Task, resume},
+};
 use crate::{
     backup::{attributes, status::BackupRole},
     mailbox::tap::GroupState,
@@ -24,6 +29,17 @@ use crate::{
 
 /// The lease is polled this many times per timeout.
 const POLLS: u32 = 10;
+
+/// An idle member skips all but one in this many polls. That still answers another history's
+/// challenge within the timeout.
+const IDLE_POLLS: u32 = 6;
+
+/// The polls for which all members stay active after an election or a change of the membership, so
+/// that they see the leader's offer.
+const ACTIVE_POLLS: u32 = 4;
+
+/// The timeouts for which a member of a restored group waits for the store to know its group.
+const SUCCESSOR_TIMEOUTS: u32 = 3;
 
 /// The polls for which a leader leaves the lease to the other members.
 const OFFER_POLLS: u32 = 2;
@@ -43,17 +59,23 @@ struct Delays {
 
 pub(super) async fn run(session: Arc<Session>) {
     let period = (session.context.options.lease_timeout / POLLS).max(Duration::from_millis(1));
-    let mut backoff = Backoff::default();
+    let (mut backoff, began) = (Backoff::default(), Instant::now());
+    let patience = period.saturating_mul(POLLS * SUCCESSOR_TIMEOUTS);
     let writer = loop {
         match open(&session).await {
             Ok(writer) => break session.writer.get_or_init(|| writer),
+            // Only the restored peer knows that its group may take over the store.
+            Err(StoreError::OtherGroup { .. })
+                if session.group().epoch > 0 && began.elapsed() < patience => {}
             Err(error) => session.failed(Task::Lease, &error.into()),
         }
         sleep(backoff.next()).await;
     };
-    let mut delays = Delays::default();
+    let (mut delays, mut changes) = (Delays::default(), session.state.subscribe());
+    let (mut active_polls, mut is_idle) = (ACTIVE_POLLS, false);
     loop {
-        match poll(&session, writer, &mut delays).await {
+        let polled = session.group();
+        match Box::pin(poll(&session, writer, &mut delays, is_idle)).await {
             Ok(role) => {
                 session.succeeded(Task::Lease);
                 set_role(&session, role);
@@ -61,8 +83,31 @@ pub(super) async fn run(session: Arc<Session>) {
             // No backoff: a writer that answers late loses the lease.
             Err(error) => session.failed(Task::Lease, &error.into()),
         }
+        active_polls = active_polls.saturating_sub(1);
+        is_idle = active_polls == 0 && delays.offer_polls == 0 && !is_active(&session, writer);
+        if is_idle {
+            let has_news = |state: &State| state.group != polled;
+            let waiting = async { drop(changes.wait_for(has_news).await) };
+            is_idle = timeout(period.saturating_mul(IDLE_POLLS - 1), waiting)
+                .await
+                .is_err();
+        }
         sleep(period).await;
+        let group = session.group();
+        if (group.term, group.members) != (polled.term, polled.members) {
+            active_polls = ACTIVE_POLLS;
+        }
     }
+}
+
+/// Returns true if this member has a reason to poll the store often.
+fn is_active(session: &Session, writer: &Writer) -> bool {
+    let (restorable, state) = (writer.position().restorable, session.state.borrow());
+    let takes_part = matches!(state.role, BackupRole::Writer | BackupRole::Standby { .. })
+        && !matches!(state.log_match, LogMatch::Diverged(_));
+    let has_work = restorable < Some(state.group.applied)
+        || (state.role == BackupRole::Writer && state.boundary.is_some());
+    (takes_part && has_work) || writer.is_lease_contested()
 }
 
 /// Gives the lease up, if this member has it.
@@ -119,14 +164,23 @@ async fn poll(
     session: &Session,
     writer: &Writer,
     delays: &mut Delays,
+    is_idle: bool,
 ) -> Result<BackupRole, StoreError> {
-    let group = session.group();
+    writer.refresh(is_idle).await?;
+    if session.state.borrow().log_match == LogMatch::Unknown {
+        compare_logs(session, writer).await?;
+    }
     if let Some(role) = abstention(session, writer, delays) {
         release(session).await;
-        writer.reader().refresh().await?;
         return Ok(role);
     }
-    Ok(match writer.poll(group.applied).await? {
+    let mut step = writer.lease_step(session.group().applied);
+    if let Some((acquires, needs_quorum)) = step.as_ref().map(|it| (it.acquires, it.needs_quorum)) {
+        let is_allowed = (!needs_quorum || session.read_index().await.is_some())
+            && (!acquires || compare_logs(session, writer).await?);
+        step = step.filter(|_| is_allowed);
+    }
+    Ok(match writer.advance(step).await? {
         Role::Writer => BackupRole::Writer,
         Role::Standby { holder, .. } => BackupRole::Standby {
             writer: Some(holder),
@@ -141,6 +195,18 @@ async fn poll(
     })
 }
 
+/// Returns true if the stored log is a prefix of this member's, and reports a mismatch.
+async fn compare_logs(session: &Session, writer: &Writer) -> Result<bool, StoreError> {
+    let found = log_match::compare(session, writer).await?;
+    if found != LogMatch::Unknown {
+        session.state.send_modify(|state| state.log_match = found);
+    }
+    if let LogMatch::Diverged(index) = found {
+        session.failed(Task::LogMatch, &StepError::Diverged(index));
+    }
+    Ok(found == LogMatch::Same)
+}
+
 /// Returns this member's role if it should not have the lease now.
 fn abstention(session: &Session, writer: &Writer, delays: &mut Delays) -> Option<BackupRole> {
     let (catalog, position) = (writer.reader().catalog(), writer.position());
@@ -148,6 +214,9 @@ fn abstention(session: &Session, writer: &Writer, delays: &mut Delays) -> Option
     let (group, writes) = (state.group, state.role == BackupRole::Writer);
     if !state.usable {
         return Some(BackupRole::Starting);
+    }
+    if matches!(state.log_match, LogMatch::Diverged(_)) {
+        return Some(BackupRole::Standby { writer: None });
     }
     let mut histories = catalog.histories().iter();
     let has_other = histories.any(|it| it.info.id != session.genesis);
@@ -169,8 +238,7 @@ fn abstention(session: &Session, writer: &Writer, delays: &mut Delays) -> Option
 impl Delays {
     /// Returns true while this peer leads and leaves the lease to the other members.
     fn offers(&mut self, group: GroupState, is_settled: bool) -> bool {
-        let leads = group.leads.map(|term| (term, group.members));
-        let leads = leads.filter(|_| group.members > 1);
+        let leads = (group.leads && group.members > 1).then_some((group.term, group.members));
         // Waiting for one poll gives a new member the time to open the store.
         let is_stable = std::mem::replace(&mut self.led, leads) == leads;
         self.offer_polls = self.offer_polls.saturating_sub(1);

@@ -23,6 +23,15 @@ impl Context {
             let newest = history.and_then(|history| history.ranges().pop());
             status.restorable_from = newest.map(|range| range.first);
             status.gaps = history.map_or(0, |history| history.gaps().len());
+            let successor = history.and_then(|it| catalog.successor(it));
+            let successor = successor.map(|it| it.info.id);
+            if let Some(history) = successor.filter(|_| status.superseded_by != successor) {
+                tracing::warn!(
+                    target: "quorate::backup", group = self.group.label.as_str(), %history,
+                    "a newer history has replaced this one, and is the default source of a restore"
+                );
+            }
+            status.superseded_by = successor;
         }
         let state = session.state.borrow();
         let stored = status.restorable_index.unwrap_or_default();
@@ -58,6 +67,7 @@ impl Context {
             (&metrics.lag_entries, number(status.lag_entries)),
             (&metrics.lag_milliseconds, number(status.lag.as_millis())),
             (&metrics.gaps, number(status.gaps)),
+            (&metrics.failing, status.failure.is_some().into()),
         ] {
             gauge.get_or_create(&label).set(value);
         }

@@ -6,28 +6,34 @@ use quorate_backup::Writer;
 use quorate_core::{Entry, Index, wire::entry_size};
 
 use super::session::{Session, StepError, resume};
-use crate::{
-    backup::{boundaries::next_segment, tap},
-    limits::BACKUP_READ_BYTES,
-};
+use crate::{backup::boundaries::next_segment, limits::BACKUP_READ_BYTES};
 
 /// Uploads the next segment if it is full or due. Returns false if there is nothing to do.
 pub(super) async fn step(session: &Session, writer: &Writer) -> Result<bool, StepError> {
-    let (context, position) = (&session.context, writer.position());
-    let Some(after) = resume(&position, session.group().base) else {
+    let Some(after) = resume(&writer.position(), session.group().base) else {
         return Ok(false);
     };
-    let Some(last) = due(session, after) else {
-        return Ok(false);
-    };
+    match due(session, after) {
+        Some(last) => upload(session, writer, after, last).await,
+        None => Ok(false),
+    }
+}
+
+/// Uploads the entries in `(after, last]`, or as many as fit into one upload. Returns false if the
+/// log no longer has them.
+pub(super) async fn upload(
+    session: &Session,
+    writer: &Writer,
+    after: Index,
+    last: Index,
+) -> Result<bool, StepError> {
     let entries = read(session, after, last).await;
     if entries.is_empty() {
         return Ok(false);
     }
-    let last = Index(after.0 + entries.len() as u64);
-    let marks = session.state.borrow().marks.within(after, last);
+    let marks = session.state.borrow().marks.of(after, &entries);
     let uploaded = writer.append(after.next(), entries, &marks).await?;
-    context.show_upload(uploaded.bytes);
+    session.context.show_upload(uploaded.bytes);
     Ok(true)
 }
 
@@ -44,21 +50,18 @@ fn due(session: &Session, after: Index) -> Option<Index> {
     (last > after && is_due).then_some(last)
 }
 
-/// Reads the entries in `(after, last]`, or as many as fit into one upload.
 async fn read(session: &Session, after: Index, last: Index) -> Vec<Entry> {
-    let context = &session.context;
     let (mut entries, mut bytes) = (Vec::new(), 0);
     loop {
         let read = Index(after.0 + entries.len() as u64);
         if read >= last || bytes >= BACKUP_READ_BYTES {
             return entries;
         }
-        match tap::read_log(&context.shared, context.group.group, read, last).await {
-            Some(range) if range.genesis == session.genesis && !range.entries.is_empty() => {
-                bytes += range.entries.iter().map(entry_size).sum::<usize>();
-                entries.extend(range.entries);
-            }
-            _ => return entries,
+        let more = session.read_log(read, last).await;
+        if more.is_empty() {
+            return entries;
         }
+        bytes += more.iter().map(entry_size).sum::<usize>();
+        entries.extend(more);
     }
 }

@@ -9,15 +9,24 @@ use std::{
 
 use chrono::{DateTime, Utc};
 use quorate_backup::{Position, StoreError, Writer};
-use quorate_core::{GenesisId, Index};
+use quorate_core::{Entry, GenesisId, Index};
 use quorate_net::with_causes;
-use tokio::{sync::watch, task::spawn_blocking, time::sleep};
+use quorate_state::replica::salt;
+use tokio::{
+    sync::watch,
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
 
-use super::{Context, configurations, marks::Marks, segments, snapshots};
+use super::{Context, configurations, log_match::LogMatch, marks::Marks, segments, snapshots};
 use crate::{
-    backup::status::{BackupFailure, BackupRole},
+    api::read::{Read, Reading},
+    backup::{
+        status::{BackupFailure, BackupRole},
+        tap,
+    },
     base::clock,
-    limits::{BACKUP_BACKOFF, BACKUP_POLL},
+    limits::{BACKUP_BACKOFF, BACKUP_MARK_DELAY, BACKUP_POLL},
     mailbox::tap::{Forked, GroupState, Polled},
 };
 
@@ -28,6 +37,9 @@ pub(super) enum Task {
     Configurations,
     Segments,
     Snapshots,
+    LogMatch,
+    AuditNewest,
+    AuditAll,
 }
 
 pub(super) const WORKERS: [Task; 3] = [Task::Configurations, Task::Segments, Task::Snapshots];
@@ -39,6 +51,19 @@ pub(super) enum StepError {
     Store(#[from] StoreError),
     #[error("cannot serialize the state for a snapshot")]
     State(#[source] io::Error),
+    #[error(
+        "the group is NOT backed up: the store has entries up to index {} that the group does not \
+         have, as after its directories were put back from a copy; to keep the group's state, \
+         back up to a new location; to get the stored writes back, see `quorate restore --help`",
+        .0.0
+    )]
+    Diverged(Index),
+    #[error(
+        "some points cannot be restored, because the store lacks {count} of their objects; the \
+         first: {first}; turn off whatever deletes them, and once a later write has caused a new \
+         snapshot, `quorate backup prune --keep-last 1` removes ALL older points"
+    )]
+    Unrestorable { count: usize, first: String },
 }
 
 /// The backup of one history on this peer.
@@ -63,7 +88,11 @@ pub(super) struct State {
     /// The newest fork at a multiple of the snapshot interval that is not stored, and its time.
     pub(super) boundary: Option<(Forked, DateTime<Utc>)>,
     /// The current failure of each [`Task`].
-    pub(super) failures: [Option<BackupFailure>; 4],
+    pub(super) failures: [Option<BackupFailure>; 7],
+    /// The result of the last comparison of the stored log with this member's.
+    pub(super) log_match: LogMatch,
+    /// The newest point is damaged until a snapshot at or after this index is stored.
+    pub(super) repair_at: Option<Index>,
 }
 
 impl Session {
@@ -80,6 +109,8 @@ impl Session {
                 marks: Marks::default(),
                 boundary: None,
                 failures: Default::default(),
+                log_match: LogMatch::Unknown,
+                repair_at: None,
             }),
         }
     }
@@ -88,26 +119,71 @@ impl Session {
         self.state.borrow().group
     }
 
-    /// Returns the index after which the log must keep its entries.
+    /// Returns the index after which the log must keep its entries. The last stored segment stays
+    /// too, and everything stays until it has been compared with the store.
     pub(super) fn held(&self) -> Index {
-        let base = self.group().base;
-        let position = self.writer.get().map(Writer::position);
-        position.and_then(|it| resume(&it, base)).unwrap_or(base)
+        let (base, log_match) = (self.group().base, self.state.borrow().log_match);
+        let writer = self.writer.get().filter(|_| log_match == LogMatch::Same);
+        let held = writer.map(Writer::position).and_then(|position| {
+            let after = resume(&position, base)?;
+            let tip = position.tip.filter(|tip| tip.last.index == after);
+            Some(tip.map_or(after, |tip| Index(tip.first.index.0 - 1)))
+        });
+        held.unwrap_or(base).max(base)
+    }
+
+    /// Returns the first applied entries in `(after, upto]`; none if the log no longer has them.
+    pub(super) async fn read_log(&self, after: Index, upto: Index) -> Vec<Entry> {
+        let context = &self.context;
+        let range = tap::read_log(&context.shared, context.group.group, after, upto).await;
+        let range = range.filter(|range| range.genesis == self.genesis);
+        range.map(|range| range.entries).unwrap_or_default()
+    }
+
+    /// Returns the applied index after a linearizable read, or `None` if no quorum confirms it.
+    pub(super) async fn read_index(&self) -> Option<Index> {
+        let context = &self.context;
+        let limit = (context.options.lease_timeout / 5).clamp(BACKUP_MARK_DELAY, BACKUP_BACKOFF);
+        let read = Reading::snapshot(&context.shared, &context.group, Read::Linearizable);
+        let state = read.timeout(limit).await.ok()?;
+        (state.tree().salt() == salt(self.genesis)).then(|| state.cursor().index)
+    }
+
+    /// Confirms that this member is up to date whenever its marks are in doubt.
+    pub(super) async fn confirm_marks(self: Arc<Self>) {
+        let mut changes = self.state.subscribe();
+        while changes.changed().await.is_ok() {
+            if changes.borrow_and_update().marks.is_confirmed() || !self.has_leader() {
+                continue;
+            }
+            let began = Instant::now();
+            if let Some(index) = self.read_index().await {
+                let now = self.context.options.store.now();
+                self.state
+                    .send_modify(|state| state.marks.confirm(index, began, now));
+            }
+        }
+    }
+
+    fn has_leader(&self) -> bool {
+        let status = self.context.group.status.borrow();
+        status.leader.is_some() && status.stall().is_none()
     }
 
     /// Takes the result of a poll, and drops what the store no longer needs.
     pub(super) fn observe(&self, polled: Option<Polled>) {
         let position = self.writer.get().map(Writer::position);
-        let now = clock::today();
+        let now = self.context.options.store.now();
+        let has_leader = polled.is_some() && self.has_leader();
         self.state.send_modify(|state| {
             state.usable = polled.is_some();
             if let Some(Polled { group, boundary }) = polled {
                 state.group = group;
-                state.marks.push(group.applied, now);
                 if let Some(forked) = boundary {
                     free(state.boundary.replace((forked, now)));
                 }
             }
+            state.marks.observe(state.group.applied, now, has_leader);
             if let Some(position) = position {
                 let stored = position.log.min(position.restorable);
                 state.marks.forget(stored.unwrap_or_default());
@@ -124,10 +200,10 @@ impl Session {
         loop {
             let writes = changes.borrow_and_update().role == BackupRole::Writer;
             let step = match (self.writer.get().filter(|_| writes), task) {
-                (None, _) | (_, Task::Lease) => Ok(false),
                 (Some(writer), Task::Configurations) => configurations::step(&self, writer).await,
                 (Some(writer), Task::Segments) => segments::step(&self, writer).await,
                 (Some(writer), Task::Snapshots) => snapshots::step(&self, writer).await,
+                _ => Ok(false),
             };
             match step {
                 Ok(progressed) => {
@@ -152,12 +228,18 @@ impl Session {
             at: clock::today(),
             text: match error {
                 StepError::Store(cause) => format!("{}; {}", with_causes(cause), cause.hint()),
-                StepError::State(_) => with_causes(error),
+                _ => with_causes(error),
             },
         };
         let mut is_new = false;
         self.state.send_modify(|state| {
-            is_new = state.failures.iter().all(Option::is_none);
+            is_new = match error {
+                // These are news even during an outage.
+                StepError::Diverged(_) | StepError::Unrestorable { .. } => {
+                    state.failures[task as usize].is_none()
+                }
+                _ => state.failures.iter().all(Option::is_none),
+            };
             state.failures[task as usize] = Some(failure.clone());
         });
         self.context.show_failure(&failure, is_new);

@@ -1,24 +1,28 @@
 //! The worker that uploads snapshots of the state.
 //!
-//! A snapshot is due at once if the store has none of this history, or if the log was compacted
-//! past the store's position. Otherwise snapshots are due at multiples of the interval.
+//! A snapshot is due at once if the store has none of this history, if the log was compacted past
+//! the store's position, or if the newest point is damaged. Otherwise snapshots are due at
+//! multiples of the interval.
 
 use std::io;
 
 use chrono::{DateTime, Utc};
 use quorate_backup::{About, Part, Position, Writer};
-use quorate_core::Digest;
+use quorate_core::{Digest, Index};
 use quorate_state::{
     limits::HASH_SLICE,
     tree::{Tree, section},
 };
 use tokio::{runtime::Handle, time::Instant};
 
-use super::session::{Session, StepError, free, resume};
+use super::{
+    segments,
+    session::{Session, StepError, free, resume},
+};
 use crate::{
-    backup::{boundaries::next_snapshot, tap},
-    base::clock,
+    backup::{boundaries::next_snapshot, status::BackupRole, tap},
     driver::{checkpoint::background, group::jobs::written},
+    limits::BACKUP_TAIL_ENTRIES,
     mailbox::tap::Forked,
 };
 
@@ -26,13 +30,24 @@ use crate::{
 pub(super) async fn step(session: &Session, writer: &Writer) -> Result<bool, StepError> {
     let position = writer.position();
     let (base, configured) = (session.group().base, session.state.borrow().configured);
-    let is_cut_off = resume(&position, base).is_none();
-    if (position.snapshot.is_none() || is_cut_off) && configured >= base {
-        fork_now(session, is_cut_off).await;
+    let required = required_index(session, &position);
+    if let Some(least) = required.filter(|least| configured >= base.max(*least)) {
+        fork_now(session, least).await;
     }
-    let Some((forked, time)) = due(session, &position) else {
+    let Some((forked, time)) = due(session, &position, required) else {
         return Ok(false);
     };
+    match store_log(session, writer, forked.fork.anchor.index).await {
+        Ok(true) => {}
+        other => {
+            free(Some(forked));
+            return other;
+        }
+    }
+    let gap_after = position.restorable.filter(|it| {
+        let is_cut_off = resume(&position, base).is_none();
+        is_cut_off || Some(*it) < position.log
+    });
     let began = Instant::now();
     let uploaded = upload(session, writer, &forked, time).await;
     let index = forked.fork.anchor.index.0;
@@ -43,7 +58,7 @@ pub(super) async fn step(session: &Session, writer: &Writer) -> Result<bool, Ste
         session.context.group.label.as_str(),
         took.as_millis() as u64,
     );
-    match position.restorable.filter(|_| is_cut_off) {
+    match gap_after {
         Some(after) => tracing::warn!(
             target: "quorate::backup", group, after = after.0, before = index,
             "the backup has a gap, because the log was compacted before it was uploaded"
@@ -55,13 +70,57 @@ pub(super) async fn step(session: &Session, writer: &Writer) -> Result<bool, Ste
     Ok(true)
 }
 
-/// Forks the current state, unless the pending fork will do. A retry reuses the pending fork, whose
-/// parts may be stored already.
-async fn fork_now(session: &Session, is_cut_off: bool) {
+/// Returns the least index of a snapshot that is needed at once, if there is one.
+fn required_index(session: &Session, position: &Position) -> Option<Index> {
+    let state = session.state.borrow();
+    let is_cut_off = resume(position, state.group.base).is_none();
+    let reasons = [
+        position.snapshot.is_none().then_some(Index(0)),
+        is_cut_off.then_some(state.group.base),
+        // The log has resumed after a gap, and its snapshot is missing.
+        position
+            .tip
+            .as_ref()
+            .map(|tip| tip.first.index)
+            .filter(|_| position.restorable < position.log),
+        state.repair_at.filter(|it| position.snapshot < Some(*it)),
+    ];
+    reasons.into_iter().max().flatten()
+}
+
+/// Waits until the entry at `index` is stored. After a gap, stores the last entries up to it.
+/// Returns false if the log has been compacted beyond it.
+async fn store_log(session: &Session, writer: &Writer, index: Index) -> Result<bool, StepError> {
+    let mut changes = session.state.subscribe();
+    session.context.flush(index);
+    loop {
+        let (position, base) = (writer.position(), session.group().base);
+        if position.log >= Some(index) {
+            return Ok(true);
+        }
+        if resume(&position, base).is_none() {
+            let after = Index(index.0.saturating_sub(BACKUP_TAIL_ENTRIES)).max(base);
+            if after >= index {
+                return Ok(after == index);
+            }
+            if !segments::upload(session, writer, after, index).await? {
+                return Ok(false);
+            }
+        } else if changes.changed().await.is_err()
+            || changes.borrow_and_update().role != BackupRole::Writer
+        {
+            return Ok(false);
+        }
+    }
+}
+
+/// Forks the current state, unless the pending fork is at `least` or later. A retry reuses the
+/// pending fork, whose parts may be stored already.
+async fn fork_now(session: &Session, least: Index) {
     let pending = {
         let state = session.state.borrow();
         let index = state.boundary.as_ref().map(|it| it.0.fork.anchor.index);
-        index.filter(|index| !is_cut_off || *index >= state.group.base)
+        index.filter(|index| *index >= least)
     };
     if pending.is_some() {
         return;
@@ -69,7 +128,7 @@ async fn fork_now(session: &Session, is_cut_off: bool) {
     let context = &session.context;
     let forked = tap::fork(&context.shared, context.group.group).await;
     if let Some(forked) = forked.filter(|it| it.genesis == session.genesis) {
-        let forked = (forked, clock::today());
+        let forked = (forked, context.options.store.now());
         session
             .state
             .send_modify(|state| free(state.boundary.replace(forked)));
@@ -77,16 +136,21 @@ async fn fork_now(session: &Session, is_cut_off: bool) {
 }
 
 /// Returns the pending fork, if it is due and its configuration records are stored.
-fn due(session: &Session, position: &Position) -> Option<(Forked, DateTime<Utc>)> {
+fn due(
+    session: &Session,
+    position: &Position,
+    required: Option<Index>,
+) -> Option<(Forked, DateTime<Utc>)> {
     let state = session.state.borrow();
     let pending = state.boundary.as_ref()?;
     let index = pending.0.fork.anchor.index;
     let (_, interval) = session.context.options.sizes();
-    let is_due = match (position.snapshot, resume(position, state.group.base)) {
-        (_, None) => index >= state.group.base,
-        (None, _) => true,
-        (Some(last), _) => index.0 >= next_snapshot(Some(last.0), index.0, interval),
-    };
+    let regular = Index(next_snapshot(
+        position.snapshot.map(|it| it.0),
+        index.0,
+        interval,
+    ));
+    let is_due = index >= required.unwrap_or(regular) && Some(index) > position.snapshot;
     (is_due && index <= state.configured).then(|| pending.clone())
 }
 

@@ -46,6 +46,10 @@ static TURN: Semaphore = Semaphore::const_new(1);
 /// Returns the way to the thread; nothing if the system would not start it.
 pub(crate) fn handle() -> Option<&'static Handle> {
     static THREAD: OnceLock<Option<Handle>> = OnceLock::new();
+    // The thread's runtime would not follow the paused clock of a test.
+    if cfg!(test) {
+        return None;
+    }
     THREAD.get_or_init(start).as_ref()
 }
 

@@ -85,7 +85,7 @@ impl Staging {
             over: Arc::clone(&over),
         });
         let header = staged::header(items, digest);
-        tokio::task::spawn_blocking(move || {
+        let work = move || {
             remove(&old);
             if let Err(error) = write(&path, &header, &chunks) {
                 let path = path.display();
@@ -97,7 +97,12 @@ impl Staging {
             if over.load(Ordering::Acquire) {
                 remove(&[path]);
             }
-        });
+        };
+        // A blocking task that waits for chunks would stop the paused clock of a test for ever.
+        match cfg!(test) {
+            true => drop(std::thread::spawn(work)),
+            false => drop(tokio::task::spawn_blocking(work)),
+        }
     }
 
     /// Has a chunk written that was new, if there is room.

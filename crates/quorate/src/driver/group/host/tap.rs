@@ -56,8 +56,8 @@ impl Host {
             }
             (TapRequest::Detach, _) => {
                 free(self.tap.take().and_then(|tap| tap.boundary));
-                return Some(Hold::default());
             }
+            (TapRequest::EndHold, _) => return self.tap.is_none().then(Hold::default),
             (TapRequest::Poll { hold, reply }, genesis) => {
                 let tap = self.tap.as_mut()?;
                 if let Some(genesis) = genesis {
@@ -163,9 +163,11 @@ fn group_state(genesis: GenesisId, view: &GroupView<'_>, replica: &Replica) -> G
         genesis,
         epoch: replica.view().epoch(),
         base: view.base.index,
+        base_term: view.base.term,
         applied: view.applied.index,
         has_writes: view.history_status() == HistoryStatus::Used,
-        leads: (view.role == Role::Leader).then_some(view.ballot.term),
+        term: view.ballot.term,
+        leads: view.role == Role::Leader,
         members: view.configuration.members().len(),
     }
 }
