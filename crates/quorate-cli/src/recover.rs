@@ -44,6 +44,10 @@ pub(crate) struct RecoverArgs {
     /// Make the directory's state a new history, and give up all later writes.
     #[arg(long)]
     accept_data_loss: bool,
+    /// Make the new history's epoch higher than N, such as the epoch of an earlier recovery from
+    /// another survivor. Fencing tokens then keep growing even if this clock is behind.
+    #[arg(long, value_name = "N", value_parser = words::parse::epoch)]
+    epoch_above: Option<u64>,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -126,6 +130,10 @@ async fn run_recover(args: &RecoverArgs) -> Result<(), Failure> {
     if let Some(group) = target.group()? {
         recovery = recovery.group(group);
         option = format!(" --group-id {group}");
+    }
+    if let Some(epoch) = args.epoch_above {
+        recovery = recovery.epoch_above(epoch);
+        option += &format!(" --epoch-above {epoch}");
     }
     if !args.accept_data_loss {
         let survivor = recovery.inspect().await.map_err(failure::of)?;

@@ -10,8 +10,11 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate::{
-    Index,
-    backup::{Restore, RestoreError, RestoreStage, Restored, store::Target},
+    GenesisId, Index,
+    backup::{
+        Restore, RestoreError, RestoreStage, Restored,
+        store::{Reader, StoreError, Target},
+    },
     with_causes,
 };
 
@@ -30,6 +33,7 @@ use crate::{
     outcome::{Code, Failure, Outcome},
     output,
     up::stored_secret,
+    words,
 };
 
 /// Options of `quorate restore`.
@@ -65,6 +69,10 @@ pub(crate) struct RestoreArgs {
     /// [default: QUORATE_SECRET, the secret in an encrypted backup, or this user's default key]
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
+    /// Make the new history's epoch higher than N, such as the epoch of an earlier restore that
+    /// never wrote to the backup. Fencing tokens then keep growing even if this clock is behind.
+    #[arg(long, value_name = "N", value_parser = words::parse::epoch)]
+    epoch_above: Option<u64>,
     /// Print the plan and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -104,8 +112,17 @@ async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         (None, None) => Target::Latest,
     };
     let history = args.history.resolve(&reader.catalog())?;
-    let plan = reader.plan(history, target).await;
-    let plan = plan.map_err(|error| explain_zone(backup::failure(error), args.to_time))?;
+    let plan = match reader.plan(history, target).await {
+        Ok(plan) => plan,
+        Err(error) if error.is_damage() && args.to_time.is_none() => {
+            let limit = Index(args.to_index.unwrap_or(u64::MAX));
+            return Err(with_intact_point(error, &reader, history, limit).await);
+        }
+        Err(error) => return Err(explain_zone(backup::failure(error), args.to_time)),
+    };
+    for warning in &plan.warnings {
+        output::say(format_args!("warning: {warning}"));
+    }
     let catalog = reader.catalog();
     let source = catalog.history(Some(plan.history.id));
     let source = source.map_err(backup::failure)?;
@@ -128,14 +145,44 @@ async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         let (secret, key) = destination.keys()?;
         let restore = restore
             .into_group(&destination.network, &key)
+            .epoch_above(args.epoch_above.unwrap_or(0))
             .file(stored_secret::FILE, stored_secret::text(&secret))
             .file(origin::FILE, output::line(&destination.origin(source)));
-        report.finish(&with_progress(restore, dir).await.map_err(failure)?);
+        match with_progress(restore, dir).await {
+            Ok(restored) => report.finish(&restored),
+            Err(RestoreError::Store(error)) if error.is_damage() => {
+                let history = Some(plan.history.id);
+                return Err(with_intact_point(error, &reader, history, plan.target).await);
+            }
+            Err(error) => return Err(failure(error)),
+        }
     }
     match args.json {
         true => print(&output::line(&report)),
         false => print(&report.result()),
     }
+}
+
+/// Describes damage, and names the newest point up to `limit` that does not need the damaged part.
+async fn with_intact_point(
+    damage: StoreError,
+    reader: &Reader,
+    history: Option<GenesisId>,
+    limit: Index,
+) -> Failure {
+    let Ok(history) = reader.catalog().history(history).map(|it| it.info.id) else {
+        return backup::failure(damage);
+    };
+    let intact = reader.newest_intact(history, limit, &damage).await;
+    let mut failure = backup::failure(damage);
+    if let Ok(Some(Index(index))) = intact {
+        failure.hint = format!(
+            "the newest point whose objects are all there is index {index}; to restore it without \
+             the later writes, pass `--history {} --to-index {index}`",
+            history.short()
+        );
+    }
+    failure
 }
 
 /// Runs a restore with a progress bar, which is drawn only if stderr is a terminal.

@@ -38,7 +38,11 @@ use crate::{
     http::{self, App, Guard, Tls},
     limits::STOP_TIME,
     outcome::{Code, Failure, Outcome},
-    output, secret_file,
+    output::{
+        self,
+        log::{Level, event},
+    },
+    secret_file,
 };
 
 pub(crate) use discovery::DiscoveryArgs;
@@ -98,6 +102,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let (stop, stopping) = watch::channel(false);
     let mut app = App::new(network.clone(), group.clone(), stopping.clone());
     app.join_reason.clone_from(&policy.reason);
+    app.backup_warning = backup::check_omitted(&args, &network)?;
     let app = Arc::new(app.with_backup(backup));
     let service = http::service(Arc::clone(&app), Guard { token });
     let server = tokio::spawn(http::serve(listener, tls, service, stopping, STOP_TIME / 2));
@@ -108,6 +113,9 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     discovery::monitor(&network, group, policy);
     if let Some(found) = network.recovery() {
         recovery::report(found, &log);
+    }
+    if let Some(warning) = &app.backup_warning {
+        event(Level::Warn, &format!("backup: {warning}"));
     }
     tokio::select! {
         () = signals.asked() => log.line("stopping; press Ctrl-C again to stop immediately"),

@@ -31,6 +31,7 @@ export function Problems({
     ["States have diverged", status.diverged],
     ["Disk problem", status.disk],
     ["The backup is failing", status.backup?.error],
+    ["The backup is off", status.backup_warning],
     ["Discovery problem", status.problems.join("\n")],
   ];
   return (

@@ -27,6 +27,7 @@ export interface Status {
   disk: string | null;
   poisoned: string | null;
   backup?: Backup;
+  backup_warning?: string;
 }
 
 export interface Backup {

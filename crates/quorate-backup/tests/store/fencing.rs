@@ -170,3 +170,26 @@ async fn a_store_of_another_group_or_without_conditional_creates_is_refused() {
     assert!(matches!(refused, Err(StoreError::NoConditionalCreate(_))));
     assert_eq!(memory.contents().await, before);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_returning_old_history_neither_keeps_the_store_nor_becomes_the_default() {
+    let config = Memory::new().config();
+    let old = fill(&config, 40).await;
+    let new = open(&config, OTHER_HISTORY, "b").await;
+    poll_for(100, &[(&new, 50)]).await.unwrap();
+    new.add_configuration(configuration()).await.unwrap();
+    snapshot(&new, 50).await.unwrap();
+    assert_eq!(
+        poll_for(100, &[(&old, 40)]).await,
+        None,
+        "it has nothing to add"
+    );
+    assert!(old.lease_step(Index(45)).unwrap().needs_quorum);
+    poll_for(100, &[(&old, 45)]).await.unwrap();
+    append(&old, 41..=45).await.unwrap();
+
+    let plan = old.reader().plan(None, Target::Latest).await.unwrap();
+    assert_eq!(plan.history.id, OTHER_HISTORY);
+    assert!(plan.warnings[0].contains("older history"));
+    assert_eq!(poll_for(1, &[(&old, 45), (&new, 50)]).await, Some(0));
+}

@@ -15,6 +15,8 @@ use quorate_core::{Body, Configuration, Cursor, Entry, GenesisId, GroupId, Index
 pub(crate) const HISTORY: GenesisId = GenesisId([1; 16]);
 pub(crate) const OTHER_HISTORY: GenesisId = GenesisId([2; 16]);
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
+/// The index whose [`time`] the clocks of the tests show.
+pub(crate) const NOW: u64 = 100_000;
 
 pub(crate) fn key() -> BackupKey {
     BackupKey::from_bytes([9; 32])
@@ -165,7 +167,7 @@ impl Memory {
     }
 
     pub(crate) fn plain(&self) -> StoreConfig {
-        StoreConfig::custom(self.0.clone(), "memory")
+        StoreConfig::custom(self.0.clone(), "memory").clock(|| time(NOW))
     }
 
     pub(crate) fn config(&self) -> StoreConfig {
@@ -177,7 +179,9 @@ impl Memory {
         let store = FaultyStore::new(self.0.clone(), seed);
         (
             store.clone(),
-            StoreConfig::custom(store, "memory").key(key()),
+            StoreConfig::custom(store, "memory")
+                .clock(|| time(NOW))
+                .key(key()),
         )
     }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use chrono::TimeDelta;
 use futures::TryStreamExt;
 use quorate_backup::{
-    GapCause, Mark, Part, Reader, Secret, StoreConfig, StoreError, Target, Writer, limits,
+    GapCause, Part, Reader, Secret, StoreConfig, StoreError, Target, Writer, limits,
     testing::Faults,
 };
 use quorate_core::{Body, Entry, Index, Term};
@@ -45,8 +45,8 @@ async fn a_gap_is_recorded_and_both_sides_restore() {
     );
     let reader = assert_all_points_restore(&config).await;
     assert_eq!(ranges(&reader), [(5, 20), (60, 70)]);
-    for index in [4, 21, 59, 71] {
-        for target in [Target::Index(Index(index)), Target::Time(time(index))] {
+    for (index, at) in [(4, 4), (21, 21), (59, 59), (71, NOW + 2)] {
+        for target in [Target::Index(Index(index)), Target::Time(time(at))] {
             let message = reader.plan(None, target).await.unwrap_err().to_string();
             assert!(message.contains("index 5 to 20") && message.contains("index 60 to 70"));
         }
@@ -69,19 +69,6 @@ async fn a_log_from_an_empty_state_restores_without_a_snapshot() {
         let restored = restore(&writer.reader(), Target::Latest).await;
         assert_eq!(restored.ok(), starts_empty.then_some(9));
     }
-}
-
-#[tokio::test]
-async fn times_never_go_back_with_the_clock() {
-    let writer = fill(&Memory::new().config(), 10).await;
-    let early = [Mark::new(Index(11), time(2))];
-    writer
-        .append(Index(11), vec![entry(11)], &early)
-        .await
-        .unwrap();
-    let reader = writer.reader();
-    assert_eq!(restore(&reader, Target::Time(time(9))).await.unwrap(), 9);
-    assert_eq!(restore(&reader, Target::Time(time(10))).await.unwrap(), 11);
 }
 
 #[tokio::test]

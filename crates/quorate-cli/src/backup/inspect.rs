@@ -105,7 +105,10 @@ fn status_text(body: &StatusBody, output: OutputArgs) -> String {
     if status.histories.is_empty() {
         rows.push(row("restorable", "nothing yet"));
     }
-    for history in status.histories.iter().rev() {
+    // The history that a restore uses by default comes first.
+    let mut histories = Vec::from_iter(status.histories.iter().rev());
+    histories.sort_by_key(|it| Some(&it.history) != status.history.as_ref());
+    for history in histories {
         rows.push(Vec::new());
         rows.extend(history_rows(history, output));
     }
@@ -247,7 +250,7 @@ fn points(history: &History) -> Vec<Item> {
     };
     let mut items = Vec::new();
     for record in &history.configurations {
-        let (members, version) = (&record.configuration, record.machine_version);
+        let (members, version) = (record.configuration.without_holds(), record.machine_version);
         let [voters, learners] = [&members.voters, &members.learners].map(|list| {
             list.iter()
                 .map(|it| it.peer.to_string())

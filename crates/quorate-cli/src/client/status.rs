@@ -143,6 +143,7 @@ fn table(status: &StatusBody, full: bool) -> String {
     }
     rows.push(("durability", status.durability.clone()));
     rows.extend(status.backup.iter().map(|it| ("backup", it.describe())));
+    rows.extend(status.backup_warning.clone().map(|it| ("backup", it)));
     if let Some(checkpoint) = &status.checkpoint {
         rows.push(("checkpoint", checkpoint.clone()));
     }

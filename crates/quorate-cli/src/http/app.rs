@@ -56,6 +56,8 @@ pub(crate) struct App {
     pub(crate) join_reason: Option<String>,
     /// The group's backup on this peer.
     pub(crate) backup: Option<Arc<quorate::backup::Backup>>,
+    /// Set if this peer has had a backup and was started without one.
+    pub(crate) backup_warning: Option<String>,
 }
 
 impl App {
@@ -75,6 +77,7 @@ impl App {
             left: Notify::new(),
             join_reason: None,
             backup: None,
+            backup_warning: None,
         }
     }
 

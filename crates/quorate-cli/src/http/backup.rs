@@ -28,6 +28,9 @@ pub(crate) struct BackupBody {
     /// The current failure.
     error: Option<String>,
     error_at: Option<String>,
+    /// The newer history that a restore uses by default, if one has replaced this peer's.
+    #[serde(default)]
+    superseded_by: Option<String>,
 }
 
 impl From<BackupStatus> for BackupBody {
@@ -55,6 +58,7 @@ impl From<BackupStatus> for BackupBody {
             failures: status.failures,
             error: status.failure.map(|failure| failure.text),
             error_at: at.map(|at| at.to_rfc3339_opts(SecondsFormat::Millis, true)),
+            superseded_by: status.superseded_by.map(|id| id.to_string()),
         }
     }
 }
@@ -83,6 +87,10 @@ impl BackupBody {
             if count > 0 {
                 text += &format!(", {}", words::count(count, what));
             }
+        }
+        if let Some(history) = &self.superseded_by {
+            let history = words::id(history, false);
+            text += &format!("; a restore uses the NEWER HISTORY {history} by default");
         }
         if let Some(error) = &self.error {
             text += &format!("; FAILING: {error}");

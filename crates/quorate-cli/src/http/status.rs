@@ -79,6 +79,9 @@ pub(crate) struct StatusBody {
     /// The progress of the backup, if this peer has a target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<super::backup::BackupBody>,
+    /// Present if this peer has had a backup and was started without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backup_warning: Option<String>,
     /// The version of the state machine in effect here.
     #[serde(default = "first_version")]
     pub(crate) version: u32,
@@ -241,6 +244,7 @@ impl StatusBody {
             base: status.base.index.0,
             durability: words::durability(&app.net).to_owned(),
             backup: app.backup.as_ref().map(|backup| backup.status().into()),
+            backup_warning: app.backup_warning.clone(),
             checkpoint: checkpoints.and_then(|kept| words::checkpoint(&kept, &status)),
             version: status.version,
             items: status.items,

@@ -104,7 +104,7 @@ impl Destination {
 
     pub(super) fn origin(&self, source: &History) -> Origin {
         let latest = source.configurations.last();
-        let members = latest.map(|record| record.configuration.members());
+        let members = latest.map(|record| record.configuration.without_holds().members());
         let peers = members.into_iter().flatten();
         Origin {
             version: origin::VERSION,

@@ -35,6 +35,7 @@ pub(super) struct Report {
     group: String,
     drill: bool,
     secret: SecretSource,
+    warnings: Vec<String>,
     /// `None` in a dry run.
     restored: Option<Outcome>,
     #[serde(skip)]
@@ -82,6 +83,7 @@ impl Report {
             group: destination.group.clone(),
             drill: destination.is_drill,
             secret: destination.secret_source,
+            warnings: plan.warnings.clone(),
             restored: None,
             plan: String::new(),
         };
@@ -110,6 +112,7 @@ impl Report {
         };
         let (index, history) = (self.target_index, words::id(&restored.history, false));
         let mut text = format!("restored index {index} as the new history {history}");
+        text += &format!(" in epoch {}", restored.epoch);
         if restored.resumed_objects > 0 {
             let objects = words::count(restored.resumed_objects, "object");
             text += &format!(", with {objects} from an interrupted restore");

@@ -2,7 +2,13 @@
 
 mod log;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    fs,
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use clap::Args;
 use quorate::{
@@ -16,7 +22,7 @@ use quorate::{
 
 use super::UpArgs;
 use crate::{
-    backup,
+    backup, escape,
     limits::STOP_TIME,
     names,
     outcome::{Code, Failure},
@@ -56,11 +62,23 @@ pub(crate) struct BackupFlags {
     /// [default: 1s]
     #[arg(long, value_name = "DURATION", requires = "backup", value_parser = duration)]
     backup_max_lag: Option<Duration>,
+    /// Confirm that this peer no longer backs up the group.
+    ///
+    /// A peer that once ran with --backup warns at every start without it, until this is given.
+    #[arg(long, conflicts_with_all = [
+        "backup", "backup_key_file", "backup_plaintext", "backup_segment",
+        "backup_snapshot_interval", "backup_max_lag",
+    ])]
+    no_backup: bool,
 }
 
 /// The subdirectory of a data directory that remembers the store's metadata. With it, a restarted
-/// peer reports an emptied or unmounted store instead of starting a new backup there.
+/// peer reports an emptied or unmounted store instead of starting a new backup there. Its
+/// presence also shows that the peer has had a backup.
 const CACHE: &str = "backup-cache";
+
+/// The file in that subdirectory with the last location, which only a warning uses.
+const LOCATION: &str = "location";
 
 /// A checked backup target.
 pub(super) struct Target {
@@ -102,14 +120,52 @@ pub(super) async fn start(
     if let Some(found) = network.recovery() {
         target.store = target.store.cache_dir(found.path.join(CACHE));
     }
+    let location = target.store.location().to_owned();
     let mut options = args.backup.options(target.store).secret(*secret);
     if let Some(original) = target.original {
         options = options.successor_of(original);
     }
     let started = Backup::start(group, options).await;
     let backup = started.map_err(failure)?;
+    if let Some(found) = network.recovery() {
+        let cache = found.path.join(CACHE);
+        // A full volume must not keep the peer from starting.
+        drop(fs::create_dir_all(&cache).and_then(|()| fs::write(cache.join(LOCATION), location)));
+    }
     tokio::spawn(log::run(backup.watch()));
     Ok(Some(Arc::new(backup)))
+}
+
+/// Returns a warning if the peer has had a backup and was started without one. `--no-backup` ends
+/// the warning.
+pub(super) fn check_omitted(args: &UpArgs, network: &Network) -> Result<Option<String>, Failure> {
+    let dir = network.recovery().filter(|_| args.backup.backup.is_none());
+    let Some(cache) = dir.map(|found| found.path.join(CACHE)) else {
+        return Ok(None);
+    };
+    if !args.backup.no_backup {
+        return Ok(cache.is_dir().then(|| omission_warning(&cache)));
+    }
+    match fs::remove_dir_all(&cache) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(Failure::new(
+            Code::Failed,
+            format!("cannot remove {}: {error}", cache.display()),
+            "check the directory's owner and permissions",
+        )),
+        _ => Ok(None),
+    }
+}
+
+fn omission_warning(cache: &Path) -> String {
+    let location = fs::read(cache.join(LOCATION)).unwrap_or_default();
+    let former = match location.is_empty() {
+        true => "with --backup".to_owned(),
+        false => format!("with --backup {}", escape::line(&location)),
+    };
+    format!(
+        "OFF, although this peer has run {former}; pass the backup options at every start, or \
+         --no-backup once to end this warning"
+    )
 }
 
 /// Uploads the remaining entries, and lets a standby take over.

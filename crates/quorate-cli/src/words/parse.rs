@@ -173,6 +173,14 @@ pub(crate) fn cursor(text: &str) -> Result<(Option<GenesisId>, Cursor), String> 
     }
 }
 
+/// Parses an epoch. The limit leaves room for later epochs, and JSON numbers stay exact.
+pub(crate) fn epoch(text: &str) -> Result<u64, String> {
+    const LIMIT: u64 = 1 << 52;
+    let epoch = text.trim().replace(['_', ','], "").parse().ok();
+    let epoch = epoch.filter(|epoch| *epoch <= LIMIT);
+    epoch.ok_or_else(|| format!("expected an epoch, which is a number up to {LIMIT}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,5 +1,7 @@
 //! `quorate up --backup` and `quorate restore` with real processes: kills, pauses and drills.
 
+mod mistakes;
+
 use std::{
     collections::BTreeMap,
     fs,

@@ -8,6 +8,7 @@
 //! `QUORATE_BACKUP_SEEDS=FIRST..END` selects other seeds than the default ones.
 
 mod checks;
+mod directed;
 mod model;
 mod operator;
 mod simulated_time;
@@ -43,7 +44,8 @@ fn run(seed: u64) -> Result<(), String> {
     let mut world = runtime.block_on(async { World::new(seed) });
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         runtime.block_on(Box::pin(async {
-            world.bootstrap().await;
+            let peers = world.pick(&[1, 3]);
+            world.bootstrap(peers).await;
             for _ in 0..STEPS {
                 world.step().await;
             }

@@ -197,3 +197,56 @@ async fn an_own_machine_is_restored_and_a_replay_finds_a_changed_machine() {
     let group = net.group(key()).machine(Sum(1)).open().await.unwrap();
     assert_eq!(soon(group.query((), Read::Linearizable)).await, Ok(5_050));
 }
+
+#[tokio::test]
+async fn a_replay_skips_what_a_prune_removes_meanwhile() {
+    let (cluster, (_, store)) = (cluster(1).await, faulty(0));
+    let (group, mut model) = (&cluster.peer(0).group, Model::default());
+    let backup = started(group, options(&store)).await;
+    for (keys, snapshot) in [(0..50, 40), (50..90, 80)] {
+        model.write(group, keys).await;
+        until(&backup, |it| it.snapshot_index == Some(Index(snapshot))).await;
+    }
+    let stale = Reader::open(&store).await.unwrap();
+    let mut retention = quorate::backup::store::Retention::default();
+    retention.keep_last = Some(1);
+    let pruner = Reader::open(&store).await.unwrap();
+    assert!(pruner.prune(&retention, false).await.unwrap().snapshots > 0);
+    assert_eq!(quorate::backup::verify_replay(&stale).await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn a_stored_log_that_changes_its_term_without_an_election_is_refused() {
+    use quorate::backup::store::{ConfigRecord, HistoryInfo, Writer};
+    use quorate_core::{Body, Configuration, Entry, GenesisId, GroupId, Term};
+
+    let (dir, (_, store)) = (tempfile::tempdir().unwrap(), faulty(0));
+    let mut info = HistoryInfo::new(GenesisId([1; 16]), GroupId([2; 16]));
+    info.machine = quorate_state::Machine::name(&quorate_state::Collections).to_owned();
+    info.starts_empty = true;
+    let writer = Writer::open(&store, info, "a", NEVER).await.unwrap();
+    writer.poll(Index(0)).await.unwrap();
+    let record = ConfigRecord::new(Index(1), Configuration::default(), 1);
+    writer.add_configuration(record).await.unwrap();
+    let entries = [(2, Body::Noop), (3, Body::Command("other log".into()))];
+    let entries = entries.map(|(term, body)| Entry {
+        term: Term(term),
+        body,
+    });
+    writer
+        .append(Index(1), entries.to_vec(), &[])
+        .await
+        .unwrap();
+
+    let reader = writer.reader();
+    let problems = quorate::backup::verify_replay(&reader).await.unwrap();
+    assert!(
+        problems[0].message.contains("mixes two logs"),
+        "{problems:?}"
+    );
+    let plan = reader.plan(None, Target::Latest).await.unwrap();
+    let refused = quorate::backup::Restore::new(&reader, plan)
+        .run(dir.path())
+        .await;
+    assert!(refused.unwrap_err().to_string().contains("after index 1"));
+}

@@ -28,6 +28,17 @@ pub(super) async fn run(mut statuses: impl Stream<Item = BackupStatus> + Unpin) 
             let text = "a range cannot be restored; `quorate backup status` shows the gaps";
             event(Level::Warn, &format!("backup: {text}; {progress}"));
         }
+        if let Some(newer) = status
+            .superseded_by
+            .filter(|_| before.superseded_by.is_none())
+        {
+            let text = format!(
+                "backup: the newer history {} has replaced this one, and a restore uses it by \
+                 default; see `quorate step-aside --help`, or use another --backup",
+                newer.short()
+            );
+            event(Level::Warn, &text);
+        }
         let is_news = status.failure.is_some() && before.failure.is_none();
         let is_due = is_news || warned.is_none_or(|at| at.elapsed() >= REMINDER);
         let problem = match &status.failure {

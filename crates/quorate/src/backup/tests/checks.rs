@@ -17,7 +17,7 @@ use quorate_core::{GenesisId, Index};
 use super::{
     model::{History, Keys, PRECISION},
     simulated_time::elapse,
-    world::{AUDIT_PERIOD_MS, LEASE_TIMEOUT_MS, World, keys_of},
+    world::{LEASE_TIMEOUT_MS, World, keys_of},
 };
 use crate::{
     Snapshot,
@@ -234,7 +234,7 @@ impl World {
     }
 
     /// Writes a key, and returns it once a member advertises it as restorable.
-    async fn write_and_store(&mut self) -> Option<u64> {
+    pub(super) async fn write_and_store(&mut self) -> Option<u64> {
         self.note("write one key");
         let mut key = None;
         for _ in 0..10 {
@@ -307,7 +307,7 @@ impl World {
         assert!(Some(Some(plan.target)) >= advertised, "rule 5");
         self.note("wait for the audit of all points");
         if self
-            .until(AUDIT_PERIOD_MS + 5_000, Self::reports_failure)
+            .until(self.audit_period_ms + 5_000, Self::reports_failure)
             .await
         {
             return;

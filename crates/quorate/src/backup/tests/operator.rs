@@ -114,6 +114,10 @@ impl World {
         }
         self.note(format_args!("recover from machine {survivor}"));
         self.lose_group(Some(survivor)).await;
+        self.recover_stopped(survivor).await;
+    }
+
+    pub(super) async fn recover_stopped(&mut self, survivor: usize) {
         let recovery = Recovery::new(&self.machines[survivor].dir);
         recovery.accept_data_loss().await.unwrap();
         let history = self.add_history(Keys::new(), false);

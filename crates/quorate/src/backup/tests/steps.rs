@@ -13,8 +13,8 @@ use quorate_core::Bootstrap;
 use super::{model::Keys, simulated_time::elapse, world::World};
 
 impl World {
-    pub(super) async fn bootstrap(&mut self) {
-        let (history, peers) = (self.add_history(Keys::new(), false), self.pick(&[1, 3]));
+    pub(super) async fn bootstrap(&mut self, peers: usize) {
+        let history = self.add_history(Keys::new(), false);
         self.note(format_args!("bootstrap {peers} peers"));
         for _ in 0..peers {
             let dir = self.new_path();

@@ -28,7 +28,6 @@ use crate::{
 };
 
 pub(super) const LEASE_TIMEOUT_MS: u64 = 3_000;
-pub(super) const AUDIT_PERIOD_MS: u64 = 45_000;
 const MAP: &str = "keys";
 
 pub(super) struct Running {
@@ -72,7 +71,8 @@ pub(super) struct World {
     pub(super) holder: Option<(GenesisId, Time)>,
     key: Option<BackupKey>,
     sizes: (u64, u64),
-    held_bytes: u64,
+    pub(super) held_bytes: u64,
+    pub(super) audit_period_ms: u64,
     /// The number of keys and paths that were handed out.
     counter: u64,
     root: TempDir,
@@ -112,6 +112,7 @@ impl World {
                 .then(|| BackupKey::from_bytes([7; 32])),
             sizes: (0, 0),
             held_bytes: 0,
+            audit_period_ms: 45_000,
             counter: 0,
             root: tempfile::tempdir().unwrap(),
         };
@@ -217,7 +218,7 @@ impl World {
             .max_lag(Duration::from_millis(400))
             .max_held_bytes(self.held_bytes)
             .lease_timeout(Duration::from_millis(LEASE_TIMEOUT_MS))
-            .audit_period(Duration::from_millis(AUDIT_PERIOD_MS))
+            .audit_period(Duration::from_millis(self.audit_period_ms))
             .successor_of(original_group());
         let backup = Backup::start(&group, options).await.unwrap();
         self.machines[number].running = Some(Running { net, group, backup });
