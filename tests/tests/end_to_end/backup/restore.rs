@@ -3,7 +3,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use quorate::{
-    ApplyContext, Bootstrap, Network, OpaqueMachine, Read,
+    ApplyContext, Bootstrap, Index, Network, OpaqueMachine, Read,
     backup::{
         Backup, BackupRole, Restore, RestoreError,
         store::{Reader, StoreConfig, Target, testing::Faults},
@@ -212,7 +212,7 @@ async fn a_replay_skips_what_a_prune_removes_meanwhile() {
     retention.keep_last = Some(1);
     let pruner = Reader::open(&store).await.unwrap();
     assert!(pruner.prune(&retention, false).await.unwrap().snapshots > 0);
-    assert_eq!(quorate::backup::verify_replay(&stale).await.unwrap(), []);
+    assert_eq!(verify_replay(&stale).await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -239,14 +239,12 @@ async fn a_stored_log_that_changes_its_term_without_an_election_is_refused() {
         .unwrap();
 
     let reader = writer.reader();
-    let problems = quorate::backup::verify_replay(&reader).await.unwrap();
+    let problems = verify_replay(&reader).await.unwrap();
     assert!(
         problems[0].message.contains("mixes two logs"),
         "{problems:?}"
     );
     let plan = reader.plan(None, Target::Latest).await.unwrap();
-    let refused = quorate::backup::Restore::new(&reader, plan)
-        .run(dir.path())
-        .await;
+    let refused = Restore::new(&reader, plan).run(dir.path()).await;
     assert!(refused.unwrap_err().to_string().contains("after index 1"));
 }

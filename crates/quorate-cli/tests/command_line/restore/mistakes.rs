@@ -105,7 +105,7 @@ fn a_copy_that_lacks_its_last_segment_names_an_intact_point() {
         fs::remove_file(path).unwrap();
     }
     let index = written.values().max().unwrap().to_string();
-    let refused = site.restore("new", &[]);
+    let refused = site.restore("new", &["--json"]);
     refused.fails(6, "is missing", &format!("--to-index {index}`"));
     let keys = site.restored_keys("new", &["--to-index", &index]);
     assert_eq!(keys, keys_at(&written, u64::MAX));
