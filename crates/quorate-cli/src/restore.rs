@@ -120,7 +120,8 @@ async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         }
         Err(error) => return Err(explain_zone(backup::failure(error), args.to_time)),
     };
-    for warning in &plan.warnings {
+    // The JSON report has the warnings in a field.
+    for warning in plan.warnings.iter().filter(|_| !args.json) {
         output::say(format_args!("warning: {warning}"));
     }
     let catalog = reader.catalog();

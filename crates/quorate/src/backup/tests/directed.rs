@@ -106,3 +106,33 @@ async fn lost_objects_are_reported_and_a_new_snapshot_repairs_the_newest_point()
     reader.prune(&retention, false).await.unwrap();
     assert!(world.until(65_000, |world| !is_reported(world)).await);
 }
+
+/// Counts the requests of two minutes with the default timing, and checks the book's figures per
+/// day: reads, writes and listings.
+#[tokio::test(start_paused = true)]
+async fn a_busy_group_makes_the_documented_requests() {
+    let mut world = World::new(1);
+    (world.held_bytes, world.audit_period_ms) = (1 << 20, 3_600_000);
+    (world.sizes, world.timing_ms) = ((100_000, 1_000_000), (1_000, 10_000));
+    world.bootstrap(3).await;
+    world.write_and_store().await.unwrap();
+    elapse(30_000).await;
+    let counts = |world: &World, machine: usize| {
+        let counts = world.machines[machine].connection.counts();
+        [counts.gets, counts.puts, counts.lists]
+    };
+    let before = [0, 1, 2].map(|machine| counts(&world, machine));
+    for _ in 0..240 {
+        world.write().await.unwrap();
+        elapse(500).await;
+    }
+    for (machine, before) in before.into_iter().enumerate() {
+        let limits = match status(&world, machine).role {
+            BackupRole::Writer => [600_000, 180_000, 30_000],
+            _ => [400_000, 1_500, 150],
+        };
+        let per_day = [0, 1, 2].map(|kind| (counts(&world, machine)[kind] - before[kind]) * 720);
+        let is_within = per_day.iter().zip(limits).all(|(made, most)| *made <= most);
+        assert!(is_within, "{per_day:?}");
+    }
+}

@@ -70,7 +70,10 @@ pub(super) struct World {
     /// The history that held the lease at the last check, and the time of that check.
     pub(super) holder: Option<(GenesisId, Time)>,
     key: Option<BackupKey>,
-    sizes: (u64, u64),
+    /// The segment size and the snapshot interval.
+    pub(super) sizes: (u64, u64),
+    /// The longest lag and the lease timeout.
+    pub(super) timing_ms: (u64, u64),
     pub(super) held_bytes: u64,
     pub(super) audit_period_ms: u64,
     /// The number of keys and paths that were handed out.
@@ -111,6 +114,7 @@ impl World {
                 .is_multiple_of(4)
                 .then(|| BackupKey::from_bytes([7; 32])),
             sizes: (0, 0),
+            timing_ms: (400, LEASE_TIMEOUT_MS),
             held_bytes: 0,
             audit_period_ms: 45_000,
             counter: 0,
@@ -215,9 +219,9 @@ impl World {
         let options = BackupOptions::new(self.config(&machine.connection, &machine.clock))
             .segment(self.sizes.0)
             .snapshot_interval(self.sizes.1)
-            .max_lag(Duration::from_millis(400))
+            .max_lag(Duration::from_millis(self.timing_ms.0))
             .max_held_bytes(self.held_bytes)
-            .lease_timeout(Duration::from_millis(LEASE_TIMEOUT_MS))
+            .lease_timeout(Duration::from_millis(self.timing_ms.1))
             .audit_period(Duration::from_millis(self.audit_period_ms))
             .successor_of(original_group());
         let backup = Backup::start(&group, options).await.unwrap();
