@@ -13,7 +13,9 @@ use std::{
 
 use serde_json::Value;
 
-/// When this variable is set, the tests archive the data that this build writes.
+use crate::program::Program;
+
+/// When this variable is set, the tests archive the data that they write.
 const WRITE: &str = "QUORATE_WRITE_FIXTURES";
 const EXPECTED: &str = "expected.json";
 
@@ -21,39 +23,61 @@ fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compatibility/fixtures")
 }
 
-/// Returns the archive called `name` of every release.
-pub(crate) fn archives(name: &str) -> Vec<PathBuf> {
-    let releases = fs::read_dir(fixtures()).unwrap();
-    let archives: Vec<PathBuf> = releases
-        .map(|release| release.unwrap().path())
-        .filter(|release| release.is_dir())
-        .map(|release| release.join(format!("{name}.tar.gz")))
+/// Returns the path of a release's file.
+pub(crate) fn path(release: &str, file: &str) -> PathBuf {
+    fixtures().join(release).join(file)
+}
+
+/// Returns the file of the release `since` and of every later one, oldest first.
+pub(crate) fn files(file: &str, since: &str) -> Vec<PathBuf> {
+    let numbers =
+        |release: &str| -> Vec<u32> { release.split('.').map(|it| it.parse().unwrap()).collect() };
+    let mut releases: Vec<String> = (fs::read_dir(fixtures()).unwrap().map(Result::unwrap))
+        .filter(|entry| entry.path().is_dir())
+        .map(|entry| entry.file_name().into_string().unwrap())
+        .filter(|release| numbers(release) >= numbers(since))
         .collect();
-    assert!(!archives.is_empty(), "no release has fixtures");
-    archives
+    releases.sort_by_key(|release| numbers(release));
+    assert_eq!(releases.first().map(String::as_str), Some(since));
+    releases.iter().map(|release| path(release, file)).collect()
+}
+
+/// Returns the archive called `name` of the release `since` and of every later one.
+pub(crate) fn archives(name: &str, since: &str) -> Vec<PathBuf> {
+    files(&format!("{name}.tar.gz"), since)
 }
 
 /// Unpacks an archive into the existing directory `into`.
 pub(crate) fn unpack(archive: &Path, into: &Path) {
-    tar(&["--no-same-owner", "-xpzf"], archive, into, &[]);
+    tar(&["--no-same-owner", "-xpmzf"], archive, into, &[]);
 }
 
-/// Records what `directory` holds, and archives it as this version's fixture if that was requested.
-pub(crate) fn record(name: &str, directory: &Path, expected: &Value) {
+/// Records what `directory` holds, and archives it as a fixture if that was requested.
+pub(crate) fn record(writer: &Program, name: &str, directory: &Path, expected: &Value) {
     fs::write(directory.join(EXPECTED), expected.to_string()).unwrap();
-    if env::var_os(WRITE).is_none() {
-        return;
+    if let Some(archive) = requested(writer, &format!("{name}.tar.gz")) {
+        let options = [
+            "--owner=0",
+            "--group=0",
+            "--numeric-owner",
+            "--mtime=@0",
+            "-czf",
+        ];
+        tar(&options, &archive, directory, &["."]);
     }
-    let release = fixtures().join(env!("CARGO_PKG_VERSION"));
-    let archive = release.join(format!("{name}.tar.gz"));
+}
+
+/// Returns the path for a new file of the writer's release, if fixtures were requested.
+pub(crate) fn requested(writer: &Program, file: &str) -> Option<PathBuf> {
+    env::var_os(WRITE)?;
+    let path = path(&writer.version, file);
     assert!(
-        !archive.exists(),
+        !path.exists(),
         "{} exists, and the fixtures of a release must not change: raise the version first",
-        archive.display()
+        path.display()
     );
-    fs::create_dir_all(release).unwrap();
-    let options = ["--owner=0", "--group=0", "--numeric-owner", "-czf"];
-    tar(&options, &archive, directory, &["."]);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    Some(path)
 }
 
 /// Returns what the writer of `directory` recorded.

@@ -1,5 +1,5 @@
-//! Compatibility with earlier releases: their stored data opens, and their peers can be upgraded
-//! one at a time.
+//! Compatibility with earlier releases: their stored data opens, their routes and flags still
+//! exist, and their peers can be upgraded one at a time.
 //!
 //! `fixtures/README.md` explains how to add the fixtures of a new release.
 #![allow(clippy::unwrap_used)] // All of it is tests.
@@ -7,8 +7,13 @@
 #[path = "../common/mod.rs"]
 mod common;
 mod fixture;
+mod interface;
 mod machines;
+mod program;
 mod reexports;
+mod stored_backups;
 mod stored_by_command;
 mod stored_by_library;
+mod stored_collections;
+mod stored_members;
 mod upgrade;

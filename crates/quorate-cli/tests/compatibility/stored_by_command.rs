@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::{
     common::{Request, Response, Up, World, eventually},
     fixture,
+    program::Program,
 };
 
 const FIXTURE: &str = "command";
@@ -23,7 +24,7 @@ type Contents = BTreeMap<String, Option<String>>;
 
 #[test]
 fn data_written_by_released_commands_opens_and_takes_writes() {
-    for archive in fixture::archives(FIXTURE) {
+    for archive in fixture::archives(FIXTURE, "0.1.0") {
         let world = World::new();
         fixture::unpack(&archive, &world.home());
         read_back_and_write(&world);
@@ -33,7 +34,7 @@ fn data_written_by_released_commands_opens_and_takes_writes() {
 #[test]
 fn new_requests_name_the_member_that_holds_back_the_upgrade() {
     let world = World::new();
-    fixture::unpack(&fixture::archives(FIXTURE)[0], &world.home());
+    fixture::unpack(&fixture::archives(FIXTURE, "0.1.0")[0], &world.home());
     let peers = [start(&world, &[]), start(&world, &[])];
     peers[0].wait_ready();
     let running = peers.each_ref().map(|peer| peer.status()["peer"].clone());
@@ -75,10 +76,10 @@ fn new_requests_name_the_member_that_holds_back_the_upgrade() {
 /// This test is also the generator of the fixture.
 #[test]
 fn data_written_by_this_command_opens_and_takes_writes() {
-    let world = World::new();
+    let (world, writer) = (World::new(), Program::old());
     // The first peer bootstraps alone, so that the log has membership changes.
-    let mut peers = vec![start(&world, &["--bootstrap", "alone"])];
-    peers.extend((1..PEERS).map(|_| start(&world, &["--bootstrap", "join"])));
+    let mut peers = vec![start_as(&writer, &world, &["--bootstrap", "alone"])];
+    peers.extend((1..PEERS).map(|_| start_as(&writer, &world, &["--bootstrap", "join"])));
     eventually("all peers vote", || {
         let voters = |peer: &Up| peer.status()["voters"].as_array().map(Vec::len);
         let all_vote = peers.iter().all(|peer| voters(peer) == Some(PEERS));
@@ -106,7 +107,7 @@ fn data_written_by_this_command_opens_and_takes_writes() {
     });
     // Dropping a peer kills it.
     drop(peers);
-    fixture::record(FIXTURE, &world.home(), &expected);
+    fixture::record(&writer, FIXTURE, &world.home(), &expected);
     read_back_and_write(&world);
 }
 
@@ -146,9 +147,13 @@ fn read_back_and_write(world: &World) {
 
 /// Starts a peer in the first free default directory.
 fn start(world: &World, options: &[&str]) -> Up {
-    let up = "up --network fixture --checkpoint manual --json".split(' ');
+    start_as(&Program::this_build(), world, options)
+}
+
+fn start_as(program: &Program, world: &World, options: &[&str]) -> Up {
+    let up = "--network fixture --checkpoint manual --json".split(' ');
     let arguments: Vec<&str> = up.chain(options.iter().copied()).collect();
-    Up::start(world.command(&arguments))
+    program.up(world, &arguments)
 }
 
 fn restart(world: &World) -> Vec<Up> {

@@ -17,6 +17,7 @@ use crate::{
     common::{PATIENCE, World},
     fixture,
     machines::{Action, Journal, Jukebox},
+    program::Program,
 };
 
 const FIXTURE: &str = "library";
@@ -30,7 +31,7 @@ const LARGE_VALUE: usize = 300 << 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_written_by_released_libraries_opens_and_takes_writes() {
-    for archive in fixture::archives(FIXTURE) {
+    for archive in fixture::archives(FIXTURE, "0.1.0") {
         let world = World::new();
         fixture::unpack(&archive, &world.home());
         read_back_and_write(&world, "latest_checkpoints").await;
@@ -39,7 +40,7 @@ async fn data_written_by_released_libraries_opens_and_takes_writes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn older_checkpoints_of_released_libraries_replay_to_the_same_state() {
-    for archive in fixture::archives(FIXTURE) {
+    for archive in fixture::archives(FIXTURE, "0.1.0") {
         let world = World::new();
         fixture::unpack(&archive, &world.home());
         damage_latest_checkpoints(&world.home().join("data"));
@@ -65,7 +66,7 @@ async fn data_written_by_this_library_opens_and_takes_writes() {
         "digests": app.digests().await,
     });
     app.close(&world).await;
-    fixture::record(FIXTURE, &world.home(), &expected);
+    fixture::record(&Program::this_build(), FIXTURE, &world.home(), &expected);
     read_back_and_write(&world, "latest_checkpoints").await;
 }
 
@@ -100,8 +101,19 @@ async fn read_back_and_write(world: &World, starts_from: &str) {
     app.close(world).await;
 }
 
+/// Waits until a closed peer has released its directory.
+pub(crate) async fn wait_released(world: &World) {
+    let directory = world.home().join("data");
+    let released = async {
+        while let Err(DataDirError::Locked { .. }) = data_dir::hold(&directory) {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, released).await.unwrap();
+}
+
 /// Overwrites the manifest of each group's latest checkpoint.
-fn damage_latest_checkpoints(directory: &Path) {
+pub(crate) fn damage_latest_checkpoints(directory: &Path) {
     for (_, vault) in data_dir::vaults(directory).unwrap() {
         let manifests = fs::read_dir(vault.join("manifest")).unwrap();
         let latest = manifests.map(|it| it.unwrap().path()).max_by_key(|path| {
@@ -169,13 +181,7 @@ impl App {
     async fn close(self, world: &World) {
         self.net.close().await;
         drop((self.maps, self.jukebox, self.journal));
-        let directory = world.home().join("data");
-        let released = async {
-            while let Err(DataDirError::Locked { .. }) = data_dir::hold(&directory) {
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(PATIENCE, released).await.unwrap();
+        wait_released(world).await;
     }
 
     /// Writes one round to every group. The outcomes depend on the rounds before it.

@@ -1,33 +1,30 @@
 //! A rolling upgrade of three peers while clients write through all of them.
 //!
-//! `QUORATE_UPGRADE_FROM` names the binary to start from; `.ci/compat` sets it to the release.
-//! Without the variable the group starts from this build, which tests a rolling restart.
+//! `.ci/compat` runs this module and its children once for each release. Without a release the
+//! group starts from this build, which tests a rolling restart.
 
-use std::{
-    env,
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    process::Command,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
-    },
-    thread,
-    time::Duration,
-};
+mod backup;
+mod coordination;
+mod mesh;
+mod writers;
+
+use std::thread;
 
 use serde_json::json;
 
-use crate::common::{Request, Response, Up, World, eventually, finish, settles};
+use crate::{
+    common::{Request, Up, World, eventually, settles},
+    interface,
+    program::{Program, succeed},
+};
+
+use writers::{StopOnDrop, Writer, key, wait_for_writes};
 
 const PEERS: usize = 3;
-/// How many writes each running peer must acknowledge in each phase of the upgrade.
-const WRITES_PER_PHASE: usize = 10;
 
 #[test]
 fn a_rolling_upgrade_keeps_every_acknowledged_write() {
-    let new = PathBuf::from(env!("CARGO_BIN_EXE_quorate"));
-    let old = env::var_os("QUORATE_UPGRADE_FROM").map_or_else(|| new.clone(), PathBuf::from);
+    let (old, new) = (Program::old(), Program::this_build());
     let world = World::new();
     let mut peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &old, nth)).collect();
     compact_logs(&peers);
@@ -64,21 +61,22 @@ fn a_rolling_upgrade_keeps_every_acknowledged_write() {
     let http = peers[0].http.to_string();
     let client = |words: &[&str]| {
         let arguments = [words, &["--http", &http]].concat();
-        finish(command(&world, &old, &arguments), b"").code(0)
+        old.run(&world, &arguments).code(0)
     };
     client(&["put", "greeting", "hello"]);
     assert_eq!(client(&["get", "greeting"]).out.trim_end(), "hello");
     client(&["status"]);
     // `.ci/compat` looks for this line, to be sure that the release took part.
-    println!("upgraded from {}: {acknowledged} writes", old.display());
+    println!(
+        "upgraded from {}: {acknowledged} writes",
+        old.path.display()
+    );
 }
 
 #[test]
-fn new_operations_wait_for_the_last_released_peer() {
-    let new = PathBuf::from(env!("CARGO_BIN_EXE_quorate"));
-    let release = env::var_os("QUORATE_UPGRADE_FROM").map(PathBuf::from);
-    let (world, old) = (World::new(), release.as_ref().unwrap_or(&new));
-    let mut peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, old, nth)).collect();
+fn new_operations_wait_for_the_last_peer_of_the_first_release() {
+    let (world, old, new) = (World::new(), Program::old(), Program::this_build());
+    let mut peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &old, nth)).collect();
     peers.iter().for_each(Up::wait_ready);
     let with_ttl = Request::put("/v1/kv/session?ttl=1h", "v");
     for nth in 0..PEERS {
@@ -86,7 +84,7 @@ fn new_operations_wait_for_the_last_released_peer() {
         assert!(peers[nth].stop("TERM").0.success());
         peers[nth] = start(&world, &new, nth);
         peers[nth].wait_ready();
-        if release.is_some() && nth + 1 < PEERS {
+        if old.is_first_release() && nth + 1 < PEERS {
             for leader in [&peers[0], &peers[PEERS - 1]] {
                 make_leader(leader);
                 assert_refused_for(&peers[0], &with_ttl, &peers[nth + 1..]);
@@ -102,7 +100,7 @@ fn new_operations_wait_for_the_last_released_peer() {
         response.header("etag").unwrap().to_owned()
     };
     // A key from machine version 1 has no revision.
-    assert_eq!(tag("0") == "\"0.0.0\"", release.is_some());
+    assert_eq!(tag("0") == "\"0.0.0\"", old.is_first_release());
     assert_ne!(tag("session"), "\"0.0.0\"");
     // The lease clock ticks while a key has a TTL.
     succeed(&peers[0], &Request::delete("/v1/kv/session"));
@@ -111,8 +109,7 @@ fn new_operations_wait_for_the_last_released_peer() {
 
 #[test]
 fn a_released_directory_is_recovered_and_upgraded() {
-    let new = PathBuf::from(env!("CARGO_BIN_EXE_quorate"));
-    let old = env::var_os("QUORATE_UPGRADE_FROM").map_or_else(|| new.clone(), PathBuf::from);
+    let (old, new) = (Program::old(), Program::this_build());
     let world = World::new();
     let mut peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &old, nth)).collect();
     peers[0].wait_ready();
@@ -121,7 +118,7 @@ fn a_released_directory_is_recovered_and_upgraded() {
         (answer.status == 200).then_some(())
     });
     peers.iter_mut().for_each(Up::kill);
-    let survivor = world.path("peer-0");
+    let survivor = world.home().join("peer-0");
     let recover = ["recover", survivor.to_str().unwrap(), "--accept-data-loss"];
     world.run(&recover).code(0);
 
@@ -137,15 +134,11 @@ fn a_released_directory_is_recovered_and_upgraded() {
     });
 }
 
-/// Repeats a request until it succeeds.
-fn succeed(peer: &Up, request: &Request) -> Response {
-    settles("the request succeeds", || {
-        let response = request.send(peer.http).ok_or("no response")?;
-        match response.status {
-            200 => Ok(response),
-            _ => Err(String::from_utf8_lossy(&response.body).into_owned()),
-        }
-    })
+#[test]
+fn the_stored_interface_is_that_of_the_released_binary() {
+    if let Some(release) = Program::released() {
+        interface::assert_stored(&release);
+    }
 }
 
 /// Checks that `peer` refuses the request, and names the members that are too old.
@@ -175,24 +168,21 @@ fn assert_one_digest(peers: &[Up]) {
     });
 }
 
-/// Prepares a command of `program` in the environment of `world`.
-fn command(world: &World, program: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(program);
-    command.args(arguments);
-    for (name, value) in world.command(&[]).get_envs() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
-    command
+fn start(world: &World, program: &Program, nth: usize) -> Up {
+    start_with(world, program, nth, &[])
 }
 
-fn start(world: &World, program: &Path, nth: usize) -> Up {
-    let mut command = command(world, program, &["up", "--expect", "3"]);
-    command.args(["--checkpoint", "2MiB", "--data-dir"]);
-    command.arg(world.path(&format!("peer-{nth}")));
-    Up::start(command)
+fn start_with(world: &World, program: &Program, nth: usize, more: &[&str]) -> Up {
+    let directory = format!("peer-{nth}");
+    let options = [
+        "--expect",
+        "3",
+        "--checkpoint",
+        "2MiB",
+        "--data-dir",
+        &directory,
+    ];
+    program.up(world, &[&options, more].concat())
 }
 
 /// Writes until every peer has compacted its log, so that a new peer needs a snapshot.
@@ -217,10 +207,9 @@ fn make_leader(peer: &Up) {
 }
 
 /// Has a fourth peer restore a snapshot from the mixed group, and leave again.
-fn join_and_leave(world: &World, program: &Path) {
-    // The release has no `--bootstrap`, so both programs get the old spelling.
-    let join = ["up", "--memory", "--form", "join"];
-    let mut late = Up::start(command(world, program, &join));
+fn join_and_leave(world: &World, program: &Program) {
+    // Release 0.1.0 has no `--bootstrap`, so both programs get the old spelling.
+    let mut late = program.up(world, &["--memory", "--form", "join"]);
     late.wait_ready();
     // A peer publishes its status after it has answered the reads of the same turn.
     eventually("the peer has restored a snapshot", || {
@@ -228,18 +217,6 @@ fn join_and_leave(world: &World, program: &Path) {
     });
     assert_value(&late, &key(0, 0));
     assert!(late.stop("TERM").0.success());
-}
-
-/// Waits until every running peer has acknowledged more writes.
-fn wait_for_writes(writers: &[Writer]) {
-    let running = writers.iter().filter(|writer| writer.peer().is_some());
-    let goals: Vec<_> = running
-        .map(|writer| (writer, writer.acknowledged() + WRITES_PER_PHASE))
-        .collect();
-    eventually("every running peer acknowledges writes", || {
-        let reached = |(writer, goal): &(&Writer, usize)| writer.acknowledged() >= *goal;
-        goals.iter().all(reached).then_some(())
-    });
 }
 
 /// Reads every acknowledged write back through another peer, and returns their number.
@@ -259,57 +236,4 @@ fn assert_value(peer: &Up, key: &str) {
         (response.status < 503).then_some(response)
     });
     assert_eq!(String::from_utf8_lossy(&response.body), key);
-}
-
-/// Returns the key of a write, which is also its value.
-fn key(writer: usize, number: usize) -> String {
-    format!("{writer}-{number}")
-}
-
-/// A client that writes numbered keys through one peer, and repeats each until it is acknowledged.
-#[derive(Default)]
-struct Writer {
-    /// The peer's HTTP address, or nothing while it is stopped.
-    peer: Mutex<Option<SocketAddr>>,
-    acknowledged: AtomicUsize,
-    stopped: AtomicBool,
-}
-
-impl Writer {
-    fn run(&self, nth: usize) {
-        while !self.stopped.load(Ordering::Relaxed) {
-            let key = key(nth, self.acknowledged());
-            let put = Request::put(format!("/v1/kv/{key}"), key);
-            match self.peer().and_then(|peer| put.send(peer)) {
-                Some(response) if response.status == 200 => {
-                    self.acknowledged.fetch_add(1, Ordering::Relaxed);
-                }
-                // Back off while the peer is stopped or has no leader.
-                _ => thread::park_timeout(Duration::from_millis(20)),
-            }
-        }
-    }
-
-    fn point_at(&self, peer: Option<SocketAddr>) {
-        *self.peer.lock().unwrap() = peer;
-    }
-
-    fn peer(&self) -> Option<SocketAddr> {
-        *self.peer.lock().unwrap()
-    }
-
-    fn acknowledged(&self) -> usize {
-        self.acknowledged.load(Ordering::Relaxed)
-    }
-}
-
-/// Stops the writers, also when the test panics: their scope would otherwise never end.
-struct StopOnDrop<'a>(&'a [Writer]);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        for writer in self.0 {
-            writer.stopped.store(true, Ordering::Relaxed);
-        }
-    }
 }

@@ -1,0 +1,94 @@
+//! The HTTP routes and the flags of this build, compared with stored copies of each release's.
+//!
+//! A comparison lists what a released client or script may rely on and this build lacks. Additions
+//! are allowed. Descriptions and help texts are for people, and are not compared.
+
+mod flags;
+mod openapi;
+
+use std::{fs, path::Path};
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::{
+    common::{Request, World},
+    fixture,
+    program::{Program, succeed},
+};
+
+const FLAGS: &str = "flags.json";
+const OPENAPI: &str = "openapi.json";
+
+#[test]
+fn every_released_route_is_still_served() {
+    let current = description(&Program::this_build());
+    for stored in fixture::files(OPENAPI, "0.1.1") {
+        assert_none(&stored, &openapi::breaks(&read(&stored), &current));
+    }
+}
+
+#[test]
+fn every_released_flag_is_still_accepted() {
+    let parser = flags::Parser::new(Program::this_build());
+    for stored in fixture::files(FLAGS, "0.1.0") {
+        let released = read(&stored);
+        let current = parser.describe_like(&released);
+        assert_none(&stored, &flags::breaks(&released, &current));
+    }
+}
+
+/// This test is also the generator of the stored copies.
+#[test]
+fn the_interface_written_by_this_command_is_compatible_with_itself() {
+    let writer = Program::old();
+    let commands = flags::Parser::new(writer.clone()).describe();
+    assert_eq!(flags::breaks(&commands, &commands), [""; 0]);
+    if let Some(path) = fixture::requested(&writer, FLAGS) {
+        fs::write(path, flags::to_text(&commands)).unwrap();
+    }
+    if writer.is_first_release() {
+        return;
+    }
+    let api = description(&writer);
+    assert_eq!(openapi::breaks(&api, &api), [""; 0]);
+    if let Some(path) = fixture::requested(&writer, OPENAPI) {
+        fs::write(path, format!("{api}\n")).unwrap();
+    }
+}
+
+/// Checks that the stored copies of a release say what its binary says.
+pub(crate) fn assert_stored(release: &Program) {
+    let path = |file| fixture::path(&release.version, file);
+    let stored: flags::Commands = read(&path(FLAGS));
+    let actual = flags::Parser::new(release.clone()).describe();
+    assert!(stored == actual, "{FLAGS} differs from {release:?}");
+    if !release.is_first_release() {
+        let stored: Value = read(&path(OPENAPI));
+        assert!(
+            stored == description(release),
+            "{OPENAPI} differs from {release:?}"
+        );
+    }
+}
+
+fn description(program: &Program) -> Value {
+    let world = World::new();
+    let peer = program.up(&world, &["--memory", "--bootstrap=alone"]);
+    succeed(&peer, &Request::get("/v1/openapi.json")).json()
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> T {
+    let bytes = fs::read(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    serde_json::from_slice(&bytes).unwrap()
+}
+
+#[track_caller]
+fn assert_none(stored: &Path, breaks: &[String]) {
+    assert!(
+        breaks.is_empty(),
+        "this build breaks {}; keep the old form beside the new one:\n{}",
+        stored.display(),
+        breaks.join("\n")
+    );
+}
