@@ -7,6 +7,10 @@ use quorate::with_causes;
 
 use crate::outcome::{Code, Failure};
 
+/// The next step for root in another user's directory.
+pub(crate) const AS_OWNER: &str = "run the command as that user, for example with `sudo -u`, so \
+                                   that the peer can read the new files";
+
 /// Says why a data directory cannot be used, and the way out.
 pub(crate) fn failure(error: &DataDirError) -> Failure {
     let (code, hint) = match error {
@@ -41,6 +45,7 @@ pub(crate) fn failure(error: &DataDirError) -> Failure {
              state from the others. Keep the old directory: without other members, it is the only \
              copy of the data",
         ),
+        DataDirError::OtherOwner { .. } => (Code::Failed, AS_OWNER),
         DataDirError::Log { source, .. } => of_log(source),
         DataDirError::Io { source, .. } => (Code::Failed, of_io(source.kind())),
         _ => (Code::Failed, "try again"),
@@ -67,6 +72,22 @@ pub(crate) fn failure_of_named(error: &DataDirError) -> Failure {
         _ => return failure(error),
     };
     Failure::new(code, with_causes(error), hint)
+}
+
+/// Warns a peer that runs as root in another user's data directory. A refusal would stop
+/// containers that run as root on a volume of that user.
+pub(crate) fn warn_of_other_owner(path: &Path) {
+    #[cfg(unix)]
+    if let Ok(identity) = path.join("identity-a").metadata()
+        && let owner @ 1.. = std::os::unix::fs::MetadataExt::uid(&identity)
+        && rustix::process::geteuid().is_root()
+    {
+        crate::output::say(format_args!(
+            "warning: {0} belongs to the user with id {owner}, who cannot use the files that root \
+             adds\nhint: before that user starts this peer again, run `chown -R {owner} {0}`",
+            path.display()
+        ));
+    }
 }
 
 /// Says that a directory holds another group's log.

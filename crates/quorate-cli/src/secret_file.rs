@@ -275,6 +275,7 @@ fn write_new(path: &Path, text: &str) -> io::Result<()> {
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let mut file = options.open(path)?;
+    inherit_owner(path);
     file.write_all(text.as_bytes())?;
     file.sync_all()
 }
@@ -285,7 +286,27 @@ pub(crate) fn make_directory(path: &Path) -> io::Result<()> {
     builder.recursive(true);
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.create(path)
+    let missing = |it: &&Path| !it.as_os_str().is_empty() && !it.exists();
+    let made: Vec<&Path> = path.ancestors().take_while(missing).collect();
+    builder.create(path)?;
+    made.into_iter().rev().for_each(inherit_owner);
+    Ok(())
+}
+
+/// Gives what root has created to the owner of its directory, who could not open it otherwise.
+/// A root that may not change owners keeps it.
+fn inherit_owner(path: &Path) {
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::{MetadataExt, lchown};
+        let above = Path::new(".").join(path).parent().map(Path::metadata);
+        if let (Some(Ok(above)), Ok(made)) = (above, path.symlink_metadata())
+            && made.uid() == 0
+            && above.uid() != 0
+        {
+            lchown(path, Some(above.uid()), Some(above.gid())).unwrap_or_default();
+        }
+    }
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Failure {

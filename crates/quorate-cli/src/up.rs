@@ -270,7 +270,10 @@ async fn build(
         discovery::apply(args, builder)
     };
     let built = match &args.data_dir {
-        Some(directory) => builder().data_dir(directory).build().await,
+        Some(directory) => {
+            data_dir::warn_of_other_owner(directory);
+            builder().data_dir(directory).build().await
+        }
         None if args.memory => builder().build().await,
         None => {
             let place = default_dir::of_group(name, &args.group)?;

@@ -177,6 +177,15 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
     },
+    /// The caller is root and the directory is another user's, who could not read the new files.
+    #[error("{} belongs to the user with id {owner}, not to root", path.display())]
+    #[non_exhaustive]
+    OtherOwner {
+        /// The directory.
+        path: PathBuf,
+        /// The user id of its identity file.
+        owner: u32,
+    },
 }
 
 fn by(holder: Option<u32>) -> String {

@@ -6,7 +6,7 @@ use quorate::{
 };
 
 use crate::{
-    data_dir::failure_of_named,
+    data_dir::{AS_OWNER, failure_of_named},
     outcome::{Code, Failure},
 };
 
@@ -44,11 +44,7 @@ pub(super) fn of(error: HistoryError) -> Failure {
             Code::Damaged,
             "use the version of quorate that wrote the directory, or a newer one",
         ),
-        HistoryError::OtherOwner { .. } => (
-            Code::Failed,
-            "run the command as that user, for example with `sudo -u`, so that the peer can read \
-             the new files",
-        ),
+        HistoryError::OtherOwner { .. } => (Code::Failed, AS_OWNER),
         HistoryError::NoSpace { .. } => (
             Code::Failed,
             "no data was lost; free enough space for a copy of the log and of the state, and try \

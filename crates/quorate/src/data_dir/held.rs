@@ -12,7 +12,10 @@ use std::{
 
 use quorate_core::GenesisId;
 
-use super::{CHECKPOINTS, DataDirError, DirLock, LOCK, identity::Identity, is_in_use, try_lock};
+use super::{
+    CHECKPOINTS, DataDirError, DirLock, HistoryError, LOCK, identity::Identity, is_in_use,
+    offline_log::check_owner, try_lock,
+};
 use crate::base::position::parse_genesis;
 
 /// What the lock of a held directory says behind the number of the process.
@@ -30,10 +33,13 @@ pub struct Held {
 /// writing a checkpoint. Its vault stays locked for the moment that it takes to cancel the write.
 ///
 /// # Errors
-/// [`DataDirError::Locked`] if the directory is in use, or another [`DataDirError`] if it is not a
-/// readable data directory.
+/// [`DataDirError::Locked`] if the directory is in use, [`DataDirError::OtherOwner`] for root in
+/// another user's directory, or another [`DataDirError`] if it is not a readable data directory.
 pub fn hold(path: &Path) -> Result<Held, DataDirError> {
     check(path)?;
+    if let Err(HistoryError::OtherOwner { path, owner }) = check_owner(path) {
+        return Err(DataDirError::OtherOwner { path, owner });
+    }
     let lock = try_lock(path, BY_HAND)?;
     Ok(Held { _lock: lock })
 }

@@ -10,6 +10,8 @@
 //! A peer refuses a directory that has `unfinished`, so removing it is the commit. An
 //! attempt starts by deleting the entries that an earlier attempt moved, and no other file.
 //!
+//! Root gives the result to the owner of DIR, so that a peer of that user can open it.
+//!
 //! Rejected alternative: renaming a sibling directory to DIR. DIR is often a mount point.
 
 use std::{
@@ -75,6 +77,11 @@ impl Staging {
             remove(&staging.path).map_err(at(dir))?;
             return Err(error);
         }
+        // A root that may not change owners must learn so before the downloads.
+        if let Err(error) = keep_owner(dir, &staging.path.join("lock")) {
+            staging.discard()?;
+            return Err(at(dir)(error));
+        }
         staging.undo().map_err(at(dir))?;
         Ok(staging)
     }
@@ -94,6 +101,7 @@ impl Staging {
             let path = self.data_dir().join(name);
             write_private(&path, contents).map_err(at(&path))?;
         }
+        keep_owner(&self.dir, &self.data_dir()).map_err(at(&self.dir))?;
         self.move_into_place().map_err(at(&self.dir))?;
         // One rename commits. Deleting file by file could lose the list of moved entries first.
         let finished = self.dir.join(FINISHED);
@@ -170,6 +178,27 @@ fn sync(dir: &Path) -> io::Result<()> {
     if cfg!(unix) {
         File::open(dir)?.sync_all()?;
     }
+    Ok(())
+}
+
+/// Gives `path` and everything below it to the owner of `dir`, if root has created it.
+#[cfg(unix)]
+fn keep_owner(dir: &Path, path: &Path) -> io::Result<()> {
+    use std::os::unix::fs::{MetadataExt, lchown};
+    let (owner, found) = (dir.metadata()?, path.symlink_metadata()?);
+    if found.uid() != 0 || owner.uid() == 0 {
+        return Ok(());
+    }
+    if found.is_dir() {
+        for name in names(path)? {
+            keep_owner(dir, &path.join(name))?;
+        }
+    }
+    lchown(path, Some(owner.uid()), Some(owner.gid()))
+}
+
+#[cfg(not(unix))]
+fn keep_owner(_: &Path, _: &Path) -> io::Result<()> {
     Ok(())
 }
 
