@@ -1,7 +1,8 @@
 //! The local cache of a backup's metadata: the catalog, pages and manifests.
 //!
 //! Cached files have the backup's own envelope, so they are as confidential as the backup, and a
-//! damaged file is ignored. A failure to write the cache never fails an operation.
+//! damaged file is ignored. A failure to write the cache never fails an operation. Root gives
+//! what it creates to the owner of the directory above, because `sudo` may keep a user's `HOME`.
 
 use std::{collections::BTreeSet, fs, io, path::PathBuf, sync::Arc};
 
@@ -11,6 +12,7 @@ use crate::{
     catalog::Catalog,
     codec::Codec,
     config::StoreConfig,
+    directory,
     hash::Hash,
     journal::View,
     limits,
@@ -83,10 +85,10 @@ impl Cache {
     }
 
     fn replace(&self, file: &str, bytes: &[u8]) -> io::Result<()> {
-        quorate_vault::make_directory(&self.directory).map_err(io::Error::other)?;
+        directory::make_inherited(&self.directory)?;
         let unique = Hash::random().map_err(io::Error::other)?;
         let temporary = self.directory.join(format!("new-{unique}"));
-        fs::write(&temporary, bytes)?;
+        directory::write_inherited(&temporary, bytes)?;
         fs::rename(temporary, self.directory.join(file))
     }
 

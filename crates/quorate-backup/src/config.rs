@@ -1,9 +1,12 @@
 //! The location of a backup and the options for opening it.
 
+#[cfg(feature = "cloud")]
+mod cloud;
+
 use std::{
     fmt,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Once},
 };
 
 use object_store::{ObjectStore, local::LocalFileSystem};
@@ -11,6 +14,7 @@ use url::Url;
 
 use crate::{
     Time,
+    directory::Directory,
     error::{Result, StoreError},
     key::BackupKey,
     limits,
@@ -43,6 +47,22 @@ pub struct StoreConfig {
     downloads: usize,
     pub(crate) retries: usize,
     pub(crate) clock: Clock,
+    #[cfg_attr(not(feature = "cloud"), allow(dead_code))]
+    notice: Arc<Notice>,
+}
+
+/// The announcement of a metadata service, which the clones of a configuration make only once.
+#[cfg_attr(not(feature = "cloud"), allow(dead_code))]
+struct Notice {
+    once: Once,
+    show: Box<dyn Fn(&str) + Send + Sync>,
+}
+
+impl Notice {
+    fn new(show: impl Fn(&str) + Send + Sync + 'static) -> Arc<Self> {
+        let (once, show) = (Once::new(), Box::new(show));
+        Arc::new(Self { once, show })
+    }
 }
 
 /// A source of wall-clock time.
@@ -59,7 +79,9 @@ impl StoreConfig {
     /// Parses a directory path, or a `file://`, `s3://`, `gs://` or `az://` URL.
     ///
     /// A cloud store takes its credentials and endpoint from the `AWS_*`, `GOOGLE_*` or `AZURE_*`
-    /// environment variables, and from [`StoreConfig::option`].
+    /// environment variables, and from [`StoreConfig::option`]. S3 also reads the profile in
+    /// `~/.aws`. Without credentials, the cloud's metadata service is asked; see
+    /// [`StoreConfig::on_notice`].
     ///
     /// # Errors
     /// The text is empty, or is a URL of another kind or with credentials in it.
@@ -124,6 +146,7 @@ impl StoreConfig {
             downloads: limits::DOWNLOADS,
             retries: limits::RETRIES,
             clock: Clock(Arc::new(chrono::Utc::now)),
+            notice: Notice::new(|text| tracing::warn!(target: "quorate::backup", "{text}")),
         }
     }
 
@@ -169,6 +192,15 @@ impl StoreConfig {
     pub fn option(mut self, name: &str, value: &str) -> Self {
         let name = name.to_ascii_lowercase();
         self.options.push((name, value.to_owned()));
+        self
+    }
+
+    /// Passes notices for the user to `show`, instead of logging them as `tracing` warnings.
+    ///
+    /// A notice precedes the first request for credentials to a cloud's metadata service.
+    #[must_use]
+    pub fn on_notice(mut self, show: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        self.notice = Notice::new(show);
         self
     }
 
@@ -229,11 +261,31 @@ impl StoreConfig {
     pub(crate) fn connect(&self, create: bool) -> Result<Arc<dyn ObjectStore>> {
         match &self.backend {
             Backend::Directory(path) => self.connect_directory(path, create),
+            #[cfg(feature = "cloud")]
             Backend::Cloud(url) => {
-                cloud(url, &self.options).map_err(|reason| invalid(&self.location, reason))
+                cloud::connect(url, self).map_err(|reason| invalid(&self.location, reason))
             }
+            #[cfg(not(feature = "cloud"))]
+            Backend::Cloud(_) => Err(invalid(&self.location, crate::diagnosis::NO_FEATURE)),
             Backend::Custom(store) => Ok(Arc::clone(store)),
         }
+    }
+
+    /// Returns the writing half of a directory store. Blocks.
+    pub(crate) fn local(&self) -> Option<Directory> {
+        let Backend::Directory(path) = &self.backend else {
+            return None;
+        };
+        Some(Directory {
+            root: path.canonicalize().unwrap_or_else(|_| path.clone()),
+            is_plaintext: !self.is_encrypted(),
+        })
+    }
+
+    /// Returns true if a version id in a reply means that the store keeps deleted objects. Google
+    /// sends one for every bucket.
+    pub(crate) fn reports_versioning(&self) -> bool {
+        matches!(&self.backend, Backend::Cloud(url) if url.scheme() != "gs")
     }
 
     fn connect_directory(&self, path: &Path, create: bool) -> Result<Arc<dyn ObjectStore>> {
@@ -257,7 +309,7 @@ impl StoreConfig {
         }
         let store = LocalFileSystem::new_with_prefix(path);
         let store = store.map_err(|error| invalid(&self.location, error))?;
-        Ok(Arc::new(store.with_fsync(true)))
+        Ok(Arc::new(store))
     }
 }
 
@@ -276,68 +328,4 @@ fn invalid(location: &str, reason: impl fmt::Display) -> StoreError {
         location: location.to_owned(),
         reason: reason.to_string(),
     }
-}
-
-#[cfg(not(feature = "cloud"))]
-fn cloud(_: &Url, _: &[(String, String)]) -> Result<Arc<dyn ObjectStore>, String> {
-    Err("this program was built without the feature `backup-cloud`".to_owned())
-}
-
-#[cfg(feature = "cloud")]
-fn cloud(url: &Url, options: &[(String, String)]) -> Result<Arc<dyn ObjectStore>, String> {
-    use object_store::{
-        RetryConfig, aws::AmazonS3Builder, azure::MicrosoftAzureBuilder,
-        gcp::GoogleCloudStorageBuilder, prefix::PrefixStore,
-    };
-
-    // The HTTP client panics without a process-wide provider. An error means that there is one.
-    let provider = rustls::crypto::ring::default_provider();
-    provider.install_default().unwrap_or_default();
-    let prefix = object_store::path::Path::from_url_path(url.path());
-    let prefix = prefix.map_err(|error| error.to_string())?;
-    // `Objects` retries for all kinds of store. The client's own retries would last for minutes.
-    let no_retries = RetryConfig {
-        max_retries: 0,
-        ..RetryConfig::default()
-    };
-    macro_rules! build {
-        ($builder:ty, $variables:literal) => {{
-            let mut builder = <$builder>::from_env().with_url(url.as_str());
-            if has_http_endpoint($variables, options)
-                && let Ok(name) = "allow_http".parse()
-            {
-                builder = builder.with_config(name, "true");
-            }
-            for (name, value) in options {
-                let name = name
-                    .parse()
-                    .map_err(|_| format!("unknown option `{name}`"))?;
-                builder = builder.with_config(name, value);
-            }
-            let store = builder.with_retry(no_retries).build();
-            let store = store.map_err(|error| error.to_string())?;
-            Ok(Arc::new(PrefixStore::new(store, prefix)))
-        }};
-    }
-    match url.scheme() {
-        "s3" => build!(AmazonS3Builder, "aws_"),
-        "gs" => build!(GoogleCloudStorageBuilder, "google_"),
-        _ => build!(MicrosoftAzureBuilder, "azure_"),
-    }
-}
-
-/// Returns true if the user chose an `http://` endpoint and did not set `allow_http` either way.
-/// The clients would refuse that endpoint with an error that does not say why.
-#[cfg(feature = "cloud")]
-fn has_http_endpoint(prefix: &str, options: &[(String, String)]) -> bool {
-    let variables = std::env::vars_os().filter_map(|(name, value)| {
-        let name = name.to_str()?.to_ascii_lowercase();
-        Some((name, value.into_string().ok()?)).filter(|it| it.0.starts_with(prefix))
-    });
-    let settings: Vec<(String, String)> = variables.chain(options.to_vec()).collect();
-    let is_store = |name: &str| !name.contains("metadata") && !name.contains("msi");
-    let is_http = |(name, value): &(String, String)| {
-        name.contains("endpoint") && is_store(name) && value.starts_with("http://")
-    };
-    settings.iter().any(is_http) && !settings.iter().any(|it| it.0.ends_with("allow_http"))
 }

@@ -5,12 +5,14 @@ use std::{io, path::PathBuf};
 use quorate_core::Index;
 use quorate_vault::{is_denied, is_out_of_space};
 
+use crate::diagnosis::{self, Diagnosis};
+
 /// An operation on a backup store failed. [`StoreError::hint`] gives the next step.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
     /// The location, or an option of it, is invalid.
-    #[error("invalid backup location {location}: {reason}")]
+    #[error("{} {location}: {reason}", location_problem(reason))]
     Location {
         /// The location, without credentials.
         location: String,
@@ -67,7 +69,7 @@ pub enum StoreError {
     #[error("{0} does not refuse to create an object twice, so it cannot fence a former writer")]
     NoConditionalCreate(String),
     /// A request failed, also when it was retried. A write may still have taken effect.
-    #[error("cannot {action} {object}")]
+    #[error("cannot {action} {object}{}", known_cause(source))]
     Request {
         /// The object or the listed prefix.
         object: String,
@@ -150,7 +152,9 @@ impl StoreError {
     /// Returns true if the same call may succeed later without a change by the user.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Request { source, .. } => !is_denied(source.as_ref()),
+            Self::Request { source, .. } => {
+                !is_denied(source.as_ref()) && !diagnosis::is_permanent(source)
+            }
             Self::Conflict => true,
             _ => false,
         }
@@ -158,6 +162,14 @@ impl StoreError {
 
     /// Returns the next step for a user of the `quorate` command.
     pub fn hint(&self) -> String {
+        let known = match self {
+            Self::Location { reason, .. } => Diagnosis::of_text(reason),
+            Self::Request { source, .. } => Diagnosis::of(source),
+            _ => None,
+        };
+        if let Some(known) = known {
+            return known.hint.to_owned();
+        }
         let hint = match self {
             Self::Location { .. } => {
                 "give a directory, or a URL such as s3://bucket/prefix, gs://bucket/prefix or \
@@ -218,6 +230,17 @@ impl StoreError {
         };
         hint.to_owned()
     }
+}
+
+fn location_problem(reason: &str) -> &'static str {
+    match Diagnosis::of_text(reason) {
+        Some(_) => "cannot use the backup at",
+        None => "invalid backup location",
+    }
+}
+
+fn known_cause(error: &object_store::Error) -> String {
+    diagnosis::cause(error).map_or_else(String::new, |cause| format!(": {cause}"))
 }
 
 fn is_read_only(error: &(dyn std::error::Error + 'static)) -> bool {

@@ -39,6 +39,8 @@ mod cache;
 mod catalog;
 mod codec;
 mod config;
+mod diagnosis;
+mod directory;
 mod error;
 mod hash;
 mod header;

@@ -49,8 +49,37 @@ pub const MAX_DOWNLOADS: usize = 256;
 /// Snapshot parts that are uploaded at once.
 pub const UPLOADS: usize = 8;
 
-/// Objects that are deleted at once.
+/// Batches of objects that are deleted at once.
 pub const DELETES: usize = 16;
+
+/// Objects in one batch of deletes: the most that S3 takes in one request.
+pub(crate) const DELETE_BATCH: usize = 1000;
+
+/// Retries of a request in which no bytes moved. Each costs a whole idle timeout.
+pub(crate) const STALL_RETRIES: usize = 1;
+
+/// The limits of transfers to and from a cloud store.
+#[cfg(feature = "cloud")]
+pub(crate) mod transfer {
+    use std::time::Duration;
+
+    /// The default time without a moving byte after which a request fails. With its retry, a store
+    /// that hangs gives an error after 40 s.
+    pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+
+    /// Checks for progress per idle timeout. A check of an upload reads the kernel's socket table.
+    pub(crate) const CHECKS: u32 = 8;
+
+    /// Idle timeouts for which a silent request may wait while downloads fill the link.
+    pub(crate) const STARVED_TIMEOUTS: u32 = 6;
+
+    /// Bytes from which a transfer is large. A smaller one takes 2 s at the slowest upload rate.
+    pub(crate) const LARGE_BYTES: u64 = 16 << 10;
+
+    /// Bytes per second that an upload is assumed to move if its progress cannot be observed. Eight
+    /// such uploads fill 0.5 Mbit/s.
+    pub(crate) const SLOWEST_UPLOAD: u64 = 8 << 10;
+}
 
 /// A snapshot reads back one in this many of the parts that it reuses, different ones each time, so
 /// that a damaged part does not stay in all later snapshots.

@@ -80,6 +80,12 @@ impl Reader {
         self.commit(Change::Unpin(history, name.to_owned())).await
     }
 
+    /// Returns true if a reply has shown that the bucket is versioned, so that deleting an object
+    /// frees no space. Makes no request. Only S3 and Azure reveal versioning.
+    pub fn is_versioned(&self) -> bool {
+        self.objects.client.is_versioned()
+    }
+
     /// Returns true if another process has invalidated the attempt that failed with `error`, which
     /// began in `generation`.
     pub(crate) async fn was_overtaken(&self, error: &StoreError, generation: u64) -> Result<bool> {
@@ -145,14 +151,22 @@ impl Reader {
             let listed = self.objects.client.list(kind, None).await?;
             garbage.extend(listed.into_iter().filter(|(name, _)| name.number < floor));
         }
-        let (deleted, client) = (Deleted::of(&garbage), self.objects.client.clone());
-        let mut deletes = prefetch(stream::iter(garbage), limits::DELETES, move |(name, _)| {
+        let (mut deleted, client) = (Deleted::of(&garbage), self.objects.client.clone());
+        let names = stream::iter(garbage).map(|(name, _)| name.to_string());
+        let batches = names.chunks(limits::DELETE_BATCH);
+        let mut deletes = prefetch(batches, limits::DELETES, move |names| {
             let client = client.clone();
-            async move { client.delete(&name.to_string()).await }
+            async move { client.delete_batch(&names).await }
         });
         while let Some(result) = deletes.next().await {
             result?;
         }
+        let (catalog, client) = (self.catalog(), &self.objects.client);
+        let leftovers = client
+            .delete_leftovers(catalog.head, catalog.generation)
+            .await?;
+        deleted.objects += leftovers.len() as u64;
+        deleted.bytes += leftovers.iter().sum::<u64>();
         Ok(deleted)
     }
 }

@@ -1,11 +1,18 @@
 //! Requests to the object store: [`Client`] moves bytes and retries, and [`Objects`] adds the
 //! envelope and the content hashes.
 
-use std::{collections::BTreeMap, fmt::Display, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fmt::Display,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt};
+use futures::{StreamExt, TryStreamExt, stream};
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
 use quorate_vault::{is_denied, is_out_of_space};
 use serde::{Serialize, de::DeserializeOwned};
@@ -13,6 +20,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{
     codec::Codec,
     config::StoreConfig,
+    diagnosis::{self, Stalled},
+    directory::Directory,
     error::{Result, StoreError},
     limits,
     name::{Kind, Name, ObjectRef},
@@ -25,13 +34,20 @@ pub(crate) struct Client {
     store: Arc<dyn ObjectStore>,
     location: Arc<str>,
     retries: usize,
+    /// Writes the objects of a directory store, which `store` reads, lists and deletes.
+    directory: Option<Arc<Directory>>,
+    /// Whether a reply had a version id. `None` if that would say nothing about the store.
+    versioned: Option<Arc<AtomicBool>>,
 }
 
 impl Client {
     pub(crate) async fn connect(config: &StoreConfig, create: bool) -> Result<Self> {
         let owned = config.clone();
+        let (store, directory) = blocking(move || (owned.connect(create), owned.local())).await;
         Ok(Self {
-            store: blocking(move || owned.connect(create)).await?,
+            store: store?,
+            directory: directory.map(Arc::new),
+            versioned: config.reports_versioning().then(Arc::default),
             location: config.location().into(),
             retries: config.retries,
         })
@@ -57,6 +73,25 @@ impl Client {
         }
     }
 
+    pub(crate) fn is_versioned(&self) -> bool {
+        self.versioned.as_ref().is_some_and(|it| it.load(Relaxed))
+    }
+
+    fn note_version(&self, version: Option<&str>) {
+        // S3 calls the version of an object "null" if versioning was off when it was written.
+        if let Some(versioned) = &self.versioned {
+            versioned.fetch_or(version.is_some_and(|it| it != "null"), Relaxed);
+        }
+    }
+
+    fn failed(&self, action: &'static str, name: &str, source: Error) -> StoreError {
+        StoreError::Request {
+            object: self.label(name),
+            action,
+            source: Box::new(source),
+        }
+    }
+
     async fn retry<T, F: Future<Output = Result<T, Error>>>(
         &self,
         action: &'static str,
@@ -68,14 +103,17 @@ impl Client {
             .with_max_times(self.retries)
             .with_jitter();
         let retried = request.retry(backoff).sleep(tokio::time::sleep);
-        let retried = retried.when(|error| !is_denied(error) && !is_out_of_space(error));
+        let mut stalls = 0;
+        let retried = retried.when(move |error| match Stalled::find(error) {
+            Some(stalled) => {
+                stalls += 1;
+                !stalled.is_final && stalls <= limits::STALL_RETRIES
+            }
+            None => !is_denied(error) && !is_out_of_space(error) && !diagnosis::is_permanent(error),
+        });
         // The clients' futures are large, and would be copied into every caller's.
         let result = Box::pin(retried).await;
-        result.map_err(|source| StoreError::Request {
-            object: self.label(name),
-            action,
-            source: Box::new(source),
-        })
+        result.map_err(|source| self.failed(action, name, source))
     }
 
     /// Reads an object of at most `limit` bytes. Returns `None` if the object does not exist.
@@ -84,7 +122,10 @@ impl Client {
         let found = self.retry("read", name, move || async move {
             match self.store.get(path).await {
                 Ok(found) if found.meta.size > limit => Ok(Some(None)),
-                Ok(found) => Ok(Some(Some(found.bytes().await?))),
+                Ok(found) => {
+                    self.note_version(found.meta.version.as_deref());
+                    Ok(Some(Some(found.bytes().await?)))
+                }
                 Err(Error::NotFound { .. }) => Ok(None),
                 Err(error) => Err(error),
             }
@@ -108,19 +149,25 @@ impl Client {
     pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
         let path = Path::from(name);
         let put = self.retry("write", name, || {
-            self.store.put(&path, bytes.clone().into())
+            self.try_put(&path, &bytes, PutMode::Overwrite)
         });
-        put.await.map(|_| ())
+        put.await
+    }
+
+    async fn try_put(&self, path: &Path, bytes: &Bytes, mode: PutMode) -> Result<(), Error> {
+        let bytes = bytes.clone();
+        if let Some(directory) = self.directory.clone() {
+            let name = path.to_string();
+            return blocking(move || directory.put(&name, &bytes, &mode)).await;
+        }
+        let put = self.store.put_opts(path, bytes.into(), mode.into()).await?;
+        self.note_version(put.version.as_deref());
+        Ok(())
     }
 
     async fn try_create(&self, path: &Path, bytes: &Bytes) -> Result<bool, Error> {
-        let options = PutMode::Create.into();
-        match self
-            .store
-            .put_opts(path, bytes.clone().into(), options)
-            .await
-        {
-            Ok(_) => Ok(true),
+        match self.try_put(path, bytes, PutMode::Create).await {
+            Ok(()) => Ok(true),
             Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(false),
             Err(error) => Err(error),
         }
@@ -159,6 +206,42 @@ impl Client {
             }
         });
         deleted.await
+    }
+
+    /// Deletes objects, in one request if the store has a bulk delete.
+    pub(crate) async fn delete_batch(&self, mut names: &[String]) -> Result<()> {
+        while !names.is_empty() {
+            let paths = Vec::from_iter(names.iter().map(|it| Path::from(it.as_str())));
+            let results = self
+                .store
+                .delete_stream(stream::iter(paths).map(Ok).boxed());
+            let mut failures = results
+                .zip(stream::iter(0..names.len()))
+                .filter(|(result, _)| {
+                    std::future::ready(!matches!(result, Ok(_) | Err(Error::NotFound { .. })))
+                });
+            let Some((Err(error), at)) = failures.next().await else {
+                break;
+            };
+            drop(failures);
+            if Stalled::find(&error).is_some() {
+                return Err(self.failed("delete", &names[at], error));
+            }
+            // The object that failed gets its own retries, so that a long batch still advances.
+            self.delete(&names[at]).await?;
+            names = &names[at + 1..];
+        }
+        Ok(())
+    }
+
+    /// Deletes the temporary files of interrupted writes to a directory, up to journal record
+    /// `head` and before `generation`. Returns their sizes.
+    pub(crate) async fn delete_leftovers(&self, head: u64, generation: u64) -> Result<Vec<u64>> {
+        let Some(directory) = self.directory.clone() else {
+            return Ok(Vec::new());
+        };
+        let deleted = blocking(move || directory.delete_leftovers(head, generation)).await;
+        deleted.map_err(|source| self.failed("delete", "*#*", source))
     }
 
     /// Lists the objects of one kind with their sizes, optionally only those after a number.

@@ -6,7 +6,10 @@ mod inspect;
 mod verify;
 
 use clap::{Args, Subcommand};
-use quorate::{backup::store::StoreError, with_causes};
+use quorate::{
+    backup::store::{StoreConfig, StoreError},
+    with_causes,
+};
 use serde::Serialize;
 
 use crate::{
@@ -69,6 +72,12 @@ pub(crate) fn run(args: BackupArgs) -> Outcome {
         BackupCommand::Pin(args) => client::run(change::pin(args)),
         BackupCommand::Unpin(args) => client::run(change::unpin(args)),
     }
+}
+
+/// Parses a backup's location. The store's notices go to stderr.
+pub(crate) fn parse(url: &str) -> Result<StoreConfig, Failure> {
+    let show = |text: &str| output::say(format_args!("note: {}", escape::inert(text)));
+    Ok(StoreConfig::parse(url)?.on_notice(show))
 }
 
 /// Returns the message, hint and exit code for an error of a backup store.

@@ -35,7 +35,7 @@ pub(crate) struct StoreFlags {
 impl StoreFlags {
     /// Returns the configuration of the backup at `url`, and reads the key file.
     pub(crate) fn config(&self, url: &str) -> Result<StoreConfig, Failure> {
-        let mut config = StoreConfig::parse(url)?.concurrent_downloads(self.concurrent_downloads);
+        let mut config = super::parse(url)?.concurrent_downloads(self.concurrent_downloads);
         if let Some(path) = &self.backup_key_file {
             config = config.key(BackupKey::read(path)?);
         }

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, builder::RangedU64ValueParser};
 use quorate::{
     Index,
-    backup::store::{BackupKey, History, Retention, StoreError},
+    backup::store::{BackupKey, History, Reader, Retention, StoreError},
 };
 use serde::Serialize;
 use serde_json::json;
@@ -122,7 +122,9 @@ pub(super) async fn prune(args: PruneArgs) -> Result<(), Failure> {
     retention.keep_for = args.keep_for;
     retention.keep_log = args.keep_log;
     let dry_run = args.dry_run;
-    let result = &args.store.open().await?.prune(&retention, dry_run).await?;
+    let reader = args.store.open().await?;
+    let result = &reader.prune(&retention, dry_run).await?;
+    note_versioning(&reader);
     if args.keep_last.is_none() && args.keep_for.is_none() {
         output::say("note: without --keep-last or --keep-for, every restorable point stays");
     }
@@ -145,7 +147,9 @@ pub(super) async fn prune(args: PruneArgs) -> Result<(), Failure> {
 
 pub(super) async fn compact(args: CompactArgs) -> Result<(), Failure> {
     let dry_run = args.dry_run;
-    let result = &args.store.open().await?.compact(dry_run).await?;
+    let reader = args.store.open().await?;
+    let result = &reader.compact(dry_run).await?;
+    note_versioning(&reader);
     show(args.output, &Body { dry_run, result }, || {
         if result.merged_segments == 0 {
             return "there are no segments to merge\n".to_owned();
@@ -154,6 +158,15 @@ pub(super) async fn compact(args: CompactArgs) -> Result<(), Failure> {
         let merged = words::count(result.merged_segments, "segment");
         format!("{verb} {merged} into {}\n", result.new_segments)
     })
+}
+
+fn note_versioning(reader: &Reader) {
+    if reader.is_versioned() {
+        output::say(
+            "note: the bucket is versioned, so deleted objects keep their space until a lifecycle \
+             rule expires noncurrent versions",
+        );
+    }
 }
 
 pub(super) async fn pin(PinArgs { pin: args, index }: PinArgs) -> Result<(), Failure> {

@@ -38,7 +38,8 @@ pub(crate) struct BackupFlags {
     /// az://CONTAINER/PREFIX.
     ///
     /// Give several members the same target: one writes, and another takes over if it fails.
-    /// Credentials come from the provider's usual environment variables.
+    /// Credentials come from the AWS_*, GOOGLE_* or AZURE_* variables, from the profile in ~/.aws
+    /// or gcloud's default credentials, or else from the cloud's metadata service.
     #[arg(long, value_name = "URL")]
     backup: Option<String>,
     /// Encrypt the backup with the key in this file; see `quorate backup keygen`.
@@ -180,7 +181,7 @@ impl BackupFlags {
         let Some(url) = &self.backup else {
             return Ok(None);
         };
-        let mut store = StoreConfig::parse(url).map_err(backup::failure)?;
+        let mut store = backup::parse(url)?;
         if let Some(path) = &self.backup_key_file {
             store = store.key(BackupKey::read(path).map_err(backup::failure)?);
         }

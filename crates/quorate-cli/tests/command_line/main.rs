@@ -7,6 +7,9 @@
 mod common;
 
 mod backup_maintenance;
+mod backup_owners;
+#[cfg(feature = "backup-cloud")]
+mod backup_stores;
 mod bench;
 mod checkpoints;
 mod commands;
