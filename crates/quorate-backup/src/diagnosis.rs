@@ -1,7 +1,7 @@
 //! The known causes of a store's errors, each with the next step.
 //!
 //! `object_store` keeps the types of its errors private, and a server's error code is part of the
-//! message. A cause is therefore recognized by its text. The error itself stays unchanged.
+//! message. A cause is therefore recognized by its text.
 
 use std::{error::Error, iter, time::Duration};
 
@@ -20,7 +20,7 @@ const STALLED: &str = "no bytes moved for";
 pub(crate) struct Diagnosis {
     /// Any of these texts in an error identifies the cause.
     signs: &'static [&'static str],
-    /// The cause in plain words. Empty if the sign is from a message of this crate.
+    /// The cause in plain words. Empty if the message with the sign explains itself.
     cause: &'static str,
     pub(crate) hint: &'static str,
     /// Whether a retry may help.
@@ -196,14 +196,23 @@ impl Diagnosis {
     }
 }
 
-/// Returns the cause of an error in plain words, if it is known.
-pub(crate) fn cause(error: &object_store::Error) -> Option<String> {
-    let known = Diagnosis::of(error)?;
-    if !known.cause.is_empty() {
-        return Some(known.cause.to_owned());
+/// Returns the meaning of a server's error code or of a TLS error, if it is known.
+pub(crate) fn cause(error: &object_store::Error) -> Option<&'static str> {
+    Some(Diagnosis::of(error)?.cause).filter(|cause| !cause.is_empty())
+}
+
+/// Removes the HTTP client's account of a request from around a message that explains itself. That
+/// request may never have been sent.
+pub(crate) fn shorten(error: object_store::Error) -> object_store::Error {
+    let known = Diagnosis::of(&error).filter(|known| known.cause.is_empty());
+    let messages = causes(&error).map(ToString::to_string);
+    match known.and_then(|known| messages.filter(|text| known.is_in(text)).last()) {
+        Some(message) => object_store::Error::Generic {
+            store: "store",
+            source: message.into(),
+        },
+        None => error,
     }
-    let messages = causes(error).map(ToString::to_string);
-    messages.filter(|text| known.is_in(text)).last()
 }
 
 /// Returns true if the error has a known cause that only the user can remove.

@@ -197,7 +197,7 @@ mod tests {
                 action: "write",
                 source: Box::new(failed(explain_link(kind.into()))),
             };
-            assert!(error.to_string().contains(NO_LINKS), "{error}");
+            assert!(format!("{error:?}").contains(NO_LINKS), "{error:?}");
             assert!(error.hint().contains("ext4") && !error.is_transient());
         }
     }

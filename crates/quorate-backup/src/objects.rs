@@ -88,7 +88,7 @@ impl Client {
         StoreError::Request {
             object: self.label(name),
             action,
-            source: Box::new(source),
+            source: Box::new(diagnosis::shorten(source)),
         }
     }
 
