@@ -26,7 +26,7 @@ ci:
 soak:
     .ci/soak
 
-# Check compatibility with the last release: public API, rolling upgrade, stored data
+# Check compatibility with every release: public API, routes, flags, stored data, rolling upgrade
 compat *ARGS:
     .ci/compat {{ARGS}}
 
