@@ -34,6 +34,19 @@ pub(crate) const LOCK_POLL: Duration = Duration::from_secs(5);
 /// The shortest TTL of `lock` and `elect`: a renewal must fit several times.
 pub(crate) const LOCK_TTL_LEAST: Duration = Duration::from_secs(1);
 
+/// The shortest TTL of `lock` and `elect` that leaves time to replace a peer that hangs.
+pub(crate) const LOCK_TTL_ADVISED: Duration = Duration::from_secs(2);
+
+/// How long `--wait` may be exceeded for the peer's last answer, and again to leave the queue.
+pub(crate) const LOCK_LAST_ANSWER: Duration = Duration::from_secs(1);
+
+/// The time between two checks whether stopped processes have ended.
+pub(crate) const PROCESS_CHECK: Duration = Duration::from_millis(20);
+
+/// How long `quorate pub` waits at its end without any acknowledgement, if its policy is not to
+/// wait for slow subscribers: several round trips of a bad link.
+pub(crate) const SUBSCRIBER_STALL: Duration = Duration::from_secs(5);
+
 /// The most time between SIGTERM and SIGKILL for a command that loses its lock.
 pub(crate) const LOCK_GRACE: Duration = Duration::from_secs(5);
 

@@ -26,6 +26,7 @@ mod names;
 mod outcome;
 mod output;
 mod pem;
+mod process;
 mod recover;
 mod restore;
 mod secret_file;
@@ -136,6 +137,14 @@ enum Command {
 
 fn main() -> ExitCode {
     let started = Instant::now();
+    if let Some(outcome) = process::supervisor::run_if_internal() {
+        return outcome.report();
+    }
+    if let Err(error) = process::init::start() {
+        output::say(format_args!(
+            "warning: cannot handle signals as PID 1: {error}"
+        ));
+    }
     let command = match up::config::parse_arguments::<Cli>() {
         Ok(cli) => cli.command,
         Err(failure) => return outcome::Outcome::from(failure).report(),

@@ -91,7 +91,7 @@ fn install_signals() -> Result<Signals, Failure> {
     let mut signals = Signals::install()?;
     // A handler would undo `nohup`, which can be detected only on Linux.
     #[cfg(target_os = "linux")]
-    if !crate::client::lock::processes::ignores(rustix::process::Signal::HUP.as_raw()) {
+    if !crate::process::linux::ignores(rustix::process::Signal::HUP.as_raw()) {
         signals.include_hangup();
     }
     Ok(signals)

@@ -14,6 +14,7 @@ use crate::{
     blob::largest,
     outcome::{Code, Failure, Outcome},
     output::{self, Format},
+    process::signals::Signals,
     words,
 };
 
@@ -21,7 +22,6 @@ use super::{
     call::{ApiRequest, parameter},
     endpoint::{Connection, Endpoint},
     print, run,
-    signals::Signals,
 };
 
 pub(crate) use args::BenchArgs;

@@ -128,6 +128,11 @@ impl Peer {
         endpoint.exchange(call).await
     }
 
+    /// Returns the current endpoint and its history, if the peer was chosen among several.
+    pub(super) fn origin(&self) -> Option<(Endpoint, &str)> {
+        Some((self.current().clone(), &self.failover.as_ref()?.genesis))
+    }
+
     /// Runs `attempt` on one peer after another, and on each at most once.
     async fn with_failover<T>(
         &self,

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
     http::LeaseBody,
-    limits::{TIMEOUT, WATCH_RETRY},
+    limits::{ANSWER_TIME, TIMEOUT, WATCH_RETRY},
     outcome::{Code, Failure},
 };
 
@@ -20,6 +20,9 @@ use super::{
     call::ApiRequest,
     session::Session,
 };
+
+/// The least time that a peer gets for one request.
+const SHORTEST_ATTEMPT: Duration = Duration::from_millis(100);
 
 /// A lease that this command renews.
 #[derive(Debug)]
@@ -73,7 +76,7 @@ impl<'a> KeepAlive<'a> {
 
     /// Returns the timeout of one attempt, which leaves time to try another peer.
     pub(super) fn attempt_timeout(&self) -> Duration {
-        (self.ttl / 4).clamp(Duration::from_millis(100), TIMEOUT)
+        (self.ttl / 4).clamp(SHORTEST_ATTEMPT, TIMEOUT)
     }
 
     /// Renews the lease four times per TTL. Returns the cause once the lease has ended, or could
@@ -120,9 +123,18 @@ impl<'a> KeepAlive<'a> {
 
     /// Revokes the lease, and so releases its locks. Tries for about the command's timeout.
     pub(super) async fn revoke(&self) -> Result<(), Failure> {
-        let call = revoke(self.lease, self.attempt_timeout()).with_allowance();
         let patience = self.session.target.timeout_ms;
-        let (answer, _) = self.session.persist(&call, patience).await?;
+        // A peer that hangs must leave time for another.
+        let attempt = self
+            .attempt_timeout()
+            .min(patience / 2)
+            .max(SHORTEST_ATTEMPT);
+        let call = revoke(self.lease, attempt).with_allowance();
+        let revoked = self.session.persist(&call, patience);
+        let revoked = timeout_at(Instant::now() + patience + ANSWER_TIME, revoked).await;
+        let hint = "run `quorate status`";
+        let silent = |_| Failure::new(Code::Timeout, self.session.problem(), hint);
+        let (answer, _) = revoked.map_err(silent)??;
         match answer.is_error("lease_not_found") {
             true => Ok(()),
             false => answer.judged().map(drop),

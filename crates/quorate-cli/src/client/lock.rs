@@ -4,7 +4,6 @@
 
 mod hold;
 mod job;
-pub(crate) mod processes;
 
 use std::{ffi::OsString, time::Duration};
 
@@ -16,9 +15,10 @@ use serde_json::json;
 use crate::{
     escape,
     http::{LockBody, LocksBody, lock_noun},
-    limits::{LOCK_POLL, LOCK_TTL_LEAST, WATCH_RETRY},
+    limits::{LOCK_POLL, LOCK_TTL_LEAST},
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},
+    process::linux,
     words::parse,
 };
 
@@ -96,7 +96,7 @@ struct Options {
     /// longest outage that it survives. A bare number is seconds.
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = lease_ttl)]
     ttl: Duration,
-    /// Wait at most this long, then exit with 7.
+    /// Wait at most this long, then exit with 7, or with 5 if no peer serves the request.
     ///
     /// [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = parse::seconds)]
@@ -154,7 +154,7 @@ pub(crate) fn lock(args: LockArgs) -> Outcome {
     match (&args.name, options.child_of) {
         (_, Some(parent)) => job::become_command(parent, &options.command),
         (Some(name), None) => {
-            let value = args.value.unwrap_or_else(processes::describe_self);
+            let value = args.value.unwrap_or_else(linux::describe_self);
             hold::run(Lock { kind, name }, &value, options)
         }
         (None, None) => run(list(kind, options)),
@@ -190,7 +190,7 @@ async fn observe(lock: Lock<'_>, count: Option<u64>, options: &Options) -> Resul
         let call = lock.poll(version.as_deref(), timeout);
         let answer = match version {
             None => session.ask(call).await?,
-            Some(_) => session.persist(&call, WATCH_RETRY).await?.0.judged()?,
+            Some(_) => session.outlast(&call).await?.0.judged()?,
         };
         let state: LockBody = answer.json()?;
         if version.replace(state.version.clone()) == Some(state.version) {

@@ -7,9 +7,9 @@
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
 use hyper::StatusCode;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
-use crate::outcome::Failure;
+use crate::{limits::ANSWER_TIME, outcome::Failure, output};
 
 use super::{
     Target,
@@ -18,7 +18,7 @@ use super::{
     endpoint::CallError,
 };
 
-/// The time between two attempts.
+/// The least time between the starts of two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A command's connection to whichever peer of its group is available.
@@ -72,10 +72,28 @@ impl<'a> Session<'a> {
             if began.elapsed() >= patience {
                 return Err(failure);
             }
-            sleep(PAUSE).await;
-            if let Ok(peer) = self.target.peer().await {
-                self.peer.replace(Rc::new(peer));
+            sleep_until(sent + PAUSE).await;
+            // A concurrent request may have replaced the peer already.
+            let is_current = || Rc::ptr_eq(&peer, &self.peer.borrow());
+            if is_current()
+                && let Ok(next) = self.target.peer_after(&peer).await
+                && is_current()
+            {
+                self.peer.replace(Rc::new(next));
             }
+        }
+    }
+
+    /// Like [`Self::persist`], but without a limit. Reports an outage that lasts.
+    pub(super) async fn outlast(&self, call: &ApiRequest) -> Result<(Answer, Instant), Failure> {
+        match self.persist(call, ANSWER_TIME).await {
+            Err(Failure { message, .. }) => {
+                output::say(format_args!(
+                    "note: {message}; retrying until a peer serves"
+                ));
+                self.persist(call, Duration::MAX).await
+            }
+            served => served,
         }
     }
 

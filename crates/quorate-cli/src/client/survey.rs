@@ -37,6 +37,11 @@ impl Status {
         self.leader.is_some() && self.standstill.is_none() && self.poisoned.is_none()
     }
 
+    /// Returns true if the peer has the history `genesis`, and knows of no other.
+    fn continues(&self, genesis: &str) -> bool {
+        self.genesis.as_deref() == Some(genesis) && self.conflict.is_none()
+    }
+
     /// A lower rank is better.
     fn rank(&self) -> impl Ord + use<> {
         (
@@ -59,13 +64,24 @@ pub(super) struct Survey<'a> {
 impl<'a> Survey<'a> {
     /// Asks all endpoints. Costs one round trip if all of them answer or refuse the connection.
     pub(super) async fn take(endpoints: &'a [Endpoint], timeout: Duration) -> Self {
+        Self::take_after(None, endpoints, timeout).await
+    }
+
+    /// Like [`Self::take`], but ends at the first available peer that can replace `failed`. The
+    /// history is known then, so a peer that hangs need not be awaited a second time.
+    pub(super) async fn take_after(
+        failed: Option<&Peer>,
+        endpoints: &'a [Endpoint],
+        timeout: Duration,
+    ) -> Self {
+        let origin = failed.and_then(Peer::origin);
         let began = Instant::now();
         let ask = async |(at, endpoint): (usize, &Endpoint)| {
             let call = ApiRequest::get("/v1/status", timeout.saturating_add(ANSWER_TIME));
             let answer = endpoint.exchange(call).await;
             (
                 at,
-                answer.and_then(|it| it.json().map_err(CallError::NoAnswer)),
+                answer.and_then(|it| it.json::<Status>().map_err(CallError::NoAnswer)),
             )
         };
         let mut pending: FuturesUnordered<_> = endpoints.iter().enumerate().map(ask).collect();
@@ -79,6 +95,15 @@ impl<'a> Survey<'a> {
             let Some((at, result)) = next else {
                 return Self { endpoints, results };
             };
+            if let (Ok(status), Some((failed, genesis))) = (&result, &origin)
+                && endpoints[at] != *failed
+                && status.is_available()
+                && status.continues(genesis)
+            {
+                results.fill_with(|| None);
+                results[at] = Some(result);
+                return Self { endpoints, results };
+            }
             if result.is_ok() {
                 // On a slow link, the other peers need about as long as the first one.
                 deadline.get_or_insert_with(|| Instant::now() + GRACE.max(began.elapsed()));
@@ -174,9 +199,7 @@ impl<'a> Survey<'a> {
     /// Returns the best peer of the history `genesis` that reports no conflict.
     pub(super) fn replacement(&self, genesis: &str, needs_quorum: bool) -> Option<&'a Endpoint> {
         let usable = self.answers().filter(|(_, status)| {
-            status.genesis.as_deref() == Some(genesis)
-                && status.conflict.is_none()
-                && (status.is_available() || !needs_quorum)
+            status.continues(genesis) && (status.is_available() || !needs_quorum)
         });
         let best = usable.min_by_key(|(_, status)| status.rank());
         best.map(|(endpoint, _)| endpoint)

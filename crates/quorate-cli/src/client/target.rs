@@ -58,7 +58,12 @@ pub(crate) struct Target {
 impl Target {
     /// Chooses a peer. Fails if that would mean choosing between two histories.
     pub(super) async fn peer(&self) -> Result<Peer, Failure> {
-        self.choose(Err).await
+        self.choose(None, Err).await
+    }
+
+    /// Like [`Self::peer`], but prefers another peer of the same history to one that has `failed`.
+    pub(super) async fn peer_after(&self, failed: &Peer) -> Result<Peer, Failure> {
+        self.choose(Some(failed), Err).await
     }
 
     /// Like [`Self::peer`], but only warns about two histories, which an operator must inspect.
@@ -67,7 +72,7 @@ impl Target {
             output::say(format_args!("warning: {message}\nhint: {hint}"));
             Ok(())
         };
-        self.choose(warn).await
+        self.choose(None, warn).await
     }
 
     /// Returns the peers that have a quorum, or only the leader. The list is never empty.
@@ -109,6 +114,7 @@ impl Target {
 
     async fn choose(
         &self,
+        failed: Option<&Peer>,
         on_conflict: impl FnOnce(Failure) -> Result<(), Failure>,
     ) -> Result<Peer, Failure> {
         let endpoints = self.endpoints()?;
@@ -117,7 +123,7 @@ impl Target {
         {
             return Ok(Peer::new(named.clone(), None));
         }
-        let survey = Survey::take(&endpoints, self.timeout_ms).await;
+        let survey = Survey::take_after(failed, &endpoints, self.timeout_ms).await;
         survey.check_histories().or_else(on_conflict)?;
         survey.choose(self.timeout_ms)
     }

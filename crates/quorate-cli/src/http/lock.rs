@@ -157,12 +157,13 @@ async fn acquire(app: &App, kind: LockKind, request: Request) -> Result<Response
             .await;
     }
     // The write is applied, so a failed read must not turn into an error that says otherwise.
-    let Ok((queue, cursor)) = target
-        .read(Read::AtLeast(done.cursor), options.timeout)
-        .await
-    else {
+    let Ok(snapshot) = app.read(Read::AtLeast(done.cursor), options.timeout).await else {
         return Ok(app.respond(done.cursor, |_| answer));
     };
+    if snapshot.lease(lease).is_none() {
+        return Err(ApiError::lease_not_found());
+    }
+    let (queue, cursor) = (snapshot.contenders(kind, &target.name), snapshot.cursor());
     answer = match place(&queue) {
         Some(0) => AcquiredBody::held(queue[0].token),
         ahead => AcquiredBody {

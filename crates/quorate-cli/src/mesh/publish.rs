@@ -16,11 +16,16 @@ use quorate::mesh::{
     Catalog, CatalogEvent, PeerInfo, Producer, SendError, SlowConsumer, check_subject,
     limits::STREAM_ITEM,
 };
-use tokio::{runtime::Handle, sync::oneshot, time::timeout};
+use tokio::{
+    runtime::Handle,
+    sync::oneshot,
+    time::{sleep, timeout},
+};
 
 use super::{MeshArgs, Session, parse_tag, required};
 use crate::{
     escape,
+    limits::SUBSCRIBER_STALL,
     outcome::{Code, Failure, Outcome},
     output::say,
     words::{self, count},
@@ -136,8 +141,10 @@ async fn publish(args: &PubOptions, session: &mut Session) -> Result<(), Failure
             () = session.interrupted() => return flush(&producer, Some(SHORT_WAIT)).await,
         },
     };
+    let skips_stalled = args.timeout.is_none() && !matches!(args.slow_subscriber, Policy::Block);
     tokio::select! {
         flushed = flush(&producer, args.timeout) => sent.and(flushed),
+        () = report_stalled(&producer), if skips_stalled => sent,
         () = session.interrupted() => Err(interrupted("some messages may not have arrived")),
     }
 }
@@ -245,6 +252,26 @@ async fn flush(producer: &Producer<Bytes>, limit: Option<Duration>) -> Result<()
             "a subscriber did not acknowledge every message in time",
             "check that each subscriber is running and that its output is being read",
         )),
+    }
+}
+
+/// Returns once no subscriber has acknowledged anything for [`SUBSCRIBER_STALL`], and names those
+/// that lack messages.
+async fn report_stalled(producer: &Producer<Bytes>) {
+    let lagging = || Vec::from_iter(producer.consumers().into_iter().filter(|it| it.lag > 0));
+    let stalled = loop {
+        let before = lagging();
+        sleep(SUBSCRIBER_STALL).await;
+        if !before.is_empty() && before == lagging() {
+            break before;
+        }
+    };
+    for subscriber in stalled {
+        say(format_args!(
+            "warning: subscriber {} has stalled, and may miss the last {}",
+            words::id(&subscriber.peer.to_string(), false),
+            count(subscriber.lag, "message")
+        ));
     }
 }
 

@@ -20,7 +20,7 @@ use crate::{
 const EXAMPLES: &str = "\
 Each call runs COMMAND once, without a shell. The request is its stdin and its stdout is the reply.
 If COMMAND fails, the caller gets its exit status and the end of its stderr. A cancelled call ends
-COMMAND and its children with SIGTERM, and a second later with SIGKILL.
+COMMAND and its children with SIGTERM, and a second later with SIGKILL. So does killing `serve`.
 
 COMMAND sees QUORATE_FUNCTION, QUORATE_CALLER (the caller's id) and QUORATE_CALL_TIMEOUT_MS.
 

@@ -26,6 +26,7 @@ impl Signals {
     /// From then on a blocked write would keep the process alive, so stderr moves to a thread.
     pub(crate) fn install() -> Result<Self, Failure> {
         let installed = output::background::start().and_then(|()| Self::try_install());
+        crate::process::init::leave_signals_to_command();
         installed.map_err(|error| {
             Failure::new(
                 Code::Failed,

@@ -16,12 +16,12 @@ fn lock(world: &World, options: &[&str], script: &str) -> Up {
 }
 
 /// Waits for the line that begins with `word`, and returns its rest.
-fn said(process: &Up, word: &str) -> String {
+pub(crate) fn said(process: &Up, word: &str) -> String {
     let line = process.wait_line(|line| line.starts_with(word));
     line[word.len()..].trim().to_owned()
 }
 
-fn runs(pid: &str) -> bool {
+pub(crate) fn runs(pid: &str) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"));
     stat.is_ok_and(|stat| !stat.contains(") Z "))
 }

@@ -162,6 +162,30 @@ fn a_slow_subscriber_is_told_how_many_messages_it_missed() {
     assert_eq!(printed + missed.sum::<usize>(), LINES, "{warnings}");
 }
 
+#[test]
+fn only_the_blocking_policy_waits_for_a_stalled_subscriber_at_the_end() {
+    let world = World::new();
+    // More than a subscriber's queue and its pipe hold, but less than would fill the buffer.
+    let input = ("x".repeat(1023) + "\n").repeat(7_000);
+    std::fs::write(world.path("lines"), input).unwrap();
+    for policy in ["drop-oldest", "disconnect", "block"] {
+        let mut command = world.command(&["sub", policy]);
+        let mut stalled = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut command = world.command(&["pub", policy, "--wait", "1"]);
+        command.args(["--slow-subscriber", policy]);
+        command.stdin(std::fs::File::open(world.path("lines")).unwrap());
+        let mut publisher = Up::spawn(command);
+        if policy == "block" {
+            publisher.wait_line(|line| line.contains("to acknowledge"));
+        } else {
+            publisher.wait_line(|line| line.contains("has stalled, and may miss the last"));
+            assert!(publisher.wait_end().success());
+        }
+        stalled.kill().unwrap();
+        stalled.wait().unwrap();
+    }
+}
+
 fn terminate(child: &Child) {
     let pid = rustix::process::Pid::from_child(child);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();

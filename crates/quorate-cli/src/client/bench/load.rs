@@ -16,9 +16,10 @@ use tokio::{
 };
 
 use crate::{
-    client::{call::ApiRequest, endpoint::Connection, signals::Signals},
+    client::{call::ApiRequest, endpoint::Connection},
     limits::{ANSWER_TIME, BENCH_DURATION},
     outcome::Failure,
+    process::signals::Signals,
 };
 
 /// The pause of a connection after an error, so that a stopped peer is not dialed in a busy loop.

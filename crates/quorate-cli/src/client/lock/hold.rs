@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use hyper::Method;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    client::signals::Signals,
     client::{
         self,
         call::ApiRequest,
@@ -20,33 +19,101 @@ use crate::{
     },
     escape,
     http::{AcquiredBody, ContenderBody, LockBody},
-    limits::{LOCK_GRACE, LOCK_POLL, WATCH_RETRY},
+    limits::{ANSWER_TIME, LOCK_GRACE, LOCK_LAST_ANSWER, LOCK_POLL, LOCK_TTL_ADVISED},
     outcome::{Code, Failure, Outcome},
     output::{self, Format},
+    process::{
+        self,
+        signals::{Signal, Signals},
+        supervisor,
+    },
 };
 
 use super::{Lock, Options, job::Job};
 
 /// Acquires `lock`, and holds it for the command in `options` or until a signal.
 pub(super) fn run(lock: Lock<'_>, value: &str, options: &Options) -> Outcome {
-    let mut code = 0;
+    if options.ttl < LOCK_TTL_ADVISED {
+        let advised = humantime::format_duration(LOCK_TTL_ADVISED);
+        output::say(format_args!(
+            "warning: with a TTL below {advised}, one slow peer can cost {lock}; \
+             use --ttl {advised} or more"
+        ));
+    }
+    let mut ending = Ending::Code(0);
     let outcome = client::run(async {
-        let session = Session::open(&options.target).await?;
+        let wait = Wait::begin(options);
+        let opened = wait.limit(Session::open(&options.target)).await;
+        let session = opened.ok_or_else(|| wait.missed(lock, "no peer responded"))??;
         let sent = Instant::now();
         let grant = keep_alive::grant(options.ttl, options.target.timeout_ms);
-        let lease = KeepAlive::new(&session, &session.ask(grant).await?, sent)?;
+        let granted = wait.limit(session.ask(grant)).await;
+        let granted = granted.ok_or_else(|| wait.missed(lock, &session.problem()))??;
         let mut contender = Contender {
             lock,
             value,
             options,
-            lease,
+            lease: KeepAlive::new(&session, &granted, sent)?,
         };
-        code = contender.run(&mut Signals::install()?).await?;
+        ending = contender.run(wait, &mut Signals::install()?).await?;
         Ok(())
     });
-    match outcome {
-        Outcome::Well => Outcome::Exit(code),
-        failed => failed,
+    match (outcome, ending) {
+        (Outcome::Well, Ending::Code(code)) => Outcome::Exit(code),
+        (Outcome::Well, Ending::Interrupted) => {
+            supervisor::die_of(Signal::Interrupt.number());
+            Outcome::Exit(Signal::Interrupt.exit_code())
+        }
+        (failed, _) => failed,
+    }
+}
+
+/// How this process ends once the lock is released.
+#[derive(Clone, Copy)]
+enum Ending {
+    Code(u8),
+    /// By SIGINT. After Ctrl-C, bash continues its script if the child exits with any code.
+    Interrupted,
+}
+
+/// The limit that `--wait` or `--no-wait` sets.
+#[derive(Clone, Copy)]
+struct Wait {
+    began: Instant,
+    /// The end of the wait for a lock that is held.
+    until: Option<Instant>,
+    /// The time after which unanswered requests are abandoned.
+    patience: Duration,
+}
+
+impl Wait {
+    fn begin(options: &Options) -> Self {
+        let wait = options.no_wait.then_some(Duration::ZERO).or(options.wait);
+        let began = Instant::now();
+        Self {
+            began,
+            until: wait.and_then(|wait| began.checked_add(wait)),
+            patience: match wait {
+                None => Duration::MAX,
+                Some(Duration::ZERO) => options.target.timeout_ms + ANSWER_TIME,
+                // Even the shortest wait must leave time to acquire a free lock.
+                Some(wait) => wait.saturating_add(LOCK_LAST_ANSWER).max(ANSWER_TIME),
+            },
+        }
+    }
+
+    async fn limit<T>(self, work: impl Future<Output = T>) -> Option<T> {
+        let left = self.patience.saturating_sub(self.began.elapsed());
+        timeout(left, Box::pin(work)).await.ok()
+    }
+
+    fn missed(self, lock: Lock<'_>, why: &str) -> Failure {
+        let waited = self.began.elapsed().as_secs();
+        Failure::new(
+            Code::Timeout,
+            format!("gave up on {lock} after {waited} s: {why}"),
+            "run `quorate status`; list several peers in --http, or allow more time with --wait",
+        )
     }
 }
 
@@ -59,23 +126,32 @@ struct Contender<'a> {
 }
 
 impl Contender<'_> {
-    /// Returns the exit code.
-    async fn run(&mut self, signals: &mut Signals) -> Result<u8, Failure> {
+    async fn run(&mut self, wait: Wait, signals: &mut Signals) -> Result<Ending, Failure> {
         let acquired = tokio::select! {
-            token = self.acquire() => Ok(token),
+            token = wait.limit(self.acquire(wait.until)) => Ok(token),
             signal = signals.next_stop() => Err(signal),
         };
+        let is_overdue = matches!(acquired, Ok(None));
         let ended = match acquired {
-            Ok(Ok(token)) if self.options.command.is_empty() => self.idle(&token, signals).await,
-            Ok(Ok(token)) => self.supervise(&token, signals).await,
-            Ok(Err(failure)) => Err(failure),
-            Err(signal) => Ok(signal.exit_code()),
+            Ok(Some(Ok(token))) if self.options.command.is_empty() => {
+                self.idle(&token, signals).await.map(Ending::Code)
+            }
+            Ok(Some(Ok(token))) => self.supervise(&token, signals).await,
+            Ok(Some(Err(failure))) => Err(failure),
+            Ok(None) => Err(wait.missed(self.lock, &self.lease.session.problem())),
+            Err(Signal::Interrupt) => Ok(Ending::Interrupted),
+            Err(signal) => Ok(Ending::Code(signal.exit_code())),
         };
+        let (lock, lease) = (self.lock, self.lease.lease);
         tokio::select! {
             revoked = self.lease.revoke() => if let (Err(failure), Ok(_)) = (revoked, &ended) {
-                let (lock, why) = (self.lock, failure.message);
+                let why = failure.message;
                 output::say(format_args!("warning: {lock} is released only after its TTL: {why}"));
             },
+            () = sleep(LOCK_LAST_ANSWER), if is_overdue => output::say(format_args!(
+                "warning: the lease may stay in the queue for its TTL; \
+                 `quorate lease revoke {lease}` removes it"
+            )),
             _ = signals.next_stop() => {}
         }
         ended
@@ -87,13 +163,7 @@ impl Contender<'_> {
     }
 
     /// Waits for the lock and returns its token. A waiter whose lease ends starts again.
-    async fn acquire(&mut self) -> Result<String, Failure> {
-        let wait = self
-            .options
-            .no_wait
-            .then_some(Duration::ZERO)
-            .or(self.options.wait);
-        let until = wait.and_then(|wait| Instant::now().checked_add(wait));
+    async fn acquire(&mut self, until: Option<Instant>) -> Result<String, Failure> {
         loop {
             let ended = tokio::select! {
                 biased;
@@ -117,9 +187,7 @@ impl Contender<'_> {
             ));
             let (session, timeout) = (self.lease.session, self.options.target.timeout_ms);
             let grant = keep_alive::grant(self.options.ttl, timeout).with_allowance();
-            let left = until.map(|until| until.saturating_duration_since(Instant::now()));
-            let patience = left.unwrap_or(WATCH_RETRY);
-            let (answer, sent) = session.persist(&grant, patience).await?;
+            let (answer, sent) = session.outlast(&grant).await?;
             // The old lease may have outlasted the outage, and would then be ahead in the queue.
             self.lease.revoke().await.unwrap_or_default();
             self.lease = KeepAlive::new(session, &answer.judged()?, sent)?;
@@ -183,15 +251,23 @@ impl Contender<'_> {
         }
     }
 
-    /// Runs the command, and returns its exit code.
-    async fn supervise(&self, token: &str, signals: &mut Signals) -> Result<u8, Failure> {
+    /// Runs the command until it ends or the lock is lost.
+    async fn supervise(&self, token: &str, signals: &mut Signals) -> Result<Ending, Failure> {
         let lease = self.lease.lease.to_string();
         let variables = [("QUORATE_FENCING_TOKEN", token), ("QUORATE_LEASE", &lease)];
-        let mut job = Job::start(&self.options.command, &variables)?;
+        let mut job = Job::start(&self.options.command, &variables, self.grace())?;
         let why = tokio::select! {
             biased;
             why = self.lost(token) => why,
-            code = job.run(signals, self.grace()) => return code,
+            status = job.run(signals) => {
+                let status = status?;
+                let signal = process::fatal_signal(status);
+                let is_interrupt = signal == Some(Signal::Interrupt.number());
+                return Ok(match is_interrupt && signals.saw_interrupt {
+                    true => Ending::Interrupted,
+                    false => Ending::Code(process::exit_code(status)),
+                });
+            }
         };
         let kill_at = self.lease.deadline().min(Instant::now() + self.grace());
         Err(match job.stop(kill_at).await {

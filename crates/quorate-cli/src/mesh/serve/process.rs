@@ -1,7 +1,8 @@
 //! The child process of one call.
 //!
-//! Each child leads its own process group, so cancellation also reaches the programs that a script
-//! has started, and Ctrl-C in the terminal does not interrupt running calls.
+//! Each command leads its own process group, so Ctrl-C in the terminal does not interrupt running
+//! calls. A [`supervisor`] stops the command's descendants when the call is cancelled or this
+//! process is killed. On a system without supervisors, cancellation stops the process group.
 
 use std::{
     env,
@@ -17,17 +18,23 @@ use quorate::{
 };
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
-    process::{Child, ChildStderr, ChildStdout, Command},
+    process::{ChildStderr, ChildStdout, Command},
     runtime::Handle,
     sync::watch,
     task::JoinSet,
+    time::{sleep, timeout},
 };
 
 use crate::{
     escape,
-    limits::{SERVED_GRACE, SERVED_LINE, SERVED_STDERR},
+    limits::{SERVED_GRACE, SERVED_LINE, SERVED_STDERR, STOP_TIME},
     outcome::{Code, Failure},
     output,
+    process::{
+        Child,
+        signals::Signal,
+        supervisor::{self, Role},
+    },
 };
 
 /// The largest output: a payload without its length prefix.
@@ -36,17 +43,16 @@ const OUTPUT: usize = CALL_PAYLOAD - 4;
 /// The command line of a served function.
 pub(super) struct Program {
     function: String,
-    program: OsString,
-    arguments: Vec<OsString>,
+    command: Vec<OsString>,
     /// Each process group holds a receiver until it has ended.
     groups: watch::Sender<()>,
 }
 
 impl Program {
     /// Checks that the program exists, so that a typo fails now and not in every call.
-    pub(super) fn find(function: &str, mut command: Vec<OsString>) -> Result<Self, Failure> {
-        let program = command.remove(0);
-        let path = Path::new(&program);
+    pub(super) fn find(function: &str, command: Vec<OsString>) -> Result<Self, Failure> {
+        let program = &command[0];
+        let path = Path::new(program);
         let found = match env::var_os("PATH") {
             _ if path.components().count() > 1 => is_executable(path),
             Some(all) if cfg!(unix) => {
@@ -64,8 +70,7 @@ impl Program {
         }
         Ok(Self {
             function: function.to_owned(),
-            program,
-            arguments: command,
+            command,
             groups: watch::Sender::default(),
         })
     }
@@ -77,22 +82,30 @@ impl Program {
 
     pub(super) fn start(&self, context: &CallContext, request: Bytes) -> Result<Process, String> {
         let (caller, timeout) = (context.caller(), context.remaining().as_millis());
-        let mut command = Command::new(&self.program);
+        let supervised = supervisor::command(Role::Call, SERVED_GRACE, &self.command);
+        let is_supervised = supervised.is_some();
+        let mut command = supervised.unwrap_or_else(|| {
+            let mut direct = Command::new(&self.command[0]);
+            direct.args(&self.command[1..]).kill_on_drop(true);
+            direct
+        });
         command
-            .args(&self.arguments)
             .env("QUORATE_FUNCTION", &self.function)
             .env("QUORATE_CALLER", caller.to_string())
             .env("QUORATE_CALL_TIMEOUT_MS", timeout.to_string())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .kill_on_drop(true);
+            .stderr(Stdio::piped());
         #[cfg(unix)]
         command.process_group(0);
-        let mut child = command
-            .spawn()
+        let mut child = Child::spawn(&mut command)
             .map_err(|error| failed(caller, format!("cannot start the command: {error}")))?;
-        let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        let process = &mut child.process;
+        let pipes = (
+            process.stdin.take(),
+            process.stdout.take(),
+            process.stderr.take(),
+        );
         let (Some(mut stdin), Some(stdout), Some(stderr)) = pipes else {
             unreachable!("all three streams are piped");
         };
@@ -104,6 +117,7 @@ impl Program {
             caller,
             group: Some(ProcessGroup {
                 child,
+                is_supervised,
                 _alive: self.groups.subscribe(),
             }),
             stdout: BufReader::new(stdout),
@@ -153,11 +167,11 @@ impl Process {
         let Some(ProcessGroup { child, .. }) = &mut self.group else {
             return Ok(());
         };
-        let status = child.wait().await;
+        let status = child.process.wait().await;
         let status = status.map_err(|error| self.unreadable(&error))?;
         self.group = None;
         // A background process of the command may keep stderr open.
-        let errors = tokio::time::timeout(SERVED_GRACE, self.errors.join_next()).await;
+        let errors = timeout(SERVED_GRACE, self.errors.join_next()).await;
         if status.success() {
             return Ok(());
         }
@@ -178,44 +192,47 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let (Some(group), Ok(runtime)) = (self.group.take(), Handle::try_current()) else {
+        let (Some(mut group), Ok(runtime)) = (self.group.take(), Handle::try_current()) else {
             return;
         };
         let caller = self.caller.short();
         output::say(format_args!("call from {caller}: stopping the command"));
-        #[cfg(unix)]
-        group.signal(rustix::process::Signal::TERM);
+        group.signal(Signal::Terminate);
         // The command may still write while it cleans up.
         let errors = std::mem::take(&mut self.errors);
         runtime.spawn(async move {
-            tokio::time::sleep(SERVED_GRACE).await;
+            match group.is_supervised {
+                true => drop(timeout(SERVED_GRACE + STOP_TIME, group.child.process.wait()).await),
+                false => sleep(SERVED_GRACE).await,
+            }
             drop((group, errors));
         });
     }
 }
 
-/// Kills the child's process group when dropped, unless the child was waited for.
+/// Stops the command's processes when dropped, unless the child was waited for.
 ///
 /// Until then the child's id cannot be reused, so a signal never reaches an unrelated process.
 struct ProcessGroup {
     child: Child,
+    is_supervised: bool,
     _alive: watch::Receiver<()>,
 }
 
-#[cfg(unix)]
 impl ProcessGroup {
-    fn signal(&self, signal: rustix::process::Signal) {
-        let id = self.child.id().and_then(|id| i32::try_from(id).ok());
-        if let Some(id) = id.and_then(rustix::process::Pid::from_raw) {
-            rustix::process::kill_process_group(id, signal).unwrap_or_default();
+    /// Sends `signal` to the group. A supervisor is only told to stop, and sends both signals.
+    fn signal(&self, signal: Signal) {
+        match self.child.process.id() {
+            Some(supervisor) if self.is_supervised => Signal::Alarm.send(supervisor),
+            Some(leader) => signal.send_to_group(leader),
+            None => {}
         }
     }
 }
 
-#[cfg(unix)]
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        self.signal(rustix::process::Signal::KILL);
+        self.signal(Signal::Kill);
     }
 }
 

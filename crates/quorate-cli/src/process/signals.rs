@@ -1,4 +1,4 @@
-//! The signals that a long-running client command receives and sends.
+//! The signals that a long-running command receives and sends.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use crate::{
 
 /// A signal. Systems other than Unix have only Ctrl-C.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Signal {
+pub(crate) enum Signal {
     Hangup,
     Interrupt,
     Quit,
@@ -17,28 +17,43 @@ pub(super) enum Signal {
     User1,
     User2,
     Child,
+    /// Asks a supervisor to stop its descendants.
+    Alarm,
     Kill,
 }
 
 impl Signal {
     /// Returns true if the signal asks a process to end.
-    pub(super) fn stops(self) -> bool {
+    pub(crate) fn stops(self) -> bool {
         matches!(
             self,
             Self::Hangup | Self::Interrupt | Self::Quit | Self::Terminate
         )
     }
 
-    /// Returns the code that a shell reports for a process that this signal has ended.
-    pub(super) fn exit_code(self) -> u8 {
+    /// Returns the signal's number. Ctrl-C has the number 2 on every system.
+    pub(crate) fn number(self) -> i32 {
         #[cfg(unix)]
-        return u8::try_from(128 + self.raw().as_raw()).unwrap_or(1);
+        return self.raw().as_raw();
         #[cfg(not(unix))]
-        1
+        2
+    }
+
+    /// Returns the code that a shell reports for a process that this signal has ended.
+    pub(crate) fn exit_code(self) -> u8 {
+        u8::try_from(128 + self.number()).unwrap_or(1)
+    }
+
+    /// Sends the signal to the process group that `leader` has started.
+    pub(crate) fn send_to_group(self, leader: u32) {
+        #[cfg(unix)]
+        if let Some(leader) = rustix::process::Pid::from_raw(leader.cast_signed()) {
+            rustix::process::kill_process_group(leader, self.raw()).unwrap_or_default();
+        }
     }
 
     /// Sends the signal. A process that has ended or belongs to another user is skipped.
-    pub(super) fn send(self, process: u32) {
+    pub(crate) fn send(self, process: u32) {
         #[cfg(unix)]
         if let Some(process) = rustix::process::Pid::from_raw(process.cast_signed()) {
             rustix::process::kill_process(process, self.raw()).unwrap_or_default();
@@ -46,7 +61,7 @@ impl Signal {
     }
 
     #[cfg(unix)]
-    fn raw(self) -> rustix::process::Signal {
+    pub(super) fn raw(self) -> rustix::process::Signal {
         use rustix::process::Signal as Raw;
         match self {
             Self::Hangup => Raw::HUP,
@@ -56,6 +71,7 @@ impl Signal {
             Self::User1 => Raw::USR1,
             Self::User2 => Raw::USR2,
             Self::Child => Raw::CHILD,
+            Self::Alarm => Raw::ALARM,
             Self::Kill => Raw::KILL,
         }
     }
@@ -63,15 +79,18 @@ impl Signal {
 
 /// The handlers of the signals that this process receives.
 #[derive(Debug)]
-pub(super) struct Signals {
+pub(crate) struct Signals {
     #[cfg(unix)]
     handlers: Vec<(Signal, tokio::signal::unix::Signal)>,
+    /// True once SIGINT has arrived.
+    pub(crate) saw_interrupt: bool,
 }
 
 impl Signals {
     /// Installs the handlers. Stderr moves to a thread, so a blocked write cannot delay a stop.
-    pub(super) fn install() -> Result<Self, Failure> {
-        let installed = output::background::start().and_then(|()| Self::try_install());
+    pub(crate) fn install() -> Result<Self, Failure> {
+        let installed = output::background::start().and_then(|()| Self::listen(&[]));
+        super::init::leave_signals_to_command();
         installed.map_err(|error| {
             Failure::new(
                 Code::Failed,
@@ -81,29 +100,34 @@ impl Signals {
         })
     }
 
+    /// Installs the usual handlers, and those for `additional` signals.
     #[cfg(unix)]
-    fn try_install() -> io::Result<Self> {
+    pub(super) fn listen(additional: &[Signal]) -> io::Result<Self> {
         use Signal::{Child, Hangup, Interrupt, Quit, Terminate, User1, User2};
         use tokio::signal::unix::{SignalKind, signal};
+        // A handler would undo `nohup`, also for the command.
+        let usual = [Hangup, Interrupt, Quit, Terminate, User1, User2].into_iter();
+        let usual = usual.filter(|it| !super::linux::ignores(it.number()));
         let mut handlers = Vec::new();
-        for kind in [Hangup, Interrupt, Quit, Terminate, User1, User2, Child] {
-            let number = kind.raw().as_raw();
-            // A handler would undo `nohup`, also for the command.
-            if kind == Child || !super::lock::processes::ignores(number) {
-                handlers.push((kind, signal(SignalKind::from_raw(number))?));
-            }
+        for kind in additional.iter().copied().chain(usual).chain([Child]) {
+            handlers.push((kind, signal(SignalKind::from_raw(kind.number()))?));
         }
-        Ok(Self { handlers })
+        Ok(Self {
+            handlers,
+            saw_interrupt: false,
+        })
     }
 
     #[cfg(not(unix))]
-    fn try_install() -> io::Result<Self> {
-        Ok(Self {})
+    pub(super) fn listen(_: &[Signal]) -> io::Result<Self> {
+        Ok(Self {
+            saw_interrupt: false,
+        })
     }
 
     /// Waits for the next signal. Cancel-safe.
     #[cfg(unix)]
-    pub(super) async fn next(&mut self) -> Signal {
+    pub(crate) async fn next(&mut self) -> Signal {
         use std::task::Poll;
         let first_ready = std::future::poll_fn(|cx| {
             let mut handlers = self.handlers.iter_mut();
@@ -111,12 +135,14 @@ impl Signals {
                 handlers.find_map(|(kind, it)| it.poll_recv(cx).is_ready().then_some(*kind));
             ready.map_or(Poll::Pending, Poll::Ready)
         });
-        first_ready.await
+        let signal = first_ready.await;
+        self.saw_interrupt |= signal == Signal::Interrupt;
+        signal
     }
 
     /// Waits for the next signal. Cancel-safe.
     #[cfg(not(unix))]
-    pub(super) async fn next(&mut self) -> Signal {
+    pub(crate) async fn next(&mut self) -> Signal {
         match tokio::signal::ctrl_c().await {
             Ok(()) => Signal::Interrupt,
             Err(_) => std::future::pending().await,
@@ -124,7 +150,7 @@ impl Signals {
     }
 
     /// Waits for the next signal that asks this process to end. Cancel-safe.
-    pub(super) async fn next_stop(&mut self) -> Signal {
+    pub(crate) async fn next_stop(&mut self) -> Signal {
         loop {
             let signal = self.next().await;
             if signal.stops() {

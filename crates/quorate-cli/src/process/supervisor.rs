@@ -1,0 +1,108 @@
+//! The process between `lock`, `elect` or `serve` and a command that it runs.
+//!
+//! A killed process cannot clean up, and a parent-death signal reaches only its direct child. That
+//! child is therefore this program again. The supervisor adopts the command's orphans, and stops
+//! all its descendants at SIGALRM, which the parent sends or causes by its death.
+//! Otherwise the supervisor forwards signals and ends as the command did.
+//!
+//! A process group would miss descendants that start a group of their own. A cgroup or a PID
+//! namespace would need privileges.
+
+use std::{env, ffi::OsString, io, time::Duration};
+
+use tokio::process::Command;
+
+use crate::{
+    escape,
+    outcome::{Code, Failure, Outcome},
+    output,
+};
+
+use super::linux;
+
+#[cfg(target_os = "linux")]
+mod run;
+
+/// The first argument of a supervisor. The role, the parent, the grace period in milliseconds and
+/// the command follow.
+const SUPERVISE: &str = "--internal-supervise";
+
+/// The first argument of a process that only dies of the signal whose number follows.
+const RAISE: &str = "--internal-raise";
+
+/// The purpose of a supervised command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Role {
+    /// The command of a lock. It stays in the caller's process group, and its remaining descendants
+    /// are stopped if it was interrupted.
+    Job,
+    /// The command of a call. It leads a process group, and lasts until its stdout is closed.
+    Call,
+}
+
+/// Prepares `command` under a supervisor that allows `grace` between SIGTERM and SIGKILL. Returns
+/// `None` on a system without supervisors.
+///
+/// The thread that spawns the command must outlive it: the thread's end counts as the parent's.
+pub(crate) fn command(role: Role, grace: Duration, command: &[OsString]) -> Option<Command> {
+    let role = if role == Role::Job { "job" } else { "call" };
+    let numbers = [std::process::id().into(), grace.as_millis()];
+    let mut supervisor = Command::new(linux::own_program()?);
+    supervisor.args([SUPERVISE, role]);
+    supervisor.args(numbers.map(|it| it.to_string()));
+    supervisor.args(command);
+    Some(supervisor)
+}
+
+/// Ends this process by a signal, so that its parent sees that cause. Returns if that is not
+/// possible, as for PID 1.
+pub(crate) fn die_of(signal: i32) {
+    output::background::flush();
+    // Safe code can remove a handler only through `exec`.
+    #[cfg(unix)]
+    if let Some(program) = linux::own_program() {
+        use std::os::unix::process::CommandExt as _;
+        let mut command = std::process::Command::new(program);
+        drop(command.args([RAISE, &signal.to_string()]).exec());
+    }
+}
+
+/// Does the work of a process that [`command`] or [`die_of`] has started. Returns `None` in any
+/// other process. Avoids clap, whose set-up would delay every call.
+pub(crate) fn run_if_internal() -> Option<Outcome> {
+    let arguments: Vec<OsString> = env::args_os().skip(1).collect();
+    let number = |text: &OsString| text.to_str()?.parse::<u32>().ok();
+    match &arguments[..] {
+        [first, signal] if first == RAISE => {
+            let signal = u8::try_from(number(signal)?).ok()?;
+            linux::raise(signal.into());
+            Some(Outcome::Exit(signal.saturating_add(128)))
+        }
+        #[cfg(target_os = "linux")]
+        [first, role, parent, grace, command @ ..] if first == SUPERVISE && !command.is_empty() => {
+            let role = if role == "job" { Role::Job } else { Role::Call };
+            let grace = Duration::from_millis(number(grace)?.into());
+            Some(run::supervise(role, number(parent)?, grace, command))
+        }
+        _ => None,
+    }
+}
+
+/// Reports that a command could not start, and returns the exit code that a shell has for that.
+pub(crate) fn report_not_started(program: &OsString, error: &io::Error) -> Outcome {
+    let Failure { message, hint, .. } = not_started(program, error);
+    output::say(format_args!("error: {message}\nhint: {hint}"));
+    Outcome::Exit(match error.kind() {
+        io::ErrorKind::NotFound => 127,
+        _ => 126,
+    })
+}
+
+pub(crate) fn not_started(program: &OsString, error: &io::Error) -> Failure {
+    let program = escape::quoted(program.as_encoded_bytes());
+    Failure::new(
+        Code::Failed,
+        format!("cannot run {program}: {error}"),
+        "check the program's name and permissions; for shell syntax, use -- sh -c 'COMMAND'",
+    )
+}
