@@ -15,8 +15,8 @@ use crate::{
 };
 
 /// Starts a process that leaves the session, loses its parent and ignores SIGTERM.
-const DAEMON: &str =
-    "(setsid sh -c 'trap \"\" TERM; echo daemon $$ >&2; exec tail -f /dev/null' &)";
+/// It is not `tail`, which ends by itself when its stdout is closed.
+const DAEMON: &str = "(setsid sh -c 'trap \"\" TERM; echo daemon $$ >&2; exec sleep 300' &)";
 
 /// Prepares `quorate` with `arguments` as the last words of another command.
 fn under(world: &World, wrapper: &[&str], arguments: &[&str]) -> Command {
