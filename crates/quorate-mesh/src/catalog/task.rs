@@ -144,8 +144,10 @@ impl Task {
 
     fn on_session(&mut self, incoming: Incoming) {
         let peer = incoming.peer;
-        // A restarted neighbor causes no `NeighborUp`, but it needs the catalog.
         if self.sessions.accept(incoming) {
+            // The peer may have restarted. HyParView ignores the join of a peer that it has
+            // answered before, unless it learns that the earlier connection is gone.
+            self.inputs.push_back(Input::Disconnected(peer));
             self.replica.send_digest(peer);
         }
     }

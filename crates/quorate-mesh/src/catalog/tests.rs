@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use quorate_net::mesh::{ConnectError, Protocol};
+use quorate_net::mesh::{
+    ConnectError, Protocol,
+    gossip::{Gossip, Input, Output},
+};
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -14,7 +17,7 @@ use super::{
 use crate::{
     Mesh,
     fixture::{Fixture, SECRET, network, within},
-    limits::{RECORD_LIFETIME, RECORD_OFFERS, SUSPICION_TIME, TAGS},
+    limits::{RECORD_LIFETIME, RECORD_OFFERS, SESSION_MESSAGE_BYTES, SUSPICION_TIME, TAGS},
 };
 
 /// Waits until the entry of `peer` in the catalog of `mesh` meets `condition`.
@@ -255,4 +258,40 @@ async fn invalid_records_cost_neither_the_session_nor_the_valid_record_after_the
     }
     sees(mesh, own, |it| it.name() == Some("valid")).await;
     assert_eq!(mesh.catalog().get(named).unwrap().name(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_restarts_before_its_session_has_failed_is_a_neighbor_at_once() {
+    let fixture = Fixture::memory(1).await;
+    let (survivor, peer) = (
+        fixture.mesh(0).peer(),
+        fixture.start_apart(9, &SECRET).await,
+    );
+    let addresses = fixture.peer(0).transport.addresses();
+    let mut sessions = Vec::new();
+    for start in 0..3 {
+        let transport = &peer.mesh.catalog().0.transport;
+        let dial = transport.dial(survivor, addresses.clone(), Protocol::Catalog);
+        let (mut send, mut recv) = dial.await.unwrap().open_bi().await.unwrap();
+        let mut gossip = Gossip::new(peer.mesh.peer(), start);
+        for output in gossip.handle(Input::Join(survivor), Instant::now()) {
+            if let Output::Send(_, join) = output {
+                let frame = Message::Gossip(&join).encode();
+                send.write_frame(frame).await.unwrap();
+            }
+        }
+        let mut outputs = Vec::new();
+        while !outputs.iter().any(|it| matches!(it, Output::NeighborUp(_))) {
+            let frame = timeout(
+                Duration::from_secs(1),
+                recv.read_frame(SESSION_MESSAGE_BYTES),
+            );
+            let frame = frame.await.expect("the join is answered").unwrap().unwrap();
+            if let Some(Message::Gossip(bytes)) = Message::decode(&frame) {
+                let input = Input::Message(survivor, bytes.to_vec().into());
+                outputs = gossip.handle(input, Instant::now());
+            }
+        }
+        sessions.push((send, recv));
+    }
 }
