@@ -4,6 +4,8 @@ use std::{fmt, net::SocketAddr, str::FromStr};
 
 use iroh::{EndpointAddr, RelayUrl, TransportAddr};
 
+use crate::limits::PUBLISHED_ADDRESSES;
+
 /// A network address of a peer. Tickets and the rendezvous directory store its text form.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
@@ -22,9 +24,14 @@ pub struct AddressError {
 }
 
 impl Address {
-    /// Returns every address that this crate can name.
+    /// Returns every address that this crate can name. A list that is long enough to be cut
+    /// somewhere ends with the addresses of bridges.
     pub(crate) fn of(addr: &EndpointAddr) -> Vec<Self> {
-        addr.addrs.iter().filter_map(Self::from_transport).collect()
+        let mut all: Vec<_> = addr.addrs.iter().filter_map(Self::from_transport).collect();
+        if all.len() > PUBLISHED_ADDRESSES {
+            all.sort_by_key(|it| matches!(it, Self::Ip(ip) if is_like_bridge(ip)));
+        }
+        all
     }
 
     /// Returns `None` for a custom transport.
@@ -35,6 +42,12 @@ impl Address {
             _ => None,
         }
     }
+}
+
+/// Returns true for a private address that ends in 1, as container engines give to their bridges.
+/// Other machines can seldom reach it, so it is the first to go where only some addresses fit.
+pub(crate) fn is_like_bridge(address: &SocketAddr) -> bool {
+    matches!(address, SocketAddr::V4(at) if at.ip().is_private() && at.ip().octets()[3] == 1)
 }
 
 impl From<Address> for TransportAddr {
@@ -89,6 +102,15 @@ mod tests {
             let address: Address = text.parse().unwrap();
             assert_eq!(address.to_string().parse(), Ok(address));
         }
+    }
+
+    #[test]
+    fn bridges_come_last_in_a_long_list() {
+        let real = SocketAddr::from(([192, 168, 50, 7], 7000));
+        let bridges = (16..32).map(|net| SocketAddr::from(([172, net, 0, 1], 7000)));
+        let id = iroh::SecretKey::from_bytes(&[1; 32]).public();
+        let all = EndpointAddr::from_parts(id, bridges.chain([real]).map(TransportAddr::Ip));
+        assert_eq!(Address::of(&all)[0], real.into());
     }
 
     #[test]

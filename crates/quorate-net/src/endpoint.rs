@@ -34,6 +34,8 @@ pub struct EndpointOptions {
     pub tuning: Tuning,
     /// Relay servers. The endpoint stays connected to the nearest one.
     pub relays: Vec<Relay>,
+    /// The bearer token for the relays that are given by URL. The public relays never get it.
+    pub relay_token: Option<String>,
     /// Services that publish this peer's addresses and resolve those of other peers.
     pub lookups: Vec<Lookup>,
     /// Further addresses at which this peer is reachable, such as a forwarded port.
@@ -56,6 +58,7 @@ impl EndpointOptions {
             listen,
             tuning,
             relays: Vec::new(),
+            relay_token: None,
             lookups: Vec::new(),
             advertise: Vec::new(),
         }
@@ -97,7 +100,7 @@ impl EndpointOptions {
         if !self.relays.is_empty() || !self.lookups.is_empty() {
             builder = trust_system_roots(builder);
         }
-        builder = relay::configure(builder, &self.relays)?;
+        builder = relay::configure(builder, self)?;
         builder = lookup::configure(builder, self)?;
         Box::pin(bind_with(builder, secret_key)).await
     }

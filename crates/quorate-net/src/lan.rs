@@ -6,13 +6,17 @@
 //! reported. Other peers are counted in a small table of their own.
 //!
 //! The responder is Quorate's own, because three properties must hold whatever the LAN sends: a tag
-//! is checked before anything is stored, the announcement rate does not depend on other peers, and
+//! is checked before anything is stored, other peers cannot delay an announcement, and
 //! every interface is used, also on a host without a default route.
 
 #[cfg(feature = "mdns")]
 mod announcement;
 #[cfg(feature = "mdns")]
+mod records;
+#[cfg(feature = "mdns")]
 mod responder;
+#[cfg(feature = "mdns")]
+mod schedule;
 #[cfg(feature = "mdns")]
 mod sockets;
 #[cfg(feature = "mdns")]
@@ -34,7 +38,14 @@ use crate::{address::Address, limits::LAN_KEYS, transport::Transport};
 #[derive(Debug)]
 pub struct LanDiscovery {
     keys: watch::Sender<Keys>,
-    status: watch::Receiver<LanStatus>,
+    report: watch::Receiver<Report>,
+}
+
+/// The state that the responder publishes.
+#[derive(Debug, Default)]
+struct Report {
+    status: LanStatus,
+    failure: Option<String>,
 }
 
 /// The keys that a peer announces.
@@ -146,7 +157,13 @@ impl LanDiscovery {
 
     /// Returns the current counts; O(1).
     pub fn status(&self) -> LanStatus {
-        *self.status.borrow()
+        self.report.borrow().status
+    }
+
+    /// Returns the system's error if there are multicast interfaces and none of them works.
+    /// Discovery keeps trying.
+    pub fn failure(&self) -> Option<String> {
+        self.report.borrow().failure.clone()
     }
 }
 

@@ -155,6 +155,19 @@ pub const DHT_RETRY_MIN: Duration = Duration::from_secs(3);
 /// The longest backoff between attempts to publish to the DHT.
 pub const DHT_RETRY_MAX: Duration = Duration::from_secs(60);
 
+/// The time between checks that the DHT still has this peer's record. Each costs one lookup.
+#[cfg(feature = "dht-lookup")]
+pub(crate) const DHT_CHECK: Duration = Duration::from_secs(600);
+
+/// Addresses of one bootstrap node's name that are used. Any one of them leads to the whole DHT.
+#[cfg(feature = "dht-lookup")]
+pub(crate) const DHT_NODE_RECORDS: usize = 16;
+
+/// DHT nodes that one lookup starts as its bootstrap addresses change. The library cannot stop a
+/// node that has published, so each keeps its socket.
+#[cfg(feature = "dht-lookup")]
+pub(crate) const DHT_STARTS: usize = 16;
+
 /// Peers with a known key that LAN discovery tracks.
 pub const LAN_PEERS: usize = quorate_core::limits::PEERS;
 
@@ -174,13 +187,26 @@ pub const LAN_SOCKETS: usize = 64;
 /// Bytes of an mDNS packet, as in RFC 6762.
 pub const LAN_PACKET: usize = 9_000;
 
-/// The time between unsolicited announcements.
+/// The time between attempts to use an interface on which mDNS has failed.
 pub const LAN_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The shortest time between announcements, which bounds the traffic that queries can cause.
+/// The shortest time between unicast responses on one socket, which bounds the traffic that
+/// queries can cause.
 pub const LAN_MIN_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long an announcement is valid: several in a row may be lost.
+/// The shortest time between multicast responses on one socket, and between queries (RFC 6762).
+#[cfg(feature = "mdns")]
+pub(crate) const LAN_MULTICAST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The longest time between queries: 80 % of [`LAN_EXPIRY`], when RFC 6762 renews a record.
+#[cfg(feature = "mdns")]
+pub(crate) const LAN_QUERY_INTERVAL: Duration = Duration::from_secs(12);
+
+/// The age at which a peer has missed a query, and is asked again before it expires.
+#[cfg(feature = "mdns")]
+pub(crate) const LAN_REFRESH: Duration = Duration::from_millis(12_500);
+
+/// How long an announcement is valid, which is also the TTL of its records.
 pub const LAN_EXPIRY: Duration = Duration::from_secs(15);
 
 /// Authenticated mesh connections of one peer, over all protocols and both directions.

@@ -53,6 +53,12 @@ impl Transport {
         if let Some(relay) = relays.iter().find(|relay| relay.is_connected()) {
             return RelayStatus::Connected(relay.url().clone());
         }
+        let mut refusals = relays.iter().filter_map(|it| it.auth_denied_reason());
+        if let Some(cause) = refusals.next() {
+            let cause = cause.escape_debug();
+            let reason = format!("access denied: {cause}; give its token with --relay-token-file");
+            return RelayStatus::Unreachable { reason };
+        }
         let reason = match relays.first().map(|relay| relay.last_error()) {
             Some(Some(error)) => format!("{error:#}"),
             Some(None) => "the connection is not established yet".to_owned(),

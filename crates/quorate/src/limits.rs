@@ -159,8 +159,13 @@ pub const HOSTS: usize = 64;
 /// Addresses of one name that are probed. Peer exchange finds the peers at further addresses.
 pub const HOST_RECORDS: usize = 64;
 
-/// How long the system's resolver may take. It usually gives up on a server after 5 s.
+/// How long the system's resolver may take before a start goes on without it, and before the wait
+/// is reported. It usually gives up on a server after 5 s.
 pub const RESOLVE_TIME: Duration = Duration::from_secs(6);
+
+/// How long a running peer waits for the system's resolver: longer than it tries three dead servers
+/// for several search domains. An abandoned lookup keeps its thread.
+pub(crate) const RESOLVE_LIMIT: Duration = Duration::from_secs(300);
 
 /// The pause before a host is resolved again after a change. It doubles while nothing changes.
 pub const HOST_FIRST_RETRY: Duration = Duration::from_millis(250);
@@ -178,8 +183,8 @@ pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 pub const PROBES: usize = 32;
 
 /// How much longer a peer with LAN discovery searches for a group before it bootstraps one: time
-/// for a lost mDNS query to be repeated.
-pub const LAN_SEARCH: Duration = Duration::from_millis(1_200);
+/// for a lost mDNS query to be repeated after 1 s, and for a response that is held for 1 s.
+pub const LAN_SEARCH: Duration = Duration::from_millis(2_200);
 
 /// Updates that discovery tasks queue for the driver. The tasks wait for room.
 pub const DISCOVERY_UPDATES: usize = 64;

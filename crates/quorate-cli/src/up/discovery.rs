@@ -5,6 +5,8 @@ mod join_policy;
 mod monitor;
 mod peer_source;
 
+use std::path::{Path, PathBuf};
+
 use clap::Args;
 use quorate::{
     NetworkBuilder, Ticket,
@@ -14,7 +16,7 @@ use quorate::{
 };
 
 use super::UpArgs;
-use crate::outcome::Failure;
+use crate::{outcome::Failure, secret_file};
 
 pub(super) use join_policy::JoinPolicy;
 pub(super) use monitor::monitor;
@@ -48,6 +50,10 @@ pub(crate) struct DiscoveryArgs {
     /// `default` selects the public relays of iroh's makers. May be repeated.
     #[arg(long, value_name = "URL|default", help_heading = HEADING)]
     relay: Vec<Relay>,
+    /// Send the token in this file to the relays that --relay gives by URL. The data directory
+    /// does not remember this option.
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    relay_token_file: Option<PathBuf>,
     /// Publish this peer's addresses and look up those of other members, so that the group finds
     /// itself after all its addresses have changed. May be repeated.
     ///
@@ -63,12 +69,20 @@ pub(crate) struct DiscoveryArgs {
     /// The hosts from --peer, once [`Self::load`] has read its files.
     #[arg(skip)]
     hosts: Vec<HostPort>,
+    /// The content of --relay-token-file, once [`Self::load`] has read it.
+    #[arg(skip)]
+    relay_token: Option<String>,
 }
 
 impl DiscoveryArgs {
-    /// Checks the options and reads the files that --peer names. Returns the tickets.
+    /// Checks the options and reads the files that they name. Returns the tickets.
     pub(crate) fn load(&mut self) -> Result<Vec<Ticket>, Failure> {
         self.check_features()?;
+        self.relay_token = self
+            .relay_token_file
+            .as_deref()
+            .map(relay_token)
+            .transpose()?;
         let mut tickets = Vec::new();
         for source in std::mem::take(&mut self.peer) {
             source.load(&mut tickets, &mut self.hosts)?;
@@ -120,6 +134,11 @@ impl DiscoveryArgs {
         }
         builder = fold(builder, &self.hosts, NetworkBuilder::add_host);
         builder = fold(builder, &self.relay, NetworkBuilder::relay);
+        builder = fold(
+            builder,
+            self.relay_token.as_slice(),
+            NetworkBuilder::relay_token,
+        );
         builder = fold(builder, &self.lookup, NetworkBuilder::lookup);
         fold(builder, &self.advertise, NetworkBuilder::advertise)
     }
@@ -145,7 +164,11 @@ impl DiscoveryArgs {
         let hosts = self.hosts.iter().map(|it| format!(" --peer {it}"));
         let relays = self.relay.iter().map(|it| format!(" --relay {it}"));
         let lookups = self.lookup.iter().map(|it| format!(" --lookup {it}"));
-        let flags = lan.into_iter().chain(hosts).chain(relays);
+        let token = self
+            .relay_token_file
+            .iter()
+            .map(|_| " --relay-token-file FILE".to_owned());
+        let flags = lan.into_iter().chain(hosts).chain(relays).chain(token);
         flags.chain(lookups).collect()
     }
 }
@@ -172,6 +195,17 @@ pub(super) fn cannot_listen(args: &UpArgs, error: &(dyn std::error::Error + 'sta
             "cannot listen for peers: {cause} (the data directory remembers the last --listen)"
         ),
     }
+}
+
+fn relay_token(path: &Path) -> Result<String, Failure> {
+    // The value may be the token itself, so the message does not repeat it.
+    path.symlink_metadata().map_err(|error| {
+        Failure::usage(
+            format!("cannot read the file named by --relay-token-file: {error}"),
+            "give the path of a file that holds the relay's token, not the token itself",
+        )
+    })?;
+    secret_file::token(path)
 }
 
 fn fold<T: Clone>(

@@ -39,3 +39,27 @@ fn through_dns() {
 fn through_a_dht() {
     survives_new_addresses(Servers::dht, &format!("--lookup dht={SERVER}:6881"));
 }
+
+#[test]
+fn through_a_dht_whose_name_resolves_late() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    let servers = Servers::new(&lan);
+    servers.dht();
+    let set_hosts = |text: &str| {
+        for host in &lan.hosts {
+            host.namespace.write_etc("hosts", text);
+        }
+    };
+    set_hosts("");
+    let peers = lan.group_with("--lookup dht=node.test:6881");
+    assert_replicates(&lan.hosts, "first");
+
+    drop(peers);
+    lan.renumber(11);
+    let peers = lan.up_all("");
+    for peer in &peers {
+        peer.wait_line(|line| line.contains("cannot resolve node.test:6881"));
+    }
+    set_hosts(&format!("{SERVER} node.test\n"));
+    assert_replicates(&lan.hosts, "restarted");
+}

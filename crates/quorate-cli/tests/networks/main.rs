@@ -4,6 +4,8 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+#[cfg(feature = "mdns")]
+mod avahi;
 mod lan;
 #[cfg(all(feature = "dns-lookup", feature = "dht-lookup"))]
 mod lookups;

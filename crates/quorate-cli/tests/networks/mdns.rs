@@ -12,13 +12,13 @@ use std::{
 };
 
 use simple_dns::{
-    CLASS, Name, Packet, ResourceRecord,
+    CLASS, Name, Packet, PacketFlag, ResourceRecord,
     rdata::{RData, TXT},
 };
 
 use crate::{
     common::{PATIENCE, Up, eventually},
-    lan::{Lan, SERVER, assert_replicates},
+    lan::{Host, Lan, SERVER, assert_replicates},
 };
 
 const RECIPE: &str = "--lan --key-file secret --expect 3";
@@ -66,12 +66,7 @@ fn a_peer_with_another_secret_is_told_so_and_stays_outside() {
 #[test]
 fn an_announcement_has_neither_the_secret_nor_the_names() {
     let Some(lan) = Lan::new(1_500) else { return };
-    let socket = lan
-        .switch
-        .enter(|| UdpSocket::bind("0.0.0.0:5353").unwrap());
-    let interface = SERVER.parse().unwrap();
-    socket.join_multicast_v4(&GROUP, &interface).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    let socket = listen(&lan);
     let _peer = lan.hosts[0].up(&format!("{RECIPE} --network payroll --group salaries"));
     let mut packet = [0; 1_500];
     let len = socket.recv(&mut packet).unwrap();
@@ -86,7 +81,9 @@ fn an_announcement_has_neither_the_secret_nor_the_names() {
 fn a_flood_of_invented_announcements_hides_no_peer_and_takes_no_memory() {
     let Some(lan) = Lan::new(1_500) else { return };
     // Multicast leaves through the interface of the socket's address.
-    let socket = lan.switch.enter(|| UdpSocket::bind((SERVER, 0)).unwrap());
+    let socket = lan
+        .switch
+        .enter(|| UdpSocket::bind((SERVER, 5353)).unwrap());
     let sent = &AtomicU64::new(0);
     thread::scope(|scope| {
         // The flood ends when the sender is dropped, also after a failed assertion.
@@ -118,6 +115,101 @@ fn a_flood_of_invented_announcements_hides_no_peer_and_takes_no_memory() {
         assert_replicates(&lan.hosts, "key");
         assert!(first.lines().len() < 100, "{:#?}", first.lines());
     });
+}
+
+#[test]
+fn hosts_with_many_bridges_announce_only_the_address_of_the_lan() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    for (number, host) in lan.hosts.iter().enumerate() {
+        host.set_address(&format!("192.168.50.{}/24", number + 1));
+        for net in 16..32 {
+            let run = |line: String| host.namespace.run(&line);
+            run(format!("ip link add b{net} up type veth peer name c{net}"));
+            run(format!("ip link set c{net} up"));
+            run(format!("ip addr add 172.{net}.0.1/16 dev b{net}"));
+        }
+    }
+    let socket = listen(&lan);
+    let _peers = lan.up_all(RECIPE);
+    let response = next_response(&socket);
+    let text = String::from_utf8_lossy(&response);
+    assert!(
+        text.contains("a0=192.168.50.") && !text.contains("=172."),
+        "{text}"
+    );
+    for record in Packet::parse(&response).unwrap().answers {
+        assert!(!matches!(record.rdata, RData::A(it) if it.address >> 24 != 192));
+    }
+    assert_replicates(&lan.hosts, "key");
+}
+
+#[test]
+fn a_peer_alone_stops_announcing_itself() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    let socket = listen(&lan);
+    let _peer = lan.hosts[0].up(RECIPE);
+    // Queries come ever more slowly, so four in a row span more than 7 s.
+    let mut queries = 0;
+    eventually("four queries pass without an announcement", || {
+        let mut packet = [0; 1_500];
+        let len = socket.recv(&mut packet).unwrap();
+        let is_response = Packet::parse(&packet[..len])
+            .unwrap()
+            .has_flags(PacketFlag::RESPONSE);
+        queries = if is_response { 0 } else { queries + 1 };
+        (queries == 4).then_some(())
+    });
+}
+
+#[test]
+fn a_taken_port_is_named_and_used_once_it_is_free() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    let namespace = &lan.hosts[0].namespace;
+    let exclusive = namespace.enter(|| UdpSocket::bind("0.0.0.0:5353").unwrap());
+    let peers = lan.up_all(RECIPE);
+    peers[0].wait_line(|line| line.contains("cannot open port 5353 on eth0: Address"));
+    drop(exclusive);
+    assert_replicates(&lan.hosts, "key");
+}
+
+#[test]
+fn each_unusable_interface_has_its_own_message_and_is_used_once_it_works() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    let other = Host::new();
+    let confined = other.up(&format!("{RECIPE} --listen 127.0.0.1:7000"));
+    confined.wait_line(|line| line.contains("listens only on loopback"));
+
+    let run = |host: usize, line| lan.hosts[host].namespace.run(line);
+    run(0, "ip link set eth0 multicast off");
+    run(1, "ip addr flush dev eth0");
+    let peers = lan.up_all(RECIPE);
+    peers[0].wait_line(|line| line.contains("no network interface supports multicast"));
+    peers[1].wait_line(|line| line.contains("no network address besides loopback"));
+    run(0, "ip link set eth0 multicast on");
+    run(1, "ip addr add dev eth0 10.77.0.2/24");
+    assert_replicates(&lan.hosts, "key");
+}
+
+/// Returns a socket on the switch that receives the LAN's mDNS packets.
+fn listen(lan: &Lan) -> UdpSocket {
+    let socket = lan
+        .switch
+        .enter(|| UdpSocket::bind("0.0.0.0:5353").unwrap());
+    let interface = SERVER.parse().unwrap();
+    socket.join_multicast_v4(&GROUP, &interface).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket
+}
+
+fn next_response(socket: &UdpSocket) -> Vec<u8> {
+    eventually("a response arrives", || {
+        let mut packet = [0; 1_500];
+        let len = socket.recv(&mut packet).unwrap();
+        let is_response = Packet::parse(&packet[..len])
+            .unwrap()
+            .has_flags(PacketFlag::RESPONSE);
+        is_response.then(|| packet[..len].to_vec())
+    })
 }
 
 /// Returns a well-formed announcement of 1 kB, with a new id and a wrong tag.

@@ -1,6 +1,9 @@
 //! `--peer HOST:PORT`, as in Compose and Kubernetes.
 
-use crate::lan::{Lan, assert_replicates};
+use crate::{
+    lan::{Lan, SERVER, assert_replicates},
+    servers::Servers,
+};
 
 const RECIPE: &str = "--listen 0.0.0.0:7000 --key-file secret --peer quorate:7000 --expect 3";
 
@@ -32,4 +35,18 @@ fn a_name_that_resolves_late_and_then_to_new_addresses_forms_one_group() {
     set_records(&lan, &[11, 12, 13]);
     assert_replicates(&lan.hosts, "restarted");
     lan.hosts[1].assert_value("first", "first".repeat(10_000).as_bytes());
+}
+
+#[test]
+fn a_name_resolves_however_long_the_first_name_server_is_silent() {
+    let Some(lan) = Lan::new(1_500) else { return };
+    lan.switch.run("ip addr add 10.77.0.253/24 dev br0");
+    let servers = Servers::new(&lan);
+    servers.live_and_dead_dns();
+    let config = format!("options timeout:8\nnameserver 10.77.0.253\nnameserver {SERVER}\n");
+    lan.hosts[1].namespace.write_etc("resolv.conf", &config);
+    let options = "--listen 0.0.0.0:7000 --key-file secret";
+    let _first = lan.hosts[0].up(options);
+    let _second = lan.hosts[1].up(&format!("{options} --peer db1.test:7000"));
+    assert_replicates(&lan.hosts[..2], "key");
 }

@@ -125,3 +125,31 @@ fn an_unreachable_relay_is_reported_and_the_group_works_without_it() {
     peers[0].wait_line(|line| line.contains("cannot reach a relay"));
     assert_replicates(&lan.hosts, "key");
 }
+
+#[test]
+fn a_relay_with_a_token_serves_only_the_peers_that_have_it() {
+    let Some((lan, homes)) = homes(RANDOM_PORTS) else {
+        return;
+    };
+    let servers = Servers::new(&lan);
+    servers.relay_with_token(&homes, Some("sesame"));
+    let relay = format!("--relay https://{SERVER}");
+    let refused = homes[0].up(&format!("{relay} --memory"));
+    refused.wait_line(|line| line.contains("access denied") && line.contains("--relay-token-file"));
+    drop(refused);
+    let mistaken = finish(homes[0].quorate("up --relay-token-file sesame"), b"");
+    assert!(
+        !mistaken
+            .fails(2, "--relay-token-file", "path")
+            .err
+            .contains("sesame")
+    );
+
+    for home in &homes {
+        home.world.secret("home/token", "sesame\n");
+    }
+    let options = format!("{relay} --relay-token-file token");
+    let first = homes[0].up(&options);
+    let _second = homes[1].up(&format!("{options} --peer {}", ticket(&first)));
+    assert_replicates(&homes, "key");
+}

@@ -13,9 +13,12 @@ use axum::{
     routing::put,
 };
 use bytes::Bytes;
-use iroh_relay::server::{CertConfig, QuicConfig, RelayConfig, Server, ServerConfig, TlsConfig};
+use iroh_relay::server::{
+    Access, AccessControl, CertConfig, ClientRequest, QuicConfig, RelayConfig, Server,
+    ServerConfig, TlsConfig,
+};
 use rustls::pki_types::PrivatePkcs8KeyDer;
-use simple_dns::{CLASS, Packet, RCODE, ResourceRecord};
+use simple_dns::{CLASS, Packet, PacketFlag, RCODE, ResourceRecord, rdata::RData};
 use tokio::{
     net::{TcpListener, UdpSocket},
     runtime::{Builder, Runtime},
@@ -50,6 +53,11 @@ impl Servers {
 
     /// Starts a relay at `https://SERVER` with address discovery, whose certificate `hosts` trust.
     pub(crate) fn relay(&self, hosts: &[Host]) {
+        self.relay_with_token(hosts, None);
+    }
+
+    /// Like [`Self::relay`], for only those clients that send exactly this token.
+    pub(crate) fn relay_with_token(&self, hosts: &[Host], token: Option<&'static str>) {
         let identity = rcgen::generate_simple_self_signed([SERVER.to_owned()]).unwrap();
         for host in hosts {
             host.world.secret("ca.pem", &identity.cert.pem());
@@ -65,6 +73,7 @@ impl Servers {
         let mut relay = RelayConfig::new((ip(), 80));
         let certificate = CertConfig::Manual { server_config };
         relay.tls = Some(TlsConfig::new((ip(), 443), certificate));
+        relay.access = Arc::new(Token(token));
         relay.key_cache_capacity = Some(16);
         let mut config = ServerConfig::default();
         config.relay = Some(relay);
@@ -88,6 +97,35 @@ impl Servers {
         });
     }
 
+    /// Starts a name server at `SERVER` that gives 10.77.0.1 for every name, and one at
+    /// 10.77.0.253 that never answers.
+    pub(crate) fn live_and_dead_dns(&self) {
+        self.keep(async {
+            let socket = UdpSocket::bind((ip(), 53)).await.unwrap();
+            tokio::spawn(async move {
+                let mut buffer = [0; 1_500];
+                while let Ok((len, client)) = socket.recv_from(&mut buffer).await {
+                    let query = Packet::parse(&buffer[..len]).unwrap();
+                    let (question, mut reply) =
+                        (&query.questions[0], Packet::new_reply(query.id()));
+                    reply.set_flags(PacketFlag::RECURSION_AVAILABLE);
+                    let address = RData::A(Ipv4Addr::new(10, 77, 0, 1).into());
+                    let record = ResourceRecord::new(question.qname.clone(), CLASS::IN, 1, address);
+                    reply
+                        .answers
+                        .extend(record.match_qtype(question.qtype).then_some(record));
+                    reply.questions.clone_from(&query.questions);
+                    drop(
+                        socket
+                            .send_to(&reply.build_bytes_vec().unwrap(), client)
+                            .await,
+                    );
+                }
+            });
+            UdpSocket::bind("10.77.0.253:53").await.unwrap()
+        });
+    }
+
     /// Starts a DHT whose bootstrap node is `SERVER:6881`.
     pub(crate) fn dht(&self) {
         for port in 6881..6884 {
@@ -99,6 +137,19 @@ impl Servers {
                 }
                 node.build().unwrap()
             });
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Token(Option<&'static str>);
+
+impl AccessControl for Token {
+    async fn on_connect(&self, request: &ClientRequest) -> Access {
+        if request.auth_token().as_deref() == self.0 {
+            Access::Allow
+        } else {
+            Access::Deny { reason: None }
         }
     }
 }

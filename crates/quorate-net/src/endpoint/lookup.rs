@@ -11,7 +11,7 @@ use iroh::{
 };
 
 use super::{EndpointOptions, OptionError, http_url, missing_feature, pkarr::PkarrOptions};
-use crate::{limits::PUBLISHED_ADDRESSES, presets::BindError};
+use crate::{address::is_like_bridge, limits::PUBLISHED_ADDRESSES, presets::BindError};
 
 /// A service that publishes this peer's addresses under its id, and resolves the ids of others.
 ///
@@ -128,9 +128,10 @@ fn published(options: &EndpointOptions) -> AddrFilter {
     let advertised = options.advertise.clone();
     AddrFilter::new(move |addresses| {
         let mut addresses = addresses.clone();
-        addresses.sort_by_key(
-            |address| !matches!(address, iroh::TransportAddr::Ip(ip) if advertised.contains(ip)),
-        );
+        addresses.sort_by_key(|address| match address {
+            iroh::TransportAddr::Ip(ip) => (!advertised.contains(ip), is_like_bridge(ip)),
+            _ => (true, false),
+        });
         addresses.truncate(PUBLISHED_ADDRESSES);
         Cow::Owned(addresses)
     })
@@ -176,6 +177,15 @@ mod tests {
         for text in ["", "mdns", "dns=", "dns=a:53", "dht=node", "dht=node:0"] {
             assert_eq!(text.parse::<Lookup>(), Err(invalid(text)));
         }
+    }
+
+    #[test]
+    fn bridges_do_not_displace_the_address_of_the_host() {
+        let real = SocketAddr::from(([192, 168, 50, 7], 7000));
+        let bridges = (16..32).map(|net| SocketAddr::from(([172, net, 0, 1], 7000)));
+        let all = EndpointData::new(bridges.chain([real]).map(iroh::TransportAddr::Ip).collect());
+        let filter = published(&EndpointOptions::new(real, Tuning::lan()));
+        assert!(all.apply_filter(&filter).ip_addrs().any(|ip| *ip == real));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use iroh::{
     endpoint::{Builder, NetReportConfig},
 };
 
-use super::{OptionError, http_url, missing_feature};
+use super::{EndpointOptions, OptionError, http_url, missing_feature};
 use crate::{address::Address, presets::BindError};
 
 /// A relay server. It introduces peers behind NAT to each other, and forwards their encrypted
@@ -57,31 +57,49 @@ impl FromStr for Relay {
     }
 }
 
-pub(super) fn configure(builder: Builder, relays: &[Relay]) -> Result<Builder, BindError> {
-    if relays.is_empty() {
+pub(super) fn configure(builder: Builder, options: &EndpointOptions) -> Result<Builder, BindError> {
+    if options.relays.is_empty() {
         return Ok(builder);
     }
     if !cfg!(feature = "relay") {
         return Err(missing_feature("relay"));
     }
-    let map = RelayMap::empty();
-    for relay in relays {
-        map.extend(&match relay {
-            Relay::Default => RelayMode::Default.relay_map(),
-            Relay::Url(url) => RelayMap::from_iter([url.clone()]),
-        });
-    }
     // Without HTTPS probes, an endpoint finds no relay on a network that blocks UDP.
     let mut report = NetReportConfig::minimal();
     report.https_probes = true;
     Ok(builder
-        .relay_mode(RelayMode::Custom(map))
+        .relay_mode(RelayMode::Custom(relay_map(options)))
         .net_report_config(report))
+}
+
+fn relay_map(options: &EndpointOptions) -> RelayMap {
+    let map = RelayMap::empty();
+    for relay in &options.relays {
+        map.extend(&match (relay, &options.relay_token) {
+            (Relay::Default, _) => RelayMode::Default.relay_map(),
+            (Relay::Url(url), None) => RelayMap::from_iter([url.clone()]),
+            (Relay::Url(url), Some(token)) => {
+                RelayMap::from_iter([url.clone()]).with_auth_token(token)
+            }
+        });
+    }
+    map
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_public_relays_never_get_the_token() {
+        let own: RelayUrl = "https://relay.example.org".parse().unwrap();
+        let mut options = EndpointOptions::new(([0; 4], 0).into(), crate::Tuning::lan());
+        options.relays = vec![Relay::Default, Relay::Url(own.clone())];
+        options.relay_token = Some("token".to_owned());
+        for relay in relay_map(&options).relays::<Vec<_>>() {
+            assert_eq!(relay.auth_token.is_some(), relay.url == own);
+        }
+    }
 
     #[test]
     fn relays_are_parsed_as_people_type_them() {

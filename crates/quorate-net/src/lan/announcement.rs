@@ -1,4 +1,4 @@
-//! The mDNS packets of LAN discovery.
+//! [`Announcement`], the TXT record by which peers find each other.
 //!
 //! An announcement is a DNS-SD instance of `_quorate._udp.local`. Peers read only its TXT record,
 //! and the PTR, SRV and address records are there for service browsers.
@@ -11,20 +11,18 @@
 //!
 //! Unknown attributes are ignored. An address of an unknown kind counts for the tag and is skipped.
 
-use std::net::IpAddr;
-
 use quorate_core::{GroupId, GroupKey, NetworkId, PeerId};
 use simple_dns::{
-    CLASS, Name, Packet, PacketFlag, Question, ResourceRecord, TYPE,
-    rdata::{PTR, RData, SRV, TXT},
+    Name, OPCODE, Packet, RCODE,
+    rdata::{RData, TXT},
 };
 
 use crate::{
     address::Address,
-    limits::{LAN_ADDRESSES, LAN_EXPIRY, LAN_KEYS},
+    limits::{LAN_ADDRESSES, LAN_KEYS},
 };
 
-const SERVICE: &str = "_quorate._udp.local";
+pub(super) const SERVICE: &str = "_quorate._udp.local";
 
 /// The longest address that fits a TXT string together with its attribute name.
 const ADDRESS_TEXT: usize = 250;
@@ -35,13 +33,6 @@ pub(super) struct Announcement {
     pub(super) peer: PeerId,
     addresses: Vec<String>,
     tags: Vec<u64>,
-}
-
-/// A packet that concerns Quorate.
-#[derive(PartialEq, Eq, Debug)]
-pub(super) enum Message {
-    Query,
-    Announcement(Announcement),
 }
 
 impl Announcement {
@@ -89,13 +80,8 @@ impl Announcement {
         })
     }
 
-    pub(super) fn encode(&self) -> simple_dns::Result<Vec<u8>> {
+    pub(super) fn to_txt(&self) -> simple_dns::Result<TXT<'static>> {
         let id = blake3::Hash::from_bytes(self.peer.0).to_hex();
-        // A DNS label holds 63 bytes, which is one too few for the whole id.
-        let label = &id[..32];
-        let (instance, host) = (format!("{label}.{SERVICE}"), format!("{label}.local"));
-        let (instance, host) = (Name::new(&instance)?, Name::new(&host)?);
-
         let mut txt = TXT::new().with_char_string(format!("id={id}").try_into()?);
         for (i, address) in self.addresses.iter().enumerate() {
             txt.add_char_string(format!("a{i}={address}").try_into()?);
@@ -103,28 +89,17 @@ impl Announcement {
         for (i, tag) in self.tags.iter().enumerate() {
             txt.add_char_string(format!("t{i}={tag:016x}").try_into()?);
         }
-        let mut packet = Packet::new_reply(0);
-        packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
-        let pointer = RData::PTR(PTR(instance.clone()));
-        packet.answers.push(record(Name::new(SERVICE)?, pointer));
-        let txt = record(instance.clone(), RData::TXT(txt));
-        packet.answers.push(txt.with_cache_flush(true));
+        Ok(txt)
+    }
 
-        if let Some(Address::Ip(first)) = self.addresses().iter().min() {
-            let service = RData::SRV(SRV {
-                priority: 0,
-                weight: 0,
-                port: first.port(),
-                target: host.clone(),
-            });
-            let address = match first.ip() {
-                IpAddr::V4(ip) => RData::A(ip.into()),
-                IpAddr::V6(ip) => RData::AAAA(ip.into()),
-            };
-            let records = [record(instance, service), record(host, address)];
-            packet.additional_records = records.map(|it| it.with_cache_flush(true)).into();
-        }
-        packet.build_bytes_vec_compressed()
+    /// Returns the announcement in a response. A record without a TTL is a goodbye.
+    pub(super) fn read(response: &Packet<'_>) -> Option<Self> {
+        let service = Name::new_unchecked(SERVICE);
+        let mut live = response.answers.iter().filter(|answer| answer.ttl > 0);
+        live.find_map(|answer| match &answer.rdata {
+            RData::TXT(txt) if answer.name.is_subdomain_of(&service) => Self::from_txt(txt),
+            _ => None,
+        })
     }
 
     fn from_txt(txt: &TXT<'_>) -> Option<Self> {
@@ -146,21 +121,8 @@ impl Announcement {
     }
 }
 
-fn record<'a>(name: Name<'a>, data: RData<'a>) -> ResourceRecord<'a> {
-    ResourceRecord::new(name, CLASS::IN, LAN_EXPIRY.as_secs() as u32, data)
-}
-
-/// Returns the packet that asks all peers to announce themselves.
-pub(super) fn query() -> simple_dns::Result<Vec<u8>> {
-    let mut packet = Packet::new_query(0);
-    let service = Name::new(SERVICE)?;
-    let question = Question::new(service, TYPE::PTR.into(), CLASS::IN.into(), false);
-    packet.questions.push(question);
-    packet.build_bytes_vec()
-}
-
-/// Returns `None` for a malformed packet or one of another service.
-pub(super) fn decode(bytes: &[u8]) -> Option<Message> {
+/// Returns `None` for a packet that is malformed, or that RFC 6762 says to ignore (18.3, 18.11).
+pub(super) fn parse(bytes: &[u8]) -> Option<Packet<'_>> {
     // The parser reserves room for as many entries as the header claims. The smallest has 5 bytes.
     let counts = bytes.get(4..12)?.chunks(2);
     let entries = counts.map(|count| usize::from(u16::from_be_bytes([count[0], count[1]])));
@@ -168,20 +130,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Message> {
         return None;
     }
     let packet = Packet::parse(bytes).ok()?;
-    let service = Name::new_unchecked(SERVICE);
-    if !packet.has_flags(PacketFlag::RESPONSE) {
-        let asked = packet.questions.iter().any(|it| it.qname == service);
-        return asked.then_some(Message::Query);
-    }
-    packet
-        .answers
-        .iter()
-        .find_map(|answer| match &answer.rdata {
-            RData::TXT(txt) if answer.name.is_subdomain_of(&service) => {
-                Announcement::from_txt(txt).map(Message::Announcement)
-            }
-            _ => None,
-        })
+    (packet.opcode() == OPCODE::StandardQuery && packet.rcode() == RCODE::NoError).then_some(packet)
 }
 
 #[cfg(test)]
@@ -189,7 +138,17 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::limits::LAN_PACKET;
+    use crate::{lan::records::Records, limits::LAN_PACKET};
+
+    fn encode(announcement: &Announcement) -> Vec<u8> {
+        let local = ["[fd00::1]:7000".parse().unwrap(); LAN_ADDRESSES];
+        let response = Records::new(announcement, &local).unwrap().response();
+        response.build_bytes_vec_compressed().unwrap()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Announcement> {
+        Announcement::read(&parse(bytes)?)
+    }
 
     fn network() -> NetworkId {
         NetworkId::from_name("payroll")
@@ -206,16 +165,15 @@ mod tests {
 
     #[test]
     fn packets_survive_their_encoding_at_every_limit() {
-        assert_eq!(decode(&query().unwrap()), Some(Message::Query));
         let url = format!("https://relay.example/{}", "x".repeat(ADDRESS_TEXT - 22));
         let addresses = vec![url.parse().unwrap(); LAN_ADDRESSES + 1];
         let keys: Vec<_> = (0..LAN_KEYS as u8).flat_map(keys).collect();
         let largest = Announcement::new(PeerId([7; 32]), &addresses, network(), &keys);
         assert_eq!(largest.addresses().len(), LAN_ADDRESSES);
         for announcement in [sample(), largest] {
-            let packet = announcement.encode().unwrap();
+            let packet = encode(&announcement);
             assert!(packet.len() <= LAN_PACKET);
-            assert_eq!(decode(&packet), Some(Message::Announcement(announcement)));
+            assert_eq!(decode(&packet), Some(announcement));
         }
     }
 
@@ -237,7 +195,7 @@ mod tests {
         let mut other = Announcement::new(sample().peer, &sample().addresses(), network, &keys(2));
         assert_ne!(other.tags, sample().tags);
         other.tags = sample().tags;
-        assert_eq!(other.encode().unwrap(), sample().encode().unwrap());
+        assert_eq!(encode(&other), encode(&sample()));
     }
 
     proptest! {
@@ -246,12 +204,12 @@ mod tests {
             damage in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..4),
             cut in 0..40_usize,
         ) {
-            let mut packet = sample().encode().unwrap();
+            let mut packet = encode(&sample());
             for (at, byte) in damage {
                 *at.get_mut(&mut packet) = byte;
             }
             packet.truncate(packet.len() - cut.saturating_sub(20));
-            if let Some(Message::Announcement(read)) = decode(&packet)
+            if let Some(read) = decode(&packet)
                 && read.matches(network(), &keys(1))
             {
                 prop_assert_eq!(read, sample());

@@ -4,11 +4,12 @@ use std::{
     fmt,
     net::{IpAddr, SocketAddr},
     str::FromStr,
+    time::Duration,
 };
 
 use tokio::{net::lookup_host, time::timeout};
 
-use crate::limits::{HOST_RECORDS, RESOLVE_TIME};
+use crate::limits::HOST_RECORDS;
 
 /// The limits of a DNS name and of one of its labels, in bytes.
 const NAME: usize = 253;
@@ -53,12 +54,12 @@ pub enum HostPortError {
 
 impl HostPort {
     /// Returns the host's addresses, sorted and at most [`HOST_RECORDS`], or the resolver's error.
-    pub(crate) async fn resolve(&self) -> Result<Vec<SocketAddr>, String> {
+    pub(crate) async fn resolve(&self, limit: Duration) -> Result<Vec<SocketAddr>, String> {
         let (name, port) = match &self.0 {
             Kind::Ip(address) => return Ok(vec![*address]),
             Kind::Name(name, port) => (name.as_str(), *port),
         };
-        let found = timeout(RESOLVE_TIME, lookup_host((name, port))).await;
+        let found = timeout(limit, lookup_host((name, port))).await;
         let found = found.map_err(|_| "the resolver does not answer".to_owned())?;
         let found = found.map_err(|error| {
             let text = error.to_string();

@@ -180,6 +180,14 @@ pub enum Problem {
     },
     /// This peer listens only on loopback, but knows of peers on other machines.
     LoopbackOnly,
+    /// This peer listens on all interfaces, but only loopback has an address.
+    NoNetwork,
+    /// LAN discovery is on, but mDNS fails on every multicast interface.
+    #[non_exhaustive]
+    LanFailed {
+        /// The system's error on one interface.
+        reason: String,
+    },
 }
 
 impl fmt::Display for Problem {
@@ -187,8 +195,8 @@ impl fmt::Display for Problem {
         match self {
             Self::Unresolved { host, reason } => write!(
                 f,
-                "cannot resolve {host} ({reason}); check the name, which is retried until it \
-                 resolves"
+                "cannot resolve {host} ({reason}); check the name and the name servers; the peer \
+                 keeps trying"
             ),
             Self::NoAnswer { host } => write!(
                 f,
@@ -231,6 +239,15 @@ impl fmt::Display for Problem {
                 "{count} {} on the LAN with another secret or network name, and none with this \
                  peer's; to form one group, use the same --key-file and --network on all",
                 if *count == 1 { "peer" } else { "peers" }
+            ),
+            Self::NoNetwork => f.write_str(
+                "this machine has no network address besides loopback; bring an interface up, and \
+                 the peer will use it",
+            ),
+            Self::LanFailed { reason } => write!(
+                f,
+                "LAN discovery fails ({reason}); allow UDP port 5353 in the firewall and let other \
+                 mDNS programs share it, or name the peers with --peer HOST:PORT"
             ),
             Self::LoopbackOnly => f.write_str(
                 "this peer listens only on loopback, so it cannot reach its peers on other \

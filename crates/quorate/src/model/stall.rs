@@ -259,9 +259,12 @@ impl Stall {
         self.addresses = self.missing.iter().filter_map(address).collect();
         let mut problems = discovery.problems.iter();
         // A local fault explains the failures to reach others, so it comes first.
-        let local = problems
-            .clone()
-            .find(|it| matches!(it, Problem::LoopbackOnly | Problem::RelayNeeded { .. }));
+        let local = problems.clone().find(|it| {
+            matches!(
+                it,
+                Problem::LoopbackOnly | Problem::NoNetwork | Problem::RelayNeeded { .. }
+            )
+        });
         self.problem = match self.cause {
             StallReason::NobodyInSight
             | StallReason::Founding { .. }

@@ -96,7 +96,9 @@ impl Logged {
 fn subject(problem: &Problem) -> String {
     match problem {
         Problem::Unresolved { host, .. } => format!("unresolved {host}"),
-        Problem::RelayUnreachable { .. } => "relay".to_owned(),
+        // A refusal needs another step than the outage that may come before it.
+        Problem::RelayUnreachable { reason } => format!("relay {}", reason.contains("denied")),
+        Problem::LanFailed { .. } => "mdns".to_owned(),
         Problem::OtherLanPeers { .. } => "lan".to_owned(),
         other => other.to_string(),
     }

@@ -40,6 +40,7 @@ pub struct NetworkBuilder {
     /// The in-process network that takes the place of sockets.
     memory: Option<MemoryNetwork>,
     options: DiscoveryOptions,
+    relay_token: Option<String>,
     restore_options: bool,
     discovery: Discovery,
     known: Vec<(PeerId, Vec<Address>)>,
@@ -65,6 +66,7 @@ impl NetworkBuilder {
             secret_key: None,
             memory: None,
             options: DiscoveryOptions::default(),
+            relay_token: None,
             restore_options: false,
             discovery: Discovery::Default,
             known: Vec::new(),
@@ -155,6 +157,13 @@ impl NetworkBuilder {
     /// path. Needs the feature `relay`. See [`Network::wait_for_relay`].
     pub fn relay(mut self, relay: Relay) -> Self {
         push_new(&mut self.options.relays, relay);
+        self
+    }
+
+    /// Sets the bearer token for the relays that are given by URL, which must be printable ASCII.
+    /// The public relays never get it, and the data directory does not save it.
+    pub fn relay_token(mut self, token: impl Into<String>) -> Self {
+        self.relay_token = Some(token.into());
         self
     }
 
@@ -329,7 +338,9 @@ impl NetworkBuilder {
             }
             let saved = self.data_dir.as_deref().map(DiscoveryOptions::load);
             let restored = saved.clone().map(|saved| self.restore(saved));
-            let (endpoint, advertised) = endpoint::bind(&self.options, &self.tuning, &key).await?;
+            let binding =
+                endpoint::bind(&self.options, self.relay_token.take(), &self.tuning, &key);
+            let (endpoint, advertised) = binding.await?;
             self.options.port = endpoint.bound_sockets().first().map(SocketAddr::port);
             let changed = saved.is_some_and(|saved| saved != self.options);
             let changed = changed.then(|| self.options.clone());

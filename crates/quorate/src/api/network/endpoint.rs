@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::Path};
 
 use quorate_net::{BindError, EndpointOptions, Tuning, iroh::Endpoint};
 
-use crate::{data_dir::DiscoveryOptions, driver::resolve_all};
+use crate::{data_dir::DiscoveryOptions, driver::resolve_all, limits::RESOLVE_TIME};
 
 /// Binds the endpoint, and returns it with the addresses that it advertises.
 ///
@@ -12,15 +12,17 @@ use crate::{data_dir::DiscoveryOptions, driver::resolve_all};
 /// saved that port.
 pub(super) async fn bind(
     options: &DiscoveryOptions,
+    relay_token: Option<String>,
     tuning: &Tuning,
     key: &[u8; 32],
 ) -> Result<(Endpoint, Vec<SocketAddr>), BindError> {
     let listen = options.listen_address();
     let mut endpoint = EndpointOptions::new(listen, tuning.clone());
     endpoint.relays.clone_from(&options.relays);
+    endpoint.relay_token = relay_token;
     endpoint.lookups.clone_from(&options.lookups);
     // Discovery reports and retries a name that does not resolve.
-    (endpoint.advertise, _) = resolve_all(&options.advertise).await;
+    (endpoint.advertise, _) = resolve_all(&options.advertise, RESOLVE_TIME).await;
     if let Some(port) = options.port.filter(|_| listen.port() == 0) {
         endpoint.listen.set_port(port);
         match endpoint.bind(key).await {

@@ -13,7 +13,7 @@ use std::{
 };
 
 use quorate_core::{Event, GroupEvent, GroupId, GroupKey, NetworkId, PeerId};
-use quorate_net::{Address, AnyTransport, LanDiscovery, LanError, LanEvent};
+use quorate_net::{Address, AnyTransport, LanDiscovery, LanError, LanEvent, Lookup};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
@@ -47,6 +47,7 @@ pub(crate) struct Sources {
     pub(super) catalog: MeshSource,
     pub(super) hosts: BTreeMap<HostPort, HostStatus>,
     pub(super) unadvertised: Vec<(HostPort, String)>,
+    pub(super) unresolved_nodes: Vec<(HostPort, String)>,
     /// The peers from tickets and `add_peer` whose last dial failed.
     pub(super) unreachable: BTreeSet<PeerId>,
     pub(super) has_relay: bool,
@@ -76,6 +77,7 @@ impl Sources {
             catalog: MeshSource::default(),
             hosts: BTreeMap::new(),
             unadvertised: Vec::new(),
+            unresolved_nodes: Vec::new(),
             unreachable: BTreeSet::new(),
             has_relay: !options.relays.is_empty(),
             has_lookup: !options.lookups.is_empty(),
@@ -94,6 +96,11 @@ impl Sources {
             set.spawn(tasks::watch_lan(events, sender.clone()));
             sources.lan = Some(lan);
         }
+        let nodes = options.lookups.iter().filter_map(|lookup| match lookup {
+            Lookup::DhtNode(node) => node.parse().ok(),
+            _ => None,
+        });
+        set.spawn(tasks::check_dht_nodes(nodes.collect(), sender.clone()));
         if !options.advertise.is_empty() {
             let (transport, hosts) = (transport.clone(), options.advertise.clone());
             set.spawn(tasks::advertise(transport, hosts, advertised, sender));
@@ -209,6 +216,7 @@ impl Driver {
             Update::Host(status) => self.on_host(status),
             Update::Probed(address, peer) => self.on_probed(address, peer),
             Update::Unadvertised(failed) => self.sources.unadvertised = failed,
+            Update::UnresolvedNodes(failed) => self.sources.unresolved_nodes = failed,
             #[cfg(feature = "mesh")]
             Update::Catalog(peer, addresses) => self.on_catalog(peer, addresses),
         }

@@ -50,14 +50,26 @@ impl Driver {
     /// Returns the problems, with those first that may be the cause of others.
     fn problems(&self, status: &DiscoveryStatus) -> Vec<Problem> {
         let mut problems = Vec::new();
-        if is_confined_to_loopback(status) {
-            problems.push(Problem::LoopbackOnly);
+        let is_confined = is_confined_to_loopback(status);
+        if is_confined {
+            let transport = self.transport.transport();
+            let bound = transport.map(|it| it.endpoint().bound_sockets());
+            let listens_on_all = bound.iter().flatten().any(|it| it.ip().is_unspecified());
+            problems.push(if listens_on_all {
+                Problem::NoNetwork
+            } else {
+                Problem::LoopbackOnly
+            });
         }
         if let Some(RelayStatus::Unreachable { reason }) = &status.relay {
             let reason = reason.clone();
             problems.push(Problem::RelayUnreachable { reason });
         }
+        let failure = self.sources.lan.as_ref().and_then(LanDiscovery::failure);
+        let is_explained = is_confined || failure.is_some();
+        problems.extend(failure.map(|reason| Problem::LanFailed { reason }));
         match &status.lan {
+            _ if is_explained => {}
             Some(lan) if lan.interfaces == 0 => problems.push(Problem::NoMulticast),
             Some(lan) if lan.other_peers > 0 && lan.peers == 0 => {
                 let count = lan.other_peers;
@@ -65,7 +77,8 @@ impl Driver {
             }
             _ => {}
         }
-        for (host, reason) in self.sources.unadvertised.iter().cloned() {
+        let names = self.sources.unadvertised.iter();
+        for (host, reason) in names.chain(&self.sources.unresolved_nodes).cloned() {
             problems.push(Problem::Unresolved { host, reason });
         }
         for found in &status.hosts {
@@ -111,7 +124,8 @@ impl Driver {
     }
 }
 
-/// Returns true if this peer has only loopback addresses, and a peer that it lacks has none.
+/// Returns true if this peer has only loopback addresses, and looks for peers on the LAN or lacks
+/// a peer that has none.
 fn is_confined_to_loopback(status: &DiscoveryStatus) -> bool {
     let is_loopback = |it: &Address| matches!(it, Address::Ip(at) if at.ip().is_loopback());
     let is_remote = |known: &KnownPeer| {
@@ -125,5 +139,5 @@ fn is_confined_to_loopback(status: &DiscoveryStatus) -> bool {
         .any(|host| !host.silent.is_empty() && host.silent.iter().all(|at| !at.ip().is_loopback()));
     !status.addresses.is_empty()
         && status.addresses.iter().all(is_loopback)
-        && (has_remote_host || status.peers.iter().any(is_remote))
+        && (status.lan.is_some() || has_remote_host || status.peers.iter().any(is_remote))
 }

@@ -2,19 +2,22 @@
 //!
 //! Each task ends when the driver drops its `JoinSet` or its end of the channel.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{collections::BTreeMap, net::SocketAddr, pin::pin, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use quorate_core::PeerId;
 use quorate_net::{Address, LanEvent, LanEvents, Transport, probe};
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use crate::{
     base::host_port::HostPort,
-    limits::{ADVERTISE_INTERVAL, HOST_FIRST_RETRY, HOST_INTERVAL, PROBE_INTERVAL, PROBES},
+    limits::{
+        ADVERTISE_INTERVAL, HOST_FIRST_RETRY, HOST_INTERVAL, PROBE_INTERVAL, PROBES, RESOLVE_LIMIT,
+        RESOLVE_TIME,
+    },
     model::discovery::HostStatus,
 };
 
@@ -28,6 +31,8 @@ pub(in crate::driver) enum Update {
     Probed(SocketAddr, PeerId),
     /// The names to advertise that do not resolve, with the resolver's errors.
     Unadvertised(Vec<(HostPort, String)>),
+    /// The DHT's bootstrap nodes that do not resolve, with the resolver's errors.
+    UnresolvedNodes(Vec<(HostPort, String)>),
     /// The catalog's addresses of a peer that shares a group, or `None` if it no longer lists one.
     #[cfg(feature = "mesh")]
     Catalog(PeerId, Option<Vec<Address>>),
@@ -57,7 +62,20 @@ pub(super) async fn watch_host(host: HostPort, updates: Updates) -> Option<()> {
     let mut pause = HOST_FIRST_RETRY;
     loop {
         let (began, before) = (Instant::now(), records.clone());
-        let (resolved, unresolved) = match host.resolve().await {
+        let mut resolving = pin!(host.resolve(RESOLVE_LIMIT));
+        let result = match timeout(RESOLVE_TIME, &mut resolving).await {
+            Ok(result) => result,
+            // The resolver may still get its answer from another name server.
+            Err(_) => {
+                if records.is_empty() {
+                    let reason = format!("no answer yet after {} s", RESOLVE_TIME.as_secs());
+                    let status = host_status(&host, &records, Some(reason));
+                    updates.send(Update::Host(status)).await.ok()?;
+                }
+                resolving.await
+            }
+        };
+        let (resolved, unresolved) = match result {
             Ok(resolved) => (resolved, None),
             // The earlier records may still be right while DNS is down.
             Err(reason) => (records.keys().copied().collect(), Some(reason)),
@@ -136,7 +154,7 @@ pub(super) async fn advertise(
     updates: Updates,
 ) -> Option<()> {
     loop {
-        let (mut resolved, failed) = resolve_all(&hosts).await;
+        let (mut resolved, failed) = resolve_all(&hosts, RESOLVE_LIMIT).await;
         if !failed.is_empty() {
             // The earlier records may still be right while DNS is down.
             let earlier = advertised.iter().filter(|it| !resolved.contains(it));
@@ -157,9 +175,26 @@ pub(super) async fn advertise(
     }
 }
 
+/// Reports the DHT's bootstrap nodes until all of them resolve. The endpoint resolves them too, but
+/// has no way to report a failure.
+pub(super) async fn check_dht_nodes(nodes: Vec<HostPort>, updates: Updates) -> Option<()> {
+    loop {
+        let (_, failed) = resolve_all(&nodes, RESOLVE_LIMIT).await;
+        let is_done = failed.is_empty();
+        updates.send(Update::UnresolvedNodes(failed)).await.ok()?;
+        if is_done {
+            return Some(());
+        }
+        sleep(HOST_INTERVAL).await;
+    }
+}
+
 /// Returns the records of all `hosts`, and the hosts that do not resolve with their errors.
-pub(crate) async fn resolve_all(hosts: &[HostPort]) -> (Vec<SocketAddr>, Vec<(HostPort, String)>) {
-    let results = futures::future::join_all(hosts.iter().map(HostPort::resolve)).await;
+pub(crate) async fn resolve_all(
+    hosts: &[HostPort],
+    limit: Duration,
+) -> (Vec<SocketAddr>, Vec<(HostPort, String)>) {
+    let results = futures::future::join_all(hosts.iter().map(|host| host.resolve(limit))).await;
     let (mut resolved, mut failed) = (Vec::new(), Vec::new());
     for (host, result) in hosts.iter().zip(results) {
         match result {
