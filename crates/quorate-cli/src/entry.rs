@@ -3,20 +3,58 @@
 //! ```text
 //! {"key":"hello","value":"d29ybGQ="}
 //! {"key_base64":"/w==","value":""}      a key that is not UTF-8
+//! {"key":"a","value":"","ttl":"900ms"}  an expiring key in an export
 //! ```
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use data_encoding::BASE64;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use crate::{blob, limits::KEY};
+use crate::{blob, limits::KEY, words::parse};
 
 /// A key and its value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
     pub(crate) key: Vec<u8>,
     pub(crate) value: Bytes,
+    /// The time until the key is deleted.
+    pub(crate) ttl: Option<Duration>,
+}
+
+/// The encoding of the field `value`. A line cannot show it, because `prod` is valid in both.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Values {
+    Base64,
+    Text,
+}
+
+impl Values {
+    pub(crate) fn text_if(is_text: bool) -> Self {
+        if is_text { Self::Text } else { Self::Base64 }
+    }
+}
+
+/// A field that people write with or without quotes.
+#[derive(Debug, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "expected a string, or a whole number below 2^64"
+)]
+pub(crate) enum Scalar {
+    Text(String),
+    Number(u64),
+}
+
+impl Scalar {
+    pub(crate) fn into_text(self) -> String {
+        match self {
+            Self::Text(text) => text,
+            Self::Number(number) => number.to_string(),
+        }
+    }
 }
 
 /// The form of an entry, for hints.
@@ -32,9 +70,12 @@ pub(crate) struct EntryBody {
     key: Option<String>,
     /// Any other key, in base64.
     key_base64: Option<String>,
-    /// The value, in base64.
+    /// The value, in base64. In an import with `text=true`, it is text.
     #[schema(required, nullable = false)]
     value: Option<String>,
+    /// The time until the key is deleted, such as `30s`. Absent for a permanent key.
+    #[schema(value_type = Option<String>)]
+    ttl: Option<Scalar>,
 }
 
 /// The last line of an export that was cut off. It makes an import of that export fail.
@@ -45,7 +86,7 @@ impl Entry {
     ///
     /// # Errors
     /// A sentence that says what is wrong with the line.
-    pub(crate) fn parse(line: &str) -> Result<Self, String> {
+    pub(crate) fn parse(line: &str, values: Values) -> Result<Self, String> {
         let line = line.trim();
         if line == CUT_OFF {
             return Err("the export that wrote this input was cut off here".to_owned());
@@ -62,7 +103,13 @@ impl Entry {
         })?;
         let key = key_from(fields.key, fields.key_base64)?;
         let value = fields.value.ok_or("\"value\" is missing or null")?;
-        let value = decode("value", &value)?;
+        let value = match values {
+            Values::Base64 => decode("value", &value)?,
+            Values::Text => value.into_bytes(),
+        };
+        let ttl = fields.ttl.map(|ttl| parse::ttl(&ttl.into_text()));
+        let ttl = ttl.transpose();
+        let ttl = ttl.map_err(|why| format!("\"ttl\" is invalid: {why}"))?;
         let (key_bytes, most) = (blob::key_bytes(&key), blob::largest(&key));
         if key.is_empty() {
             Err("the key is empty".to_owned())
@@ -77,8 +124,27 @@ impl Entry {
             ))
         } else {
             let value = value.into();
-            Ok(Self { key, value })
+            Ok(Self { key, value, ttl })
         }
+    }
+
+    /// Appends the entry as a line of an export.
+    pub(crate) fn write_line(&self, out: &mut String) {
+        write(out, &self.key, Some(&self.value));
+        out.pop();
+        out.push_str(&self.ttl_field());
+        out.push_str("}\n");
+    }
+
+    /// Returns how many bytes [`Self::write_line`] appends, without encoding the value.
+    pub(crate) fn line_len(&self) -> usize {
+        json_len(&self.key, &self.value) + self.ttl_field().len() + 1
+    }
+
+    fn ttl_field(&self) -> String {
+        // An import refuses a TTL of zero.
+        let field = |ttl: Duration| format!(",\"ttl\":\"{}ms\"", ttl.as_millis().max(1));
+        self.ttl.map(field).unwrap_or_default()
     }
 }
 
@@ -161,7 +227,7 @@ mod tests {
                 let mut line = String::new();
                 write(&mut line, key, Some(value));
                 assert_eq!(line.len(), json_len(key, value));
-                let entry = Entry::parse(&line).unwrap();
+                let entry = Entry::parse(&line, Values::Base64).unwrap();
                 assert_eq!((&entry.key[..], &entry.value[..]), (key, value));
             }
         }
@@ -182,7 +248,7 @@ mod tests {
             (r#"{"key":"aw==","value":"","version":1}"#, "version"),
             (CUT_OFF, "was cut off"),
         ] {
-            let error = Entry::parse(line).unwrap_err();
+            let error = Entry::parse(line, Values::Base64).unwrap_err();
             assert!(error.contains(cause), "{line}: {error}");
         }
     }

@@ -22,6 +22,7 @@ use super::{
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Each line is {\"key\":TEXT,\"value\":BASE64}. A key that is not UTF-8 is in \"key_base64\".
+A key with a TTL or a lease has the time that remains in \"ttl\", so it expires after an import.
 An export that is cut off exits with an error, and ends in a line that `quorate import` refuses.
 
 Examples:

@@ -2,6 +2,10 @@
 //!
 //! A regular file is read twice, first to check every line and then to send it. A pipe can be read
 //! only once, so its batches are sent as they fill, and an error says how far the import came.
+//!
+//! Batches always have base64 values, which every release reads. A batch with TTLs is sent key by
+//! key if the peer refuses it: release 0.1.1 imports no TTLs, and later releases need a
+//! transaction for them, which has a limit on the values that it replaces.
 
 use std::{
     fs::File,
@@ -11,18 +15,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
 use clap::Args;
 use hyper::{
     Method, StatusCode,
     header::{CONTENT_TYPE, HeaderMap, HeaderValue},
 };
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use serde_json::json;
 use tokio::time::sleep;
 
 use crate::{
-    entry::{self, Entry, SHAPE},
+    entry::{self, Entry, SHAPE, Values},
     escape,
     limits::{IMPORT_BODY, IMPORT_BYTES, IMPORT_ITEMS},
     outcome::{Code, Failure, Outcome},
@@ -31,6 +35,7 @@ use crate::{
 
 use super::{
     Target,
+    answer::Answer,
     call::{ApiRequest, Peer},
     lines::Lines,
     print, run, screen,
@@ -39,17 +44,23 @@ use super::{
 /// Options of `quorate import`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Each line is {\"key\":TEXT,\"value\":BASE64}, as `quorate export` writes it. Existing keys are
-overwritten, and other keys stay. A file is checked completely before anything is written.
-Input from a pipe is written as it arrives. Each batch is atomic; the whole import is not.
+Each line is {\"key\":TEXT,\"value\":BASE64}, as `quorate export` writes it. With --text, \"value\"
+is plain text. A line with \"ttl\", such as \"30s\", makes a key that expires after that time.
+
+Existing keys are overwritten, and other keys stay. A file is checked completely before anything
+is written. Input from a pipe is written as it arrives. The import as a whole is not atomic.
 
 Examples:
   quorate import backup.jsonl
+  echo '{\"key\":\"env\",\"value\":\"prod\"}' | quorate import --text -
   quorate export --group old | quorate import - --group new
 ")]
 pub(crate) struct ImportArgs {
     /// The file to read, or - for stdin.
     file: PathBuf,
+    /// Store each "value" as the text that it is, instead of decoding it as base64.
+    #[arg(long)]
+    text: bool,
     #[command(flatten)]
     target: Target,
     #[command(flatten)]
@@ -67,7 +78,7 @@ const NOTHING: &str = "nothing was imported";
 /// Imports a file or stdin.
 pub(crate) fn import(args: ImportArgs) -> Outcome {
     run(async {
-        let input = Input::open(&args.file)?;
+        let input = Input::open(&args.file, Values::text_if(args.text))?;
         let total = input.check()?;
         let mut importer = Importer {
             peer: args.target.peer().await?,
@@ -75,11 +86,15 @@ pub(crate) fn import(args: ImportArgs) -> Outcome {
             batch: Batch::default(),
             progress: Progress::new(total),
             cursor: None,
+            binary: None,
         };
         let ended = importer.import(&input).await;
         importer.progress.bar.finish_and_clear();
-        ended?;
         let keys = importer.progress.keys;
+        if keys > 0 && !args.text {
+            say_base64(importer.binary);
+        }
+        ended?;
         print(&match args.output.format() {
             Format::Table => format!("imported {}\n", screen::key_count(keys)),
             Format::Json | Format::Jsonl => {
@@ -90,15 +105,26 @@ pub(crate) fn import(args: ImportArgs) -> Outcome {
     })
 }
 
+/// Says how the values were read, because a word such as `prod` is also valid base64.
+fn say_base64(binary: Option<u64>) {
+    let found = binary.map(|line| format!(", and line {line} decodes to binary data"));
+    output::say(format_args!(
+        "note: \"value\" was read as base64, as `quorate export` writes it{}; if the values are \
+         plain text, import them again with --text",
+        found.unwrap_or_default()
+    ));
+}
+
 struct Input {
     file: File,
+    values: Values,
     name: String,
 }
 
 type InputLines<'a> = Lines<BufReader<&'a File>>;
 
 impl Input {
-    fn open(path: &Path) -> Result<Self, Failure> {
+    fn open(path: &Path, values: Values) -> Result<Self, Failure> {
         let (name, file) = if path.as_os_str() == "-" {
             let stdin = io::stdin().as_fd().try_clone_to_owned();
             ("stdin".to_owned(), stdin.map(File::from))
@@ -107,7 +133,7 @@ impl Input {
             (name, File::open(path))
         };
         let file = file.map_err(|error| unreadable(&name, &error))?;
-        Ok(Self { file, name })
+        Ok(Self { file, values, name })
     }
 
     /// Checks every line of a regular file and returns the number of keys. Leaves a pipe unread.
@@ -136,10 +162,18 @@ impl Input {
             let (name, number, why) = (&self.name, lines.number(), escape::inert(&why));
             Failure::new(Code::Failed, format!("{name}, line {number}: {why}"), hint)
         };
-        let hint = || format!("make each line one {SHAPE} in UTF-8, as `quorate export` does");
+        let hint = || match self.values {
+            Values::Base64 => format!(
+                "make each line one {SHAPE} in UTF-8, as `quorate export` does; add --text if the \
+                 values are plain text"
+            ),
+            Values::Text => {
+                r#"make each line one {"key":"KEY","value":"TEXT"} in UTF-8"#.to_owned()
+            }
+        };
         let line = line.map_err(|error| bad_line(error.to_string(), hint()))?;
-        let entry = line.as_deref().map(Entry::parse).transpose();
-        entry.map_err(|why| match line.as_deref() {
+        let entry = line.as_deref().map(|it| Entry::parse(it, self.values));
+        entry.transpose().map_err(|why| match line.as_deref() {
             Some(entry::CUT_OFF) => bad_line(why, "run `quorate export` again".to_owned()),
             _ => bad_line(why, hint()),
         })
@@ -169,12 +203,14 @@ struct Importer {
     progress: Progress,
     /// A position at or after the last committed batch.
     cursor: Option<String>,
+    /// The first line whose value is not UTF-8.
+    binary: Option<u64>,
 }
 
 #[derive(Default)]
 struct Batch {
     body: String,
-    keys: usize,
+    entries: Vec<Entry>,
     last_line: u64,
 }
 
@@ -184,17 +220,19 @@ impl Importer {
         loop {
             let entry = input.next(&mut lines);
             let entry = entry.map_err(|failure| noting(&self.progress.summary())(failure))?;
-            let Some(Entry { key, value }) = entry else {
+            let Some(entry) = entry else {
                 return self.flush().await;
             };
-            if self.batch.body.len() + entry::json_len(&key, &value) >= IMPORT_BYTES {
+            if self.batch.body.len() + entry.line_len() > IMPORT_BYTES {
                 self.flush().await?;
             }
-            entry::write(&mut self.batch.body, &key, Some(&value));
-            self.batch.body.push('\n');
-            self.batch.keys += 1;
+            if self.binary.is_none() && std::str::from_utf8(&entry.value).is_err() {
+                self.binary = Some(lines.number());
+            }
+            entry.write_line(&mut self.batch.body);
+            self.batch.entries.push(entry);
             self.batch.last_line = lines.number();
-            if self.batch.keys == IMPORT_ITEMS {
+            if self.batch.entries.len() == IMPORT_ITEMS {
                 self.flush().await?;
             }
         }
@@ -202,10 +240,10 @@ impl Importer {
 
     async fn flush(&mut self) -> Result<(), Failure> {
         let batch = std::mem::take(&mut self.batch);
-        if batch.keys == 0 {
+        if batch.entries.is_empty() {
             return Ok(());
         }
-        self.send(batch.body.into()).await.map_err(|failure| {
+        self.send(batch.body, &batch.entries).await.map_err(|failure| {
             let note = format!(
                 "the batch up to line {} was not acknowledged; before it, {}; importing again is \
                  safe",
@@ -214,26 +252,43 @@ impl Importer {
             );
             noting(&note)(failure)
         })?;
-        self.progress.advance(batch.keys as u64, batch.last_line);
+        self.progress
+            .advance(batch.entries.len() as u64, batch.last_line);
         Ok(())
     }
 
-    /// Sends one batch, and repeats it until the timeout while the peer is busy.
-    async fn send(&mut self, body: Bytes) -> Result<(), Failure> {
-        let path = format!("/v1/import?timeout_ms={}", self.timeout.as_millis());
+    async fn send(&mut self, body: String, entries: &[Entry]) -> Result<(), Failure> {
         let kind = HeaderValue::from_static("application/x-ndjson");
-        let question = ApiRequest {
-            method: Method::POST,
+        let batch = ApiRequest {
             headers: HeaderMap::from_iter([(CONTENT_TYPE, kind)]),
-            body,
-            ..ApiRequest::get(path, self.timeout)
+            body: body.into(),
+            ..ApiRequest::new(Method::POST, "/v1/import", self.timeout)
         };
+        let mut answer = self.ask(batch).await?;
+        let is_refused = answer.is_error("malformed") || answer.is_error("too_large");
+        if is_refused && entries.iter().any(|entry| entry.ttl.is_some()) {
+            for Entry { key, value, ttl } in entries {
+                let ttl = ttl.map(|ttl| format!("?ttl={}ms", ttl.as_millis()));
+                let key = percent_encode(key, NON_ALPHANUMERIC);
+                let path = format!("/v1/kv/{key}{}", ttl.unwrap_or_default());
+                let put = ApiRequest {
+                    body: value.clone(),
+                    ..ApiRequest::new(Method::PUT, &path, self.timeout)
+                };
+                answer = self.ask(put).await?.judged()?;
+            }
+        }
+        self.cursor = answer.judged()?.cursor().map(str::to_owned);
+        Ok(())
+    }
+
+    /// Sends a request, and repeats it until the timeout while the peer is busy.
+    async fn ask(&self, request: ApiRequest) -> Result<Answer, Failure> {
         let began = Instant::now();
         loop {
-            let answer = self.peer.ask_unjudged(question.clone()).await?;
+            let answer = self.peer.ask_unjudged(request.clone()).await?;
             if answer.status != StatusCode::TOO_MANY_REQUESTS || began.elapsed() >= self.timeout {
-                self.cursor = answer.judged()?.cursor().map(str::to_owned);
-                return Ok(());
+                return Ok(answer);
             }
             sleep(BACKOFF).await;
         }

@@ -23,6 +23,8 @@ use crate::limits::KEY;
 pub(crate) struct ApiError {
     status: StatusCode,
     body: ErrorBody,
+    /// The `Allow` header of a 405.
+    allow: Option<String>,
 }
 
 /// The body of an error.
@@ -51,6 +53,7 @@ impl ApiError {
                 message: message.into(),
                 hint: hint.into(),
             },
+            allow: None,
         }
     }
 
@@ -104,12 +107,18 @@ impl ApiError {
 
     /// The address takes only `methods`.
     pub(crate) fn wrong_method(methods: &str) -> Self {
-        Self::new(
+        let known = ["GET, HEAD", "PUT", "POST", "DELETE"].into_iter();
+        let allowed: Vec<_> = known.filter(|it| methods.contains(&it[..3])).collect();
+        let error = Self::new(
             StatusCode::METHOD_NOT_ALLOWED,
             "method",
             format!("this route accepts only {methods}"),
             "use one of these methods",
-        )
+        );
+        Self {
+            allow: Some(allowed.join(", ")),
+            ..error
+        }
     }
 
     /// Returns the body, on one line.
@@ -240,7 +249,7 @@ impl ApiError {
             WriteError::Unknown => Self::new(
                 StatusCode::GATEWAY_TIMEOUT,
                 "unknown",
-                error.to_string(),
+                why.map_or_else(|| error.to_string(), |why| format!("{error}; {why}")),
                 "read the key before you retry, or send writes with an idempotency key \
                  (Quorate-Request) to make retries safe",
             ),
@@ -296,6 +305,9 @@ impl IntoResponse for ApiError {
         let mut response = json(self.status, &self.body);
         if self.status == StatusCode::TOO_MANY_REQUESTS {
             response.headers_mut().insert(header::RETRY_AFTER, 1.into());
+        }
+        if let Some(Ok(allow)) = self.allow.map(HeaderValue::try_from) {
+            response.headers_mut().insert(header::ALLOW, allow);
         }
         response
     }

@@ -15,12 +15,12 @@ use axum::{
 };
 use bytes::Bytes;
 use futures::stream;
-use quorate::{KeyRange, MapIter};
+use quorate::{ItemExpiry, KeyRange, ReadError, Snapshot};
 use tokio::task::spawn_blocking;
 
 use crate::{
-    blob::{Blob, KV},
-    entry::{self, EntryBody},
+    blob::Blob,
+    entry::{Entry, EntryBody},
     limits::{CHUNK_BYTES, EXPORTS},
 };
 
@@ -31,9 +31,11 @@ use super::{
     params::Params,
 };
 
-type Items = MapIter<Vec<u8>, Blob>;
+type Item = Result<Entry, ReadError>;
 
 /// Streams all keys and values at one cursor, as JSON lines.
+///
+/// A key with a TTL or a lease has the time that remains in `ttl`.
 #[utoipa::path(
     get, path = "/v1/export", operation_id = "export", tag = "keys",
     params(parameter::Prefix, parameter::Consistency, parameter::Timeout),
@@ -52,12 +54,12 @@ pub(crate) async fn export(
     let permit = Arc::clone(&app.exports).try_acquire_owned();
     let permit = permit.map_err(|_| ApiError::at_limit(EXPORTS, "running exports"))?;
     let position = app.place(snapshot.cursor());
-    let items = snapshot.range(KV, &range);
+    let items = entries(&app, &snapshot, &range)?;
     // The permit moves along, so that a scan counts even if its client has gone.
     let measured = spawn_blocking(move || (length(items), permit)).await;
     let (length, permit) = measured.map_err(|_| ApiError::stopping())?;
     let length = length?;
-    let state = (snapshot.range(KV, &range), permit);
+    let state = (entries(&app, &snapshot, &range)?, permit);
     let chunks = stream::try_unfold(state, |(mut items, permit)| async {
         let encoded = spawn_blocking(move || {
             let chunk = next_chunk(&mut items)?;
@@ -74,23 +76,42 @@ pub(crate) async fn export(
     Ok(response)
 }
 
-fn length(items: Items) -> Result<u64, ApiError> {
+/// Iterates over the keys in `range`. A lease does not exist in another group, so its keys get the
+/// time that remains of it.
+fn entries(
+    app: &App,
+    snapshot: &Snapshot,
+    range: &KeyRange<Vec<u8>>,
+) -> Result<impl Iterator<Item = Item> + use<>, ApiError> {
+    let view = snapshot.view(&app.kv);
+    let view = view.map_err(|error| ApiError::of_read(&error, None))?;
+    let snapshot = snapshot.clone();
+    Ok(view.range(range).map(move |item| {
+        let (key, Blob(value)) = item?;
+        let ttl = match view.expiry(&key) {
+            Some(ItemExpiry::Ttl { remaining, .. }) => Some(remaining),
+            Some(ItemExpiry::Lease(id)) => snapshot.lease(id).map(|lease| lease.remaining),
+            _ => None,
+        };
+        Ok(Entry { key, value, ttl })
+    }))
+}
+
+fn length(items: impl Iterator<Item = Item>) -> Result<u64, ApiError> {
     let mut length = 0;
     for item in items {
-        let (key, Blob(value)) = item.map_err(|error| ApiError::of_read(&error, None))?;
-        length += entry::json_len(&key, &value) as u64 + 1;
+        let entry = item.map_err(|error| ApiError::of_read(&error, None))?;
+        length += entry.line_len() as u64;
     }
     Ok(length)
 }
 
-fn next_chunk(items: &mut Items) -> io::Result<Option<Bytes>> {
+fn next_chunk(items: &mut impl Iterator<Item = Item>) -> io::Result<Option<Bytes>> {
     let mut chunk = String::new();
     while chunk.len() < CHUNK_BYTES
         && let Some(item) = items.next()
     {
-        let (key, Blob(value)) = item.map_err(io::Error::other)?;
-        entry::write(&mut chunk, &key, Some(&value));
-        chunk.push('\n');
+        item.map_err(io::Error::other)?.write_line(&mut chunk);
     }
     Ok((!chunk.is_empty()).then(|| chunk.into()))
 }

@@ -7,13 +7,16 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use quorate::limits::{BATCH_BYTES, BATCH_ITEMS};
+use quorate::{
+    Expiry,
+    limits::{BATCH_BYTES, BATCH_ITEMS},
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::{
     blob::Blob,
-    entry::{Entry, EntryBody, SHAPE},
+    entry::{Entry, EntryBody, SHAPE, Values},
     limits::IMPORT_BODY,
 };
 
@@ -26,6 +29,8 @@ use super::{
     precondition,
 };
 
+const SPLIT: &str = "use `quorate import`, which splits its input into batches";
+
 #[derive(Debug, Serialize, ToSchema)]
 struct Imported {
     /// The number of entries.
@@ -35,7 +40,7 @@ struct Imported {
 /// Writes all entries of the body, or none.
 #[utoipa::path(
     post, path = "/v1/import", operation_id = "import", tag = "keys",
-    params(parameter::Timeout),
+    params(parameter::Text, parameter::Timeout),
     request_body(
         description = "One entry per line.",
         content = EntryBody, content_type = "application/x-ndjson",
@@ -46,7 +51,8 @@ pub(crate) async fn import(
     State(app): State<Arc<App>>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let timeout = Params::of(request.uri(), &["timeout_ms"])?.timeout()?;
+    let params = Params::of(request.uri(), &["text", "timeout_ms"])?;
+    let (values, timeout) = (Values::text_if(params.flag("text")?), params.timeout()?);
     precondition::refuse_any(request.headers())?;
     if request.headers().contains_key("quorate-request") {
         return Err(ApiError::malformed(
@@ -54,41 +60,56 @@ pub(crate) async fn import(
             "leave it out: a repeated import writes the same values again",
         ));
     }
-    body::check_type(request.headers(), "application/x-ndjson")?;
+    // Some generated clients can send a body of bytes only with the generic type.
+    body::check_type(request.headers(), "application/octet-stream")
+        .or_else(|_| body::check_type(request.headers(), "application/x-ndjson"))?;
     let body = body::take(request.into_body(), IMPORT_BODY).await;
     let body = body.map_err(|error| match error.status() {
         StatusCode::PAYLOAD_TOO_LARGE => too_large(&format!("over {IMPORT_BODY} bytes of JSON")),
         _ => error,
     })?;
-    let mut items = parse(&body)?;
+    let mut items = parse(&body, values)?;
     let count = items.len();
+    let insert = |Entry { key, value, ttl }| match ttl {
+        Some(ttl) => app
+            .kv
+            .insert_with(key, Blob(value), Expiry::Ttl(ttl))
+            .without_input(),
+        None => app.kv.insert(key, Blob(value)).without_input(),
+    };
     if count > 1 {
-        let sizes = items.iter().map(|(k, v)| app.kv.batch_size(k, v));
-        let bytes: usize = sizes.sum();
+        let size = |it: &Entry| app.kv.batch_size(&it.key, &Blob(it.value.clone()));
+        let bytes: usize = items.iter().map(size).sum();
         if count > BATCH_ITEMS || bytes > BATCH_BYTES {
             return Err(too_large(&format!("{count} keys in {bytes} bytes")));
         }
-        app.commit(app.kv.insert_many(items), timeout).await?;
-    } else if let Some((key, value)) = items.pop() {
+        if items.iter().any(|it| it.ttl.is_some()) {
+            let writes: Vec<_> = items.into_iter().map(insert).collect();
+            let write = app.group.transaction().then(writes).commit();
+            let done = app.commit(write, timeout).await;
+            done.map_err(|error| error.with_size_hint(SPLIT))?;
+        } else {
+            let items = items.into_iter().map(|it| (it.key, Blob(it.value)));
+            app.commit(app.kv.insert_many(items), timeout).await?;
+        }
+    } else if let Some(entry) = items.pop() {
         // The largest value fits into an insert but not into a batch.
-        app.commit(app.kv.insert(key, value), timeout).await?;
+        app.commit(insert(entry), timeout).await?;
     }
     Ok(error::json(StatusCode::OK, &Imported { imported: count }))
 }
 
-fn parse(body: &[u8]) -> Result<Vec<(Vec<u8>, Blob)>, ApiError> {
+fn parse(body: &[u8], values: Values) -> Result<Vec<Entry>, ApiError> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     let lines = (1..).zip(body.split(|byte| *byte == b'\n'));
     let lines = lines.filter(|(_, line)| !line.trim_ascii().is_empty());
     let entries = lines.map(|(number, line): (u64, _)| {
         let line = std::str::from_utf8(line).map_err(|_| "the line is not UTF-8".to_owned());
-        match line.and_then(Entry::parse) {
-            Ok(entry) => Ok((entry.key, Blob(entry.value))),
-            Err(why) => Err(ApiError::malformed(
-                format!("line {number}: {why}"),
-                format!("send one {SHAPE} per line"),
-            )),
-        }
+        let entry = line.and_then(|line| Entry::parse(line, values));
+        entry.map_err(|why| {
+            let hint = format!("send one {SHAPE} per line; add text=true if the values are text");
+            ApiError::malformed(format!("line {number}: {why}"), hint)
+        })
     });
     entries.collect()
 }
@@ -98,6 +119,6 @@ fn too_large(size: &str) -> ApiError {
         StatusCode::PAYLOAD_TOO_LARGE,
         "too_large",
         format!("the batch has {size}; the limit is {BATCH_ITEMS} keys in {BATCH_BYTES} bytes"),
-        "use `quorate import`, which splits its input into batches",
+        SPLIT,
     )
 }

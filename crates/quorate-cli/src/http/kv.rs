@@ -10,7 +10,7 @@ use std::{
 use axum::{
     body::Body,
     extract::{Request, State},
-    http::{HeaderValue, StatusCode, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse as _, Response},
 };
 use quorate::{Branch, Committed, Cursor, KeyRange, Read, Revision, Write};
@@ -130,8 +130,10 @@ pub(crate) async fn put(
     let params = Params::of(request.uri(), &["ttl", "lease", "timeout_ms"])?;
     let options = WriteOptions::of(&params, request.headers())?;
     let condition = Precondition::of_write(request.headers());
+    let range = content_range(request.headers());
     // The body is read first, so that a client that is still sending receives the refusal.
     let value = Blob(body::take(request.into_body(), largest(&key)).await?);
+    check_whole(range.as_deref(), value.0.len())?;
     let (condition, expiry) = (condition?, params.expiry()?);
     let has_revisions = app.has_revisions();
     let done = match (&condition, expiry) {
@@ -157,6 +159,24 @@ pub(crate) async fn put(
     let revision = Revision::new(app.group.status().epoch, done.cursor);
     write_etag(response.headers_mut(), has_revisions.then_some(revision));
     Ok(response)
+}
+
+fn content_range(headers: &HeaderMap) -> Option<String> {
+    let range = headers.get(header::CONTENT_RANGE)?.as_bytes();
+    Some(String::from_utf8_lossy(range).to_ascii_lowercase())
+}
+
+/// Refuses a partial `PUT`, whose fragment would replace the value (RFC 9110, section 14.5).
+fn check_whole(range: Option<&str>, len: usize) -> Result<(), ApiError> {
+    match range {
+        Some(range) if range != format!("bytes 0-{}/{len}", len.saturating_sub(1)) => {
+            Err(ApiError::malformed(
+                format!("Content-Range is {range:?}, but a PUT cannot write a part of a value"),
+                "send the whole value without Content-Range; nothing was changed",
+            ))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Makes `write` depend on `condition`. The outcome says whether the key existed, and is `None` if

@@ -131,6 +131,14 @@ fn describe() -> openapi::OpenApi {
 }
 
 fn add_common_parts(operation: &mut Operation) {
+    // Generators drop an operation whose body has no media type that they know.
+    if let Some(body) = &mut operation.request_body
+        && !body.content.contains_key("application/json")
+    {
+        let bytes = Content::new(Some(Ref::from_schema_name(RawValue::name())));
+        body.content
+            .insert("application/octet-stream".to_owned(), bytes);
+    }
     let error = Content::new(Some(Ref::from_schema_name(ErrorBody::name())));
     let error = ResponseBuilder::new()
         .description("An error. After a 504 the outcome is unknown; otherwise nothing changed.")

@@ -2,7 +2,7 @@
 //!
 //! A value's entity tag is the revision of its last write. Values have no modification time, so a
 //! write with `If-Unmodified-Since` fails with 412. Ignoring the condition would overwrite a value
-//! that the client meant to protect.
+//! that the client meant to protect. Beside `If-Match` the date is ignored (section 13.1.4).
 
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use quorate::Revision;
@@ -103,7 +103,9 @@ impl Precondition {
 
     /// Reads the condition of a `PUT` or `DELETE`.
     pub(super) fn of_write(headers: &HeaderMap) -> Result<Self, ApiError> {
-        if headers.contains_key(header::IF_UNMODIFIED_SINCE) {
+        if headers.contains_key(header::IF_UNMODIFIED_SINCE)
+            && !headers.contains_key(header::IF_MATCH)
+        {
             return Err(failed(
                 "If-Unmodified-Since cannot hold: values have no modification time".to_owned(),
                 "send If-Match with the ETag of a GET for this key",

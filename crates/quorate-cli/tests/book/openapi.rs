@@ -148,3 +148,28 @@ fn every_route_is_described_with_its_parameters_and_its_response() {
         assert!(api.0.pointer(reference).is_some(), "{reference}");
     }
 }
+
+#[test]
+fn bounds_are_those_that_the_peer_enforces_and_bodies_suit_generators() {
+    let home = Home::new();
+    let peer = home.up(&["--bootstrap", "alone", "--memory"]);
+    peer.ready();
+    let api = Api::of(&peer.http);
+    for (_, path, operation) in api.operations() {
+        if let Some(types) = operation["requestBody"]["content"].as_object() {
+            let known = ["application/json", "application/octet-stream"];
+            assert!(known.iter().any(|it| types.contains_key(*it)), "{path}");
+        }
+    }
+    let parameters = api.0["paths"]["/v1/kv"]["get"]["parameters"].as_array();
+    for name in ["limit", "timeout_ms"] {
+        let parameter = parameters.unwrap().iter().find(|it| it["name"] == name);
+        let schema = &parameter.unwrap()["schema"];
+        let most = schema["maximum"].as_u64().unwrap();
+        assert_eq!(schema["minimum"], 1);
+        for (value, is_refused) in [(0, true), (1, false), (most, false), (most + 1, true)] {
+            let answer = exchange::ask(&peer.http, "GET", &format!("/v1/kv?{name}={value}"));
+            assert_eq!(answer.code == 400, is_refused, "{name}={value}");
+        }
+    }
+}

@@ -130,3 +130,61 @@ fn a_batch_may_overwrite_large_values_through_any_peer() {
         assert_eq!(world.run(&["export"]).code(0).out, lines(3));
     }
 }
+
+#[test]
+fn an_import_says_that_it_read_base64_and_takes_text_on_request() {
+    let world = World::new();
+    let up = world.alone();
+    let typed = b"{\"key\":\"a\",\"value\":\"MQ==\"}\n{\"key\":\"env\",\"value\":\"prod\"}\n";
+    let said = import_file(&world, typed).code(0).err;
+    for words in ["read as base64", "line 2 decodes to binary", "--text"] {
+        assert!(said.contains(words), "{said}");
+    }
+    assert_eq!(world.run(&["get", "env"]).bytes, [0xa6, 0xba, 0x1d]);
+    let said = world
+        .run_with(&["import", "--text", "-"], typed)
+        .code(0)
+        .err;
+    assert!(!said.contains("base64"), "{said}");
+    assert_eq!(world.run(&["get", "env"]).out, "prod");
+    assert_eq!(world.run(&["get", "a"]).out, "MQ==");
+    let line = r#"{"key":"env","value":"two words","ttl":3600}"#;
+    import_file(&world, line.as_bytes()).fails(1, "base64", "--text");
+    let post = Request::new("POST", "/v1/import?text=true").body(line);
+    let post = post.header("Content-Type", "application/octet-stream");
+    assert_eq!(post.send(up.http).unwrap().status, 200);
+    assert_eq!(world.run(&["get", "env"]).out, "two words");
+    assert_eq!(ttl_ms(&up, "env"), Some(3_600_000));
+    let never = br#"{"key":"k","value":"","ttl":0}"#;
+    import_file(&world, never).fails(1, "\"ttl\" is invalid", "nothing was imported");
+}
+
+fn ttl_ms(up: &Up, key: &str) -> Option<u64> {
+    let got = Request::get(format!("/v1/kv/{key}")).send(up.http).unwrap();
+    assert_eq!(got.status, 200);
+    got.header("quorate-ttl-ms").map(|it| it.parse().unwrap())
+}
+
+#[test]
+fn keys_with_a_ttl_or_a_lease_still_expire_after_an_import() {
+    let (from, to) = (World::new(), World::new());
+    let (source, target) = (from.alone(), to.alone());
+    let lease = from.run(&["lease", "grant", "2h"]).code(0).out;
+    put(&source, "forever", "1");
+    put(&source, &format!("leased?lease={}", lease.trim()), "1");
+    put(&source, "timed?ttl=1h", "1");
+    let export = from.run(&["export"]).code(0).out;
+    assert!(export.starts_with("{\"key\":\"forever\",\"value\":\"MQ==\"}\n"));
+    // The second round replaces more than the outcome of a transaction can hold.
+    for old in [0, 700_000] {
+        for key in ["forever", "leased", "timed"] {
+            put(&target, key, vec![0; old]);
+        }
+        import_file(&to, export.as_bytes()).code(0);
+        assert_eq!(ttl_ms(&target, "forever"), None);
+        for (key, most) in [("leased", 7_200_000), ("timed", 3_600_000)] {
+            assert!((most - 600_000..=most).contains(&ttl_ms(&target, key).unwrap()));
+            assert_eq!(to.run(&["get", key]).out, "1");
+        }
+    }
+}

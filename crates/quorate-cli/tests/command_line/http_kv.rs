@@ -433,3 +433,39 @@ fn no_answer_may_be_cached_or_sniffed() {
         assert_eq!(head.header("x-content-type-options"), Some("nosniff"));
     }
 }
+
+#[test]
+fn a_partial_put_is_refused_and_a_date_is_ignored_beside_a_tag() {
+    let world = World::new();
+    let up = world.alone();
+    let put = |body: &str| Request::put("/v1/kv/a", body);
+    let whole = put("hello world").header("Content-Range", "bytes 0-10/11");
+    let written = whole.send(up.http).unwrap();
+    for range in ["bytes 6-10/11", "bytes 0-4/11", "bytes 0-4/*", "nonsense"] {
+        let partial = put("world").header("Content-Range", range);
+        assert_eq!(partial.send(up.http).unwrap().status, 400, "{range}");
+    }
+    assert_eq!(world.run(&["get", "a"]).out, "hello world");
+    let both = put("new").header("If-Match", written.header("etag").unwrap());
+    let both = both.header("If-Unmodified-Since", "Sat, 01 Jan 2000 00:00:00 GMT");
+    assert_eq!(both.send(up.http).unwrap().status, 200);
+    assert_eq!(both.send(up.http).unwrap().status, 412);
+}
+
+#[test]
+fn a_wrong_method_is_answered_with_the_allowed_ones() {
+    let world = World::new();
+    let up = world.alone();
+    for (method, path, allowed) in [
+        ("POST", "/v1/kv/a", "GET, HEAD, PUT, DELETE"),
+        ("PATCH", "/v1/kv/a", "GET, HEAD, PUT, DELETE"),
+        ("DELETE", "/v1/kv", "GET, HEAD, DELETE"),
+        ("GET", "/v1/import", "POST"),
+    ] {
+        let answer = Request::new(method, path).send(up.http).unwrap();
+        assert_eq!(
+            (answer.status, answer.header("allow")),
+            (405, Some(allowed))
+        );
+    }
+}

@@ -4,12 +4,29 @@
 //! bytes and not text. A test compares these descriptions with what each route accepts.
 
 use utoipa::{
-    IntoParams, PartialSchema as _,
+    IntoParams, PartialSchema,
     openapi::{
-        Required,
+        ObjectBuilder, RefOr, Required, Schema,
         path::{Parameter, ParameterBuilder, ParameterIn},
     },
 };
+
+use crate::limits::{LONGEST_TIMEOUT, PAGE_ITEMS};
+
+/// The schema of a number from 1 to `MOST`.
+struct UpTo<const MOST: usize>;
+
+impl<const MOST: usize> PartialSchema for UpTo<MOST> {
+    fn schema() -> RefOr<Schema> {
+        match u32::schema() {
+            RefOr::T(Schema::Object(number)) => {
+                let number = ObjectBuilder::from(number);
+                number.minimum(Some(1)).maximum(Some(MOST)).into()
+            }
+            other => other,
+        }
+    }
+}
 
 /// Defines one type per parameter, for `params(...)` of `utoipa::path`.
 macro_rules! parameters {
@@ -51,7 +68,7 @@ parameters! {
     Lease: Path "lease", String;
 
     /// How long the request may take: 5,000 by default, at most 600,000.
-    Timeout: Query "timeout_ms", u32;
+    Timeout: Query "timeout_ms", UpTo<{ LONGEST_TIMEOUT.as_millis() as usize }>;
     /// `linearizable` (the default), `local`, or `at_least:CURSOR`.
     Consistency: Query "consistency", String;
     /// Selects the keys that begin with these bytes.
@@ -61,7 +78,7 @@ parameters! {
     /// The key to stop before.
     End: Query "end", String;
     /// The most items in the page: 1,000 by default, at most 10,000.
-    Limit: Query "limit", u32;
+    Limit: Query "limit", UpTo<PAGE_ITEMS>;
     /// Lists in descending order.
     Reverse: Query "reverse", bool;
     /// Leaves the values out.
@@ -72,6 +89,8 @@ parameters! {
     Ttl: Query "ttl", String;
     /// Deletes the key when this lease ends.
     KeyLease: Query "lease", String;
+    /// Stores each `value` as the text that it is, instead of decoding it as base64.
+    Text: Query "text", bool;
     /// Deletes every key, in place of `prefix`.
     All: Query "all", bool;
     /// The time to live, such as `30s`. A bare number is seconds.

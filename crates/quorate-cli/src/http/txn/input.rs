@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use crate::{
     blob::{self, Blob},
-    entry,
+    entry::{self, Scalar},
     http::{app::App, error::ApiError},
     limits::KEY,
     words::{encoding, parse},
@@ -93,26 +93,6 @@ enum Operation {
     Get,
     Put,
     Delete,
-}
-
-/// A field that people write with or without quotes.
-#[derive(Debug, Deserialize)]
-#[serde(
-    untagged,
-    expecting = "expected a string, or a whole number below 2^64"
-)]
-enum Scalar {
-    Text(String),
-    Number(u64),
-}
-
-impl Scalar {
-    fn into_text(self) -> String {
-        match self {
-            Self::Text(text) => text,
-            Self::Number(number) => number.to_string(),
-        }
-    }
 }
 
 /// A transaction that is ready to be sent.
