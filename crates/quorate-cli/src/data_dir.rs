@@ -135,6 +135,9 @@ fn of_io(kind: ErrorKind) -> &'static str {
         ErrorKind::NotADirectory | ErrorKind::AlreadyExists => {
             "the path is a file: pass a directory to --data-dir"
         }
+        ErrorKind::ReadOnlyFilesystem => {
+            "mount the file system writable, or pass a directory on a writable volume to --data-dir"
+        }
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free some disk space",
         _ => {
             "nothing was changed; check the disk, then restart the peer. If only this file keeps \

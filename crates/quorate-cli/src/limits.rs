@@ -171,6 +171,9 @@ pub(crate) const CONFIG_FILE: usize = 256 << 10;
 /// Bytes of a PEM file: several times a system's bundle of root certificates.
 pub(crate) const PEM_FILE: usize = 4 << 20;
 
+/// Between two reads of the certificate files, which are small. A renewal is rarely urgent.
+pub(crate) const CERTIFICATE_POLL: Duration = Duration::from_secs(2);
+
 /// How long a client may take for its TLS handshake, during which it holds a connection slot.
 pub(crate) const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 

@@ -15,6 +15,12 @@ use crate::{
     words::encoding::without_bom,
 };
 
+/// The server name with which a local client asks for the certificate that the peer started with.
+///
+/// Publishing a renewed certificate's fingerprint instead would lock out the clients that have
+/// read the old one, and a running `quorate lock` would lose its lock.
+pub(crate) const PINNED_NAME: &str = "pinned.quorate.invalid";
+
 const DAMAGED: &str = "is not valid PEM: a section is damaged or cut short";
 
 /// Reads at least one certificate from the file that `flag` names.

@@ -10,12 +10,14 @@
 
 mod backup;
 mod banner;
+mod bind_failure;
 pub(crate) mod config;
 mod default_dir;
 mod discovery;
 mod event_log;
 mod options;
 mod policy;
+mod read_only;
 mod recovery;
 mod role;
 pub(crate) mod runtime;
@@ -58,6 +60,9 @@ pub(crate) const GROUP_NOTE: &str = "group";
 /// The note that holds the fingerprint of the peer's TLS certificate.
 pub(crate) const CERTIFICATE_NOTE: &str = "http-certificate";
 
+const RESTART: &str =
+    "fix that cause and start the peer again; `quorate up --help` lists the options";
+
 /// Runs a peer until it is told to stop.
 pub(crate) fn run(args: UpArgs) -> Outcome {
     output::log::configure(args.log);
@@ -82,10 +87,11 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let tls = args.tls.load()?;
     let listener = bind(args.http).await?;
     let http = listener.local_addr();
-    let http = http.map_err(|error| no_address(args.http, &error))?;
+    let http = http.map_err(|error| bind_failure::http(args.http, &error))?;
     let given = given_secret(&args.peer, args.key_file.as_deref())?;
     // The files above may be pipes, and a signal must end a process that waits for one.
     let mut signals = Signals::install()?;
+    tls.iter().for_each(Tls::follow_renewals);
     let network = build(&args, &name, http, tls.as_ref(), given.as_ref()).await?;
     let secret = match given {
         Some(secret) => secret,
@@ -113,6 +119,9 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     discovery::monitor(&network, group, policy);
     if let Some(found) = network.recovery() {
         recovery::report(found, &log);
+    }
+    if given.is_none() && args.data_dir.is_none() {
+        default_dir::name_others(&network, &secret, &log);
     }
     if let Some(warning) = &app.backup_warning {
         event(Level::Warn, &format!("backup: {warning}"));
@@ -213,29 +222,7 @@ pub(crate) fn given_secret(
 
 async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
     let bound = TcpListener::bind(address).await;
-    bound.map_err(|error| no_address(address, &error))
-}
-
-fn no_address(address: SocketAddr, error: &std::io::Error) -> Failure {
-    let (code, hint) = if error.kind() == std::io::ErrorKind::AddrInUse {
-        let hint = "another process is using the port: choose another, or any free port with \
-            --http 127.0.0.1:0";
-        (Code::Locked, hint)
-    } else {
-        let hint = "use an address of this machine, such as --http 127.0.0.1:0";
-        (Code::Failed, hint)
-    };
-    let message = format!("cannot serve HTTP on {address}: {error}");
-    Failure::new(code, message, hint)
-}
-
-/// Tells whether it came down to an address that somebody else has.
-fn is_taken(error: &(dyn std::error::Error + 'static)) -> bool {
-    let mut causes = std::iter::successors(Some(error), |error| error.source());
-    causes.any(|cause| {
-        let cause = cause.downcast_ref::<std::io::Error>();
-        cause.is_some_and(|cause| cause.kind() == std::io::ErrorKind::AddrInUse)
-    })
+    bound.map_err(|error| bind_failure::http(address, &error))
 }
 
 /// Tells the clients on this machine where the peer serves HTTP, and with which certificate.
@@ -261,10 +248,16 @@ async fn build(
     tls: Option<&Tls>,
     secret: Option<&[u8; 32]>,
 ) -> Result<Network, Failure> {
+    let is_isolated = read_only::prevents_rendezvous(args).await;
     let builder = || {
         let builder = Network::builder(name)
             .tuning(args.profile.tuning())
             .note(GROUP_NOTE, &args.group);
+        let builder = if is_isolated {
+            builder.without_rendezvous()
+        } else {
+            builder
+        };
         let builder = note_http(builder, http, tls);
         let builder = crate::ticket::note_secret(builder, args, name, secret);
         discovery::apply(args, builder)
@@ -281,15 +274,7 @@ async fn build(
         }
     };
     built.map_err(|error| match error {
-        BuildError::Bind(error) => Failure::new(
-            if is_taken(&error) {
-                Code::Locked
-            } else {
-                Code::Failed
-            },
-            discovery::cannot_listen(args, &error),
-            "choose another port, or any free one with --listen 127.0.0.1:0",
-        ),
+        BuildError::Bind(error) => bind_failure::peers(args, &error),
         BuildError::Rendezvous(error) => no_rendezvous(&error),
         BuildError::DataDir(error) => data_dir::failure(&error),
         in_use @ BuildError::IdentityInUse { .. } => Failure::new(
@@ -297,7 +282,7 @@ async fn build(
             in_use.to_string(),
             "stop the other process first",
         ),
-        other => Failure::new(Code::Failed, with_causes(&other), "try again"),
+        other => Failure::new(Code::Failed, with_causes(&other), RESTART),
     })
 }
 
@@ -306,7 +291,7 @@ pub(crate) fn no_rendezvous(error: &impl std::error::Error) -> Failure {
     Failure::new(
         Code::Failed,
         format!("cannot discover local peers: {}", with_causes(error)),
-        "fix the directory, or set XDG_RUNTIME_DIR to a private directory",
+        "fix the directory, or set XDG_RUNTIME_DIR to a private directory that is writable",
     )
 }
 
@@ -338,6 +323,6 @@ async fn open(
         OpenError::NobodyExpected | OpenError::TooManyExpected { .. } => {
             Failure::usage(error.to_string(), "use --expect with another number")
         }
-        other => Failure::new(Code::Failed, with_causes(&other), "try again"),
+        other => Failure::new(Code::Failed, with_causes(&other), RESTART),
     })
 }

@@ -30,13 +30,39 @@ pub(super) struct ErrorBody {
 impl ErrorBody {
     /// Returns the failure to report. The text may quote stored data, so it is escaped.
     pub(super) fn failure(&self, code: Code) -> Failure {
-        Failure::new(
-            code,
-            escape::inert(&self.message),
-            escape::inert(&self.hint),
-        )
+        let reword = |hint: String, (http, command): &(&str, &str)| hint.replace(http, command);
+        let hint = COMMAND_TERMS.iter().fold(self.hint.clone(), reword);
+        Failure::new(code, escape::inert(&self.message), escape::inert(&hint))
     }
 }
+
+/// Steps that a peer words for HTTP clients, and the same steps for users of the command. The
+/// command rewords them, so that the hints of every release are covered.
+const COMMAND_TERMS: [(&str, &str); 9] = [
+    (
+        "read the key before you retry, or send writes with an idempotency key (Quorate-Request) \
+         to make retries safe",
+        "run `quorate status` to see whether the group has a quorum; once it has, check the \
+         result before you retry, such as with `quorate get KEY`",
+    ),
+    ("raise timeout_ms", "raise --timeout-ms"),
+    (" or POST /v1/leases", ""),
+    ("GET /v1/checkpoint_status", "`quorate checkpoint list DIR`"),
+    ("GET /v1/checkpoints", "`quorate checkpoint list DIR`"),
+    (", which sends {\"dissolve\":true}", ""),
+    (
+        "send `Authorization: Bearer TOKEN`, or pass --http-token-file FILE",
+        "pass --http-token-file FILE with the token that the peer was started with",
+    ),
+    (
+        "read the state again, then watch from the Quorate-Cursor of that response",
+        "run `quorate export`, then `quorate watch --from CURSOR` with the cursor that it reports",
+    ),
+    (
+        "start again from the Quorate-Cursor of this response",
+        "use a cursor of this group, such as the one that `quorate export` reports",
+    ),
+];
 
 /// Takes the rest of an answer, of at most `most` bytes.
 pub(super) async fn take(response: Response<Incoming>, most: usize) -> Result<Answer, Failure> {

@@ -2,6 +2,7 @@
 //!
 //! A client reaches a local peer at a loopback address, which a certificate rarely names. The
 //! peer's rendezvous record, which only the same user can write, therefore pins its certificate.
+//! The pin outlasts a renewal: see [`pem::PINNED_NAME`].
 
 use std::{
     fmt, io,
@@ -84,6 +85,8 @@ impl Trust {
         stream: TcpStream,
     ) -> Result<TlsStream<TcpStream>, Failure> {
         let handshake = async {
+            let is_pinned = matches!(**self, Self::Pinned(_));
+            let host = if is_pinned { pem::PINNED_NAME } else { host };
             let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
             let config = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))
                 .with_safe_default_protocol_versions()
@@ -126,7 +129,7 @@ fn explain(error: &io::Error) -> (String, &'static str) {
         ),
         Some(Error::InvalidCertificate(_)) => (
             error.to_string(),
-            "check this machine's clock, or renew the certificate and restart the peer",
+            "check this machine's clock, or replace the peer's certificate with a renewed one",
         ),
         _ => (
             format!("the TLS handshake failed: {error}"),

@@ -79,7 +79,7 @@ async fn leave_and_stop(app: &App, dissolve: bool, timeout: Duration) -> Result<
         _ => ApiError::not_done(
             app.why(),
             "timed out before the remaining voters committed the removal; it may still complete",
-            "start another peer first; `quorate members` shows which voters are connected",
+            "run `quorate status` to see which voters are missing, start them, and retry",
         ),
     })?;
     app.left.notify_one();

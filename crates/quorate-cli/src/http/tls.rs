@@ -1,20 +1,34 @@
-//! TLS for the HTTP API: the options, the certificate and the handshake.
+//! TLS for the HTTP API: the options, the certificate, its renewal and the handshake.
 
 use std::{
     fmt,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, PoisonError, RwLock},
 };
 
 use clap::Args;
-use rustls::{Error, InconsistentKeys, ServerConfig, crypto::ring};
+use rustls::{
+    Error, InconsistentKeys, ServerConfig,
+    crypto::ring,
+    server::{ClientHello, ResolvesServerCert},
+    sign::CertifiedKey,
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    time::timeout,
+    task::spawn_blocking,
+    time::{sleep, timeout},
 };
 use tokio_rustls::TlsAcceptor;
 
-use crate::{limits::HANDSHAKE_TIME, outcome::Failure, output, pem};
+use crate::{
+    limits::{CERTIFICATE_POLL, HANDSHAKE_TIME},
+    outcome::Failure,
+    output::{
+        self,
+        log::{Level, event},
+    },
+    pem,
+};
 
 use super::socket::Socket;
 
@@ -28,6 +42,8 @@ const HANDSHAKE: u8 = 0x16;
 #[derive(Debug, Args)]
 pub(crate) struct TlsOptions {
     /// Serve HTTPS with the certificate chain in this PEM file, the peer's certificate first.
+    ///
+    /// The peer loads a renewed certificate and key by itself, within a few seconds.
     #[arg(long, value_name = "FILE", requires = "http_tls_key")]
     http_tls_cert: Option<PathBuf>,
     /// The PEM file that holds the private key of --http-tls-cert.
@@ -39,8 +55,18 @@ pub(crate) struct TlsOptions {
 #[derive(Clone)]
 pub(crate) struct Tls {
     acceptor: TlsAcceptor,
+    certificates: Arc<Certificates>,
     /// See [`pem::fingerprint`].
     pub(crate) fingerprint: String,
+}
+
+#[derive(Debug)]
+struct Certificates {
+    cert_path: PathBuf,
+    key_path: PathBuf,
+    /// The certificate at the start, for [`pem::PINNED_NAME`].
+    first: Arc<CertifiedKey>,
+    current: RwLock<Arc<CertifiedKey>>,
 }
 
 /// A connection with or without TLS.
@@ -72,19 +98,85 @@ impl TlsOptions {
         let (Some(cert_path), Some(key_path)) = (&self.http_tls_cert, &self.http_tls_key) else {
             return Ok(None);
         };
-        let chain = pem::certificates(CERT, cert_path)?;
-        let key = pem::private_key(KEY, key_path)?;
-        let fingerprint = chain.first().map(pem::fingerprint).unwrap_or_default();
+        let first = read(cert_path, key_path)?;
+        let fingerprint = first.cert.first().map(pem::fingerprint).unwrap_or_default();
+        let certificates = Arc::new(Certificates {
+            cert_path: cert_path.clone(),
+            key_path: key_path.clone(),
+            current: RwLock::new(Arc::clone(&first)),
+            first,
+        });
+        let resolver = Arc::clone(&certificates);
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
-            .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key));
+            .map(|builder| builder.with_no_client_auth().with_cert_resolver(resolver));
         let mut config = config.map_err(|error| unusable(&error, cert_path, key_path))?;
         config.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         warn_if_public(key_path);
         Ok(Some(Tls {
             acceptor: Arc::new(config).into(),
+            certificates,
             fingerprint,
         }))
+    }
+}
+
+impl Tls {
+    /// Loads renewed files for as long as the runtime runs.
+    pub(crate) fn follow_renewals(&self) {
+        ignore_reload_signal();
+        let certificates = Arc::clone(&self.certificates);
+        tokio::spawn(async move {
+            let mut failures = 0_u64;
+            loop {
+                sleep(CERTIFICATE_POLL).await;
+                let certificates = Arc::clone(&certificates);
+                let Ok(Err(failure)) = spawn_blocking(move || certificates.renew()).await else {
+                    failures = 0;
+                    continue;
+                };
+                failures += 1;
+                // One failure is normal between the replacement of the two files.
+                if failures == 2 {
+                    let Failure { message, hint, .. } = failure;
+                    let text = format!("still serving the previous certificate: {message}; {hint}");
+                    event(Level::Warn, &text);
+                }
+            }
+        });
+    }
+}
+
+impl Certificates {
+    fn current(&self) -> Arc<CertifiedKey> {
+        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn renew(&self) -> Result<(), Failure> {
+        // A pipe can be read only once, and a key may be deleted on purpose after the start.
+        if !self.cert_path.is_file()
+            || !self.key_path.is_file()
+            || pem::certificates(CERT, &self.cert_path)? == self.current().cert
+        {
+            return Ok(());
+        }
+        let renewed = read(&self.cert_path, &self.key_path)?;
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = renewed;
+        let path = self.cert_path.display();
+        event(
+            Level::Info,
+            &format!("loaded a renewed certificate from {path}"),
+        );
+        Ok(())
+    }
+}
+
+impl ResolvesServerCert for Certificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(match hello.server_name() {
+            Some(pem::PINNED_NAME) => Arc::clone(&self.first),
+            _ => self.current(),
+        })
     }
 }
 
@@ -114,6 +206,27 @@ pub(super) async fn accept(tls: Option<Tls>, socket: Socket) -> Accepted {
     };
     let accepted = timeout(HANDSHAKE_TIME, Box::pin(handshake)).await;
     accepted.unwrap_or(Accepted::Failed)
+}
+
+fn read(cert_path: &Path, key_path: &Path) -> Result<Arc<CertifiedKey>, Failure> {
+    let chain = pem::certificates(CERT, cert_path)?;
+    let key = pem::private_key(KEY, key_path)?;
+    let pair = CertifiedKey::from_der(chain, key, &ring::default_provider());
+    pair.map(Arc::new)
+        .map_err(|error| unusable(&error, cert_path, key_path))
+}
+
+/// Keeps the SIGHUP of a renewal hook from ending the peer. On a terminal, SIGHUP still ends it.
+fn ignore_reload_signal() {
+    #[cfg(unix)]
+    {
+        use std::io::{IsTerminal as _, stderr, stdin, stdout};
+        use tokio::signal::unix::{SignalKind, signal};
+        if !(stdin().is_terminal() || stdout().is_terminal() || stderr().is_terminal()) {
+            // The handler stays installed.
+            drop(signal(SignalKind::hangup()));
+        }
+    }
 }
 
 fn unusable(error: &Error, cert_path: &Path, key_path: &Path) -> Failure {

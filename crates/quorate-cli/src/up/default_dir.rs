@@ -30,10 +30,13 @@ use crate::{
     ticket,
 };
 
-use super::stored_secret;
+use super::{event_log::EventLog, stored_secret};
 
 /// The file that is locked by the peer whose turn it is to choose.
 const LOCK: &str = "lock";
+
+/// How many directories of other groups are named.
+const NAMED: usize = 5;
 
 /// Returns where the directories of a group's peers are.
 pub(super) fn of_group(network: &str, group: &str) -> Result<PathBuf, Failure> {
@@ -91,6 +94,33 @@ pub(super) async fn build(
         }
     }
     unreachable!("there is always another number")
+}
+
+/// Names the idle directories beside the peer's own that have another secret. A peer that was given
+/// no secret takes the first directory, which may be of an older group than the user has in mind.
+pub(super) fn name_others(network: &Network, secret: &[u8; 32], log: &EventLog) {
+    let Some((own, place)) = network
+        .recovery()
+        .and_then(|it| Some((&it.path, it.path.parent()?)))
+    else {
+        return;
+    };
+    let newest_first = used(place).into_iter().rev();
+    let others: Vec<String> = newest_first
+        .map(|number| place.join(number.to_string()))
+        .filter(|it| stored_secret::is_of_another(it, secret).unwrap_or_default())
+        .filter(|it| !data_dir::is_in_use(it))
+        .take(NAMED)
+        .map(|it| format!("--data-dir {}", it.display()))
+        .collect();
+    if !others.is_empty() {
+        log.line(format!(
+            "using {}, but this machine also has data of a group with the same name and another \
+             secret; to resume that group instead, stop this peer and add {}",
+            own.display(),
+            others.join(" or ")
+        ));
+    }
 }
 
 /// Returns the numbers of the directories that are there. They come first: where one was moved

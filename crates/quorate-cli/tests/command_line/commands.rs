@@ -121,7 +121,7 @@ fn a_watch_prints_changes_until_it_has_enough() {
     let rest = json!({"change": "put", "key": "b", "value": "dHdvCg==", "cursor": line["cursor"]});
     assert_eq!(line, rest);
     let foreign = format!("{}/1/1", "0".repeat(32));
-    run(&["watch", "--from", &foreign]).fails(6, "history", "Quorate-Cursor");
+    run(&["watch", "--from", &foreign]).fails(6, "history", "`quorate export`");
 }
 
 #[test]

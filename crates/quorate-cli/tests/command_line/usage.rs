@@ -4,6 +4,7 @@
 mod blocked_output;
 mod configuration;
 mod failover;
+mod hints;
 mod secrets;
 mod spellings;
 mod tls;

@@ -158,3 +158,24 @@ fn unfinished_handshakes_count_towards_the_connection_limit() {
     });
     settles("the slots are free", || world.run(&["status"]).well());
 }
+
+#[test]
+fn a_renewed_certificate_is_served_and_a_mismatched_one_is_not() {
+    let world = World::new();
+    let (cert, key) = self_signed(&world, "peer", &parameters(true));
+    let old = world.secret("old", &std::fs::read_to_string(&cert).unwrap());
+    let peer = serve(world.command(&arguments(&cert, &key)));
+    let url = format!("https://localhost:{}", peer.http.port());
+    let status = |ca: &str| world.run(&["status", "--http", &url, "--http-ca-file", ca]);
+    let (new_cert, new_key) = self_signed(&world, "new", &parameters(true));
+    std::fs::rename(new_cert, &cert).unwrap();
+    peer.wait_line(|line| line.contains("still serving the previous certificate"));
+    status(&old).code(0);
+    std::fs::rename(new_key, &key).unwrap();
+    peer.signal("HUP");
+    peer.wait_line(|line| line.contains("loaded a renewed certificate"));
+    status(&cert).code(0);
+    status(&old).code(1);
+    // A local client still has the fingerprint from the start.
+    world.run(&["status"]).code(0);
+}
