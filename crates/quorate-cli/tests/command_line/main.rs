@@ -15,6 +15,7 @@ mod checkpoints;
 mod commands;
 mod data_dir;
 mod demo;
+mod deployment;
 mod discovery;
 mod functions;
 mod groups;

@@ -48,7 +48,8 @@ use crate::{
 /// | `quorate_backup_restorable_index` | group | Newest index that can be restored |
 /// | `quorate_backup_segment_index`, `_snapshot_index` | group | Positions of these workers |
 /// | `quorate_backup_configuration_index` | group | Index of the newest configuration record |
-/// | `quorate_backup_lag_entries`, `_lag_milliseconds` | group | Applied but not restorable |
+/// | `quorate_backup_lag_entries`, `_lag_seconds` | group | Applied but not restorable |
+/// | `quorate_backup_lag_milliseconds` | group | The same age in milliseconds |
 /// | `quorate_backup_gaps` | group | Ranges of the history that cannot be restored |
 /// | `quorate_backup_failures_total`, `_uploaded_bytes_total` | group | Failures, and uploads |
 /// | `endpoint_...` | | The metrics of the iroh endpoint |

@@ -24,6 +24,8 @@ pub(crate) struct BackupMetrics {
     pub(crate) lag_entries: Family<OfGroup, Gauge>,
     /// Age of the oldest applied entry that cannot be restored yet
     pub(crate) lag_milliseconds: Family<OfGroup, Gauge>,
+    /// The same age in whole seconds, the base unit that Prometheus expects
+    pub(crate) lag_seconds: Family<OfGroup, Gauge>,
     /// Ranges of the history that cannot be restored
     pub(crate) gaps: Family<OfGroup, Gauge>,
     /// 1 while an upload fails, the store lacks objects, or the group's log is not the stored one

@@ -66,6 +66,7 @@ impl Context {
             ),
             (&metrics.lag_entries, number(status.lag_entries)),
             (&metrics.lag_milliseconds, number(status.lag.as_millis())),
+            (&metrics.lag_seconds, number(status.lag.as_secs())),
             (&metrics.gaps, number(status.gaps)),
             (&metrics.failing, status.failure.is_some().into()),
         ] {
