@@ -7,10 +7,16 @@
 
 #[path = "book/exchange.rs"]
 mod exchange;
+#[path = "book/first_programs.rs"]
+mod first_programs;
 #[path = "book/openapi.rs"]
 mod openapi;
 #[path = "book/program.rs"]
 mod program;
+#[path = "book/quick_start_program.rs"]
+mod quick_start_program;
+#[path = "book/readme_program.rs"]
+mod readme_program;
 
 use std::{
     collections::BTreeSet,
@@ -249,6 +255,18 @@ fn the_quick_start_can_be_followed() {
     found.retain(|word| word != "learners");
     assert_eq!(found, until_peers(&shown));
 
+    run_in_order(&home, &page);
+}
+
+#[test]
+fn the_commands_of_the_quick_start_work_with_one_peer() {
+    let home = Home::new();
+    let peer = home.up(&[]);
+    peer.ready();
+    run_in_order(&home, &page("quick-start.md"));
+}
+
+fn run_in_order(home: &Home, page: &str) {
     let (_, run) = page.split_once("<!-- run in order -->\n").unwrap();
     let all = &transcripts(run)[0];
     let mut lines = vec![format!("$ {}", all.command)];
