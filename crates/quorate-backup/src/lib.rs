@@ -26,8 +26,8 @@
 //! - A deleted name is never used again, because a garbage collection starts a new generation. A
 //!   delete that arrives late cannot remove a live object.
 //! - A [`Writer`] never deletes. Only [`Reader::prune`] and [`Reader::compact`] do.
-//! - The lease never depends on a wall clock. If stored times are in doubt, a prune keeps and a plan
-//!   refuses.
+//! - The lease never depends on a wall clock. If stored times are in doubt, a prune keeps and a
+//!   plan refuses.
 //! - Invalid bytes cause an error that names the object, and no allocation beyond [`limits`].
 //!
 //! Start with [`StoreConfig`], then open a [`Reader`] or a [`Writer`].

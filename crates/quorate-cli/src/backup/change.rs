@@ -18,7 +18,7 @@ use super::{
 use crate::{
     escape,
     outcome::{Code, Failure},
-    output::{self, OutputArgs, columns},
+    output::{self, Format, OutputArgs, columns},
     secret_file,
     words::{self, parse},
 };
@@ -125,6 +125,11 @@ pub(super) async fn prune(args: PruneArgs) -> Result<(), Failure> {
     let reader = args.store.open().await?;
     let result = &reader.prune(&retention, dry_run).await?;
     note_versioning(&reader);
+    if args.output.format() == Format::Table {
+        for warning in &result.warnings {
+            output::say(format_args!("warning: {warning}"));
+        }
+    }
     if args.keep_last.is_none() && args.keep_for.is_none() {
         output::say("note: without --keep-last or --keep-for, every restorable point stays");
     }
