@@ -169,8 +169,7 @@ impl Reader {
         Ok(plan)
     }
 
-    /// Plans a restore to `time` from the first history that covers it, or else from the first one
-    /// that ends before it.
+    /// Plans a restore to `time` from the most preferred history that covers it or ends before it.
     async fn plan_time(
         &self,
         catalog: &Catalog,
@@ -179,12 +178,10 @@ impl Reader {
     ) -> Result<Plan> {
         // A time in the future shows that this machine's clock is no measure for the stored ones.
         let now = Some((self.clock.0)()).filter(|now| time <= *now + limits::CLOCK_TOLERANCE);
-        let (mut histories, mut ended) = (catalog.by_preference(), None::<(&History, Plan)>);
+        let mut histories = catalog.by_preference();
         histories.retain(|it| id.is_none_or(|id| id == it.info.id));
-        for history in histories {
-            if ended.as_ref().is_some_and(|it| it.0.supersedes(history)) {
-                continue;
-            }
+        let preferred = catalog.history(id)?;
+        for history in &histories {
             let mut timeline = Timeline::new(history, now);
             self.add_marks(history, &mut timeline, time).await?;
             let (reading, is_last) = match timeline.locate(time) {
@@ -209,22 +206,28 @@ impl Reader {
                                the restored state";
                 plan.warnings.push(warning.to_owned());
             }
+            if history.info.network != preferred.info.network {
+                let network = &history.info.network;
+                let warning = format!("only a history of the network {network:?} has that time");
+                plan.warnings.push(warning);
+            }
             let next = reading.index.next();
             if reading.time == time || !history.spans(next, next).is_empty() {
                 return Ok(plan);
             }
-            if is_last && now.is_some() && ended.is_none() {
+            // The time may belong to a newer history that was pruned or not yet backed up.
+            let had_begun = |it: &&History| {
+                it.supersedes(history) && it.created().is_some_and(|created| created <= time)
+            };
+            if is_last && now.is_some() && !histories.iter().any(had_begun) {
                 plan.warnings.push(format!(
                     "the backup ends at {}, and cannot show whether the group had later writes",
                     text(reading.time)
                 ));
-                ended = Some((history, plan));
+                return Ok(plan);
             }
         }
-        let ranges = catalog.history(id)?.ranges();
-        ended
-            .map(|it| it.1)
-            .ok_or_else(|| out_of_range(text(time), &ranges))
+        Err(out_of_range(text(time), &preferred.ranges()))
     }
 
     /// Adds the marks of the segments in which the timeline passes `time`.

@@ -44,20 +44,17 @@ pub(crate) enum Note {
     },
 }
 
-impl Note {
-    fn last(&self) -> Index {
-        match self {
-            Self::Step { after, .. } => after.index,
-            Self::Late { last, .. } => *last,
-        }
-    }
-}
-
 fn parse(text: &str) -> Vec<Note> {
     serde_json::from_str(text).unwrap_or_default()
 }
 
 impl History {
+    fn earliest_time(&self) -> Time {
+        let snapshots = self.snapshots.iter().map(|it| it.about.created);
+        let log = self.log.iter().flat_map(ends).map(|it| it.time);
+        snapshots.chain(log).min().unwrap_or(Time::MAX_UTC)
+    }
+
     /// Returns the attribute that adds `notes`, or `None` if they are stored. An attribute cannot
     /// be removed, so the name of one whose entries were pruned is used again.
     pub(crate) fn attribute_for(&self, notes: &[Note]) -> Option<BTreeMap<String, String>> {
@@ -66,12 +63,14 @@ impl History {
             return None;
         }
         let oldest = self.log.first().map_or(Index(0), |span| span.first.index);
+        let earliest = self.earliest_time();
+        let is_obsolete = |note: &Note| match note {
+            Note::Step { before, after } => after.index < oldest && before.time <= earliest,
+            Note::Late { last, .. } => *last < oldest,
+        };
         let is_free = |name: &String| {
             let notes = stored.get(name).map(|text| parse(text));
-            notes
-                .unwrap_or_default()
-                .iter()
-                .all(|it| it.last() < oldest)
+            notes.unwrap_or_default().iter().all(is_obsolete)
         };
         let name = (0_u64..).map(|n| format!("{NOTES}{n}")).find(is_free)?;
         Some([(name, text)].into())
@@ -115,10 +114,16 @@ impl Timeline {
             index: it.index(),
             time: it.about.created,
         }));
+        let earliest = history.earliest_time();
         for note in &timeline.notes {
             if let Note::Step { before, after } = *note {
                 let is_stored = |it: &Reading| !history.spans(it.index, it.index).is_empty();
                 readings.extend([before, after].into_iter().filter(is_stored));
+                // A pruned reading still contradicts the earlier times that were stored after it.
+                let is_pruned = !is_stored(&before) && Some(before.index) <= history.log_end();
+                if is_pruned && earliest < before.time && before.time <= timeline.latest {
+                    readings.push(before);
+                }
             }
         }
         timeline.add(
@@ -206,9 +211,13 @@ impl Timeline {
         }
         match self.late_since(lower.index.next()) {
             _ if upper.is_none() => Located::AfterEnd(lower),
-            Some((last, since))
+            Some((mut last, since))
                 if time > since.unwrap_or_default().max(lower.time) + CLOCK_TOLERANCE =>
             {
+                // Each segment has a note of its own.
+                while let Some((later, _)) = self.late_since(last.next()) {
+                    last = later;
+                }
                 let reason = "the writer of the backup was stopped or cut off then";
                 Located::Uncertain(reason, lower.index, last)
             }

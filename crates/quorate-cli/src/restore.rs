@@ -179,7 +179,7 @@ async fn with_intact_point(
     if let Ok(Some(Index(index))) = intact {
         failure.hint = format!(
             "the newest point whose objects are all there is index {index}; to restore it without \
-             the later writes, pass `--history {} --to-index {index}`",
+             any later write, pass `--history {} --to-index {index}`",
             history.short()
         );
     }

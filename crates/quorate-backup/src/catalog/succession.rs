@@ -5,6 +5,7 @@
 //! drill or a renamed group, and is never compared.
 
 use super::{Catalog, history::History};
+use crate::Time;
 
 /// The attribute with the number of histories that the store had before a history's first lease.
 pub(crate) const SEQUENCE: &str = "quorate.sequence";
@@ -23,6 +24,12 @@ impl History {
         let began = |it: &Self| it.ranges().first().map(|range| range.first_time);
         let is_new_group = other.number(EPOCH) == Some(0) && began(other) > began(self);
         self.number(EPOCH) > other.number(EPOCH) && !is_new_group
+    }
+
+    /// Returns the time at which the history was restored or recovered, which its epoch shows.
+    pub(crate) fn created(&self) -> Option<Time> {
+        let millis = self.number(EPOCH).filter(|epoch| *epoch > 0)?;
+        Time::from_timestamp_millis(millis.try_into().ok()?)
     }
 
     /// Returns true if this history has replaced `other`.
@@ -44,13 +51,19 @@ impl Catalog {
         histories.find(|it| it.supersedes(history) && it.restorable_index().is_some())
     }
 
-    /// Returns the restorable histories in the order in which a restore prefers them.
+    /// Returns the restorable histories in the order in which a restore prefers them: the network
+    /// that held the lease last comes first, and within a network the newest history.
     pub(crate) fn by_preference(&self) -> Vec<&History> {
         let histories = self.histories.iter().rev();
         let restorable = Vec::from_iter(histories.filter(|it| it.restorable_index().is_some()));
         let successors = |it: &&History| restorable.iter().filter(|new| new.supersedes(it)).count();
         let mut sorted = restorable.clone();
-        sorted.sort_by_cached_key(successors);
+        let network = |of: &History| {
+            restorable
+                .iter()
+                .position(|it| it.info.network == of.info.network)
+        };
+        sorted.sort_by_cached_key(|it| (network(it), successors(it)));
         sorted
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use chrono::TimeDelta;
-use quorate_core::Index;
+use quorate_core::{GenesisId, Index};
 use serde::Serialize;
 
 use super::Deleted;
@@ -36,6 +36,9 @@ pub struct Retention {
     pub keep_for: Option<Duration>,
     /// Keeps all segments, for recovery from history.
     pub keep_log: bool,
+    /// Removes every point of this history, whatever the rules say. The history must not have pins,
+    /// be the default source of a restore, or be the last one that held the lease.
+    pub drop_history: Option<GenesisId>,
 }
 
 /// The result of a prune, or of its dry run.
@@ -94,7 +97,7 @@ impl Reader {
     /// back. A dry run writes nothing. A prune may run beside the writer, and may be interrupted.
     ///
     /// # Errors
-    /// A kept object is missing or damaged, or the store fails.
+    /// A kept object is missing or damaged, the history to drop is in use, or the store fails.
     pub async fn prune(&self, retention: &Retention, dry_run: bool) -> Result<Pruned> {
         let reader = self.uncached();
         reader.refresh().await?;
@@ -116,6 +119,9 @@ impl Reader {
     ) -> Result<Pruned> {
         let (mut after, mut rewrites) = (catalog.clone(), Vec::new());
         let mut must_read = BTreeSet::new();
+        retention
+            .drop_history
+            .map_or(Ok(()), |id| check_drop(catalog, id))?;
         for (history, pruned) in catalog.histories.iter().zip(&mut after.histories) {
             let rewrite = self.plan_prune(catalog, history, retention).await?;
             if !rewrite.is_empty() {
@@ -177,6 +183,9 @@ impl Reader {
 
     /// Returns the index from which everything stays: that of a snapshot, or 0.
     async fn horizon(&self, history: &History, retention: &Retention) -> Result<Index> {
+        if retention.drop_history == Some(history.info.id) {
+            return Ok(Index(u64::MAX));
+        }
         let nth_newest = |count: usize| history.snapshots.iter().rev().nth(count.max(1) - 1);
         let by_count = retention
             .keep_last
@@ -231,7 +240,7 @@ impl Reader {
         );
         let snapshots = history.snapshots.iter().map(Snapshot::index);
         rewrite.removed_snapshots = snapshots.filter(|it| !kept.has_snapshot(*it)).collect();
-        if retention.keep_log {
+        if retention.keep_log && retention.drop_history != Some(history.info.id) {
             return Ok(rewrite);
         }
         for span in history.spans(Index(0), kept.horizon) {
@@ -247,4 +256,23 @@ impl Reader {
         }
         Ok(rewrite)
     }
+}
+
+fn check_drop(catalog: &Catalog, id: GenesisId) -> Result<()> {
+    let history = catalog.history(Some(id))?;
+    let mut in_use = catalog
+        .history(None)
+        .into_iter()
+        .chain(catalog.histories.last());
+    let reason = if in_use.any(|it| it.info.id == id) {
+        "it is the newest one, or the last that wrote to the store"
+    } else if !history.pins.is_empty() {
+        "it has pins"
+    } else {
+        return Ok(());
+    };
+    let id = id.short();
+    Err(StoreError::Invalid(format!(
+        "cannot drop history {id}: {reason}"
+    )))
 }

@@ -85,8 +85,10 @@ async fn the_skew_between_two_writers_is_no_error() {
 async fn a_time_before_a_late_mark_is_refused() {
     let writer = fill(&Memory::new().config(), 10).await;
     let marks = [Mark::new(Index(12), time(500)).late(Some(time(100)))];
-    let entries = vec![entry(11), entry(12)];
-    writer.append(Index(11), entries, &marks).await.unwrap();
+    for index in [11, 12] {
+        let appended = writer.append(Index(index), vec![entry(index)], &marks);
+        appended.await.unwrap();
+    }
     let reader = writer.reader();
     assert_eq!(restore(&reader, Target::Time(time(99))).await.unwrap(), 10);
     let refused = restore(&reader, Target::Time(time(300))).await.unwrap_err();
@@ -132,4 +134,20 @@ async fn a_prune_by_age_keeps_what_a_wrong_clock_makes_look_old() {
     assert_eq!(first_kept(30..31, year, NOW).await, (15, 1));
     assert_eq!(first_kept(30..31, year, 2 * YEAR).await, (15, 0));
     assert_eq!(first_kept(18..27, -5_000, NOW).await, (1, 1));
+}
+
+#[tokio::test]
+async fn a_prune_does_not_remove_the_evidence_of_a_step() {
+    let stored = [5_010, 5_020, 30, 40, 50, 60, 5_070, 5_080].map(time);
+    let reader = store(&Memory::new(), &stored).await.reader();
+    let mut retention = Retention::default();
+    retention.keep_last = Some(1);
+    reader.prune(&retention, false).await.unwrap();
+    assert_eq!(ranges(&reader), [(5, 8)]);
+    let refused = restore(&reader, Target::Time(time(5_015))).await;
+    assert!(matches!(refused, Err(StoreError::UncertainTime { .. })));
+    assert_eq!(
+        restore(&reader, Target::Time(time(5_075))).await.unwrap(),
+        7
+    );
 }

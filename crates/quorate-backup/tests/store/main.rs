@@ -7,6 +7,7 @@ mod clocks;
 mod faults;
 mod fencing;
 mod format;
+mod histories;
 mod maintenance;
 mod model;
 mod reading;

@@ -103,7 +103,15 @@ pub(crate) struct HistoryArg {
 impl HistoryArg {
     /// Returns the chosen history, or `None` if the option was not given.
     pub(crate) fn resolve(&self, catalog: &Catalog) -> Result<Option<GenesisId>, Failure> {
-        let Some(typed) = &self.history else {
+        Self::find(self.history.as_deref(), catalog)
+    }
+
+    /// Returns the history whose id starts with `typed`, if that is given.
+    pub(super) fn find(
+        typed: Option<&str>,
+        catalog: &Catalog,
+    ) -> Result<Option<GenesisId>, Failure> {
+        let Some(typed) = typed else {
             return Ok(None);
         };
         let prefix = typed.trim().to_ascii_lowercase();

@@ -2,7 +2,10 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::{Args, builder::RangedU64ValueParser};
+use clap::{
+    Args,
+    builder::{NonEmptyStringValueParser, RangedU64ValueParser},
+};
 use quorate::{
     Index,
     backup::store::{BackupKey, History, Reader, Retention, StoreError},
@@ -44,6 +47,9 @@ pub(super) struct PruneArgs {
     /// Keep all segments, for `quorate history`, and remove only snapshots.
     #[arg(long)]
     keep_log: bool,
+    /// Remove every point of an older history, such as a drill or a damaged one.
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    drop_history: Option<String>,
     /// Show what would be removed, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -123,14 +129,27 @@ pub(super) async fn prune(args: PruneArgs) -> Result<(), Failure> {
     retention.keep_log = args.keep_log;
     let dry_run = args.dry_run;
     let reader = args.store.open().await?;
-    let result = &reader.prune(&retention, dry_run).await?;
+    retention.drop_history = HistoryArg::find(args.drop_history.as_deref(), &reader.catalog())?;
+    let result = &reader.prune(&retention, dry_run).await.map_err(|error| {
+        let is_object = matches!(
+            error,
+            StoreError::Missing { .. } | StoreError::Damaged { .. }
+        );
+        let mut failure = Failure::from(error);
+        if is_object {
+            failure.hint += "; a prune runs only if all that it keeps is intact, so keep less, \
+                             `unpin` a damaged point, or give up an older history with \
+                             --drop-history ID";
+        }
+        failure
+    })?;
     note_versioning(&reader);
     if args.output.format() == Format::Table {
         for warning in &result.warnings {
             output::say(format_args!("warning: {warning}"));
         }
     }
-    if args.keep_last.is_none() && args.keep_for.is_none() {
+    if args.keep_last.is_none() && args.keep_for.is_none() && args.drop_history.is_none() {
         output::say("note: without --keep-last or --keep-for, every restorable point stays");
     }
     show(args.output, &Body { dry_run, result }, || {

@@ -103,8 +103,11 @@ pub(super) async fn run(session: Arc<Session>) {
 /// Returns true if this member has a reason to poll the store often.
 fn is_active(session: &Session, writer: &Writer) -> bool {
     let (restorable, state) = (writer.position().restorable, session.state.borrow());
-    let takes_part = matches!(state.role, BackupRole::Writer | BackupRole::Standby { .. })
-        && !matches!(state.log_match, LogMatch::Diverged(_));
+    if state.role == BackupRole::AwaitingWrites || matches!(state.log_match, LogMatch::Diverged(_))
+    {
+        return false;
+    }
+    let takes_part = matches!(state.role, BackupRole::Writer | BackupRole::Standby { .. });
     let has_work = restorable < Some(state.group.applied)
         || (state.role == BackupRole::Writer && state.boundary.is_some());
     (takes_part && has_work) || writer.is_lease_contested()

@@ -59,9 +59,9 @@ pub(super) enum StepError {
     )]
     Diverged(Index),
     #[error(
-        "some points cannot be restored, because the store lacks {count} of their objects; the \
-         first: {first}; turn off whatever deletes them, and once a later write has caused a new \
-         snapshot, `quorate backup prune --keep-last 1` removes ALL older points"
+        "some points cannot be restored, because the store lacks at least {count} of their \
+         objects; the first: {first}; turn off whatever deletes them, and once a later write has \
+         caused a new snapshot, `quorate backup prune --keep-last 1` removes ALL older points"
     )]
     Unrestorable { count: usize, first: String },
 }

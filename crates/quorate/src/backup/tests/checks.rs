@@ -141,6 +141,9 @@ impl World {
         let timelines = self
             .model(plan.history.id)
             .timelines_with(plan.target, &keys);
+        let plain = reader.catalog().history(None).unwrap().info.id;
+        let is_drill = self.model(plan.history.id).is_drill && !self.model(plain).is_drill;
+        assert!(!is_drill || !plan.warnings.is_empty(), "rule 4: a drill");
         let is_unconfirmed = plan
             .warnings
             .iter()

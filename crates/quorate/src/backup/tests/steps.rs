@@ -27,7 +27,8 @@ impl World {
     pub(super) async fn step(&mut self) {
         let machine = self.pick(&self.members(self.current));
         match self.below(100) {
-            0..26 => self.write_some().await,
+            0..23 => self.write_some().await,
+            23..26 => Box::pin(self.pass_clock_error(machine)).await,
             26..32 => self.wait().await,
             32..38 => self.restart(machine).await,
             38..41 => self.stop_for_a_while(machine).await,
@@ -143,6 +144,20 @@ impl World {
         for machine in machines {
             self.machines[machine].clock.set_error(error);
         }
+    }
+
+    /// Writes through a whole clock error, and prunes, which may cut into the wrong period.
+    async fn pass_clock_error(&mut self, machine: usize) {
+        self.set_clock(machine).await;
+        self.write_some().await;
+        self.note("all clocks are right");
+        for machine in self.members(self.current) {
+            self.machines[machine].clock.set_error(TimeDelta::zero());
+        }
+        self.write_some().await;
+        elapse(600).await;
+        self.maintain().await;
+        self.check_some_times(3).await;
     }
 
     pub(super) async fn objects(&self) -> Vec<ObjectMeta> {
