@@ -49,6 +49,16 @@ fn parse(text: &str) -> Vec<Note> {
 }
 
 impl History {
+    /// Returns the reading that a new segment from `first` on follows.
+    pub(crate) fn reading_before(&self, first: Index) -> Option<Reading> {
+        let snapshot = self.snapshots.iter().rfind(|it| it.index() < first);
+        let snapshot = snapshot.map(|it| Reading {
+            index: it.index(),
+            time: it.about.created,
+        });
+        self.tip.as_ref().map(|tip| ends(tip)[1]).or(snapshot)
+    }
+
     fn earliest_time(&self) -> Time {
         let snapshots = self.snapshots.iter().map(|it| it.about.created);
         let log = self.log.iter().flat_map(ends).map(|it| it.time);
@@ -211,9 +221,7 @@ impl Timeline {
         }
         match self.late_since(lower.index.next()) {
             _ if upper.is_none() => Located::AfterEnd(lower),
-            Some((mut last, since))
-                if time > since.unwrap_or_default().max(lower.time) + CLOCK_TOLERANCE =>
-            {
+            Some((mut last, since)) if time > since.unwrap_or_default() + CLOCK_TOLERANCE => {
                 // Each segment has a note of its own.
                 while let Some((later, _)) = self.late_since(last.next()) {
                     last = later;

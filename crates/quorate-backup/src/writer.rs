@@ -22,7 +22,7 @@ use crate::{
     limits,
     reader::Reader,
     segment::{Chain, Mark, Segment},
-    timeline::{self, Note},
+    timeline::Note,
 };
 
 /// The progress of one history's backup, as the store records it.
@@ -186,7 +186,8 @@ impl Writer {
         loop {
             self.require_store().await?;
             let catalog = self.reader.catalog();
-            let (tip, generation) = (self.writable(&catalog)?.tip.clone(), catalog.generation);
+            let (history, generation) = (self.writable(&catalog)?, catalog.generation);
+            let (tip, previous) = (history.tip.clone(), history.reading_before(first));
             drop(catalog);
             let next = tip
                 .as_ref()
@@ -195,7 +196,6 @@ impl Writer {
             let Some(rest) = entries.get(stored..).filter(|rest| !rest.is_empty()) else {
                 break;
             };
-            let previous = tip.as_ref().map(|tip| timeline::ends(tip)[1]);
             let chain = match tip.filter(|tip| tip.last.index.next() == next) {
                 Some(tip) => tip.chain_out,
                 None => Chain::start(self.info.id, next),

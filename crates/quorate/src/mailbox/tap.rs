@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_core::{Body, Configuration, Entry, GenesisId, Index, Term};
+use quorate_core::{Body, Configuration, Entry, GenesisId, Index, Term, Time};
 use quorate_state::{Fork, Machine};
 use tokio::sync::oneshot;
 
@@ -53,6 +53,8 @@ pub(crate) struct Polled {
     pub(crate) group: GroupState,
     /// The state at the newest multiple of the interval that was passed since the last poll.
     pub(crate) boundary: Option<Forked>,
+    /// The time of the leader's last message, if this peer follows one.
+    pub(crate) leader_heard: Option<Time>,
 }
 
 /// The values from which a backup decides what to do.

@@ -226,7 +226,7 @@ fn abstention(session: &Session, writer: &Writer, delays: &mut Delays) -> Option
     if has_other && !group.has_writes && position.restorable.is_none() {
         return Some(BackupRole::AwaitingWrites);
     }
-    let is_cut_off = position.restorable.is_some() && resume(&position, group.base).is_none();
+    let is_cut_off = position.restorable.is_some() && resume(&position, state.base()).is_none();
     let since = delays.cut_off_since.unwrap_or_else(Instant::now);
     delays.cut_off_since = (is_cut_off && !writes && group.members > 1).then_some(since);
     let patience = session.context.options.lease_timeout.saturating_mul(2);

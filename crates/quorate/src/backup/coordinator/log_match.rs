@@ -4,6 +4,7 @@
 //! writes other entries at indexes that the store already has, even in the same terms. Appending
 //! them would make a restore give a state that never existed. A member therefore compares the
 //! store's hash chain with its own entries when it starts, and again before it takes the lease.
+//! If the two logs share no entry, the member leaves a gap and continues from a new snapshot.
 
 use quorate_backup::{Position, StoreError, Writer};
 use quorate_core::{Cursor, Index};
@@ -46,7 +47,11 @@ pub(super) async fn compare(session: &Session, writer: &Writer) -> Result<LogMat
         }
     }
     let link = writer.link_from(session.group().base).await?;
-    let Some((tip, (mut index, mut chain))) = tip.zip(link) else {
+    let overlap = tip.zip(link).filter(|(tip, link)| link.0 < tip.last.index);
+    let Some((tip, (mut index, mut chain))) = overlap else {
+        // Equal terms prove nothing, so a snapshot of this member's state must come first.
+        let resume_from = end.map_or(Index(0), Index::next);
+        session.state.send_modify(|it| it.resume_from = resume_from);
         return Ok(LogMatch::Same);
     };
     if writer.position().log != Some(tip.last.index) {
@@ -69,6 +74,7 @@ pub(super) async fn compare(session: &Session, writer: &Writer) -> Result<LogMat
         };
         (index, chain) = hashed;
     }
+    session.state.send_modify(|it| it.resume_from = Index(0));
     Ok(match chain == tip.chain_out {
         true => LogMatch::Same,
         false => LogMatch::Diverged(tip.last.index),

@@ -2,7 +2,7 @@
 
 use quorate_core::Index;
 
-use super::{Context, session::Session};
+use super::{Context, log_match::LogMatch, session::Session};
 use crate::{
     backup::status::{BackupFailure, BackupRole, BackupStatus},
     base::clock,
@@ -13,7 +13,12 @@ impl Context {
     /// Publishes the session's progress.
     pub(super) fn show(&self, session: &Session) {
         let mut status = self.status.borrow().clone();
-        if let Some(writer) = session.writer.get() {
+        // The stored indexes say nothing about this member's writes until the logs are compared.
+        let is_same = session.state.borrow().log_match == LogMatch::Same;
+        if !is_same {
+            (status.restorable_index, status.restorable_from) = (None, None);
+        }
+        if let Some(writer) = session.writer.get().filter(|_| is_same) {
             let (position, catalog) = (writer.position(), writer.reader().catalog());
             status.restorable_index = position.restorable;
             status.segment_index = position.log;

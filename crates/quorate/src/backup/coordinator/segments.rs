@@ -10,7 +10,7 @@ use crate::{backup::boundaries::next_segment, limits::BACKUP_READ_BYTES};
 
 /// Uploads the next segment if it is full or due. Returns false if there is nothing to do.
 pub(super) async fn step(session: &Session, writer: &Writer) -> Result<bool, StepError> {
-    let Some(after) = resume(&writer.position(), session.group().base) else {
+    let Some(after) = resume(&writer.position(), session.base()) else {
         return Ok(false);
     };
     match due(session, after) {

@@ -9,7 +9,7 @@ use std::{
 
 use chrono::{DateTime, Utc};
 use quorate_backup::{Position, StoreError, Writer};
-use quorate_core::{Entry, GenesisId, Index};
+use quorate_core::{Entry, GenesisId, Index, Time};
 use quorate_net::with_causes;
 use quorate_state::replica::salt;
 use tokio::{
@@ -85,14 +85,25 @@ pub(super) struct State {
     /// The configuration records up to this index are stored.
     pub(super) configured: Index,
     pub(super) marks: Marks,
+    /// The driver's time of the leader's last message, and when a poll first reported that time.
+    leader_heard: (Option<Time>, Instant),
     /// The newest fork at a multiple of the snapshot interval that is not stored, and its time.
     pub(super) boundary: Option<(Forked, DateTime<Utc>)>,
     /// The current failure of each [`Task`].
     pub(super) failures: [Option<BackupFailure>; 7],
     /// The result of the last comparison of the stored log with this member's.
     pub(super) log_match: LogMatch,
+    /// The stored log may not be continued before this index, because it could not be compared.
+    pub(super) resume_from: Index,
     /// The newest point is damaged until a snapshot at or after this index is stored.
     pub(super) repair_at: Option<Index>,
+}
+
+impl State {
+    /// Returns the index after which this member's entries may be appended to the store.
+    pub(super) fn base(&self) -> Index {
+        self.group.base.max(self.resume_from)
+    }
 }
 
 impl Session {
@@ -107,9 +118,11 @@ impl Session {
                 role: BackupRole::Starting,
                 configured: Index(0),
                 marks: Marks::default(),
+                leader_heard: (None, Instant::now()),
                 boundary: None,
                 failures: Default::default(),
                 log_match: LogMatch::Unknown,
+                resume_from: Index(0),
                 repair_at: None,
             }),
         }
@@ -117,6 +130,10 @@ impl Session {
 
     pub(super) fn group(&self) -> GroupState {
         self.state.borrow().group
+    }
+
+    pub(super) fn base(&self) -> Index {
+        self.state.borrow().base()
     }
 
     /// Returns the index after which the log must keep its entries. The last stored segment stays
@@ -177,13 +194,25 @@ impl Session {
         let has_leader = polled.is_some() && self.has_leader();
         self.state.send_modify(|state| {
             state.usable = polled.is_some();
-            if let Some(Polled { group, boundary }) = polled {
+            if let Some(Polled {
+                group,
+                boundary,
+                leader_heard,
+            }) = polled
+            {
                 state.group = group;
+                if group.leads || leader_heard != state.leader_heard.0 {
+                    state.leader_heard = (leader_heard, Instant::now());
+                }
                 if let Some(forked) = boundary {
                     free(state.boundary.replace((forked, now)));
                 }
             }
-            state.marks.observe(state.group.applied, now, has_leader);
+            // A learner keeps its leader for long after the last message.
+            let is_heard = state.leader_heard.1.elapsed() <= BACKUP_MARK_DELAY;
+            state
+                .marks
+                .observe(state.group.applied, now, has_leader && is_heard);
             if let Some(position) = position {
                 let stored = position.log.min(position.restorable);
                 state.marks.forget(stored.unwrap_or_default());

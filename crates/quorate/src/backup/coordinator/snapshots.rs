@@ -29,7 +29,7 @@ use crate::{
 /// Uploads the next snapshot if one is due. Returns false if there is nothing to do.
 pub(super) async fn step(session: &Session, writer: &Writer) -> Result<bool, StepError> {
     let position = writer.position();
-    let (base, configured) = (session.group().base, session.state.borrow().configured);
+    let (base, configured) = (session.base(), session.state.borrow().configured);
     let required = required_index(session, &position);
     if let Some(least) = required.filter(|least| configured >= base.max(*least)) {
         fork_now(session, least).await;
@@ -73,10 +73,10 @@ pub(super) async fn step(session: &Session, writer: &Writer) -> Result<bool, Ste
 /// Returns the least index of a snapshot that is needed at once, if there is one.
 fn required_index(session: &Session, position: &Position) -> Option<Index> {
     let state = session.state.borrow();
-    let is_cut_off = resume(position, state.group.base).is_none();
+    let is_cut_off = resume(position, state.base()).is_none();
     let reasons = [
         position.snapshot.is_none().then_some(Index(0)),
-        is_cut_off.then_some(state.group.base),
+        is_cut_off.then_some(state.base()),
         // The log has resumed after a gap, and its snapshot is missing.
         position
             .tip
@@ -94,7 +94,7 @@ async fn store_log(session: &Session, writer: &Writer, index: Index) -> Result<b
     let mut changes = session.state.subscribe();
     session.context.flush(index);
     loop {
-        let (position, base) = (writer.position(), session.group().base);
+        let (position, base) = (writer.position(), session.base());
         if position.log >= Some(index) {
             return Ok(true);
         }

@@ -63,7 +63,15 @@ impl Host {
                 if let Some(genesis) = genesis {
                     let boundary = tap.boundary.take().and_then(|it| of_history(genesis, it));
                     let group = group_state(genesis, view, self.state.replica());
-                    drop(reply.send(Polled { group, boundary }));
+                    let leader = view
+                        .members()
+                        .into_iter()
+                        .find(|it| Some(it.member) == view.leader);
+                    drop(reply.send(Polled {
+                        group,
+                        boundary,
+                        leader_heard: leader.and_then(|it| it.heard),
+                    }));
                 } else if view.divergence().is_some() {
                     free(tap.boundary.take());
                 }
