@@ -206,7 +206,8 @@ impl Reader {
                                the restored state";
                 plan.warnings.push(warning.to_owned());
             }
-            if history.info.network != preferred.info.network {
+            let is_other_network = history.info.network != preferred.info.network;
+            if is_other_network {
                 let network = &history.info.network;
                 let warning = format!("only a history of the network {network:?} has that time");
                 plan.warnings.push(warning);
@@ -219,7 +220,7 @@ impl Reader {
             let had_begun = |it: &&History| {
                 it.supersedes(history) && it.created().is_some_and(|created| created <= time)
             };
-            if is_last && now.is_some() && !histories.iter().any(had_begun) {
+            if is_last && now.is_some() && !is_other_network && !histories.iter().any(had_begun) {
                 plan.warnings.push(format!(
                     "the backup ends at {}, and cannot show whether the group had later writes",
                     text(reading.time)

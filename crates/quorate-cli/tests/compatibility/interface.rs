@@ -24,7 +24,25 @@ const OPENAPI: &str = "openapi.json";
 fn every_released_route_is_still_served() {
     let current = description(&Program::this_build());
     for stored in fixture::files(OPENAPI, "0.1.1") {
-        assert_none(&stored, &openapi::breaks(&read(&stored), &current));
+        let mut released = read(&stored);
+        add_unstated_bounds(&mut released);
+        assert_none(&stored, &openapi::breaks(&released, &current));
+    }
+}
+
+/// Adds the bounds that release 0.1.1 enforced, and did not describe.
+fn add_unstated_bounds(description: &mut Value) {
+    let paths = description["paths"].as_object_mut().unwrap().values_mut();
+    let operations = paths.flat_map(|it| it.as_object_mut().unwrap().values_mut());
+    let lists = operations.filter_map(|it| it.get_mut("parameters")?.as_array_mut());
+    for parameter in lists.flatten() {
+        let maximum = match parameter["name"].as_str() {
+            Some("timeout_ms") => 600_000,
+            Some("limit") => 10_000,
+            _ => continue,
+        };
+        parameter["schema"]["minimum"] = 1.into();
+        parameter["schema"]["maximum"] = maximum.into();
     }
 }
 
