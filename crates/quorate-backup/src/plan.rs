@@ -216,11 +216,15 @@ impl Reader {
             if reading.time == time || !history.spans(next, next).is_empty() {
                 return Ok(plan);
             }
+            if !is_last {
+                // This history was running at that time, so no other history may answer for it.
+                return Err(missing_entries(history, time, next));
+            }
             // The time may belong to a newer history that was pruned or not yet backed up.
             let had_begun = |it: &&History| {
                 it.supersedes(history) && it.created().is_some_and(|created| created <= time)
             };
-            if is_last && now.is_some() && !is_other_network && !histories.iter().any(had_begun) {
+            if now.is_some() && !is_other_network && !histories.iter().any(had_begun) {
                 plan.warnings.push(format!(
                     "the backup ends at {}, and cannot show whether the group had later writes",
                     text(reading.time)
@@ -262,6 +266,20 @@ impl Reader {
                 reads += 1;
             }
         }
+    }
+}
+
+/// Explains that `next`, the first entry after `time`, is not stored.
+fn missing_entries(history: &History, time: Time, next: Index) -> StoreError {
+    if history.plan(next).is_err() {
+        return out_of_range(text(time), &history.ranges());
+    }
+    // A writer that resumes after a gap of one entry stores that entry only in a snapshot.
+    StoreError::UncertainTime {
+        time: text(time),
+        reason: "the next entry is stored only in a snapshot".to_owned(),
+        first: Index(next.0 - 1),
+        last: next,
     }
 }
 

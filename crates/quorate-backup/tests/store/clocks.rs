@@ -99,6 +99,22 @@ async fn a_time_before_a_late_mark_is_refused() {
 }
 
 #[tokio::test]
+async fn a_time_before_an_entry_that_only_a_snapshot_has_is_refused_with_its_cause() {
+    let writer = store(&Memory::new(), &[10, 20, 30].map(time)).await;
+    let mut about = about(4);
+    about.created = time(40);
+    let parts = state(4).into_iter().map(Part::of);
+    writer.add_snapshot(about, 1, parts).await.unwrap();
+    let (reader, target) = (writer.reader(), Target::Time(time(35)));
+    let refused = restore(&reader, target).await.unwrap_err().to_string();
+    assert!(refused.contains("between index 3 and 4"), "{refused}");
+    let marks = [Mark::new(Index(4), time(40))];
+    let appended = writer.append(Index(4), vec![entry(4)], &marks);
+    appended.await.unwrap();
+    assert_eq!(restore(&reader, target).await.unwrap(), 3);
+}
+
+#[tokio::test]
 async fn a_quiet_group_restores_to_a_past_time_with_a_warning() {
     let reader = fill(&Memory::new().config(), 10).await.reader();
     let plan = reader

@@ -261,6 +261,25 @@ impl World {
         key.filter(|_| is_stored)
     }
 
+    /// Returns a time in the middle of a pause, and the stored write that ends the pause.
+    async fn pause_and_store(&mut self) -> (Time, u64) {
+        elapse(3_000).await;
+        let time = self.truth.now();
+        elapse(3_000).await;
+        let key = self.write_and_store().await;
+        (time, key.expect("the backup goes on"))
+    }
+
+    /// Returns true if the store has all entries between the last two acknowledged writes.
+    async fn has_log_of_pause(&self) -> bool {
+        let history = &self.histories[self.current];
+        let indexes = Vec::from_iter(history.timeline.acknowledged().map(|it| it.1));
+        let (first, last) = (indexes[indexes.len() - 2], indexes[indexes.len() - 1]);
+        let catalog = self.reader().await.unwrap().catalog();
+        let runs = catalog.history(Some(history.genesis)).unwrap().log_ranges();
+        runs.iter().any(|it| it.0 <= first.next() && last <= it.1)
+    }
+
     /// Ends all faults, and checks that the backup works again or says why not.
     pub(super) async fn finish(&mut self) {
         for machine in 0..self.machines.len() {
@@ -282,13 +301,19 @@ impl World {
             self.check_some_indexes(4).await;
             return;
         };
-        elapse(3_000).await;
-        let time = self.truth.now();
-        elapse(3_000).await;
-        let second = self.write_and_store().await.expect("the backup goes on");
+        let (mut first, (mut time, mut second)) = (first, self.pause_and_store().await);
+        // A new writer whose log starts at the store's end cannot compare the logs. It continues
+        // from a snapshot, so the times before its first write are refused.
+        if !self.has_log_of_pause().await {
+            first = second;
+            (time, second) = self.pause_and_store().await;
+        }
         let reader = self.reader().await.unwrap();
         let keys = self.check_time(&reader, time).await;
-        let keys = keys.expect("rule 2: a correct time is usable");
+        let keys = keys.unwrap_or_else(|error| {
+            let catalog = reader.catalog();
+            panic!("rule 2: a correct time is refused: {error}\n{catalog:?}")
+        });
         assert!(keys.contains(&first) && !keys.contains(&second), "rule 2");
         let latest = self.check_restore(&reader, None, Target::Latest).await;
         assert!(latest.unwrap().1.contains(&second), "rule 4");
