@@ -32,6 +32,7 @@ mod openapi;
 mod params;
 mod peers;
 mod precondition;
+pub(crate) mod safeguards;
 mod server;
 mod service;
 mod socket;

@@ -15,12 +15,14 @@ pub(crate) mod config;
 mod default_dir;
 mod discovery;
 mod event_log;
+mod memory;
 mod options;
 mod policy;
 mod read_only;
 mod recovery;
 mod role;
 pub(crate) mod runtime;
+mod safeguards;
 pub(crate) mod secret_variable;
 mod stop;
 pub(crate) mod stored_secret;
@@ -116,6 +118,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     banner::print(&args, &network, &network.ticket(secret), http)?;
 
     let mut log = EventLog::new(group.clone(), &args, policy.reason.clone());
+    tokio::spawn(safeguards::log_alarms(group.clone()));
     discovery::monitor(&network, group, policy);
     if let Some(found) = network.recovery() {
         recovery::report(found, &log);
@@ -319,6 +322,8 @@ async fn open(
     {
         return Err(data_dir::other_group(&found.path, &args.group));
     }
+    let data_dir = network.recovery().map(|found| found.path.as_path());
+    builder = args.safeguards.apply(builder, data_dir)?;
     builder.open().await.map_err(|error| match error {
         OpenError::NobodyExpected | OpenError::TooManyExpected { .. } => {
             Failure::usage(error.to_string(), "use --expect with another number")

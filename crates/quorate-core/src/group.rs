@@ -12,7 +12,7 @@
 //! | [`applier`], [`state`] | applying committed entries, and state machine failures |
 //! | [`catch_up`], [`state_sync`] | snapshot transfer, which replaces the InstallSnapshot RPC |
 //! | [`checkpoints`], [`compaction`] | local snapshots, which allow log compaction |
-//! | [`divergence`] | comparison of state digests |
+//! | [`divergence`], [`digest_comparison`] | comparison of state digests |
 //! | [`members`] | names, and operator membership requests |
 //! | [`quiescence`] | the timers that idle groups share |
 //! | [`presence`], [`view`] | reachable peers, and the read-only status |
@@ -22,6 +22,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod catch_up;
 pub(crate) mod checkpoints;
 pub(crate) mod compaction;
+mod digest_comparison;
 mod dispatch;
 pub(crate) mod divergence;
 mod members;
@@ -113,6 +114,8 @@ pub(crate) struct Group {
     /// The round-trip times of linked peers that are not negligible.
     round_trips: BTreeMap<PeerId, Duration>,
     directory: Directory,
+    /// Whether the first election of a new history starts at a term that depends on its id.
+    has_distinct_terms: bool,
     /// Whether this peer has left before there was a history to leave.
     left: bool,
     /// The group's number in the link heartbeats that this peer sends.
@@ -132,6 +135,7 @@ pub(crate) struct Owner {
     /// The seed of the peer's random numbers.
     pub(crate) seed: u64,
     pub(crate) planted: Planted,
+    pub(crate) has_distinct_terms: bool,
 }
 
 impl Group {
@@ -144,7 +148,12 @@ impl Group {
         now: Time,
         out: &mut Outbox,
     ) -> Self {
-        let Owner { me, seed, planted } = owner;
+        let Owner {
+            me,
+            seed,
+            planted,
+            has_distinct_terms,
+        } = owner;
         let refused = recovered
             .iter()
             .flat_map(|group| group.refused.iter().copied());
@@ -185,6 +194,7 @@ impl Group {
             untrusted: BTreeSet::new(),
             round_trips: BTreeMap::new(),
             directory: Directory::default(),
+            has_distinct_terms,
             left: false,
             slot: 0,
             due: Time::NEVER,
@@ -251,6 +261,7 @@ impl Group {
         raft.is_among(&self.peers, &self.untrusted);
         raft.set_round_trips(&self.round_trips);
         raft.set_directory(&self.directory);
+        raft.has_distinct_terms = self.has_distinct_terms;
         self.raft = Some(raft);
         self.forget_history();
         out.state.push(StateOp::Begin { genesis });
@@ -414,6 +425,7 @@ impl Group {
         }
         self.pending_requests.expire(now.time, out);
         self.tick_sync(now, out);
+        self.tick_comparison(now, out);
         self.tick_checkpoints(now.time, out);
         self.tick_compaction(now.time, out);
         // What was needed when the last entry was applied may be so no more: a follower has it
@@ -453,6 +465,7 @@ impl Group {
         raft.min(ask)
             .min(self.formation.deadline())
             .min(self.state_sync.deadline(leads))
+            .min(self.state_sync.comparison.due.unwrap_or(Time::NEVER))
             .min(self.pending_requests.deadline())
             .min(self.checkpoint_deadline())
             .min(self.split_brain.deadline())
@@ -488,11 +501,13 @@ impl Group {
         }
         if self.is_poisoned() {
             self.state_sync.divergence.ask_at = None;
+            self.state_sync.comparison.due = None;
             return;
         }
         self.judge_digests(now.time, out);
         self.follow_sync(now, out);
         self.feed_state(now, out);
+        self.plan_comparison(now.time);
     }
 
     /// Tells whether the log holds nothing but a genesis.

@@ -3,6 +3,10 @@
 #[allow(deprecated)]
 pub use crate::compat::limits::*;
 
+/// The terms from which a new history's first term is drawn; see
+/// [`crate::Peer::with_distinct_terms`]. They fit into a varint of three bytes.
+pub(crate) const FIRST_TERMS: std::ops::Range<u64> = 100_000..900_000;
+
 /// The most voters in one half of a configuration. Larger quorums cost more than they protect.
 pub const VOTERS: usize = 15;
 

@@ -3,7 +3,7 @@
 //! The released [`crate::ClientOp`] and [`crate::Reply`] enums are exhaustive, so these requests
 //! enter through [`crate::Peer::change_member`] and [`crate::Peer::query_members`].
 
-use std::{fmt, str::FromStr};
+use std::{fmt, str::FromStr, time::Duration};
 
 use crate::{
     id::{Member, PeerId},
@@ -211,6 +211,18 @@ pub struct MemberProfile {
     pub name: Option<MemberName>,
     /// Leadership moves to a healthy voter with a higher priority than the leader's.
     pub leader_priority: u32,
+    /// The size of the state that the peer has memory for. The core only reports the voters'
+    /// smallest limit, in [`crate::GroupView::max_state_bytes`], and the driver refuses writes.
+    pub max_state_bytes: Option<u64>,
+    /// Whether `max_state_bytes` is a default. A default is enforced only in a history with
+    /// [distinct terms](crate::Peer::with_distinct_terms), which releases up to 0.1.1 lack.
+    pub is_default_limit: bool,
+    /// The state machine version beyond which the peer agrees to no upgrade. The peer still runs a
+    /// later version that is in effect. Set it before the first message of a leader arrives.
+    pub held_version: Option<u32>,
+    /// The time between two comparisons of digests, while this peer leads. With `None`, the group
+    /// makes no comparisons.
+    pub digest_interval: Option<Duration>,
 }
 
 /// The members of a group, as one peer sees them with the leader's help.

@@ -93,6 +93,7 @@ pub struct Peer {
     succeeds: bool,
     /// Whether this life was started before.
     restarted: bool,
+    has_distinct_terms: bool,
     groups: BTreeMap<GroupId, Group>,
     /// Groups that were touched since the last settle, each once.
     touched: Vec<GroupId>,
@@ -140,6 +141,7 @@ impl Peer {
             boots: Boots::new(recovered.lineage, recovered.remembered),
             succeeds: recovered.succeeds,
             restarted: recovered.restarted,
+            has_distinct_terms: false,
             groups: BTreeMap::new(),
             touched: Vec::new(),
             due: TimerQueue::default(),
@@ -151,6 +153,17 @@ impl Peer {
             out: Outbox::default(),
             scratch: Scratch::default(),
         }
+    }
+
+    /// Makes each history that this peer bootstraps start at one of 800,000 terms, which its id
+    /// selects, instead of at term 2. Call this before the first group is opened.
+    ///
+    /// A group that starts again empty then does not repeat its cursors, so a cursor or a revision
+    /// that a client has kept matches nothing in it. Released peers follow any term.
+    #[must_use]
+    pub fn with_distinct_terms(mut self) -> Self {
+        self.has_distinct_terms = true;
+        self
     }
 
     /// Returns the peer's public key and life.
@@ -333,6 +346,7 @@ impl Peer {
                 me: self.me,
                 seed: self.seed,
                 planted: self.planted,
+                has_distinct_terms: self.has_distinct_terms,
             },
             recovered,
             now.time,

@@ -178,6 +178,8 @@ pub(crate) struct Raft {
     /// Those of them that may learn here, and not vote.
     untrusted: BTreeSet<PeerId>,
     directory: Directory,
+    /// Whether the history's first election skips to a term that depends on the history's id.
+    pub(crate) has_distinct_terms: bool,
     member_requests: MemberRequests,
     /// Whether this peer's latest candidacy came from a leadership transfer.
     elected_by_transfer: bool,
@@ -269,6 +271,7 @@ impl Raft {
             linked: Vec::new(),
             untrusted: BTreeSet::new(),
             directory: Directory::default(),
+            has_distinct_terms: false,
             member_requests: MemberRequests::starting_at(first_number),
             elected_by_transfer: false,
             transfer_requests: Vec::new(),

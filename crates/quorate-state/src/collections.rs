@@ -26,6 +26,7 @@ mod map;
 mod op;
 mod priority_queue;
 mod queue;
+mod quota;
 mod registry;
 mod revision;
 mod set;
@@ -133,6 +134,10 @@ impl Machine for Collections {
 
     fn versions(&self) -> RangeInclusive<u32> {
         1..=2
+    }
+
+    fn is_exempt_from_quota(&self, command: &[u8]) -> bool {
+        Command::decode(command).is_ok_and(|command| command.ops().all(quota::is_exempt))
     }
 
     fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes {

@@ -43,6 +43,13 @@ pub trait Machine: Send + Sync + 'static {
         None
     }
 
+    /// Returns true if `command` is accepted while the state is at its size limit; see
+    /// [`crate::StateMachine::is_exempt_from_quota`].
+    fn is_exempt_from_quota(&self, command: &[u8]) -> bool {
+        let _ = command;
+        false
+    }
+
     /// Does what `command` says and returns its outcome.
     fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes;
 }

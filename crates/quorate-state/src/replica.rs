@@ -11,6 +11,7 @@
 
 mod blocking_job;
 mod checkpoint;
+mod quota;
 mod restore;
 
 use std::{

@@ -121,6 +121,16 @@ pub trait StateMachine: Send + Sync + 'static {
         1
     }
 
+    /// Returns true if `command` is accepted while the state is at the group's size limit.
+    ///
+    /// The default refuses every command. A machine that runs with a limit must exempt the commands
+    /// that remove data, or a full group stays full until the limit is raised. Only the peer that
+    /// receives a command asks, so the answer need not be the same on all peers.
+    fn is_exempt_from_quota(&self, command: &Self::Command) -> bool {
+        let _ = command;
+        false
+    }
+
     /// Does what `command` says and returns its outcome.
     fn apply(&self, cx: &mut ApplyContext<'_>, command: Self::Command) -> Self::Outcome;
 
@@ -213,6 +223,10 @@ impl<M: StateMachine> Machine for Typed<M> {
 
     fn opaque(&self) -> Option<OpaqueKind> {
         M::OPAQUE
+    }
+
+    fn is_exempt_from_quota(&self, command: &[u8]) -> bool {
+        decode_value(command).is_ok_and(|command| self.0.is_exempt_from_quota(&command))
     }
 
     fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes {

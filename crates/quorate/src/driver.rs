@@ -23,6 +23,7 @@ mod link_reports;
 pub(crate) mod log;
 mod log_fetch;
 mod members;
+mod quota;
 mod silence;
 mod trace;
 mod turn;
@@ -58,7 +59,11 @@ use crate::{
     },
     data_dir::AddressBook,
     limits::{CHECKPOINT_RESULTS, LONG_TURN, SUBSCRIBER_EVENTS},
-    mailbox::{request::Request, shared::Shared},
+    mailbox::{
+        call::CallError,
+        request::{Request, WriteRequest},
+        shared::Shared,
+    },
     model::{
         peers::{PeerStatus, PeerTable},
         query::{Answer, Query},
@@ -130,8 +135,10 @@ enum Waiter {
         group: GroupId,
         /// When it came in.
         since: Time,
-        reply: oneshot::Sender<Reply>,
+        reply: oneshot::Sender<Result<Reply, CallError>>,
     },
+    /// A write beyond this limit, which is refused unless it proves to be a retry.
+    OverQuota(u64, Box<WriteRequest>),
     /// Somebody who is told the reply as it is.
     Told(oneshot::Sender<Reply>),
     Member(members::MemberWaiter),
@@ -141,7 +148,7 @@ enum Waiter {
         /// Given back with the waiter.
         _room: OwnedSemaphorePermit,
         /// Who waits until the command is taken; nobody after that.
-        taken: Option<oneshot::Sender<Result<(), Reply>>>,
+        taken: Option<oneshot::Sender<Result<Result<(), Reply>, CallError>>>,
     },
     /// Whoever closes the network, until all groups have been left; told by its end.
     Leaving {

@@ -12,6 +12,12 @@ pub use quorate_state::limits::{
 #[allow(deprecated)]
 pub use crate::compat::limits::*;
 
+/// The default time between two comparisons of digests.
+pub(crate) const DIGEST_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The shortest such time, which keeps the comparisons from filling the log.
+pub(crate) const MIN_DIGEST_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Items in one [`crate::Map::insert_many`]: the most operations that peers apply as one command.
 pub const BATCH_ITEMS: usize = quorate_state::limits::TRANSACTION;
 

@@ -21,3 +21,4 @@ pub(crate) mod recovery;
 pub(crate) mod snapshot;
 pub(crate) mod stall;
 pub(crate) mod status;
+pub(crate) mod status_alarms;

@@ -37,6 +37,7 @@ mod new_history;
 mod opaque;
 mod ranges;
 mod restart;
+mod safeguards;
 mod shared_endpoint;
 mod stall;
 mod streams;

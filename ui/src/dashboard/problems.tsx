@@ -29,6 +29,8 @@ export function Problems({
     ["The group is stalled", stall],
     ["Split brain", conflict],
     ["States have diverged", status.diverged],
+    ["States differ", status.digest_mismatch],
+    ["The state is near its limit", status.quota_warning],
     ["Disk problem", status.disk],
     ["The backup is failing", status.backup?.error],
     ["The backup is off", status.backup_warning],

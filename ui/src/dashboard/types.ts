@@ -28,6 +28,8 @@ export interface Status {
   poisoned: string | null;
   backup?: Backup;
   backup_warning?: string;
+  quota_warning?: string;
+  digest_mismatch?: string;
 }
 
 export interface Backup {

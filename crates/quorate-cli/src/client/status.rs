@@ -130,17 +130,11 @@ fn table(status: &StatusBody, full: bool) -> String {
             status.commit, status.applied, status.base
         ),
     ));
-    rows.push((
-        "state",
-        format!(
-            "{} (including internal ones), {} bytes",
-            words::count(status.items, "item"),
-            status.bytes
-        ),
-    ));
+    rows.push(("state", state(status)));
     if status.version > quorate::Versions::BEGINNING {
         rows.push(("version", status.version.to_string()));
     }
+    rows.extend(status.upgrade_hold.clone().map(|it| ("hold", it)));
     rows.push(("durability", status.durability.clone()));
     rows.extend(status.backup.iter().map(|it| ("backup", it.describe())));
     rows.extend(status.backup_warning.clone().map(|it| ("backup", it)));
@@ -165,6 +159,15 @@ fn table(status: &StatusBody, full: bool) -> String {
     if !status.peers.is_empty() {
         text.push('\n');
         text.push_str(&peer_table(&status.peers, full));
+    }
+    text
+}
+
+fn state(status: &StatusBody) -> String {
+    let items = words::count(status.items, "item");
+    let mut text = format!("{items} (including internal ones), {} bytes", status.bytes);
+    if let Some(limit) = status.max_state_bytes.filter(|_| status.enforces_quota) {
+        text += &format!(", limit {}", words::size(limit));
     }
     text
 }
@@ -230,6 +233,8 @@ fn alarms(status: &StatusBody, full: bool) -> Vec<(&'static str, String)> {
     if let Some(what) = &status.diverged {
         rows.push(("ALARM", format!("{what}: {}", words::DIVERGED)));
     }
+    rows.extend(status.digest_mismatch.clone().map(|it| ("ALARM", it)));
+    rows.extend(status.quota_warning.clone().map(|it| ("QUOTA", it)));
     let stall = status.standstill.as_deref().unwrap_or_default();
     let problems = status.problems.iter().filter(|it| !stall.contains(*it));
     rows.extend(problems.map(|problem| ("DISCOVERY", problem.clone())));

@@ -260,16 +260,32 @@ impl ApiError {
                 "split the value over several keys",
             ),
             WriteError::Refused(refusal) => Self::of_refusal(*refusal),
-            WriteError::UpgradeRequired { .. } => Self::new(
+            WriteError::UpgradeRequired { held, .. } => Self::new(
                 StatusCode::CONFLICT,
                 "upgrade_required",
                 format!("{error}; nothing was changed"),
-                "`quorate members` lists the members; the group upgrades by itself once all of \
-                 them run this release",
+                if held.is_empty() {
+                    "`quorate members` lists the members; the group upgrades by itself once all \
+                     of them run this release"
+                } else {
+                    "restart those members with --hold-upgrade none, which ends the way back to \
+                     the held release"
+                },
             ),
+            WriteError::QuotaExceeded { limit, .. } => Self::over_quota(*limit),
             WriteError::Decoding { reason, .. } => Self::foreign(reason),
             _ => Self::unexpected(error),
         }
+    }
+
+    fn over_quota(limit: u64) -> Self {
+        Self::new(
+            StatusCode::INSUFFICIENT_STORAGE,
+            "quota_exceeded",
+            format!("the write would grow the state beyond its limit of {limit} bytes"),
+            "delete keys, or restart the voters with a higher --max-state-bytes; the write was \
+             not applied",
+        )
     }
 
     fn of_refusal(refusal: WriteRefusal) -> Self {

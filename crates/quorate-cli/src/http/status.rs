@@ -20,6 +20,7 @@ use super::{
     app::{App, mark},
     error::{ApiError, json},
     params::Params,
+    safeguards,
 };
 
 /// A cursor, as an object.
@@ -89,6 +90,24 @@ pub(crate) struct StatusBody {
     pub(crate) items: u64,
     /// Bytes of their keys and values.
     pub(crate) bytes: u64,
+    /// The limit on `bytes`, which is the smallest that a voter has announced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) max_state_bytes: Option<u64>,
+    /// Whether writes beyond `max_state_bytes` are refused.
+    #[serde(default)]
+    pub(crate) enforces_quota: bool,
+    /// Present once `bytes` has reached 80 % of the limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) quota_warning: Option<String>,
+    /// Present while a member holds upgrades.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) upgrade_hold: Option<String>,
+    /// The cursor at which this peer last compared its state with another member's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) digests_compared: Option<CursorBody>,
+    /// Present while the periodic comparison finds members with another state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) digest_mismatch: Option<String>,
     /// The voters' ids.
     pub(crate) voters: Vec<String>,
     /// The learners' ids.
@@ -249,6 +268,12 @@ impl StatusBody {
             version: status.version,
             items: status.items,
             bytes: status.bytes,
+            max_state_bytes: status.max_state_bytes,
+            enforces_quota: status.enforces_quota,
+            quota_warning: safeguards::quota_warning(&status),
+            upgrade_hold: safeguards::upgrade_hold(&status),
+            digests_compared: status.digests_compared.map(CursorBody::from),
+            digest_mismatch: safeguards::digest_mismatch(&status),
             voters: ids(&status.configuration.voters),
             learners: ids(&status.configuration.learners),
             waiting: status

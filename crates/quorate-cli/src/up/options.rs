@@ -134,6 +134,8 @@ pub(crate) struct UpArgs {
     #[command(flatten)]
     pub(crate) role: super::role::RoleArgs,
     #[command(flatten)]
+    pub(super) safeguards: super::safeguards::SafeguardArgs,
+    #[command(flatten)]
     pub(super) backup: super::backup::BackupFlags,
 }
 

@@ -88,3 +88,19 @@ fn a_retried_conditional_write_gets_its_first_response() {
         assert_eq!(tag(&send(&up, &Request::get("/v1/kv/k"))), tag(&first));
     }
 }
+
+#[test]
+fn a_tag_matches_nothing_in_a_group_that_started_again_empty() {
+    let write = |value: &str| {
+        let world = World::new();
+        let up = world.alone();
+        let tag = tag(&send(&up, &Request::put("/v1/kv/config", value)));
+        (up, tag, world)
+    };
+    let ((_, old, _), (up, new, _world)) = (write("old"), write("new"));
+    assert_ne!(old, new);
+    let get = Request::get("/v1/kv/config").header("If-None-Match", &old);
+    assert_eq!(send(&up, &get).body, b"new");
+    let put = Request::put("/v1/kv/config", "x").header("If-Match", &old);
+    send(&up, &put).error(412);
+}

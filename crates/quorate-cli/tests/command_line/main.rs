@@ -38,6 +38,7 @@ mod members;
 mod operating;
 mod peers;
 mod permissions;
+mod quota;
 mod recover;
 mod restore;
 mod rot;

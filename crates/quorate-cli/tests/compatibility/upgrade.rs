@@ -5,6 +5,7 @@
 
 mod backup;
 mod coordination;
+mod hold;
 mod mesh;
 mod writers;
 

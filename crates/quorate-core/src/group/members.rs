@@ -57,13 +57,26 @@ impl Group {
         message: MemberMessage,
         out: &mut Outbox,
     ) {
-        if let MemberMessage::Profile(profile) = message {
-            self.on_profile(from.peer, profile);
-        } else if self.genesis == Some(address.genesis)
-            && let Some(raft) = &mut self.raft
-        {
-            raft.on_member_message(now.time, from, message, out);
+        match (message, &mut self.raft) {
+            (MemberMessage::Profile(profile), _) => self.on_profile(from.peer, profile),
+            _ if self.genesis != Some(address.genesis) => {}
+            (MemberMessage::Digest { anchor, digest }, _) => {
+                self.on_announced_digest(from, anchor, digest);
+            }
+            (message, Some(raft)) => raft.on_member_message(now.time, from, message, out),
+            (_, None) => {}
         }
+    }
+
+    /// Returns the profiles of those `members` that this peer is or has had a link to.
+    pub(super) fn profiles<'a>(
+        &'a self,
+        members: impl Iterator<Item = &'a Member>,
+    ) -> impl Iterator<Item = (PeerId, &'a MemberProfile)> {
+        members.filter_map(|member| match self.directory.others.get(&member.peer) {
+            _ if member.peer == self.me.peer => Some((member.peer, &self.directory.own)),
+            contact => Some((member.peer, &contact?.profile)),
+        })
     }
 
     fn on_profile(&mut self, from: PeerId, profile: MemberProfile) {

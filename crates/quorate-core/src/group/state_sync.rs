@@ -3,7 +3,9 @@
 //! The request queue, the provider and the session know nothing of each other. This module passes
 //! events to them, and turns their outputs into messages, state operations and proposals.
 
-use super::{Group, catch_up::CatchUp, divergence::Divergence};
+use super::{
+    Group, catch_up::CatchUp, digest_comparison::DigestComparison, divergence::Divergence,
+};
 use crate::{
     canary::Canary,
     cursor::{Cursor, Index},
@@ -27,6 +29,7 @@ pub(crate) struct StateSync {
     pub(super) provider: Provider,
     pub(super) session: Option<CatchUp>,
     pub(super) divergence: Divergence,
+    pub(super) comparison: DigestComparison,
     /// The commit index at which this peer started: older markers are nobody's any more.
     started_commit: Index,
     pub(super) was_leader: bool,
@@ -41,6 +44,7 @@ impl StateSync {
             provider: Provider::new(profile),
             session: None,
             divergence: Divergence::default(),
+            comparison: DigestComparison::default(),
             started_commit: Index(0),
             was_leader: false,
             effects: Vec::new(),
@@ -227,6 +231,9 @@ impl Group {
 
     /// Takes an answer of the state that concerns snapshots.
     pub(super) fn on_sync_done(&mut self, now: Now, done: StateDone, out: &mut Outbox) {
+        if self.on_comparison_done(&done, out) {
+            return;
+        }
         let time = now.time;
         let StateSync {
             provider, effects, ..
@@ -362,6 +369,9 @@ impl Group {
         marker: &Marker,
         out: &mut Outbox,
     ) {
+        if marker.requesters.is_empty() {
+            return self.on_comparison_marker(anchor, out);
+        }
         let mut appended_at = self.markers.get(&anchor.index).copied().unwrap_or(now.time);
         if self.planted.has(Canary::TtlByWallClock) {
             let millis = now.wall.0.abs_diff(marker.requested_at.0);
@@ -404,7 +414,16 @@ impl Group {
         for output in std::mem::take(&mut self.state_sync.effects) {
             match output {
                 SyncOut::State(StateOp::Install { session }) => self.install(session, out),
-                SyncOut::State(op) => out.state.push(op),
+                SyncOut::State(op) => {
+                    match op {
+                        StateOp::Cut { anchor } => self.state_sync.comparison.note_cut(anchor),
+                        StateOp::Forget { anchor } => {
+                            self.state_sync.comparison.note_forgotten(anchor);
+                        }
+                        _ => {}
+                    }
+                    out.state.push(op);
+                }
                 SyncOut::Send { to, message } => out.send(to, message),
                 SyncOut::Announce(message) => {
                     for peer in &self.peers {

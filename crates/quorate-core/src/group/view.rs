@@ -11,6 +11,7 @@ use crate::{
     event::Role,
     fate::HistoryStatus,
     id::{GenesisId, Member, PeerId, SessionId},
+    limits,
     membership::{Hold, Membership},
     raft::{Raft, status::FollowerView},
     sync::DivergenceState,
@@ -103,6 +104,42 @@ impl<'a> GroupView<'a> {
     /// Returns the hold on `peer` in the latest configuration.
     pub fn hold(&self, peer: PeerId) -> Option<Hold> {
         self.raft()?.hold(peer)
+    }
+
+    /// Returns the smallest limit on the state's size that a voter has announced, and whether it
+    /// is enforced. See [`crate::MemberProfile::max_state_bytes`].
+    pub fn max_state_bytes(&self) -> Option<(u64, bool)> {
+        let is_new_group = self.ballot.term.0 >= limits::FIRST_TERMS.start;
+        let Configuration {
+            voters, outgoing, ..
+        } = self.configuration;
+        let profiles = self.group.profiles(voters.iter().chain(outgoing));
+        let limits = profiles.filter_map(|(_, profile)| {
+            let is_enforced = is_new_group || !profile.is_default_limit;
+            Some((profile.max_state_bytes?, is_enforced))
+        });
+        limits.min_by_key(|(bytes, is_enforced)| (!is_enforced, *bytes))
+    }
+
+    /// Returns the members that hold upgrades, each with the version at which it holds them.
+    pub fn upgrade_holds(&self) -> Vec<(PeerId, u32)> {
+        let Configuration {
+            voters, learners, ..
+        } = self.configuration;
+        let profiles = self.group.profiles(voters.iter().chain(learners));
+        let holds = profiles.filter_map(|(peer, it)| Some((peer, it.held_version?)));
+        holds.collect()
+    }
+
+    /// Returns the last cursor at which this peer compared its digest with another member's, in a
+    /// periodic comparison.
+    pub fn digests_compared(&self) -> Option<Cursor> {
+        self.group.state_sync.comparison.compared
+    }
+
+    /// Returns the members whose digests differed from this peer's at their last comparison.
+    pub fn digest_mismatches(&self) -> impl Iterator<Item = PeerId> + 'a {
+        self.group.state_sync.comparison.differing.iter().copied()
     }
 
     /// Returns the state machine version that applies the next command.

@@ -23,7 +23,7 @@
 //! Rejected alternative: every peer with a log campaigns. That is also safe, but all learners would
 //! request votes whenever a group has lost its quorum.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use super::{
     Raft,
@@ -33,8 +33,10 @@ use crate::{
     canary::{Bug, Canary},
     cursor::{Cursor, Term},
     disk_op::{DiskId, HardState},
+    entry::Genesis,
     event::GroupEvent,
     id::Member,
+    limits,
     outbox::Outbox,
     random::Purpose,
     time::Time,
@@ -128,9 +130,20 @@ impl Raft {
         }
     }
 
+    /// Returns the term of this peer's next campaign. Raft allows any later term.
+    pub(super) fn next_term(&self) -> Term {
+        let term = self.hard_state.term;
+        if !self.has_distinct_terms || term.max(self.log.last().term) > Genesis::CURSOR.term {
+            return term.next();
+        }
+        let [a, b, c, d, ..] = self.genesis.0;
+        let Range { start, end } = limits::FIRST_TERMS;
+        Term(start + u64::from(u32::from_le_bytes([a, b, c, d])) % (end - start))
+    }
+
     /// Campaigns in the next term; the vote for oneself counts once it is durable.
     fn campaign(&mut self, now: Time, cause: Cause, out: &mut Outbox) {
-        let term = self.hard_state.term.next();
+        let term = self.next_term();
         self.hard_state = HardState {
             term,
             voted_for: Some(self.me),

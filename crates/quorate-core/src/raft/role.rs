@@ -179,7 +179,7 @@ impl Raft {
         self.role = match to {
             Role::Follower => RoleState::Follower,
             Role::PreCandidate => {
-                RoleState::PreCandidate(Campaign::asking(self.hard_state.term.next(), self.me))
+                RoleState::PreCandidate(Campaign::asking(self.next_term(), self.me))
             }
             Role::Candidate => RoleState::Candidate(Campaign::for_votes(self.hard_state.term)),
             Role::Leader => RoleState::Leader(Box::new(Leader::new(self.log.last().index.next()))),

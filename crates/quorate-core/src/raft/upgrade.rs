@@ -106,6 +106,17 @@ impl Raft {
         known.then_some(self.active_version.version)
     }
 
+    /// Returns the versions that this peer agrees to. An operator's hold excludes those that are
+    /// later than both the held version and the one in effect.
+    pub(super) fn accepted_versions(&self) -> Versions {
+        let ActiveVersion {
+            versions, version, ..
+        } = self.active_version;
+        let held = self.directory.own.held_version;
+        let last = held.map_or(u32::MAX, |held| held.max(version).max(versions.first()));
+        Versions::new(versions.first()..=versions.last().min(last)).unwrap_or(versions)
+    }
+
     /// Tells whether the machine here cannot run what comes next, for all that is known.
     pub(super) fn is_version_unsupported(&self) -> bool {
         let version = self.version_in_effect();
@@ -179,7 +190,7 @@ impl Raft {
         };
         let has_newer = |versions: Versions| versions.last() > version;
         let mut stated = leader.followers.values().filter_map(|it| it.versions);
-        has_newer(self.active_version.versions)
+        has_newer(self.accepted_versions())
             && self.log.base() == Cursor::ZERO
             && stated.all(has_newer)
             && !self.log.entries().iter().any(|it| it.body.is_command())
@@ -209,7 +220,7 @@ impl Raft {
         let RoleState::Leader(leader) = &self.role else {
             return None;
         };
-        let ActiveVersion { versions, upto, .. } = self.active_version;
+        let (versions, upto) = (self.accepted_versions(), self.active_version.upto);
         let version = self.version_in_effect()?;
         let (changed_at, configuration) = self.configurations.latest();
         if upto < leader.first || self.upgrades() || changed_at > self.commit {

@@ -5,11 +5,18 @@
 //!
 //! | Kind | Message | Fields after the address |
 //! |---|---|---|
-//! | 1 | `Profile` | leader priority, name (length and UTF-8) |
+//! | 1 | `Profile` | leader priority, name (length and UTF-8), the settings below |
 //! | 2 | `Change` | term, number, change (u8), peer (32 bytes) |
 //! | 3 | `Changed` | term, number, outcome (u8), the outcome's fields |
 //! | 4 | `Query` | number |
 //! | 5 | `Report` | number, target, count, rows: key (8 bytes), flags (u8), lag (u32) |
+//! | 6 | `Digest` | term, index, digest (32 bytes) |
+//!
+//! A profile's settings are the limit on the state's size, 1 if that limit is a default, the held
+//! version, and the digest interval in milliseconds. A setting is written as its value plus one, or
+//! as 0 if it is absent. The settings are left out if all are absent, as release 0.1.1 does.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -18,8 +25,8 @@ use super::{
     replication::{put_address, take_address},
 };
 use crate::{
-    cursor::{Index, Term},
-    id::{Member, PeerId, derive},
+    cursor::{Cursor, Index, Term},
+    id::{Digest, Member, PeerId, derive},
     limits,
     membership::{LearnerReason, MemberChange, MemberError, MemberProfile},
 };
@@ -29,9 +36,10 @@ const CHANGE: u8 = 2;
 const CHANGED: u8 = 3;
 const QUERY: u8 = 4;
 const REPORT: u8 = 5;
+const DIGEST: u8 = 6;
 
 /// The extension kinds of this module.
-pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=REPORT;
+pub(super) const KINDS: std::ops::RangeInclusive<u8> = PROFILE..=DIGEST;
 
 const ROW_BYTES: usize = 13;
 const REACHABLE: u8 = 0x80;
@@ -76,7 +84,7 @@ const FIRST_PLAIN: u8 = 16;
 /// A message for peers with [`super::Capabilities::MEMBERSHIP`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum MemberMessage {
-    /// The sender's name and leader priority.
+    /// The sender's name and settings.
     Profile(MemberProfile),
     /// An operator's request, for the leader of `term`.
     Change {
@@ -95,6 +103,8 @@ pub(crate) enum MemberMessage {
     Query { number: u64 },
     /// The answer to `Query`.
     Report { number: u64, report: Report },
+    /// The sender's digest in a periodic comparison.
+    Digest { anchor: Cursor, digest: Digest },
 }
 
 /// The leader's view of the members.
@@ -136,14 +146,11 @@ impl MemberMessage {
             Self::Changed { .. } => CHANGED,
             Self::Query { .. } => QUERY,
             Self::Report { .. } => REPORT,
+            Self::Digest { .. } => DIGEST,
         });
         put_address(out, address);
         match self {
-            Self::Profile(profile) => {
-                put_varint(out, profile.leader_priority.into());
-                let name = profile.name.as_ref().map_or("", |name| name.as_str());
-                put_bytes(out, name.as_bytes());
-            }
+            Self::Profile(profile) => put_profile(out, profile),
             Self::Change {
                 term,
                 number,
@@ -169,6 +176,11 @@ impl MemberMessage {
                 put_varint(out, *number);
                 put_report(out, report);
             }
+            Self::Digest { anchor, digest } => {
+                put_varint(out, anchor.term.0);
+                put_varint(out, anchor.index.0);
+                out.extend_from_slice(&digest.0);
+            }
         }
     }
 
@@ -177,11 +189,7 @@ impl MemberMessage {
         let reader = &mut Reader::new(payload);
         let address = take_address(reader)?;
         let message = match kind {
-            PROFILE => Self::Profile(MemberProfile {
-                leader_priority: u32::try_from(reader.varint()?).unwrap_or(u32::MAX),
-                // A later release may allow more names, so an invalid one is no protocol error.
-                name: str::from_utf8(&reader.bytes()?).map_or(None, |name| name.parse().ok()),
-            }),
+            PROFILE => Self::Profile(take_profile(reader)?),
             CHANGE => Self::Change {
                 term: Term(reader.varint()?),
                 number: reader.varint()?,
@@ -198,6 +206,10 @@ impl MemberMessage {
             QUERY => Self::Query {
                 number: reader.varint()?,
             },
+            DIGEST => Self::Digest {
+                anchor: Cursor::new(Term(reader.varint()?), Index(reader.varint()?)),
+                digest: Digest(reader.array()?),
+            },
             _ => Self::Report {
                 number: reader.varint()?,
                 report: take_report(reader)?,
@@ -205,6 +217,43 @@ impl MemberMessage {
         };
         Ok((address, message))
     }
+}
+
+fn put_profile(out: &mut Vec<u8>, profile: &MemberProfile) {
+    put_varint(out, profile.leader_priority.into());
+    let name = profile.name.as_ref().map_or("", |name| name.as_str());
+    put_bytes(out, name.as_bytes());
+    let millis = |interval: Duration| u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
+    let settings = [
+        profile.max_state_bytes,
+        profile.is_default_limit.then_some(0),
+        profile.held_version.map(u64::from),
+        profile.digest_interval.map(millis),
+    ];
+    if settings.iter().any(Option::is_some) {
+        for setting in settings {
+            put_varint(out, setting.map_or(0, |value| value.saturating_add(1)));
+        }
+    }
+}
+
+fn take_profile(reader: &mut Reader) -> Result<MemberProfile, Malformed> {
+    let narrow = |value| u32::try_from(value).unwrap_or(u32::MAX);
+    let leader_priority = narrow(reader.varint()?);
+    // A later release may allow more names, so an invalid one is no protocol error.
+    let name = str::from_utf8(&reader.bytes()?).map_or(None, |name| name.parse().ok());
+    let mut setting = || match reader.remaining() {
+        0 => Ok(None),
+        _ => reader.varint().map(|value| value.checked_sub(1)),
+    };
+    Ok(MemberProfile {
+        name,
+        leader_priority,
+        max_state_bytes: setting()?,
+        is_default_limit: setting()?.is_some(),
+        held_version: setting()?.map(narrow),
+        digest_interval: setting()?.map(Duration::from_millis),
+    })
 }
 
 /// Returns the position of `value` in `table`, or 0 if the table lacks it.

@@ -88,7 +88,7 @@ impl TransferError {
             Ok(Reply::LastVoter) => Self::LastVoter,
             Ok(Reply::Busy) | Err(CallError::Busy) => Self::Busy,
             Ok(Reply::Closed) | Err(CallError::Closed | CallError::Gone) => Self::Closed,
-            Ok(_) => Self::Unavailable,
+            _ => Self::Unavailable,
         })
     }
 }
@@ -100,7 +100,7 @@ impl LeaveError {
             Ok(Reply::LastVoter) => Self::LastVoter,
             Ok(Reply::Busy) | Err(CallError::Busy) => Self::Busy,
             Ok(Reply::Closed) | Err(CallError::Closed | CallError::Gone) => Self::Closed,
-            Ok(_) => Self::Unavailable,
+            _ => Self::Unavailable,
         })
     }
 }
@@ -177,7 +177,7 @@ impl CheckpointError {
             Ok(Reply::Checkpointed { anchor }) => return Ok(anchor),
             Ok(Reply::Busy) | Err(CallError::Busy) => Self::Busy,
             Ok(Reply::Closed) | Err(CallError::Closed | CallError::Gone) => Self::Closed,
-            Ok(_) => Self::Unavailable,
+            _ => Self::Unavailable,
         })
     }
 }

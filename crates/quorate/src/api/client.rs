@@ -109,7 +109,7 @@ pub(crate) fn register(
             Ok(Reply::Busy) | Err(CallError::Busy) => return Err(ClientError::Busy),
             Ok(Reply::Unavailable) => return Err(ClientError::Unavailable),
             Ok(Reply::Closed) | Err(CallError::Closed) => return Err(ClientError::Closed),
-            Ok(_) | Err(CallError::Gone) => return Err(ClientError::Unknown),
+            _ => return Err(ClientError::Unknown),
         };
         // The status is shown at the end of the turn in which the reply was given.
         let mut status = group_shared.status.clone();

@@ -70,8 +70,9 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// The command was not accepted after [`WriteError::Busy`] (no room before the deadline),
-    /// [`WriteError::Unavailable`], [`WriteError::TooLarge`], [`WriteError::Closed`] or
-    /// [`WriteError::Encoding`]. [`WriteError::Unknown`] means that the peer stopped meanwhile.
+    /// [`WriteError::Unavailable`], [`WriteError::TooLarge`], [`WriteError::Closed`],
+    /// [`WriteError::QuotaExceeded`] or [`WriteError::Encoding`]. [`WriteError::Unknown`] means
+    /// that the peer stopped meanwhile.
     pub fn submit(
         &self,
         command: M::Command,
@@ -93,12 +94,16 @@ impl<M: StateMachine> Group<M> {
                     room,
                 };
                 let again = Instant::now() + PAUSE;
-                match Call::new(&shared, payload).await {
+                match Call::new(&shared, payload).await.and_then(|it| it) {
                     Ok(Ok(())) => return Ok(()),
                     Ok(Err(Reply::Busy)) if again < until => sleep_until(again).await,
                     Ok(Err(refused)) => return Err(submit_error(refused, command)),
                     Err(CallError::Busy) => return Err(WriteError::Busy { value: command }),
                     Err(CallError::Closed) => return Err(WriteError::Closed { value: command }),
+                    Err(CallError::QuotaExceeded(limit)) => {
+                        let value = command;
+                        return Err(WriteError::QuotaExceeded { limit, value });
+                    }
                     Err(CallError::Gone) => return Err(WriteError::Unknown),
                 }
             }
@@ -154,7 +159,7 @@ struct SubmitCall {
 }
 
 impl IntoRequest for SubmitCall {
-    type Answer = Result<(), Reply>;
+    type Answer = Result<Result<(), Reply>, CallError>;
 
     fn request(self, deadline: Time, taken: oneshot::Sender<Self::Answer>) -> Request {
         Request::Submit(SubmitRequest {

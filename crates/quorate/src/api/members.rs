@@ -159,6 +159,6 @@ pub(crate) fn list(
 fn member_error(error: CallError) -> MemberError {
     match error {
         CallError::Busy => MemberError::Busy,
-        CallError::Closed | CallError::Gone => MemberError::Closed,
+        _ => MemberError::Closed,
     }
 }

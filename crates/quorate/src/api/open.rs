@@ -10,7 +10,7 @@ use quorate_state::{Collections, Machine, StateMachine, Typed};
 
 use super::group::{Group, request};
 use crate::{
-    limits::CHECKPOINT_BYTES,
+    limits::{CHECKPOINT_BYTES, DIGEST_INTERVAL, MIN_DIGEST_INTERVAL},
     mailbox::{members::MemberOp, request::Request, shared::Shared},
 };
 
@@ -22,6 +22,8 @@ pub struct GroupBuilder<M = Collections> {
     form: Option<Bootstrap>,
     profile: GroupProfile,
     member: MemberProfile,
+    /// The application's choice, if it has made one.
+    digest_interval: Option<Option<Duration>>,
     machine: Arc<M>,
     /// The same, as the driver runs it.
     runs: Arc<dyn Machine>,
@@ -105,6 +107,7 @@ impl GroupBuilder {
                 ..GroupProfile::lan()
             },
             member: MemberProfile::default(),
+            digest_interval: None,
             machine: Arc::new(Collections),
             runs: Arc::new(Collections),
             own: true,
@@ -133,6 +136,7 @@ impl<M> GroupBuilder<M> {
             form: self.form,
             profile: self.profile,
             member: self.member,
+            digest_interval: self.digest_interval,
             runs: Arc::new(Typed(Arc::clone(&machine))),
             machine,
             own: false,
@@ -198,6 +202,54 @@ impl<M> GroupBuilder<M> {
         self
     }
 
+    /// Limits the state to `bytes` of keys and values, as [`crate::GroupStatus::bytes`] counts
+    /// them. By default there is no limit, and a peer whose state outgrows its memory aborts.
+    ///
+    /// The smallest limit of all voters applies. At the limit, a write that would grow the state
+    /// fails with [`crate::WriteError::QuotaExceeded`], until enough has been removed. Removals and
+    /// keep-alives go on, as do the commands of [`StateMachine::is_exempt_from_quota`]. Writes in
+    /// progress at other peers can exceed the limit. An opaque state is not counted.
+    ///
+    /// A peer needs up to four times the limit in memory, and about 200 MiB for logs and queues.
+    pub fn max_state_bytes(mut self, bytes: u64) -> Self {
+        (self.member.max_state_bytes, self.member.is_default_limit) = (Some(bytes), false);
+        self
+    }
+
+    /// As [`Self::max_state_bytes`], but only warns in a group that release 0.1.1 or an earlier one
+    /// has bootstrapped. Use this for a limit that the operator has not chosen, so that an upgrade
+    /// does not start to refuse writes.
+    pub fn default_max_state_bytes(mut self, bytes: u64) -> Self {
+        (self.member.max_state_bytes, self.member.is_default_limit) = (Some(bytes), true);
+        self
+    }
+
+    /// Keeps the group from upgrading beyond this state machine version, so that its members can
+    /// still go back to the previous program.
+    ///
+    /// One member's hold is enough, also while it is down. The group upgrades once its last member
+    /// with a hold has restarted without it. While it holds, this peer also uses no protocol
+    /// feature and no storage format that the previous program lacks. A hold cannot undo an
+    /// upgrade, and the peer still runs a later version that is already in effect.
+    ///
+    /// The collections have version 1 in release 0.1.0 and version 2 in release 0.1.1.
+    pub fn hold_upgrade(mut self, version: u32) -> Self {
+        self.member.held_version = Some(version);
+        self
+    }
+
+    /// Sets how often the members compare the digests of their states while the state changes. The
+    /// leader's interval applies, and `None` on any member turns the comparison off.
+    ///
+    /// A mismatch is logged and shown in [`crate::GroupStatus::digest_mismatches`], and stops
+    /// nothing. A comparison hashes what has changed since the last digest. The default is 5
+    /// minutes, or `None` for an opaque state, which must be serialized each time. An interval of
+    /// less than 100 ms counts as 100 ms.
+    pub fn compare_digests(mut self, interval: impl Into<Option<Duration>>) -> Self {
+        self.digest_interval = Some(interval.into());
+        self
+    }
+
     /// Sets when a peer with a data directory writes checkpoints.
     ///
     /// The default is after every 32 MiB of applied entries. With `None`, the peer writes a
@@ -246,14 +298,19 @@ impl<M> GroupBuilder<M> {
 
     /// Opens the group and returns its handle. Does not wait for peers; see [`Group::when`].
     ///
-    /// If the group is already open, it keeps the settings of the first call, apart from a new name
-    /// or leader priority. Cancel-safe: the group may be open even though the future was dropped.
+    /// If the group is already open, it keeps the settings of the first call, unless this call
+    /// sets a name, a leader priority, a size limit or a hold, which replaces all four.
+    /// Cancel-safe: the group may be open even though the future was dropped.
     ///
     /// # Errors
     /// See [`OpenError`]. Nothing was opened.
     pub async fn open(self) -> Result<Group<M>, OpenError> {
         self.check()?;
         let opaque = self.runs.opaque();
+        let (member, is_default_member) = (
+            self.member_profile(),
+            self.member == MemberProfile::default(),
+        );
         let open = OpenGroup {
             machine: self.runs.name().to_owned(),
             versions: self.versions()?,
@@ -270,6 +327,7 @@ impl<M> GroupBuilder<M> {
         let group_shared = request(&self.shared, |reply| Request::Open {
             group,
             open,
+            member: Box::new(member.clone()),
             machine: runs,
             accept_older,
             reply,
@@ -277,8 +335,9 @@ impl<M> GroupBuilder<M> {
         let most = quorate_core::limits::GROUPS;
         let group_shared = group_shared.await.ok_or(OpenError::Closed)?;
         let group_shared = group_shared.ok_or(OpenError::TooManyGroups { most })?;
-        if self.member != MemberProfile::default() {
-            let request = Request::Members(group, Box::new(MemberOp::SetProfile(self.member)));
+        // The group may have been open already.
+        if !is_default_member {
+            let request = Request::Members(group, Box::new(MemberOp::SetProfile(member)));
             self.shared
                 .mailbox
                 .enter(request)
@@ -290,6 +349,16 @@ impl<M> GroupBuilder<M> {
             self.machine,
             self.runs,
         ))
+    }
+
+    fn member_profile(&self) -> MemberProfile {
+        let default = self.runs.opaque().is_none().then_some(DIGEST_INTERVAL);
+        let interval = self.digest_interval.unwrap_or(default);
+        let mut member = self.member.clone();
+        member.digest_interval = interval
+            .filter(|_| member.held_version.is_none())
+            .map(|it| it.max(MIN_DIGEST_INTERVAL));
+        member
     }
 
     /// Returns the versions that the machine runs.
@@ -338,6 +407,7 @@ impl<M> Clone for GroupBuilder<M> {
     fn clone(&self) -> Self {
         Self {
             member: self.member.clone(),
+            digest_interval: self.digest_interval,
             shared: Arc::clone(&self.shared),
             key: self.key.clone(),
             form: self.form,

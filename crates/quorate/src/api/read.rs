@@ -140,7 +140,7 @@ impl<T> Reading<T> {
             }
             Ok(Err(Reply::TooOld)) => Err(ReadError::TooOld),
             Ok(Err(Reply::Unknown)) => Err(ReadError::NotCaughtUp),
-            Ok(Err(_)) => Err(ReadError::Unavailable),
+            Ok(Err(_)) | Err(_) => Err(ReadError::Unavailable),
         })
     }
 }

@@ -19,7 +19,7 @@ use std::{
 };
 
 use futures::{FutureExt, future::maybe_done};
-use quorate_core::{MemberStatus, Membership, Reply};
+use quorate_core::{MemberStatus, Membership, PeerId, Reply};
 use tokio::{
     task::{JoinHandle, unconstrained},
     time::{Instant, sleep, timeout},
@@ -121,7 +121,7 @@ impl UpgradeWait {
                 let limit = call.timeout();
                 let send = |remaining| {
                     call.set_timeout(remaining);
-                    (&mut call).now_or_never()
+                    (&mut call).now_or_never().map(|it| it.and_then(|it| it))
                 };
                 (wait(&handle, need, limit, send).await, call)
             }));
@@ -208,7 +208,7 @@ async fn wait(
     }
 }
 
-/// Keeps `found` up to date, and completes once it names a member that is too old.
+/// Keeps `found` up to date, and completes once it names a member that is too old or has a hold.
 async fn find_blockers(handle: &Handle, found: &mut Option<Blockers>) {
     let mut status = handle.group_shared.status.clone();
     loop {
@@ -218,24 +218,29 @@ async fn find_blockers(handle: &Handle, found: &mut Option<Blockers>) {
             drop(status.wait_for(GroupStatus::is_caught_up).await);
         }
         let membership = members::list(&handle.shared, handle.group_shared.group).await;
-        *found = membership.ok().as_ref().and_then(blockers);
-        if found.as_ref().is_some_and(|it| !it.too_old.is_empty()) {
+        let holds = status.borrow().upgrade_holds.clone();
+        *found = membership.ok().and_then(|it| blockers(&it, &holds));
+        let is_final = |it: &Blockers| !it.too_old.is_empty() || !it.held.is_empty();
+        if found.as_ref().is_some_and(is_final) {
             return;
         }
         sleep(ASK_AGAIN).await;
     }
 }
 
-fn blockers(membership: &Membership) -> Option<Blockers> {
+fn blockers(membership: &Membership, holds: &[(PeerId, u32)]) -> Option<Blockers> {
+    let held = Vec::from_iter(holds.iter().filter(|it| it.1 < VERSION).map(|it| it.0));
     let peers = |select: fn(&MemberStatus) -> bool| {
         let selected = membership.members.iter().filter(|status| select(status));
-        Vec::from_iter(selected.map(|status| status.member.peer))
+        let selected = selected.map(|status| status.member.peer);
+        Vec::from_iter(selected.filter(|peer| !held.contains(peer)))
     };
     let too_old = peers(|status| status.outdated);
     let unreachable = peers(|status| !status.outdated && status.reachable == Some(false));
-    (!too_old.is_empty() || !unreachable.is_empty()).then_some(Blockers {
+    (too_old.len() + unreachable.len() + held.len() > 0).then_some(Blockers {
         needed: VERSION,
         too_old,
         unreachable,
+        held,
     })
 }

@@ -144,7 +144,7 @@ pub enum WriteError<I> {
     /// support the version.
     #[error(
         "the operation needs state machine version {needed}, and the group has not upgraded: {}",
-        upgrade_hint(too_old, unreachable)
+        upgrade_hint(held, too_old, unreachable)
     )]
     #[non_exhaustive]
     UpgradeRequired {
@@ -154,6 +154,8 @@ pub enum WriteError<I> {
         too_old: Vec<PeerId>,
         /// The other members that hold the upgrade back, because the leader cannot reach them.
         unreachable: Vec<PeerId>,
+        /// The members that [hold](crate::GroupBuilder::hold_upgrade) an earlier version.
+        held: Vec<PeerId>,
     },
     /// A condition or an operation cannot be part of this transaction. Not applied.
     #[error("the transaction is invalid: {reason}")]
@@ -162,10 +164,23 @@ pub enum WriteError<I> {
         /// The cause.
         reason: &'static str,
     },
+    /// The write would grow the state beyond [`crate::GroupBuilder::max_state_bytes`]. Not applied.
+    #[error(
+        "the state has reached its limit of {limit} bytes, and the write was not applied: remove \
+         data, or raise the limit on the voters"
+    )]
+    #[non_exhaustive]
+    QuotaExceeded {
+        /// The smallest limit of all voters, in bytes.
+        limit: u64,
+        /// The input of the write.
+        value: I,
+    },
 }
 
-fn upgrade_hint(too_old: &[PeerId], unreachable: &[PeerId]) -> String {
+fn upgrade_hint(held: &[PeerId], too_old: &[PeerId], unreachable: &[PeerId]) -> String {
     let steps = [
+        ("lift the upgrade hold of the members that have one", held),
         ("upgrade the members that are too old", too_old),
         ("start or remove the unreachable members", unreachable),
     ];
@@ -258,6 +273,7 @@ pub(crate) struct Blockers {
     pub(crate) needed: u32,
     pub(crate) too_old: Vec<PeerId>,
     pub(crate) unreachable: Vec<PeerId>,
+    pub(crate) held: Vec<PeerId>,
 }
 
 impl Rejected {
@@ -277,6 +293,7 @@ impl<I> From<Rejected> for WriteError<I> {
                 needed: blockers.needed,
                 too_old: blockers.too_old,
                 unreachable: blockers.unreachable,
+                held: blockers.held,
             },
         }
     }
@@ -319,9 +336,9 @@ impl WriteCall {
 }
 
 impl IntoRequest for WriteCall {
-    type Answer = Reply;
+    type Answer = Result<Reply, CallError>;
 
-    fn request(self, deadline: Time, reply: oneshot::Sender<Reply>) -> Request {
+    fn request(self, deadline: Time, reply: oneshot::Sender<Self::Answer>) -> Request {
         Request::Write(WriteRequest {
             group: self.group,
             command: self.command,
@@ -488,7 +505,7 @@ impl<I, O> Write<I, O> {
                 }
             }
         }
-        Pin::new(call).poll(cx).map(Some)
+        Pin::new(call).poll(cx).map(|it| Some(it.and_then(|it| it)))
     }
 
     /// Returns true if `answer` is a failed exchange that is not final. The write then holds a new
@@ -545,6 +562,7 @@ impl<I, O> Write<I, O> {
             Ok(Reply::Unavailable) => WriteError::Unavailable { value },
             Ok(Reply::TooLarge) => WriteError::TooLarge,
             Ok(Reply::Closed) | Err(CallError::Closed) => WriteError::Closed { value },
+            Err(CallError::QuotaExceeded(limit)) => WriteError::QuotaExceeded { limit, value },
             Ok(_) | Err(CallError::Gone) => WriteError::Unknown,
         })
     }

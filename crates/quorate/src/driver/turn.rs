@@ -23,7 +23,9 @@ use crate::{
     base::{clock::Clock, name::IdempotencyKey},
     limits::{TURN_ROUNDS, TURN_STATE},
     mailbox::{
+        call::CallError,
         group_shared::GroupShared,
+        members::MemberOp,
         request::{ReadRequest, Request, SubmitRequest, WriteRequest},
     },
     model::event::is_streamed,
@@ -222,8 +224,9 @@ impl Driver {
                 {
                     host.committed(self.now.time.since(since));
                 }
-                waiting.send(reply).unwrap_or_default();
+                waiting.send(Ok(reply)).unwrap_or_default();
             }
+            Waiter::OverQuota(limit, write) => self.finish_over_quota(limit, *write, &reply),
             Waiter::Told(waiting) => waiting.send(reply).unwrap_or_default(),
             Waiter::Submit {
                 taken: Some(taken), ..
@@ -232,7 +235,7 @@ impl Driver {
                     Reply::Committed { .. } => Ok(()),
                     refused => Err(refused),
                 };
-                taken.send(taking).unwrap_or_default();
+                taken.send(Ok(taking)).unwrap_or_default();
             }
             Waiter::Submit { taken: None, .. } => {
                 if !matches!(reply, Reply::Committed { .. }) {
@@ -312,11 +315,16 @@ impl Driver {
             Request::Open {
                 group,
                 open,
+                member,
                 machine,
                 accept_older,
                 reply,
             } => {
+                let is_new = self.hosts.get(&group).is_none();
                 let group_shared = self.open(now, group, open, machine, accept_older);
+                if is_new {
+                    self.take_member_op(now, group, MemberOp::SetProfile(*member));
+                }
                 reply.send(group_shared).unwrap_or_default();
             }
             Request::Founder { group, lock } => {
@@ -393,6 +401,9 @@ impl Driver {
     }
 
     fn take_write(&mut self, now: Now, write: WriteRequest) {
+        if let Some(limit) = self.exceeded_limit(write.group, &write.command) {
+            return self.refuse_over_quota(now, limit, write);
+        }
         let WriteRequest {
             group,
             command,
@@ -411,7 +422,7 @@ impl Driver {
                 };
                 self.admin(now, group, op, waiter);
             }
-            Err(refused) => reply.send(refused).unwrap_or_default(),
+            Err(refused) => reply.send(Ok(refused)).unwrap_or_default(),
         }
     }
 
@@ -423,6 +434,10 @@ impl Driver {
             room,
             taken,
         } = feed;
+        if let Some(limit) = self.exceeded_limit(group, &command) {
+            let refusal = Err(CallError::QuotaExceeded(limit));
+            return taken.send(refusal).unwrap_or_default();
+        }
         let command = Command::anonymous(command);
         let op = ClientOp::Write { command, deadline };
         let waiter = Waiter::Submit {
@@ -434,7 +449,7 @@ impl Driver {
         if let Some(Waiter::Submit { taken, .. }) = self.waiters.get_mut(request)
             && let Some(taken) = taken.take()
         {
-            taken.send(Ok(())).unwrap_or_default();
+            taken.send(Ok(Ok(()))).unwrap_or_default();
         }
     }
 
@@ -446,7 +461,7 @@ impl Driver {
     }
 
     /// Puts a name to a command, or says why it can have none.
-    fn named(
+    pub(super) fn named(
         &self,
         group: GroupId,
         bytes: Bytes,

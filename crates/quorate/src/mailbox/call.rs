@@ -64,6 +64,8 @@ pub(crate) enum CallError {
     Closed,
     /// The driver has stopped since.
     Gone,
+    /// The write would grow a state that has reached this limit: surely not carried out.
+    QuotaExceeded(u64),
 }
 
 impl<D: IntoRequest> Call<D> {

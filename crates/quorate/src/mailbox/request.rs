@@ -3,12 +3,12 @@
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
-use quorate_core::{ClientOp, Freshness, GroupId, OpenGroup, Reply, Time};
+use quorate_core::{ClientOp, Freshness, GroupId, MemberProfile, OpenGroup, Reply, Time};
 use quorate_net::rendezvous::{BootstrapGuard, BootstrapLock};
 use quorate_state::Machine;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::group_shared::GroupShared;
+use super::{call::CallError, group_shared::GroupShared};
 use crate::{
     base::name::IdempotencyKey,
     model::{
@@ -38,6 +38,8 @@ pub(crate) enum Request {
     Open {
         group: GroupId,
         open: Box<OpenGroup>,
+        /// Set in the same turn, so that an upgrade hold precedes the first ack.
+        member: Box<MemberProfile>,
         machine: Arc<dyn Machine>,
         /// Whether a checkpoint of another kind may be stepped over.
         accept_older: bool,
@@ -91,12 +93,13 @@ pub(crate) enum Request {
 }
 
 /// A command to be replicated; at most once, if it has a name.
+#[derive(Debug)]
 pub(crate) struct WriteRequest {
     pub(crate) group: GroupId,
     pub(crate) command: Bytes,
     pub(crate) name: Option<Box<IdempotencyKey>>,
     pub(crate) deadline: Time,
-    pub(crate) reply: oneshot::Sender<Reply>,
+    pub(crate) reply: oneshot::Sender<Result<Reply, CallError>>,
 }
 
 /// A command that is handed over.
@@ -106,7 +109,7 @@ pub(crate) struct SubmitRequest {
     pub(crate) deadline: Time,
     /// Given back once something is known of it.
     pub(crate) room: OwnedSemaphorePermit,
-    pub(crate) taken: oneshot::Sender<Result<(), Reply>>,
+    pub(crate) taken: oneshot::Sender<Result<Result<(), Reply>, CallError>>,
 }
 
 /// A read of the state once it is fresh enough; at once if no freshness is asked for.

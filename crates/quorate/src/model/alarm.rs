@@ -63,6 +63,10 @@ impl Machine for Watched {
         self.machine.opaque()
     }
 
+    fn is_exempt_from_quota(&self, command: &[u8]) -> bool {
+        self.machine.is_exempt_from_quota(command)
+    }
+
     fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes {
         let outcome = self.machine.apply(cx, command);
         if cx.undecodable_rows().count() > 0 {

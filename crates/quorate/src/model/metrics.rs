@@ -89,6 +89,12 @@ pub(crate) struct GroupMetrics {
     pub(crate) items: Family<OfGroup, Gauge>,
     /// Bytes of keys and values in the state
     pub(crate) state_bytes: Family<OfGroup, Gauge>,
+    /// The limit on state_bytes, or 0 if there is none
+    pub(crate) max_state_bytes: Family<OfGroup, Gauge>,
+    /// 1 if the state has reached 80 percent of its limit
+    pub(crate) quota_warning: Family<OfGroup, Gauge>,
+    /// Members whose state differed from this peer's at their last comparison of digests
+    pub(crate) digest_mismatches: Family<OfGroup, Gauge>,
     /// Times the leader changed or was lost
     pub(crate) leader_changes: Family<OfGroup, Counter>,
     /// Replication lag of a member in entries, reported by the leader

@@ -56,6 +56,20 @@ pub struct GroupStatus {
     pub items: u64,
     /// Bytes of keys and values in the state.
     pub bytes: u64,
+    /// The smallest [limit](crate::GroupBuilder::max_state_bytes) on `bytes` that a voter has
+    /// announced.
+    pub max_state_bytes: Option<u64>,
+    /// Whether writes beyond `max_state_bytes` are refused. False for a
+    /// [default](crate::GroupBuilder::default_max_state_bytes) in a group of an earlier release.
+    pub enforces_quota: bool,
+    /// The members that [hold upgrades](crate::GroupBuilder::hold_upgrade), with their versions.
+    pub upgrade_holds: Vec<(PeerId, u32)>,
+    /// The cursor of this peer's last [comparison](crate::GroupBuilder::compare_digests) of digests
+    /// with another member.
+    pub digests_compared: Option<Cursor>,
+    /// The members whose states differed from this peer's at their last comparison. A peer that
+    /// names most other members is the one that is wrong.
+    pub digest_mismatches: Vec<PeerId>,
     /// The catch-up in progress on this peer, if any.
     pub session: Option<SessionView>,
     /// The progress of that catch-up.
@@ -179,6 +193,11 @@ impl GroupStatus {
             configuration_committed: false,
             items: 0,
             bytes: 0,
+            max_state_bytes: None,
+            enforces_quota: false,
+            upgrade_holds: Vec::new(),
+            digests_compared: None,
+            digest_mismatches: Vec::new(),
             session: None,
             progress: None,
             peers: Arc::default(),
@@ -215,6 +234,12 @@ impl GroupStatus {
     /// Returns the final progress of the latest finished catch-up since this peer started.
     pub fn last_catch_up(&self) -> Option<&SessionProgress> {
         self.last_catch_up.as_deref()
+    }
+
+    /// Returns true if the state has reached 80 % of [`Self::max_state_bytes`].
+    pub fn is_near_quota(&self) -> bool {
+        let limit = self.max_state_bytes;
+        limit.is_some_and(|limit| self.bytes >= limit - limit / 5)
     }
 
     /// Returns true if this peer is the leader.
@@ -304,7 +329,7 @@ impl GroupStatus {
             let why = member.followed.as_ref()?.learner?;
             Some((member.member.peer, why))
         };
-        let conflict = view.reported_conflicts().next();
+        let (conflict, quota) = (view.reported_conflicts().next(), view.max_state_bytes());
         let mut next = Self {
             genesis: view.genesis,
             me: Some(view.me),
@@ -321,6 +346,11 @@ impl GroupStatus {
             configuration_committed: view.configuration_index <= view.commit,
             items: shown.items,
             bytes: shown.bytes,
+            max_state_bytes: quota.map(|it| it.0),
+            enforces_quota: quota.is_some_and(|it| it.1),
+            upgrade_holds: view.upgrade_holds(),
+            digests_compared: view.digests_compared(),
+            digest_mismatches: view.digest_mismatches().collect(),
             session: view.session(),
             progress: shown.progress.cloned(),
             peers: Arc::clone(shown.peers),

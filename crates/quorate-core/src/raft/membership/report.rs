@@ -32,7 +32,7 @@ impl Raft {
         };
         let configuration = self.configurations.latest().1;
         let supported = |member: Member| match leader.followers.get(&member) {
-            _ if member == self.me => Some(self.active_version.versions.last()),
+            _ if member == self.me => Some(self.accepted_versions().last()),
             follower => Some(follower?.versions?.last()),
         };
         let members = configuration.members();

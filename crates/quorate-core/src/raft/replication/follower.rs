@@ -317,7 +317,7 @@ impl Raft {
                 }
                 let (term, stream_id, read) =
                     (self.hard_state.term, self.stream_id, self.read_seen);
-                let (reader, versions) = (self.profile.reader, self.active_version.versions);
+                let (reader, versions) = (self.profile.reader, self.accepted_versions());
                 let stateless = self.lacks_state;
                 out.send(
                     leader,

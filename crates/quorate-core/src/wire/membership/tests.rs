@@ -51,9 +51,12 @@ fn samples() -> Vec<MemberMessage> {
     };
     all.push(MemberMessage::Report { number, report });
     all.push(MemberMessage::Query { number });
+    let (anchor, digest) = (Cursor::new(term, Index(300)), Digest([8; 32]));
+    all.push(MemberMessage::Digest { anchor, digest });
     all.push(MemberMessage::Profile(MemberProfile {
         name: "db-1".parse().ok(),
         leader_priority: 2,
+        ..MemberProfile::default()
     }));
     all
 }
@@ -89,4 +92,19 @@ proptest! {
             prop_assert_eq!(Extension::decode(&message.encode()), Ok(Some(message)));
         }
     }
+}
+
+#[test]
+fn settings_follow_the_fields_of_a_released_profile() {
+    let profile = MemberProfile {
+        max_state_bytes: Some(100),
+        is_default_limit: true,
+        digest_interval: Some(Duration::from_millis(7)),
+        ..MemberProfile::default()
+    };
+    let message = Extension::Member(ADDRESS, MemberMessage::Profile(profile));
+    let released = Extension::Member(ADDRESS, MemberMessage::Profile(MemberProfile::default()));
+    let expected = [&released.encode()[..], &[101, 1, 0, 8]].concat();
+    assert_eq!(message.encode(), expected);
+    assert_eq!(Extension::decode(&message.encode()), Ok(Some(message)));
 }

@@ -516,7 +516,7 @@ impl NetworkBuilder {
         });
         let driver = Driver::new(Parts {
             shared: Arc::clone(&shared),
-            peer: Peer::new(config, started.recovered),
+            peer: Peer::new(config, started.recovered).with_distinct_terms(),
             log: started.log,
             transport: transport.clone(),
             events,

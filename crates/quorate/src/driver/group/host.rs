@@ -62,6 +62,7 @@ use crate::{
         query::{Answer, Query},
         snapshot::{Published, Snapshot},
         status::{GroupStatus, Shown},
+        status_alarms::StatusAlarms,
     },
 };
 
@@ -88,6 +89,9 @@ pub(in crate::driver) struct Host {
     meter: Meter,
     items: u64,
     bytes: u64,
+    /// The limit on `bytes` as of the last turn.
+    enforced_limit: Option<u64>,
+    alarms: StatusAlarms,
     /// Commands that led to the state; nothing if it came from others, who do not tell.
     commands: Option<u64>,
     /// Whether the log is compacted, so that the state must come from a checkpoint or a peer.
@@ -165,6 +169,8 @@ impl Host {
             meter: Meter::new(&shared.meters, label),
             items: 0,
             bytes: 0,
+            enforced_limit: None,
+            alarms: StatusAlarms::new(&shared.meters, label),
             commands: Some(0),
             pruned: false,
             bootstrap_lock: None,
@@ -189,6 +195,11 @@ impl Host {
 
     pub(in crate::driver) fn replica(&self) -> &Replica {
         self.state.replica()
+    }
+
+    /// Returns the enforced limit on the state's size, if there is one, and the size.
+    pub(in crate::driver) fn enforced_quota(&self) -> Option<(u64, u64)> {
+        Some((self.enforced_limit?, self.bytes))
     }
 
     /// Records whether the log is compacted. Called before each `Begin`.
@@ -546,8 +557,12 @@ impl Host {
             silent,
             now,
         };
-        self.status
-            .send_if_modified(|status| status.refresh(view, &shown));
+        self.status.send_if_modified(|status| {
+            let has_changed = status.refresh(view, &shown);
+            self.enforced_limit = status.max_state_bytes.filter(|_| status.enforces_quota);
+            self.alarms.observe(status);
+            has_changed
+        });
     }
 
     /// Tells everybody that there will be no more; returns what still ends.

@@ -1,0 +1,56 @@
+//! The messages about the quota, upgrade holds and digest mismatches, for the status and the log.
+
+use quorate::{GroupStatus, PeerId};
+
+use crate::words::size;
+
+/// Describes a state that has reached 80 % of its limit.
+pub(crate) fn quota_warning(status: &GroupStatus) -> Option<String> {
+    let limit = status.max_state_bytes.filter(|_| status.is_near_quota())?;
+    let percent = u128::from(status.bytes) * 100 / u128::from(limit.max(1));
+    let (bytes, limit) = (size(status.bytes), size(limit));
+    Some(if status.enforces_quota {
+        format!(
+            "the state has {bytes}, {percent} % of its limit of {limit}, at which writes that grow \
+             it are refused; delete keys, or restart the voters with a higher --max-state-bytes"
+        )
+    } else {
+        format!(
+            "the state has {bytes}, {percent} % of the {limit} that a voter has memory for, and \
+             no limit is enforced; add memory, or restart the voters with --max-state-bytes"
+        )
+    })
+}
+
+/// Names the members that hold upgrades.
+pub(crate) fn upgrade_hold(status: &GroupStatus) -> Option<String> {
+    let version = status.upgrade_holds.iter().map(|it| it.1).min()?;
+    let peers = names(status.upgrade_holds.iter().map(|it| it.0));
+    let effect = if status.version > version {
+        format!(
+            "the group is at state machine version {} already, and cannot go back to {version}",
+            status.version
+        )
+    } else {
+        format!("the group does not upgrade beyond state machine version {version}")
+    };
+    Some(format!(
+        "{effect}; to lift the hold, restart {peers} with --hold-upgrade none"
+    ))
+}
+
+/// Names the members whose states differ from this peer's.
+pub(crate) fn digest_mismatch(status: &GroupStatus) -> Option<String> {
+    let peers = names(status.digest_mismatches.iter().copied());
+    (!peers.is_empty()).then(|| {
+        format!(
+            "this peer's state differs from that of {peers}, and the group keeps running; find the \
+             peer that disagrees with most others in `quorate status`, and replace it by a peer \
+             with an empty data directory"
+        )
+    })
+}
+
+fn names(peers: impl Iterator<Item = PeerId>) -> String {
+    Vec::from_iter(peers.map(|it| it.short())).join(", ")
+}

@@ -1,0 +1,198 @@
+//! The options of `quorate up` for the quota, the upgrade hold and the comparison of digests.
+
+use std::{
+    fs::{self, File},
+    io::{self, ErrorKind, Write as _},
+    path::Path,
+    time::Duration,
+};
+
+use clap::{Args, ValueEnum};
+use quorate::{Group, GroupBuilder, GroupStatus};
+
+use crate::{
+    http::safeguards::{digest_mismatch, quota_warning, upgrade_hold},
+    outcome::{Code, Failure},
+    output::log::{Level, event},
+    words::parse,
+};
+
+/// The file in a data directory that names the held release.
+const HOLD_FILE: &str = "upgrade-hold";
+
+/// A smaller limit would be used up by the group's own records.
+const MIN_STATE_BYTES: u64 = 64 << 10;
+
+/// The time between two looks at the alarms.
+const ALARM_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The peer's safeguards.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Safeguards")]
+pub(crate) struct SafeguardArgs {
+    /// Refuse writes that would grow the keys and values beyond this size, such as 2GiB, or `none`.
+    ///
+    /// The smallest limit of all voters applies. Reads and removals go on. In a group that release
+    /// 0.1.1 or an earlier one has created, the default only warns.
+    ///
+    /// [default: a quarter of the memory that the process may use, after 200 MiB]
+    #[arg(long, value_name = "SIZE", value_parser = state_limit)]
+    max_state_bytes: Option<Optional<u64>>,
+    /// Keep the group compatible with this release, so that its members can go back to it.
+    ///
+    /// Give the option at the first start after an upgrade. A data directory remembers it until a
+    /// start with `none`. The group upgrades once no member has a hold.
+    #[arg(long, value_name = "RELEASE", ignore_case = true)]
+    hold_upgrade: Option<Hold>,
+    /// How often the members compare their states while they change, such as 1h, or `never`.
+    ///
+    /// [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = interval)]
+    compare_digests: Option<Optional<Duration>>,
+}
+
+/// A value that the user can turn off.
+#[derive(Clone, Copy, Debug)]
+struct Optional<T>(Option<T>);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum Hold {
+    #[value(name = "0.1.0", alias = "v0.1.0")]
+    Release010,
+    #[value(name = "0.1.1", alias = "v0.1.1")]
+    Release011,
+    #[value(alias = "off")]
+    None,
+}
+
+impl Hold {
+    fn machine_version(self) -> Option<u32> {
+        match self {
+            Self::Release010 => Some(1),
+            Self::Release011 => Some(2),
+            Self::None => None,
+        }
+    }
+}
+
+impl SafeguardArgs {
+    /// Applies the options, and stores or loads the hold in `data_dir`.
+    pub(super) fn apply(
+        &self,
+        mut builder: GroupBuilder,
+        data_dir: Option<&Path>,
+    ) -> Result<GroupBuilder, Failure> {
+        builder = match (self.max_state_bytes, super::memory::default_state_limit()) {
+            (Some(Optional(Some(bytes))), _) => builder.max_state_bytes(bytes),
+            (None, Some(bytes)) => builder.default_max_state_bytes(bytes),
+            _ => builder,
+        };
+        if let Some(Optional(interval)) = self.compare_digests {
+            builder = builder.compare_digests(interval);
+        }
+        let hold = match data_dir {
+            Some(dir) => remember(dir, self.hold_upgrade).map_err(|error| {
+                Failure::new(
+                    Code::Failed,
+                    format!("cannot use {}: {error}", dir.join(HOLD_FILE).display()),
+                    "check the directory's permissions and free space; --hold-upgrade RELEASE \
+                     replaces the file",
+                )
+            })?,
+            None => self.hold_upgrade,
+        };
+        Ok(match hold.and_then(Hold::machine_version) {
+            Some(version) => builder.hold_upgrade(version),
+            None => builder,
+        })
+    }
+}
+
+/// Stores the `given` hold in `dir`, or else returns the stored one.
+fn remember(dir: &Path, given: Option<Hold>) -> io::Result<Option<Hold>> {
+    let path = dir.join(HOLD_FILE);
+    let stored = match fs::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Hold::None),
+        read => Hold::from_str(String::from_utf8_lossy(&read?).trim(), true),
+    };
+    let Some(hold) = given.filter(|it| stored != Ok(*it)) else {
+        let unknown = |_| io::Error::other("it names no release that this program knows");
+        return stored.map(Some).map_err(unknown);
+    };
+    match hold.to_possible_value().filter(|_| hold != Hold::None) {
+        Some(release) => {
+            let temporary = path.with_extension("new");
+            let mut file = File::create(&temporary)?;
+            writeln!(file, "{}", release.get_name())?;
+            file.sync_all()?;
+            fs::rename(temporary, path)?;
+        }
+        None => fs::remove_file(path)?,
+    }
+    File::open(dir)?.sync_all()?;
+    Ok(given)
+}
+
+/// Logs each safeguard's message when it appears, until the group is closed.
+pub(super) async fn log_alarms(group: Group) {
+    type Message = fn(&GroupStatus) -> Option<String>;
+    let mut alarms: [(Message, Level, &str, bool); 3] = [
+        (quota_warning, Level::Warn, "quota", false),
+        (upgrade_hold, Level::Info, "upgrade hold", false),
+        (digest_mismatch, Level::Error, "ALARM", false),
+    ];
+    let mut ticks = tokio::time::interval(ALARM_INTERVAL);
+    while !group.status().closed {
+        ticks.tick().await;
+        let status = group.status();
+        for (message, level, label, is_logged) in &mut alarms {
+            let message = message(&status);
+            if let Some(message) = message.as_ref().filter(|_| !*is_logged) {
+                event(*level, &format!("{label}: {message}"));
+            }
+            *is_logged = message.is_some();
+        }
+    }
+}
+
+fn is_off(text: &str) -> bool {
+    let words = ["none", "never", "off", "unlimited"];
+    words.iter().any(|it| text.trim().eq_ignore_ascii_case(it))
+}
+
+fn state_limit(text: &str) -> Result<Optional<u64>, String> {
+    match (!is_off(text)).then(|| parse::size(text)).transpose()? {
+        Some(..MIN_STATE_BYTES) => {
+            Err("the limit must be at least 64KiB; `none` means no limit".to_owned())
+        }
+        bytes => Ok(Optional(bytes)),
+    }
+}
+
+fn interval(text: &str) -> Result<Optional<Duration>, String> {
+    match (!is_off(text)).then(|| parse::duration(text)).transpose()? {
+        Some(interval) if interval < Duration::from_millis(100) => {
+            Err("the interval must be at least 100ms; `never` turns it off".to_owned())
+        }
+        interval => Ok(Optional(interval)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hold_stays_until_it_is_lifted() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, held) = (dir.path(), Some(Hold::Release011));
+        assert_eq!(remember(dir, None).unwrap(), Some(Hold::None));
+        assert_eq!(remember(dir, held).unwrap(), held);
+        assert_eq!(fs::read(dir.join(HOLD_FILE)).unwrap(), b"0.1.1\n");
+        assert_eq!(remember(dir, None).unwrap(), held);
+        fs::write(dir.join(HOLD_FILE), "9.9.9\n").unwrap();
+        assert!(remember(dir, None).is_err());
+        remember(dir, Some(Hold::None)).unwrap();
+        assert_eq!(fs::read_dir(dir).unwrap().count(), 0);
+    }
+}

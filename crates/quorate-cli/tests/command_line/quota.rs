@@ -1,0 +1,96 @@
+//! The limit on the size of the state, and its default under a memory cap.
+
+use std::process::Command;
+
+use crate::common::{Request, Response, Up, World, eventually};
+
+/// Writes new keys with values of `size` bytes until one is refused. Returns their number.
+fn fill(up: &Up, size: usize) -> (usize, Response) {
+    for n in 0..10_000 {
+        let put = Request::put(format!("/v1/kv/k{n}"), vec![b'x'; size]);
+        let response = put.send(up.http).unwrap();
+        if response.status != 200 {
+            return (n, response);
+        }
+    }
+    panic!("no write was refused: {}", up.status());
+}
+
+#[test]
+fn a_full_group_refuses_growth_with_its_limit_until_keys_are_deleted() {
+    let world = World::new();
+    let up = world.up(&["--bootstrap", "alone", "--max-state-bytes", "200 kB"]);
+    up.wait_ready();
+    let (count, refused) = fill(&up, 10_000);
+    assert_eq!(refused.error(507), "quota_exceeded");
+    assert!(refused.json()["message"].to_string().contains("200000"));
+    assert_eq!(count, 19);
+
+    let large = "y".repeat(20_000);
+    let put = || world.run(&["put", "more", &large]);
+    put().fails(1, "limit of 200000 bytes", "--max-state-bytes");
+    assert!(world.run(&["status"]).code(0).out.contains("QUOTA"));
+    up.wait_line(|line| line.contains("quota: the state has"));
+    let metrics = Request::get("/metrics").send(up.http).unwrap().body;
+    let metrics = String::from_utf8(metrics).unwrap();
+    let warns = |line: &str| line.starts_with("quorate_group_quota_warning") && line.ends_with('1');
+    assert!(metrics.lines().any(warns), "{metrics}");
+
+    world.run(&["get", "k0"]).code(0);
+    let delete = Request::delete("/v1/kv?prefix=k1").send(up.http).unwrap();
+    assert_eq!(delete.status, 200, "{delete:?}");
+    put().code(0);
+    eventually("the warning ends", || {
+        up.status()["quota_warning"].is_null().then_some(())
+    });
+}
+
+#[test]
+fn a_limit_that_cannot_work_is_refused() {
+    let ran = World::new().run(&["up", "--max-state-bytes", "0"]).code(2);
+    assert!(ran.err.contains("`none` means no limit"), "{}", ran.err);
+}
+
+/// Starts a peer that aborts if its writable memory exceeds 400 MiB.
+fn up_with_cap(world: &World, directory: &str) -> Up {
+    let directory = world.path(directory);
+    let up = world.command(&["up", "--json", "--data-dir", directory.to_str().unwrap()]);
+    let mut capped = Command::new("sh");
+    capped.args(["-c", "ulimit -d 409600 && exec \"$@\"", "sh"]);
+    capped.arg(up.get_program()).args(up.get_args());
+    capped.env_clear().current_dir(world.home());
+    capped.envs(
+        up.get_envs()
+            .filter_map(|(name, value)| Some((name, value?))),
+    );
+    // Thread stacks count against the cap, and their number follows the machine.
+    capped.env("TOKIO_WORKER_THREADS", "2");
+    let up = Up::start(capped);
+    up.wait_ready();
+    up
+}
+
+#[test]
+fn a_peer_under_a_memory_cap_stays_up_restarts_and_serves_a_joiner() {
+    let world = World::new();
+    let mut first = up_with_cap(&world, "first");
+    assert_eq!(first.status()["max_state_bytes"], 50 << 20);
+    let (count, refused) = fill(&first, 250_000);
+    assert_eq!(refused.error(507), "quota_exceeded");
+    assert!(count > 200, "{count}");
+    // Overwrites go on, and make the checkpoints pin old values.
+    for n in 0..2 * count {
+        let put = Request::put(format!("/v1/kv/k{}", n % count), vec![n as u8; 249_000]);
+        let status = put.send(first.http).unwrap().status;
+        assert_eq!(status, 200, "overwrite {n}");
+    }
+    first.kill();
+    let first = up_with_cap(&world, "first");
+    let joiner = up_with_cap(&world, "joiner");
+    let digest = |up: &Up| Some(Request::get("/v1/digest").send(up.http)?.json());
+    eventually("the joiner has the state", || {
+        (digest(&joiner)? == digest(&first)?).then_some(())
+    });
+    assert!(joiner.status()["bytes"].as_u64() > Some(49_000_000));
+    assert_eq!(fill(&joiner, 900_000).1.error(507), "quota_exceeded");
+}

@@ -1,0 +1,82 @@
+//! An upgrade with a hold, the downgrade that the hold allows, and the default quota in a released
+//! group.
+
+use super::{PEERS, assert_one_digest, make_leader, start, start_with};
+use crate::{
+    common::{Request, Up, World, eventually},
+    program::{Program, succeed},
+};
+
+/// Restarts each peer with `program`, makes it lead, and writes a key through it.
+fn roll(world: &World, peers: &mut [Up], program: &Program, more: &[&str], round: &str) {
+    for nth in 0..PEERS {
+        assert!(peers[nth].stop("TERM").0.success());
+        peers[nth] = start_with(world, program, nth, more);
+        peers[nth].wait_ready();
+        make_leader(&peers[nth]);
+        succeed(
+            &peers[nth],
+            &Request::put(format!("/v1/kv/{round}{nth}"), "v"),
+        );
+    }
+    assert_one_digest(peers);
+}
+
+#[test]
+fn a_held_group_goes_back_to_the_release_and_upgrades_once_the_hold_is_lifted() {
+    let (world, old, new) = (World::new(), Program::old(), Program::this_build());
+    // Without a release, this build plays 0.1.0 by holding its version.
+    let (release, as_old): (_, &[&str]) = match Program::released() {
+        Some(_) => (old.version.as_str(), &[]),
+        None => ("0.1.0", &["--hold-upgrade", "0.1.0"]),
+    };
+    let held_version = if release == "0.1.0" { 1 } else { 2 };
+    let mut peers = Vec::from_iter((0..PEERS).map(|nth| start_with(&world, &old, nth, as_old)));
+    peers.iter().for_each(Up::wait_ready);
+    succeed(&peers[0], &Request::put("/v1/kv/first", "v"));
+
+    let hold = ["--hold-upgrade", release, "--compare-digests", "100ms"];
+    roll(&world, &mut peers, &new, &hold, "held");
+    roll(&world, &mut peers, &new, &hold[2..], "remembered");
+    for status in peers.iter().map(Up::status) {
+        assert_eq!(status["version"], held_version, "{status}");
+        assert!(status["upgrade_hold"].is_string(), "{status}");
+        assert!(status["digests_compared"].is_null(), "{status}");
+    }
+    let with_ttl = Request::put("/v1/kv/session?ttl=1h", "v");
+    if held_version == 1 {
+        let refused = with_ttl.send(peers[0].http).unwrap();
+        assert_eq!(refused.error(409), "upgrade_required");
+        let hint = refused.json()["hint"].to_string();
+        assert!(hint.contains("--hold-upgrade none"), "{hint}");
+    }
+
+    roll(&world, &mut peers, &old, as_old, "back");
+    let lift = ["--hold-upgrade", "none", "--compare-digests", "100ms"];
+    roll(&world, &mut peers, &new, &lift, "lifted");
+    succeed(&peers[0], &with_ttl);
+    for key in ["first", "held0", "remembered1", "back2", "lifted0"] {
+        succeed(&peers[1], &Request::get(format!("/v1/kv/{key}")));
+    }
+    let status = eventually("the digests are compared", || {
+        Some(peers[0].status()).filter(|it| it["digests_compared"].is_object())
+    });
+    assert!(status["digest_mismatch"].is_null(), "{status}");
+}
+
+#[test]
+fn the_default_quota_is_enforced_only_in_a_group_of_this_build() {
+    let (world, old, new) = (World::new(), Program::old(), Program::this_build());
+    let mut peers = Vec::from_iter((0..PEERS).map(|nth| start(&world, &old, nth)));
+    peers.iter().for_each(Up::wait_ready);
+    roll(&world, &mut peers, &new, &[], "upgraded");
+    let status = peers[0].status();
+    assert!(status["max_state_bytes"].is_u64(), "{status}");
+    assert_eq!(status["enforces_quota"], Program::released().is_none());
+
+    assert!(peers[1].stop("TERM").0.success());
+    peers[1] = start_with(&world, &new, 1, &["--max-state-bytes", "1TB"]);
+    eventually("a limit is enforced", || {
+        (peers[0].status()["enforces_quota"] == true).then_some(())
+    });
+}

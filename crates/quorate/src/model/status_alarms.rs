@@ -1,0 +1,66 @@
+//! The log lines and metrics for a state that nears its size limit or differs from other members'.
+
+use std::sync::Arc;
+
+use iroh_metrics::Gauge;
+use quorate_core::PeerId;
+use tracing::{error, info, warn};
+
+use super::{
+    metrics::{Meters, OfGroup},
+    status::GroupStatus,
+};
+
+const TARGET: &str = "quorate::group";
+
+/// Reports the changes of one group's alarms.
+#[derive(Debug)]
+pub(crate) struct StatusAlarms {
+    group: String,
+    limit: Arc<Gauge>,
+    near_limit: Arc<Gauge>,
+    mismatches: Arc<Gauge>,
+    /// Whether the log has a warning about the size. It is repeated only after the state has been
+    /// below 70 % of the limit, so that a size that hovers at 80 % does not fill the log.
+    has_warned: bool,
+    differing: Vec<PeerId>,
+}
+
+impl StatusAlarms {
+    pub(crate) fn new(meters: &Meters, label: &str) -> Self {
+        let of = OfGroup {
+            group: label.to_owned(),
+        };
+        Self {
+            limit: meters.group.max_state_bytes.get_or_create(&of),
+            near_limit: meters.group.quota_warning.get_or_create(&of),
+            mismatches: meters.group.digest_mismatches.get_or_create(&of),
+            group: of.group,
+            has_warned: false,
+            differing: Vec::new(),
+        }
+    }
+
+    pub(crate) fn observe(&mut self, status: &GroupStatus) {
+        let (group, bytes) = (self.group.as_str(), status.bytes);
+        let (limit, is_near) = (status.max_state_bytes.unwrap_or(0), status.is_near_quota());
+        self.limit.set(i64::try_from(limit).unwrap_or(i64::MAX));
+        self.near_limit.set(is_near.into());
+        if is_near && !self.has_warned {
+            let (enforced, what) = (status.enforces_quota, "the state is near its size limit");
+            warn!(target: TARGET, group, bytes, limit, enforced, "{what}");
+        }
+        self.has_warned = is_near || (self.has_warned && bytes > limit / 10 * 7);
+        if self.differing == status.digest_mismatches {
+            return;
+        }
+        self.differing.clone_from(&status.digest_mismatches);
+        self.mismatches.set(self.differing.len() as i64);
+        let peers = Vec::from_iter(self.differing.iter().map(|it| it.short())).join(", ");
+        if peers.is_empty() {
+            info!(target: TARGET, group, "this peer's state equals the other members' again");
+        } else {
+            error!(target: TARGET, group, peers, "this peer's state differs from other members'");
+        }
+    }
+}
