@@ -112,6 +112,27 @@ fn a_peer_restores_over_a_thin_link_while_large_writes_go_on() {
 }
 
 #[test]
+fn a_joiner_on_a_long_link_gets_each_entry_once() {
+    for (seed, round_trip) in (0..).zip([300, 500, 800, 1_200]) {
+        let forms = [FOUNDERS[0], FOUNDERS[1], FOUNDERS[2], Bootstrap::Join];
+        let mut world = world(seed, &forms, |scenario| {
+            scenario.network.delay = DurationRange::micros(round_trip * 500, round_trip * 520);
+            scenario.profile.keep_log = true;
+            scenario.peers[3].start = Duration::from_secs(40);
+        });
+        wait(&mut world, 30, "leader", |world| world.leader().is_some());
+        let peer = world.leader().expect("it was waited for");
+        write(&mut world, peer, 0..200, 1_000);
+        let resent = |world: &World| world.marks().get("raft.entries_sent_again").copied();
+        let before = resent(&world);
+        world.run_for(Duration::from_secs(40));
+        settle(&mut world);
+        assert!(world.view(3).is_some_and(|view| view.commit.0 > 200));
+        assert_eq!(resent(&world), before, "{round_trip} ms");
+    }
+}
+
+#[test]
 fn distant_peers_replace_their_leader_within_a_few_round_trips() {
     for round_trip in [100, 300, 600, 1_200] {
         for seed in 0..10 {

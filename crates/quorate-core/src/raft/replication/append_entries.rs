@@ -258,18 +258,13 @@ impl Raft {
         let Some(progress) = leader.followers.get_mut(&from) else {
             return;
         };
-        let expected = match progress.mode {
-            Mode::Probe => progress.probed == previous && !progress.is_idle(),
-            Mode::Replicate | Mode::Delegate(_) => previous.index > progress.matched,
-            // It stages nothing any more: a late append made it take its restore for needless.
-            Mode::Stage(anchor) if previous.index >= anchor.index => {
-                progress.fall_behind(last);
-                out.mark("staging.given_up");
-                return self.say_behind(from, stream.id, out);
-            }
-            Mode::Behind | Mode::Stage(_) => false,
-        };
-        if expected {
+        // A late append has made the follower give up its restore, so it stages nothing any more.
+        if matches!(progress.mode, Mode::Stage(anchor) if previous.index >= anchor.index) {
+            progress.fall_behind(last);
+            out.mark("staging.given_up");
+            return self.say_behind(from, stream.id, out);
+        }
+        if progress.is_gap(previous) {
             out.mark("raft.logs_part");
             let next = common.max(progress.matched).next();
             progress.restart(Mode::Probe, next);

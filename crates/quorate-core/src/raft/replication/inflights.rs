@@ -103,6 +103,11 @@ impl Inflights {
         self.flights.is_empty()
     }
 
+    /// Returns true if an unacknowledged append ends at `index`.
+    pub(crate) fn has_append_ending_at(&self, index: Index) -> bool {
+        self.flights.iter().any(|flight| flight.last == index)
+    }
+
     /// Tells whether another append may be sent.
     pub(crate) fn has_room(&self) -> bool {
         self.flights.len() < limits::INFLIGHT_FRAMES && self.bytes < self.size

@@ -14,7 +14,9 @@
 //!
 //! A timeout does not resend entries. A link is reliable and ordered, so unanswered entries are
 //! almost always still queued in front of a slow link. The leader sends an empty append after them
-//! instead, and resends only if the answer to that append shows a gap.
+//! instead, and resends only if the answer to that append shows a gap. On a long link a probe is
+//! repeated before its first answer arrives, and each copy is rejected. A reject therefore counts
+//! only if it answers an append that is still in flight.
 //!
 //! Every response repeats the stream id. A delayed response is therefore never counted after the
 //! follower has lost its data or the stream has restarted
@@ -242,11 +244,25 @@ impl Progress {
             Mode::Behind => matched >= base && matched > self.behind_at,
         };
         let restored = proven && self.mode != Mode::Probe;
-        if proven {
+        if proven && !restored && self.matched.next() < self.next {
+            // The answer to a heartbeat has proven the match. The probe's entries are in flight.
+            self.mode = Mode::Replicate;
+        } else if proven {
             self.inflights.proven(now, append_timeout);
             self.restart(Mode::Replicate, self.matched.next());
         }
         restored
+    }
+
+    /// Returns true if a reject of the append after `previous` shows a gap in the current stream.
+    pub(crate) fn is_gap(&self, previous: Cursor) -> bool {
+        match self.mode {
+            Mode::Probe => self.probed == previous && !self.is_idle(),
+            Mode::Replicate | Mode::Delegate(_) => {
+                previous.index > self.matched && self.inflights.has_append_ending_at(previous.index)
+            }
+            Mode::Behind | Mode::Stage(_) => false,
+        }
     }
 
     /// Has others send what is missing up to `upto`; false if that was tried for this gap.

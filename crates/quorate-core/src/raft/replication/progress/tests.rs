@@ -27,6 +27,17 @@ fn a_probe_is_one_append_at_a_time() {
 }
 
 #[test]
+fn neither_a_heartbeat_ack_nor_a_late_reject_resends_a_probes_entries() {
+    let mut one = Progress::new(7, Index(1), Time(1));
+    one.sent(Index(9), 10, Time(1), MAX_TIMEOUT);
+    one.acked(Index(0), Index(0), Time(2), MAX_TIMEOUT);
+    assert_eq!((one.mode, one.next), (Mode::Replicate, Index(10)));
+    one.sent(Index(20), 10, Time(2), MAX_TIMEOUT);
+    assert!(!one.is_gap(Cursor::new(Term(1), Index(15))));
+    assert!(one.is_gap(Cursor::new(Term(1), Index(9))));
+}
+
+#[test]
 fn a_timeout_sends_an_empty_probe_after_the_entries_in_flight_and_backs_off() {
     let mut one = streaming();
     one.sent(Index(9), 10, Time(1), MAX_TIMEOUT);
