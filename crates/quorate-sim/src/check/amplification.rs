@@ -3,10 +3,15 @@
 //! On reliable links without faults, every follower needs every entry once. A leader that resends
 //! entries which are still queued in front of a slow link violates no safety property, and can
 //! still fill the link for good.
+//!
+//! The bound applies to each incarnation, and not to each peer. A peer without a disk restarts as a
+//! new incarnation with an empty log, for example in a rolling upgrade, and needs every entry again.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_core::{
-    GroupId, Index, Lane,
+    GroupId, Incarnation, Index, Lane,
     wire::{Replication, decode_replication, entry_size},
 };
 
@@ -26,8 +31,8 @@ const SLACK: u64 = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct Amplification {
     group: GroupId,
-    followers: u64,
-    sent: u64,
+    /// The bytes that were sent to each follower.
+    sent: BTreeMap<Incarnation, u64>,
     /// The size of the latest entry that was sent for each index.
     sizes: Vec<u64>,
 }
@@ -42,8 +47,7 @@ impl Amplification {
             && faults.all(|fault| matches!(fault.kind, FaultKind::Narrow { .. }));
         reliable.then(|| Self {
             group,
-            followers: scenario.peers.len().saturating_sub(1) as u64,
-            sent: 0,
+            sent: BTreeMap::new(),
             sizes: Vec::new(),
         })
     }
@@ -53,33 +57,33 @@ impl Amplification {
         if lane != Lane::Entries(self.group) {
             return;
         }
-        let (previous, entries) = match decode_replication(frame.clone()) {
-            Ok((_, Replication::Append(append))) => (append.previous, append.entries),
-            Ok((_, Replication::Replayed(replayed))) => (replayed.previous, replayed.entries),
+        let (address, previous, entries) = match decode_replication(frame.clone()) {
+            Ok((address, Replication::Append(it))) => (address, it.previous, it.entries),
+            Ok((address, Replication::Replayed(it))) => (address, it.previous, it.entries),
             _ => return,
         };
+        let sent = self.sent.entry(address.to).or_default();
         let first = previous.index.0 as usize;
         let end = self.sizes.len().max(first + entries.len());
         self.sizes.resize(end, 0);
         for (size, entry) in self.sizes[first..].iter_mut().zip(&entries) {
             *size = entry_size(entry) as u64;
-            self.sent += *size;
+            *sent += *size;
         }
     }
 
     /// Compares the bytes sent with the bytes of the entries up to `commit`.
     pub(crate) fn judge(&self, commit: Index) -> Result<(), Found> {
         let committed: u64 = self.sizes.iter().take(commit.0 as usize).sum();
-        let allowed = (committed * PERCENT / 100 + SLACK) * self.followers;
-        if self.sent <= allowed {
+        let allowed = committed * PERCENT / 100 + SLACK;
+        let Some(sent) = self.sent.values().max().filter(|sent| **sent > allowed) else {
             return Ok(());
-        }
-        let (sent, followers) = (self.sent, self.followers);
+        };
         Err(Found::new(
             "bounded-amplification",
             format!(
-                "{sent} bytes of entries were sent to {followers} followers for {committed} \
-                 committed bytes; the limit is {allowed}"
+                "{sent} bytes of entries were sent to one follower for {committed} committed \
+                 bytes; the limit is {allowed}"
             ),
         ))
     }
@@ -96,15 +100,15 @@ mod tests {
     use crate::scenario::Storage;
 
     #[test]
-    fn an_entry_that_is_sent_again_and_again_is_a_violation() {
+    fn an_entry_that_is_sent_again_and_again_to_one_incarnation_is_a_violation() {
         let group = GroupId([1; 16]);
         let scenario = Scenario::calm(0, Storage::Memory, &[Bootstrap::Alone, Bootstrap::Join]);
         let mut counter = Amplification::of(&scenario, group).unwrap();
         let (term, body) = (Term(1), Body::Command(vec![0; 1_000_000].into()));
-        let address = Address {
+        let address = |incarnation| Address {
             group,
             genesis: GenesisId([1; 16]),
-            to: Incarnation(1),
+            to: Incarnation(incarnation),
         };
         let append = Replication::Append(Append {
             term,
@@ -114,8 +118,8 @@ mod tests {
             read: 0,
             entries: vec![Entry { term, body }].into(),
         });
-        let frame = encode_replication(&address, &append);
-        for allowed in [true, true, false] {
+        for (incarnation, allowed) in [(1, true), (2, true), (3, true), (1, true), (1, false)] {
+            let frame = encode_replication(&address(incarnation), &append);
             counter.count(Lane::Entries(group), &frame);
             assert_eq!(counter.judge(Index(1)).is_ok(), allowed);
         }
