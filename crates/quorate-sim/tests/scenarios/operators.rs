@@ -5,9 +5,9 @@ use std::time::Duration;
 use quorate_core::{
     Bootstrap, CheckpointPolicy, Hold, LearnerReason,
     MemberChange::{self, Demote, Promote, Remove},
-    MemberError,
+    MemberError, Reply,
 };
-use quorate_sim::{AnyFamily, Keep, SHORT, Scenario, Storage, World, run_scenario};
+use quorate_sim::{AnyFamily, DurationRange, Keep, SHORT, Scenario, Storage, World, run_scenario};
 
 use crate::cluster::{restores, settle, sound, wait, world, write};
 
@@ -96,6 +96,100 @@ fn a_running_leader_that_removes_itself_rejoins_once_and_stays_a_learner() {
     assert!(voters(&world).len() == 2 && !voters(&world).contains(&old));
     assert_eq!(ask(&mut world, old, Promote, old), Ok(()));
     assert_eq!(voters(&world), [0, 1, 2]);
+}
+
+/// A request that makes a peer give up leadership, or take it.
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Request {
+    Change(MemberChange),
+    Leave,
+    TakeOver,
+    HandOver,
+}
+
+impl Request {
+    /// Sends the request to `peer`, about `peer` itself. Returns the request's number.
+    fn send(self, world: &mut World, peer: usize) -> u64 {
+        let patience = SECOND * 30;
+        let number = match self {
+            Self::Change(change) => world.change_member(peer, change, peer, patience),
+            Self::Leave => world.leave(peer, false, patience),
+            Self::TakeOver => world.transfer(peer, Some(peer), patience),
+            Self::HandOver => world.transfer(peer, None, patience),
+        };
+        number.expect("the peer is running")
+    }
+
+    /// Returns whether the request was granted, once it has a reply. Fails if it timed out.
+    fn granted(self, world: &World, number: u64) -> Option<bool> {
+        if let Self::Change(_) = self {
+            let reply = world.member_reply(number)?;
+            assert_ne!(reply, Err(MemberError::Unavailable), "{self:?}");
+            return Some(reply.is_ok());
+        }
+        let reply = world.granted(number)?;
+        assert_ne!(*reply, Reply::Unavailable, "{self:?}");
+        Some(*reply == Reply::Done)
+    }
+}
+
+/// Sends one request to each voter at once, the first to the leader. Returns how many succeeded.
+fn compete(requests: &[Request], delay_micros: u64) -> usize {
+    let mut world = group(requests.len(), 0, |scenario| {
+        scenario.network.delay = DurationRange::micros(delay_micros, delay_micros * 2);
+    });
+    world.run_for(SECOND * 2);
+    let leader = world.leader().expect("the group has settled");
+    let term = |world: &World| {
+        let terms = (0..world.peers()).filter_map(|peer| Some(world.view(peer)?.ballot.term.0));
+        terms.max().expect("a peer is running")
+    };
+    let before = term(&world);
+    let peers = (0..requests.len()).map(|offset| (leader + offset) % requests.len());
+    let send = |(request, peer): (&Request, usize)| (*request, request.send(&mut world, peer));
+    let sent: Vec<(Request, u64)> = requests.iter().zip(peers).map(send).collect();
+    let replies = |world: &World| -> Option<Vec<bool>> {
+        sent.iter().map(|it| it.0.granted(world, it.1)).collect()
+    };
+    wait(&mut world, 31, "replies", |world| {
+        let terms = term(world) - before;
+        let limit = requests.len() as u64 + 1;
+        assert!(terms <= limit, "{requests:?}, {delay_micros} us");
+        replies(world).is_some()
+    });
+    sound(&world);
+    let granted = replies(&world).expect("every request has a reply");
+    granted.into_iter().filter(|granted| *granted).count()
+}
+
+#[test]
+fn all_voters_ask_to_go_at_once_and_only_the_last_is_refused() {
+    let ways = [
+        Request::Change(Remove),
+        Request::Change(Demote),
+        Request::Leave,
+    ];
+    for delay in [100, 40_000] {
+        for (first, second) in ways.iter().flat_map(|it| ways.map(|other| (*it, other))) {
+            assert_eq!(compete(&[first, second], delay), 1, "{first:?} {second:?}");
+            let three = [first, second, first];
+            assert_eq!(compete(&three, delay), 2, "{three:?}");
+        }
+    }
+}
+
+#[test]
+fn a_transfer_and_a_removal_do_not_pass_leadership_back_and_forth() {
+    let transfers = [Request::TakeOver, Request::HandOver];
+    let others = [Request::Change(Remove), Request::Change(Demote)];
+    for delay in [100, 40_000] {
+        for transfer in transfers {
+            for other in others.into_iter().chain(transfers) {
+                assert!(compete(&[transfer, other], delay) >= 1);
+                assert!(compete(&[other, transfer], delay) >= 1);
+            }
+        }
+    }
 }
 
 #[test]

@@ -14,7 +14,12 @@
 //!
 //! A voter counts as reachable only if it has answered since the request arrived, so a voter that
 //! has just died cannot justify a change. A refusal that time may lift is therefore sent only after
-//! an election timeout. A leader that is removed or demoted transfers leadership first.
+//! an election timeout.
+//!
+//! A leader that is removed or demoted transfers leadership first. The next leader may have been
+//! asked to go too, and the two would pass leadership back and forth. A leader therefore handles
+//! every other request before its own removal. If it was elected by a transfer, it also waits an
+//! election timeout for the request that caused that transfer.
 
 use std::collections::VecDeque;
 
@@ -160,15 +165,10 @@ impl Raft {
         queue
             .waiting
             .retain(|it| now.since(it.repeated) < grace.saturating_mul(4));
+        let (mut removes_leader, mut undecided) = (false, false);
         for request in queue.waiting.clone() {
             match self.plan_change(now, request) {
-                Ok((next, _)) if !next.voters.contains(&self.me) => {
-                    out.mark("operator.leader_transfers_first");
-                    self.start_transfer(now, None, out).unwrap_or_default();
-                    if self.is_transferring() {
-                        return None;
-                    }
-                }
+                Ok((next, _)) if !next.voters.contains(&self.me) => removes_leader = true,
                 Ok(next) => {
                     out.mark("operator.change_proposed");
                     let queue = self.operator_queue()?;
@@ -176,12 +176,18 @@ impl Raft {
                     queue.proposed = Some(request.key);
                     return Some(next);
                 }
-                Err(error) if may_pass(error) && now.since(request.arrived) < grace => {}
+                Err(error) if may_pass(error) && now.since(request.arrived) < grace => {
+                    undecided = true;
+                }
                 Err(error) => {
                     out.mark("operator.change_refused");
                     self.answer_operator(now, request.key, Err(error), out);
                 }
             }
+        }
+        if removes_leader && !undecided && !self.is_recent_transferee(now) {
+            out.mark("operator.leader_transfers_first");
+            self.start_transfer(now, None, out).unwrap_or_default();
         }
         None
     }

@@ -57,6 +57,15 @@ impl Raft {
         }
     }
 
+    /// Returns true if a transfer made this peer the leader less than an election timeout ago.
+    pub(super) fn is_recent_transferee(&self, now: Time) -> bool {
+        let RoleState::Leader(leader) = &self.role else {
+            return false;
+        };
+        let is_recent = |at| now.since(at) < self.profile.election_max;
+        self.elected_by_transfer && leader.priority.transferred_at.is_none_or(is_recent)
+    }
+
     /// Returns true if `member` is a voter with a higher priority than this peer.
     pub(in crate::raft) fn has_higher_priority(&self, member: Member) -> bool {
         let own = self.directory.own.leader_priority;
