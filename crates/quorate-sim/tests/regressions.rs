@@ -1,7 +1,8 @@
-//! Scenarios that once failed, cut down and kept: none of them may fail again.
+//! Replays the stored scenarios, each of which has failed before.
 //!
-//! Each file tells its story in a line. `quorate simulate --shrink` writes such files; to keep one
-//! is to move it to `regressions/` and to say in its story what went wrong.
+//! Every seed that fails is stored as a scenario, because a seed means another scenario once the
+//! generator changes. `quorate simulate --seed N --shrink` writes the file. Move it to
+//! `regressions/`, and say in its `story` what went wrong.
 #![allow(clippy::unwrap_used)] // All of it is tests.
 
 use std::{fs, path::PathBuf};
