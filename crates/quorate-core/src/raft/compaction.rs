@@ -58,7 +58,8 @@ impl Raft {
         self.force_compaction_check();
     }
 
-    /// Drops the entries up to `applied`, and not beyond `most`, that nothing needs any more.
+    /// Compacts the log up to at most `applied` and `most`, retaining the entries that are still
+    /// needed. `oldest_anchor` is the index of the oldest live snapshot.
     pub(crate) fn compact_log(
         &mut self,
         applied: Cursor,
@@ -70,7 +71,7 @@ impl Raft {
         if most <= base {
             return;
         }
-        // A slice at a time: to free a million entries takes longer than anybody should wait.
+        // Compact in slices, because freeing a million entries at once would stall the driver.
         let retained = self.profile.reserve_entries;
         let most = most.min(Index(
             base.0.saturating_add(limits::PRUNED_ENTRIES.max(retained)),
@@ -85,8 +86,8 @@ impl Raft {
         if !over_entries && !over_bytes && !forced {
             return;
         }
-        // Looking for the place costs a walk over the log: what cannot go now is not looked at
-        // again before the log has grown by as much as would be worth dropping.
+        // Finding the new base scans the log. If nothing can be dropped now, skip the scan until
+        // the log has grown by enough bytes to be worth dropping.
         self.compact_above = self.log.bytes().saturating_add(slack);
         let mut keep_after =
             Index(applied.index.0.saturating_sub(retained)).max(retention.drop_upto);
@@ -105,8 +106,8 @@ impl Raft {
             let pinned = self.within_bytes(bytes.min(retention.pinned_bytes), most);
             keep_after = keep_after.min(after.max(pinned));
         }
-        // Never more than what is committed and applied, never what only the log has of the state,
-        // and never what is not durable here.
+        // Drop only entries that are applied, locally durable, and not needed to rebuild the state
+        // (`most`).
         let keep_after = keep_after
             .min(applied.index)
             .min(most)
@@ -130,8 +131,8 @@ impl Raft {
         self.compact_above = 0;
     }
 
-    /// Writes the log once more, so that what was written of it before may go; false if it has
-    /// grown too long for that. A genesis and nothing else is a record of its own.
+    /// Rewrites the log so that the store can delete its older records. Returns false if the log is
+    /// too large for that. A log with only a genesis has its own record and needs no rewrite.
     pub(crate) fn copy_forward(&self, out: &mut Outbox) -> bool {
         if self.log.last().index <= Genesis::CURSOR.index {
             return true;
@@ -150,12 +151,12 @@ impl Raft {
         true
     }
 
-    /// Has the next look at what may go be a thorough one: more may than the last time.
+    /// Forces a full scan at the next compaction check, because more entries may now be removable.
     pub(crate) fn force_compaction_check(&mut self) {
         self.compact_above = 0;
     }
 
-    /// Returns the index after which at most `bytes` of the log lie, at most `most`.
+    /// Returns the lowest base that leaves at most `bytes` of log, capped at `most`.
     fn within_bytes(&self, bytes: u64, most: Index) -> Index {
         let mut excess = self.log.bytes().saturating_sub(bytes);
         let mut index = self.log.base().index;
@@ -169,7 +170,7 @@ impl Raft {
         index
     }
 
-    /// Returns the index before what the slowest follower that is heard still needs.
+    /// Returns the index before the first entry that the slowest responsive follower still needs.
     fn needed_by_followers(&self) -> Option<Index> {
         let RoleState::Leader(leader) = &self.role else {
             return None;

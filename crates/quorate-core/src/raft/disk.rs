@@ -1,24 +1,24 @@
-//! What the disk lets a peer do in its group.
+//! The restrictions on a peer whose disk is corrupt, full or slow.
 //!
-//! * **Damage took the end of its log**: it votes as if the log ended at its *floor* and never
-//!   campaigns, until the log, durable, ends there again.
-//! * **No space is left**: it leads no more, does not campaign and takes no entries, while reads go
-//!   on, until there is space.
-//! * **Its own disk is slow**: as a leader, it hands over, once in a while, if one write takes too
-//!   long or the others have been ahead of it for so long: where all disks are slow it leads as
-//!   well as anybody. Before an entry of its term is committed it cannot hand
-//!   over, and its copy may be the one that is missing for that. So it gives up if its disk hangs
-//!   for so long that it may never come back.
+//! - **Corruption removed the end of the log.** The peer votes as if its log ended at the *vote
+//!   floor*, and does not campaign, until the durable log reaches the floor again.
+//! - **The disk is full.** The peer steps down, does not campaign and accepts no entries until
+//!   there is space. Reads continue.
+//! - **The leader's disk is slow.** The leader transfers leadership if one write takes too long, or
+//!   if its durable log trails the commit index for too long. Such transfers are rate-limited,
+//!   because all disks may be equally slow. A leader cannot transfer before it has committed an
+//!   entry of its term, and that commit may need its own copy. Such a leader steps down if its disk
+//!   hangs for so long that it may never recover.
 //!
-//! **Floor.** A peer that has acknowledged an entry and lost it must not help to elect somebody
-//! without it: with its vote, the entry might be on no log that counts. So it compares candidates
-//! with where its log once ended, the latest that it can have acknowledged (section 5.4.1 compares
-//! with the log, which here cannot be shown). It acknowledges only what it has, so a leader refills
-//! the hole by what it does anyway: with every new link its stream begins anew, so that what
-//! was acknowledged before is counted no more. The store keeps the floor across starts.
+//! **Vote floor.** A peer that has lost an acknowledged entry must not help to elect a candidate
+//! without that entry, or the entry could be lost. Section 5.4.1 compares a candidate's log with
+//! the voter's log. This peer instead compares it with the floor, the latest cursor that it can
+//! have acknowledged. The peer acknowledges only entries that it has, so ordinary replication
+//! refills the log: every new link starts a new stream, in which earlier acks do not count. The
+//! store keeps the floor across restarts.
 //!
-//! **No space.** Nothing of what is under way is in doubt, so nothing is taken back: acks and votes
-//! that wait for a write go on waiting.
+//! **Full disk.** Pending writes are delayed and not lost, so nothing is rolled back. Acks and
+//! votes that depend on such a write keep waiting.
 
 use std::time::Duration;
 
@@ -31,28 +31,28 @@ use crate::{
     time::Time,
 };
 
-/// Election timeouts for which a leader that has handed over for its disk's sake does not do so
-/// again: half a minute on a LAN.
-const STAYS: u32 = 64;
+/// The election timeouts between two transfers that a slow disk causes: 30 s on a LAN. A leader
+/// that cannot transfer steps down after its disk has hung for as long.
+const SLOW_DISK_TIMEOUTS: u32 = 64;
 
-/// What stands between a peer and its part in the group.
+/// The disk conditions that restrict this peer.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Disk {
-    /// Where the log once ended, if it does not any more.
+    /// Where the log ended before corruption shortened it, until the log is refilled.
     vote_floor: Option<Cursor>,
-    /// Whether there is no space for what was to be written.
+    /// Whether writes are waiting for disk space.
     full: bool,
-    /// Bytes of entries that the free space allows on their way to the disk.
+    /// The most bytes of pending appends that the free space allows.
     append_limit: u64,
     /// How the free space limits the log.
     pub(super) retention: Retention,
-    /// On a leader: the oldest write of its own that is under way, and since when it is known.
+    /// On a leader: its oldest pending write, and when that write was first seen to be the oldest.
     oldest: Option<(DiskId, Time)>,
-    /// On a leader: up to where the others had committed what it lacked, and when that was noted.
-    lacks: Option<(Index, Time)>,
-    /// Until when it does not hand over again: those who took over may be no faster.
-    stays_until: Time,
-    /// Since when the hard state of a campaign is on its way to the disk.
+    /// On a leader: a commit index that was ahead of its durable log, and when that was seen.
+    lag: Option<(Index, Time)>,
+    /// The earliest time of the next slow-disk transfer. The other voters' disks may be no faster.
+    next_transfer_at: Time,
+    /// When the current campaign's hard state write was submitted.
     campaigns_since: Time,
 }
 
@@ -64,35 +64,34 @@ impl Disk {
             append_limit: u64::MAX,
             retention: Retention::UNLIMITED,
             oldest: None,
-            lacks: None,
-            stays_until: Time(0),
+            lag: None,
+            next_transfer_at: Time(0),
             campaigns_since: Time(0),
         }
     }
 
-    /// Tells whether the disk speaks against asking for votes.
+    /// Returns true if the disk's condition allows this peer to campaign.
     pub(super) fn lets_campaign(&self) -> bool {
         self.vote_floor.is_none() && !self.full
     }
 
-    /// Tells whether there is no space.
     pub(super) fn is_full(&self) -> bool {
         self.full
     }
 }
 
 impl Raft {
-    /// Returns where the log once ended, if damage has taken that part.
+    /// Returns the vote floor, if corruption has shortened the log.
     pub(crate) fn vote_floor(&self) -> Option<Cursor> {
         self.disk.vote_floor
     }
 
-    /// Tells whether there is no space for what is to be written here.
+    /// Returns true while writes are waiting for disk space.
     pub(crate) fn is_short_of_space(&self) -> bool {
         self.disk.full
     }
 
-    /// Sets how many bytes of entries may be on their way to the disk. Zero stops appends.
+    /// Limits the bytes of pending appends. Zero stops appends.
     pub(crate) fn limit_appends(&mut self, bytes: u64) {
         self.disk.append_limit = bytes;
     }
@@ -104,7 +103,8 @@ impl Raft {
         limit.saturating_sub(self.log.writing_bytes() + self.staged_bytes())
     }
 
-    /// Tells whether a candidate whose log ends at `last` is not behind this peer.
+    /// Returns true if a candidate's log, which ends at `last`, is at least as up to date as the
+    /// local log and the vote floor.
     pub(super) fn is_up_to_date(&self, last: Cursor, out: &mut Outbox) -> bool {
         if let Some(vote_floor) = self.disk.vote_floor
             && !self.planted.has(Canary::LimitedVoteIgnored)
@@ -118,7 +118,7 @@ impl Raft {
         last >= self.log.last()
     }
 
-    /// Ends the limit on votes once the durable log ends where it once did.
+    /// Clears the vote floor once the durable log has reached it.
     pub(super) fn clear_vote_floor(&mut self, out: &mut Outbox) {
         let Some(vote_floor) = self.disk.vote_floor else {
             return;
@@ -133,7 +133,7 @@ impl Raft {
         }
     }
 
-    /// Takes note of whether there is space for what is to be written.
+    /// Handles the disk becoming full, or having space again.
     pub(crate) fn on_space(&mut self, now: Time, enough: bool, out: &mut Outbox) {
         if self.poisoned.is_some() || self.disk.full != enough {
             return;
@@ -153,39 +153,41 @@ impl Raft {
         }
     }
 
-    /// A hard state with which this peer campaigns goes to the disk.
+    /// Records when the campaign's hard state write was submitted.
     pub(super) fn note_campaign(&mut self, now: Time) {
         self.disk.campaigns_since = now;
     }
 
-    /// It has got there: the others' disks may take as long, and the answers have to come back.
+    /// Extends the election timer once the campaign's hard state is durable. The voters' writes may
+    /// take as long as the local one did, and their replies need time too.
     pub(super) fn wait_for_votes(&mut self, now: Time) {
         let took = now.since(self.disk.campaigns_since);
         self.election_at = self.election_at.max(now.after(took * 2));
     }
 
-    /// On a leader: hands over if its own disk is slow, or gives up.
+    /// On a leader with a slow disk: transfers leadership, or steps down if it cannot.
     pub(super) fn judge_disk(&mut self, now: Time, out: &mut Outbox) {
         let took = self.hangs_for(now).max(self.lags_for(now));
         if took < self.profile.election_max || self.is_transferring() {
             return;
         }
         if !self.is_established_leader() {
-            if took >= self.profile.election_max * STAYS {
+            if took >= self.profile.election_max * SLOW_DISK_TIMEOUTS {
                 out.mark("disk.hung_leader_gives_up");
                 self.become_follower(now, Cause::NoQuorum, self.hard_state.term, None, out);
             }
-        } else if now >= self.disk.stays_until {
+        } else if now >= self.disk.next_transfer_at {
             self.transfer_before_leave(now, out);
-            // Nobody may be fit just now; then it is tried again with the next tick.
+            // If no voter is a suitable target now, the next tick tries again.
             if self.is_transferring() {
                 out.mark("disk.slow_leader_hands_over");
-                self.disk.stays_until = now.after(self.profile.election_max * STAYS);
+                self.disk.next_transfer_at =
+                    now.after(self.profile.election_max * SLOW_DISK_TIMEOUTS);
             }
         }
     }
 
-    /// Returns for how long it has been known that one and the same write is the oldest.
+    /// Returns how long the same write has been the oldest pending one.
     fn hangs_for(&mut self, now: Time) -> Duration {
         let oldest = self.log.oldest_write();
         match (oldest, self.disk.oldest) {
@@ -197,40 +199,39 @@ impl Raft {
         }
     }
 
-    /// Returns for how long it has lacked what the others have committed without it.
+    /// Returns how long the durable log has trailed an index that the followers committed without
+    /// it.
     ///
-    /// A disk that never rests and takes less than it is given is slow, too: each of its writes
-    /// ends in time, and what waits for it grows. But where all disks have much to do, the others'
-    /// are no better.
+    /// This detects a saturated disk, on which each write completes in time but the queue grows. It
+    /// does not trigger if the followers' disks are just as busy.
     fn lags_for(&mut self, now: Time) -> Duration {
         let durable = self.log.durable().index();
-        match self.disk.lacks {
+        match self.disk.lag {
             Some((index, since)) if durable < index => now.since(since),
             _ => {
-                self.disk.lacks = (durable < self.commit).then_some((self.commit, now));
+                self.disk.lag = (durable < self.commit).then_some((self.commit, now));
                 Duration::ZERO
             }
         }
     }
 
-    /// Ends a limit on votes that is above everything, once this peer has what its leader has
-    /// committed.
+    /// Clears an unbounded vote floor once this peer durably has all that its leader has committed.
     ///
-    /// Such a floor stands where it is not known how far the log went. The leader's stream is
-    /// younger than this start, so it counts nothing any more that this peer acknowledged before.
-    /// And a leader that has committed an entry of its own term knows of everything that ever was
-    /// committed: what this peer helped to commit is at or below that index, and is here again.
+    /// The floor is unbounded if recovery could not tell where the log ended. Clearing it is safe
+    /// for two reasons. The leader's stream began after this boot, so no earlier ack of this peer
+    /// counts any more. And a leader that has committed an entry of its term knows all committed
+    /// entries, so every entry that this peer helped to commit is at or below `commit`.
     pub(super) fn clear_divergence(&mut self, commit: Index, out: &mut Outbox) {
-        let doubtful = self
+        let is_unbounded = self
             .disk
             .vote_floor
             .is_some_and(|vote_floor| vote_floor.index == Index(u64::MAX));
         let here = self.matched.min(self.log.durable().index());
         let own = self.log.term_at(commit) == Some(self.hard_state.term);
-        if doubtful && self.stream_id != 0 && own && here >= commit {
+        if is_unbounded && self.stream_id != 0 && own && here >= commit {
             out.mark("disk.doubt_lifted");
             self.disk.vote_floor = None;
-            // Nothing waits for it: after a crash before that is durable, this is found out anew.
+            // Nothing waits for this write. If a crash loses it, the floor is cleared again later.
             out.write(DiskWrite::Whole);
         }
     }

@@ -19,7 +19,7 @@ use crate::{
 };
 
 impl Raft {
-    /// Takes a control message from `from`.
+    /// Handles a control message from `from`.
     pub(crate) fn on_message(
         &mut self,
         now: Time,
@@ -148,12 +148,12 @@ impl Raft {
             Message::TransferRefused { to, last_voter } => {
                 self.on_transfer_refused(from, to, last_voter, out);
             }
-            // Formation and state sync are not of the consensus.
+            // Bootstrap and state sync messages are handled outside Raft.
             _ => {}
         }
     }
 
-    /// Takes a frame of the entries lane from `from`.
+    /// Handles a frame of the entries lane from `from`.
     pub(crate) fn on_replication(
         &mut self,
         now: Time,
@@ -178,10 +178,10 @@ impl Raft {
         }
     }
 
-    /// Tells whether a term may be true.
+    /// Returns true if elections could have reached `term`. Otherwise reports the sender.
     ///
-    /// Terms grow by elections. One that is out of reach of elections would leave no term to
-    /// campaign in; whoever names it costs itself its link, not the group its elections.
+    /// Adopting a huge term could leave no higher term to campaign in. Closing the sender's link
+    /// keeps the group able to hold elections.
     fn is_plausible_term(&mut self, from: Member, term: Term, out: &mut Outbox) -> bool {
         let believed = term.0.saturating_sub(self.hard_state.term.0) <= limits::TERM_JUMP;
         if !believed {

@@ -43,16 +43,16 @@ use crate::{
     wire::Message,
 };
 
-/// A campaign under way.
+/// The state of a pre-vote or an election in progress.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Campaign {
-    /// The term that is campaigned for.
+    /// The term that this peer campaigns for.
     pub(crate) term: Term,
-    /// Who grants, this peer included once its own hard state is durable.
+    /// The peers that granted their vote. A candidate adds itself once its hard state is durable.
     granted: BTreeSet<Member>,
-    /// Who has answered.
+    /// The peers that have answered.
     answered: BTreeSet<Member>,
-    /// When those who have not answered are asked again.
+    /// When to resend the request to the voters that have not answered.
     pub(crate) ask_again_at: Time,
 }
 
@@ -64,11 +64,11 @@ pub(crate) struct VoteDue {
     term: Term,
 }
 
-/// A hard state that a finished disk operation made durable; nothing else makes one.
+/// A hard state that is known to be durable. Only a completed disk write produces this token.
 struct DurableHardState(HardState);
 
 impl DurableHardState {
-    /// Builds the answer that grants the vote the hard state holds.
+    /// Builds the response that grants the vote recorded in the hard state.
     fn grant(&self) -> Message {
         Message::Voted {
             term: self.0.term,
@@ -78,7 +78,7 @@ impl DurableHardState {
 }
 
 impl Raft {
-    /// Campaigns when the time for it has come, and asks again while a campaign is under way.
+    /// Starts a pre-vote at the election timeout, and resends requests during a campaign.
     pub(super) fn tick_campaign(&mut self, now: Time, out: &mut Outbox) {
         if !self.may_campaign() {
             if matches!(
@@ -87,8 +87,8 @@ impl Raft {
             ) {
                 self.change_role(Cause::NotVoter, out);
             }
-            // A learner calls no election. It only notices that nobody leads it any more, so that
-            // it asks to be let in: it may have been let go while it was away.
+            // A learner never campaigns. It only forgets its silent leader, which makes it ask to
+            // join again: it may have been removed while it was unreachable.
             if self.leader.is_some() && !self.is_leader() && now >= self.election_at {
                 self.reset_election(now);
                 self.set_leader(None, out);
@@ -111,7 +111,7 @@ impl Raft {
         }
     }
 
-    /// Asks whether a campaign would be won, without disturbing anybody's term.
+    /// Starts a pre-vote, which tests whether this peer could win without raising any term.
     fn pre_campaign(&mut self, now: Time, out: &mut Outbox) {
         if self.planted.has(Canary::Openraft1220) {
             self.change_role(Cause::ElectionTimeout, out);
@@ -141,7 +141,7 @@ impl Raft {
         Term(start + u64::from(u32::from_le_bytes([a, b, c, d])) % (end - start))
     }
 
-    /// Campaigns in the next term; the vote for oneself counts once it is durable.
+    /// Starts an election in the next term. This peer's own vote counts once it is durable.
     fn campaign(&mut self, now: Time, cause: Cause, out: &mut Outbox) {
         let term = self.next_term();
         self.hard_state = HardState {
@@ -155,15 +155,15 @@ impl Raft {
         self.change_role(cause, out);
     }
 
-    /// Campaigns at once: the leader hands over.
+    /// Handles TimeoutNow: campaigns at once, because the leader is transferring leadership.
     pub(super) fn on_timeout_now(&mut self, now: Time, from: Member, term: Term, out: &mut Outbox) {
         if term == self.hard_state.term && self.leader == Some(from) && self.may_campaign() {
             out.mark("raft.told_to_campaign");
-            self.campaign(now, Cause::ToldTo, out);
+            self.campaign(now, Cause::TimeoutNow, out);
         }
     }
 
-    /// Asks those voters that have not answered.
+    /// Sends the PreVote or RequestVote request to the voters that have not answered.
     fn ask(&mut self, now: Time, out: &mut Outbox) {
         let last = self.log.last();
         let voters = self.configurations.latest().1.all_voters();
@@ -187,7 +187,7 @@ impl Raft {
         }
     }
 
-    /// Answers whether a vote would be granted: not while a leader is heard from.
+    /// Handles a PreVote request. A peer that has recently heard from a leader refuses it.
     pub(super) fn on_pre_vote(
         &mut self,
         now: Time,
@@ -199,18 +199,18 @@ impl Raft {
         let leader_active = self.is_leader()
             || (self.leader.is_some_and(|leader| leader != from)
                 && now.since(self.last_leader_contact()) < self.profile.election_min);
-        let whole = self.is_up_to_date(last, out) || self.planted.has(Canary::VoteByTermAlone);
-        // A vote would wait behind what the disk has no space for, and the candidate for the vote:
-        // it would raise its term again and again.
+        let up_to_date = self.is_up_to_date(last, out) || self.planted.has(Canary::VoteByTermAlone);
+        // On a full disk the real vote could not be written. The candidate would wait for it in
+        // vain and keep raising its term.
         let writes = !self.disk.is_full();
-        let granted = term > self.hard_state.term && whole && !leader_active && writes;
+        let granted = term > self.hard_state.term && up_to_date && !leader_active && writes;
         if !writes {
             out.mark("disk.no_space_no_pre_vote");
         } else if leader_active {
             out.mark("raft.pre_vote_refused_under_a_leader");
-        } else if !whole {
+        } else if !up_to_date {
             out.mark("raft.pre_vote_refused_to_a_shorter_log");
-            self.be_counted(now, out);
+            self.note_counted_as_voter(now, out);
         }
         out.send(
             from,
@@ -222,8 +222,9 @@ impl Raft {
         );
     }
 
-    /// Takes note that a candidate which cannot win without this peer's vote does not get it.
-    fn be_counted(&mut self, now: Time, out: &mut Outbox) {
+    /// Lets a non-voter campaign after it has refused a candidate with a shorter log. The candidate
+    /// counts this peer as a voter, so this peer may be the only one that can win.
+    fn note_counted_as_voter(&mut self, now: Time, out: &mut Outbox) {
         if !self.configurations.votes() && !self.counted {
             out.mark("raft.counted_as_a_voter");
             self.counted = !self.planted.has(Canary::RemovedIsSilent);
@@ -231,7 +232,7 @@ impl Raft {
         }
     }
 
-    /// Counts an answer to a pre-vote; a refusal from a higher term ends it.
+    /// Handles a PreVote response. A response with a higher term ends the pre-vote.
     pub(super) fn on_pre_voted(
         &mut self,
         now: Time,
@@ -307,7 +308,7 @@ impl Raft {
             self.hard_state.voted_for = Some(from);
             self.write_hard_state(out)
         } else {
-            // The vote was given before; its hard state may still be on its way.
+            // This is a repeated request. The write that records the vote may still be pending.
             out.mark("raft.vote_asked_for_again");
             self.pending_hard_states
                 .keys()
@@ -348,8 +349,8 @@ impl Raft {
         });
     }
 
-    /// Takes note of a durable hard state; a candidate now counts its own vote and asks for
-    /// others'.
+    /// Handles a completed hard state write. A candidate now counts its own vote and requests the
+    /// others.
     pub(super) fn on_hard_state_durable(
         &mut self,
         now: Time,
@@ -361,8 +362,9 @@ impl Raft {
             return;
         }
         self.durable_hard_state = (id, hard_state);
-        // Who was voted for gets its time, from when it can have the vote. A term alone is no
-        // reason: a candidate that cannot win would keep the one that can from ever asking.
+        // The vote can be sent only now, so give the candidate a full timeout from here. A new term
+        // without a vote does not restart the timer. Otherwise a candidate that cannot win could
+        // keep the one that can from ever campaigning.
         let voted = hard_state.voted_for.is_some();
         if voted && self.pending_hard_states.is_empty() && !self.is_leader() {
             self.put_off_election(now);
@@ -412,7 +414,7 @@ impl Raft {
         }
     }
 
-    /// Tells whether those who grant are a quorum, this peer among them.
+    /// Returns true if this peer and a quorum have granted their votes.
     fn won(&self) -> bool {
         let (RoleState::PreCandidate(campaign) | RoleState::Candidate(campaign)) = &self.role
         else {
@@ -423,7 +425,7 @@ impl Raft {
             && counted.quorum(|voter| campaign.granted.contains(&voter))
     }
 
-    /// Draws the time of the next campaign.
+    /// Restarts the election timer with a new random timeout.
     pub(super) fn reset_election(&mut self, now: Time) {
         self.draw_election_wait();
         self.put_off_election(now);
@@ -441,13 +443,13 @@ impl Raft {
         self.election_wait = wait;
     }
 
-    /// Puts the next campaign off, by the wait drawn last.
+    /// Restarts the election timer with the timeout that was drawn last.
     ///
-    /// A new draw for each message of a leader would be more random than needed: what keeps two
-    /// peers from campaigning together is that each draws anew for each campaign.
+    /// A new draw for each message from the leader is unnecessary. One draw per campaign is enough
+    /// to keep two peers from campaigning in lockstep.
     pub(super) fn put_off_election(&mut self, now: Time) {
         let start = if self.is_too_old() || self.lacks_state {
-            // Those that can lead to some purpose go first.
+            // Let peers that can serve clients campaign first.
             now.after(self.profile.election_max)
         } else {
             now
@@ -455,7 +457,7 @@ impl Raft {
         self.election_at = Time(start.0.saturating_add(self.election_wait));
     }
 
-    /// Starts to lead: an entry of the new term first, whose commit commits all before it.
+    /// Becomes the leader and appends a no-op, whose commit also commits all earlier entries.
     fn lead(&mut self, now: Time, out: &mut Outbox) {
         let term = self.hard_state.term;
         self.election_at = Time::NEVER;
@@ -478,7 +480,7 @@ impl Raft {
 }
 
 impl Campaign {
-    /// Begins to ask who would vote in `term`; this peer would.
+    /// Starts a pre-vote for `term`, with this peer's own pre-vote granted.
     pub(super) fn asking(term: Term, me: Member) -> Self {
         Self {
             term,
@@ -488,7 +490,7 @@ impl Campaign {
         }
     }
 
-    /// Begins to ask for votes in `term`, once the own one is durable.
+    /// Starts an election in `term`. Requests are sent once this peer's own vote is durable.
     pub(super) fn for_votes(term: Term) -> Self {
         Self {
             term,

@@ -1,9 +1,11 @@
-//! The log in memory (Raft, section 5.3), and how much of it is known to be durable (dissertation,
-//! section 10.2.1: a leader writes and sends at once).
+//! The in-memory log (Raft, section 5.3) and its durable index. A leader writes entries and
+//! replicates them in parallel (dissertation, section 10.2.1).
 //!
-//! Invariant: the entries are those after `base`, without a gap; `durable` never covers an entry
-//! whose write is still under way, in whatever order completions come; an entry that replaced
-//! another one is durable only by its own write.
+//! Invariants:
+//!
+//! - The entries follow `base` without a gap.
+//! - The durable index never covers a pending write, in whatever order writes complete.
+//! - An entry that replaced another one becomes durable only through its own write.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -21,23 +23,23 @@ use crate::{
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Log {
     base: Cursor,
-    /// The cursor of the last entry, or the base: asked for all the time.
+    /// The cursor of the last entry, or the base. It is cached because it is read very often.
     last: Cursor,
     entries: LogEntries,
     bytes: u64,
-    /// Appends under way.
+    /// The pending writes.
     writing: VecDeque<Writing>,
-    /// Bytes of the entries in them.
+    /// The bytes of entries in the pending writes.
     writing_bytes: usize,
-    /// The last index that none of them writes, nor anything after it.
+    /// The index before the lowest pending write, or the maximum if no write is pending.
     written: Index,
     planted: Planted,
-    /// For a planted bug: up to where the write that finished last went.
+    /// For a planted bug: the last index of the write that completed last.
     watermark: Option<Index>,
     ends: BTreeMap<DiskId, Index>,
 }
 
-/// A write that is under way.
+/// A pending write.
 #[derive(Clone, Copy, Hash, Debug)]
 struct Writing {
     id: DiskId,
@@ -48,8 +50,8 @@ struct Writing {
 
 /// An index up to which the log is durable here.
 ///
-/// Only [`Log::durable`] makes one, so whatever is built from it (an ack, the leader's own share
-/// of a commit) was made true by a finished disk operation.
+/// Only [`Log::durable`] creates this token. An ack, or the leader's own share of a commit, is
+/// built from it and therefore always rests on a completed write.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Durable(Index);
 
@@ -59,14 +61,14 @@ impl Durable {
         self.0
     }
 
-    /// Returns the part of the promise that `upto` needs.
+    /// Caps the durable index at `upto`.
     pub(crate) fn upto(self, upto: Index) -> Self {
         Self(self.0.min(upto))
     }
 }
 
 impl Log {
-    /// Takes over what recovery found; all of it is durable.
+    /// Creates the log from recovered entries, which are all durable.
     pub(crate) fn recovered(base: Cursor, entries: Vec<Entry>, planted: Planted) -> Self {
         let bytes = entries.iter().map(|entry| entry_size(entry) as u64).sum();
         let mut log = Self {
@@ -90,12 +92,11 @@ impl Log {
         self.base
     }
 
-    /// Returns the index of the first entry, present or to come.
+    /// Returns the index after the base, whether or not the log has an entry there.
     pub(crate) fn first(&self) -> Index {
         self.base.index.next()
     }
 
-    /// Returns the entries.
     pub(crate) fn entries(&self) -> &LogEntries {
         &self.entries
     }
@@ -105,7 +106,7 @@ impl Log {
         self.bytes
     }
 
-    /// Tells whether nothing was ever in the log: its peer is a joiner.
+    /// Returns true if the log has neither entries nor a snapshot, as on a joining peer.
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.base == Cursor::ZERO
     }
@@ -139,7 +140,7 @@ impl Log {
         self.term_at(cursor.index) == Some(cursor.term)
     }
 
-    /// Returns the entries from `first` on, within the bounds, at least one if there is one.
+    /// Returns entries from `first` on, within the limits. The first entry may exceed `max_bytes`.
     pub(crate) fn slice(&self, first: Index, max_entries: usize, max_bytes: usize) -> Entries {
         let Some(offset) = self.offset(first) else {
             return Entries::default();
@@ -147,7 +148,7 @@ impl Log {
         self.entries.slice(offset, max_entries, max_bytes)
     }
 
-    /// As [`Self::slice`], mostly only up to the end of a batch that was appended: it is shared.
+    /// Like [`Self::slice`], but usually stops at the end of an appended batch to avoid a copy.
     pub(crate) fn slice_of_batch(&self, first: Index, most: usize, bytes: usize) -> Entries {
         let offset = self.offset(first);
         offset.map_or_else(Entries::default, |offset| {
@@ -162,7 +163,7 @@ impl Log {
         self.entries.bytes_from(from, count)
     }
 
-    /// Returns up to where the log is durable.
+    /// Returns the index up to which the log is durable.
     pub(crate) fn durable(&self) -> Durable {
         if self.planted.has(Canary::AckBeforeSync) {
             return Durable(self.last.index);
@@ -214,10 +215,10 @@ impl Log {
         }
     }
 
-    /// Replaces everything by nothing after `base`; the write of the base is under way as `id`.
+    /// Drops all entries and restarts the log after `base`. `id` is the pending write of the base.
     ///
-    /// Until it is done nothing is durable: what the disk still holds is not this log, and what
-    /// lies below the base may never have been on it.
+    /// Nothing counts as durable until that write completes. The disk still holds the old log,
+    /// which may never have had the entries below the base.
     pub(crate) fn reset(&mut self, base: Cursor, id: DiskId) {
         self.entries.clear();
         self.bytes = 0;
@@ -230,24 +231,24 @@ impl Log {
         self.await_write(id, Index(1), 0);
     }
 
-    /// Makes acks wait for a write that replaces the base, as `id`.
+    /// Holds acks back until the write `id`, which replaces the base, has completed.
     pub(crate) fn rebase(&mut self, id: DiskId) {
         self.await_write(id, self.base.index, 0);
     }
 
-    /// Returns the oldest write under way.
+    /// Returns the oldest pending write.
     pub(crate) fn oldest_write(&self) -> Option<DiskId> {
         self.writing.iter().map(|write| write.id).min()
     }
 
-    /// Returns how many bytes of entries are on their way to the disk.
+    /// Returns the bytes of entries in pending writes.
     pub(crate) fn writing_bytes(&self) -> usize {
         self.writing_bytes
     }
 
-    /// Notes that a write is finished.
+    /// Records that the write `id` has completed.
     pub(crate) fn written(&mut self, id: DiskId) {
-        // Mostly the first one.
+        // The completed write is usually the first one.
         let at = self.writing.iter().position(|write| write.id == id);
         if let Some(done) = at.and_then(|at| self.writing.remove(at)) {
             self.writing_bytes -= done.bytes;
@@ -259,14 +260,14 @@ impl Log {
         }
     }
 
-    /// Takes note of a write that is under way, begins at `first` and holds so many bytes.
+    /// Records a pending write that starts at index `first`.
     fn await_write(&mut self, id: DiskId, first: Index, bytes: usize) {
         self.writing.push_back(Writing { id, first, bytes });
         self.writing_bytes += bytes;
         self.written = self.written.min(first.previous());
     }
 
-    /// Takes note of where the log ends, after a change.
+    /// Recomputes `last` after a change.
     fn find_last(&mut self) {
         let end = Index(self.base.index.0 + self.entries.len() as u64);
         let last = self.entries.last();

@@ -1,36 +1,37 @@
-//! Commands and registrations of clients: how they become entries, and who is told what (Raft,
-//! section 8; dissertation, section 6.3).
+//! Client proposals: how commands and registrations become entries, and which reply each one gets
+//! (Raft, section 8; dissertation, section 6.3).
 //!
-//! Outcomes, and when each is said:
-//!
-//! | outcome | said when |
+//! | Outcome | Condition |
 //! |---|---|
-//! | committed | the command was applied; a named one by this entry or by an earlier copy |
-//! | registered | the registration was applied |
-//! | expired, dropped | the entry was applied and the client table refused it |
-//! | superseded | another term's entry was applied at its index, or the history was given up for
-//! another one: no copy can ever commit |
-//! | busy | it was not appended, or not applied, because a limit was reached |
-//! | unavailable | it was never sent anywhere by the deadline |
-//! | unknown | the deadline came, or an installed snapshot passed over it |
+//! | committed | The command was applied, by this entry or by an earlier one with the same key. |
+//! | registered | The registration was applied. |
+//! | expired, dropped | The entry was applied, and the client table refused the command. |
+//! | superseded | Another term's entry took its index, or the history was dissolved. |
+//! | busy | A limit was reached, so the proposal was not appended or not applied. |
+//! | unavailable | The deadline passed before the proposal was sent to a leader. |
+//! | unknown | The deadline passed after that, or an installed snapshot skipped the entry. |
 //!
-//! An *anonymous* command is passed on to the leader of one term and is appended by that leader or
-//! not at all; nothing is resent by itself once it may have been appended.
+//! An *anonymous* command has no idempotency key. It is forwarded to the leader of one term, and
+//! only that leader can append it. It is never resent once it may have been appended.
 //!
-//! A *named* command is applied once however often it stands in the log, so the peer that took it
-//! sends it again, until its deadline, whenever it cannot know any more what becomes of the copy
-//! under way: the leader that it was for is another one now, the link to it is new, it was
-//! overwritten, or this peer itself led and leads no more. Whoever answers a later copy answers
-//! with what came of the first. From the second copy on, nobody says of it that it surely was not
-//! applied: not superseded, not busy, not unavailable. An installed snapshot brings the client
-//! table, which is asked at once about what is in doubt here.
+//! A *named* command has an idempotency key, and is applied once however many copies the log holds.
+//! Every copy gets the outcome of the first. The peer that accepted the command resends it, until
+//! its deadline, whenever the peer loses track of the copy in flight:
 //!
-//! A *registration* may be sent again for another reason: one too many makes a client that nobody
-//! uses, and that expires.
+//! - The leader has changed, or the link to the leader was replaced.
+//! - The entry was overwritten.
+//! - This peer was the leader and has stepped down.
 //!
-//! The alternative, to have the leader look a name up in the table before it appends, would need
-//! the table of the future: what is in the log and not yet applied decides too. So copies are
-//! appended without a look, and the one place that decides is where entries are applied.
+//! A resent command may already have been applied, so it is never reported as busy or unavailable,
+//! and as superseded only if the history was dissolved. After a snapshot install, the peer at once
+//! looks up its unresolved commands in the snapshot's client table.
+//!
+//! A *registration* is also safe to resend: a duplicate only creates an unused client, which
+//! expires.
+//!
+//! Rejected alternative: the leader checks the key before it appends. That check would also have to
+//! cover the entries that are not yet applied. So duplicates are appended unchecked, and are
+//! detected only when they are applied.
 
 pub(crate) mod outcome;
 pub(crate) mod queue;
@@ -50,7 +51,7 @@ use crate::{
 };
 
 impl Raft {
-    /// Takes what a client wants to have ordered.
+    /// Queues a local client's proposal, or refuses it at once.
     pub(crate) fn submit(
         &mut self,
         request: RequestId,
@@ -75,13 +76,14 @@ impl Raft {
         }
     }
 
-    /// Tells whether as many bytes wait here for a leader or a commit as may.
+    /// Returns true if the queued, forwarded and uncommitted bytes have reached their limit.
     fn is_full(&self) -> bool {
         self.proposals.bytes() + self.open_bytes() >= limits::UNCOMMITTED_BYTES
     }
 
-    /// Returns how many bytes this leader holds that wait for a commit, or for its own disk: the
-    /// others may commit faster than it writes, and until then its log keeps everything.
+    /// On the leader: returns the bytes that wait for a commit or for the local disk. Followers may
+    /// commit entries faster than the leader writes them, and the log cannot be compacted past its
+    /// durable index.
     fn open_bytes(&self) -> usize {
         match &self.role {
             RoleState::Leader(leader) => leader.uncommitted.max(self.log.writing_bytes()),
@@ -89,13 +91,13 @@ impl Raft {
         }
     }
 
-    /// On the leader: appends what waits.
+    /// On the leader: appends the queued proposals, as far as the limits allow.
     pub(super) fn append_proposals(&mut self, out: &mut Outbox) {
         if !self.proposals.has_queued() {
             return;
         }
-        // More than this could not be staged by a voter that restores, and the commit may wait for
-        // just that one.
+        // A restoring voter could not stage more than this, and the commit may depend on that
+        // voter.
         let room = limits::UNCOMMITTED_BYTES.saturating_sub(self.open_bytes());
         let room = room.min(self.append_room());
         if room == 0 {
@@ -120,7 +122,7 @@ impl Raft {
         self.append_own(entries, out);
     }
 
-    /// On the leader: takes proposals that a follower passes on.
+    /// Handles proposals that a follower forwards. Only the leader of their term accepts them.
     pub(super) fn on_forward(&mut self, from: Member, mut forward: Forward, out: &mut Outbox) {
         self.proposals.skip_taken(from, &mut forward);
         let refusal = if !self.is_leader() || forward.term != self.hard_state.term {
@@ -137,8 +139,7 @@ impl Raft {
                 None if is_too_large(&proposal) => {
                     self.proposals.finish(origin, ForwardOutcome::Busy, out);
                 }
-                // The client's own peer judges the deadline, and what an answer is worth in view
-                // of other copies.
+                // The forwarding peer enforces the deadline, and knows whether other copies exist.
                 None => self.proposals.enqueue(Queued {
                     origin,
                     proposal,
@@ -152,11 +153,11 @@ impl Raft {
         }
     }
 
-    /// Takes the outcomes of proposals that were passed on.
+    /// Handles the outcomes of forwarded proposals.
     ///
-    /// Who says that it does not lead this term any more will not lead it again. What it has not
-    /// taken waits here for the next leader: sent back at once it would be refused at once, as
-    /// often as the network carries it.
+    /// A peer that answers `NotLeader` cannot become leader again in that term. The refused
+    /// proposals therefore wait for the next leader. Resending them at once would loop at the speed
+    /// of the network.
     pub(super) fn on_outcomes(&mut self, from: Member, outcomes: Outcomes, out: &mut Outbox) {
         let refuses = |(_, outcome): &(u64, ForwardOutcome)| *outcome == ForwardOutcome::NotLeader;
         let leads_no_more = self.leader == Some(from)
@@ -174,35 +175,36 @@ impl Raft {
         }
     }
 
-    /// Takes note of what the state has applied.
+    /// Answers the proposals and reads that waited for the entries up to `last` to be applied.
     pub(crate) fn applied(&mut self, last: Cursor, applied: Vec<Applied>, out: &mut Outbox) {
         self.proposals.applied(last, applied, &self.log, out);
         self.answer_reads(last, out);
     }
 
-    /// Takes note of a snapshot that replaced the state, and asks its client table what became of
-    /// the commands in doubt here.
+    /// Handles a snapshot that replaced the state, and looks up the unresolved commands in its
+    /// client table.
     pub(crate) fn passed_over(&mut self, anchor: Cursor, out: &mut Outbox) {
         self.proposals.passed_over(anchor.index, out);
         self.answer_reads(anchor, out);
-        let names = self.proposals.diverged();
+        let names = self.proposals.unresolved_keys();
         if !names.is_empty() {
             out.mark("raft.asks_client_table");
             out.state.push(StateOp::Recall { names });
         }
     }
 
-    /// Takes what the client table knows of commands in doubt.
+    /// Handles the client table's answer about the unresolved commands.
     pub(crate) fn recalled(&mut self, recalled: &[(ClientSequence, Recalled)], out: &mut Outbox) {
         self.proposals.recalled(recalled, out);
     }
 
-    /// Tells whether somebody waits for the outcome of an entry up to `last`.
+    /// Returns true if a proposal waits for the outcome of an entry up to `last`.
     pub(crate) fn awaits(&self, last: Index) -> bool {
         self.proposals.awaits(last)
     }
 
-    /// Appends a body of the leader's own; returns where it stands, or nothing without the lead.
+    /// Appends an internal entry and returns its cursor. Returns `None` unless this peer is an
+    /// established leader with no transfer in progress.
     pub(crate) fn propose(&mut self, body: Body, out: &mut Outbox) -> Option<Cursor> {
         if !self.is_established_leader() || self.is_transferring() {
             return None;
@@ -212,12 +214,12 @@ impl Raft {
         Some(Cursor::new(term, index))
     }
 
-    /// Returns how many requests wait here.
+    /// Returns the number of pending proposals and reads.
     pub(crate) fn waiting(&self) -> usize {
         self.proposals.len() + self.reads.len()
     }
 
-    /// Returns how many bytes this leader holds without a commit.
+    /// Returns the bytes of uncommitted entries on a leader, and 0 on any other peer.
     pub(crate) fn uncommitted_bytes(&self) -> usize {
         match &self.role {
             RoleState::Leader(leader) => leader.uncommitted,
@@ -233,10 +235,10 @@ fn is_too_large(proposal: &Proposal) -> bool {
     }
 }
 
-/// Tells whether a proposal may be sent again when nobody knows what became of it.
+/// Returns true if a proposal is safe to resend while its outcome is unknown.
 ///
-/// A named command is applied once however often it stands in the log; one registration too many
-/// makes a client that nobody uses, which expires.
+/// A command with an idempotency key is applied at most once. A duplicate registration only creates
+/// an unused client, which expires.
 pub(super) fn may_repeat(proposal: &Proposal) -> bool {
     match proposal {
         Proposal::Command(command) => !command.client.is_anonymous(),
@@ -244,7 +246,7 @@ pub(super) fn may_repeat(proposal: &Proposal) -> bool {
     }
 }
 
-/// Returns the name of a command, if it has one.
+/// Returns a proposal's idempotency key, if it has one.
 pub(super) fn name_of(proposal: &Proposal) -> Option<ClientSequence> {
     match proposal {
         Proposal::Command(command) => Some(command.client).filter(|name| !name.is_anonymous()),

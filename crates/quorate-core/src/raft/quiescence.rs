@@ -129,7 +129,8 @@ impl Raft {
         }
     }
 
-    /// Takes an ack that tells a quiescent leader nothing new; returns false for any other message.
+    /// Absorbs an ack that tells a quiescent leader nothing new. Returns false for any other
+    /// message.
     ///
     /// The acks to the last ordinary heartbeats arrive after the leader has quiesced, and must not
     /// wake it.

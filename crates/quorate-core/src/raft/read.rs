@@ -1,10 +1,10 @@
-//! Linearizable reads by read-index, at any peer (dissertation, section 6.4).
+//! Linearizable reads with ReadIndex, on any peer (dissertation, section 6.4).
 //!
-//! A read that arrives is answered by a round: the leader notes its commit index, issues a new
-//! sequence, and waits until a quorum has confirmed that sequence, or a later one, in this term.
-//! The sequence is issued after the read arrived, never shared with a round that was under way
-//! then: a confirmation that left before the read arrived proves nothing about it
-//! (<https://github.com/etcd-io/etcd/issues/20418>). No leases.
+//! The leader serves reads in *rounds*. It records its commit index, issues a new sequence number,
+//! and waits until a quorum has confirmed that number or a later one in this term. A read never
+//! joins a round that is already in progress, because a confirmation that was sent before the read
+//! arrived proves nothing about it (<https://github.com/etcd-io/etcd/issues/20418>). There are no
+//! lease reads.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -25,16 +25,16 @@ use crate::{
 pub(crate) struct Reads {
     /// On the leader: reads that wait for the next round.
     arrived: Vec<Asker>,
-    /// On the leader: the round under way.
+    /// On the leader: the round in progress.
     round: Option<Round>,
     sequence: u64,
     /// For a planted bug.
     contexts: Contexts,
-    /// Reads of clients here that no leader has been asked for.
+    /// Local reads for which no ReadIndex request has been sent yet.
     unasked: Vec<Local>,
-    /// Questions sent to the leader.
-    asked: BTreeMap<u64, Question>,
-    next_question: u64,
+    /// The unanswered ReadIndex requests, by id.
+    asked: BTreeMap<u64, ReadIndexRequest>,
+    next_request: u64,
     /// Reads that wait until the state has applied an index.
     until: BTreeMap<Index, Vec<Local>>,
     waiting: usize,
@@ -60,32 +60,32 @@ struct Local {
 }
 
 #[derive(Clone, Hash, Debug)]
-struct Question {
+struct ReadIndexRequest {
     sent: Time,
     reads: Vec<Local>,
 }
 
 impl Reads {
-    /// Starts with nothing waiting and with questions numbered from `number` on.
+    /// Creates an empty set of reads whose ReadIndex requests have ids after `number`.
     ///
-    /// A process that was started again must not use the numbers of the one before: a leader may
-    /// still hold one of its questions, and the answer would be older than the new read.
+    /// A restarted process must not reuse the ids of its previous boot. A leader may still hold an
+    /// old request, and its answer would be stale for the new read.
     pub(super) fn starting_at(number: u64, planted: Planted) -> Self {
         let mut contexts = Contexts::default();
         contexts.planted = planted;
         Self {
-            next_question: number,
+            next_request: number,
             contexts,
             ..Self::default()
         }
     }
 
-    /// Tells whether nothing waits.
+    /// Returns true if no local read is pending.
     pub(super) fn is_empty(&self) -> bool {
         self.waiting == 0
     }
 
-    /// Returns how many reads of clients here wait.
+    /// Returns the number of pending local reads.
     pub(super) fn len(&self) -> usize {
         self.waiting
     }
@@ -95,8 +95,8 @@ impl Reads {
         self.sequence
     }
 
-    /// Starts a round if reads wait and none is under way; the leader must have committed an entry
-    /// of its own term.
+    /// Starts a round if reads are waiting, none is in progress, and the leader has committed an
+    /// entry of its term (`established`). Returns true if a round was started.
     pub(super) fn start_round(&mut self, established: bool, commit: Index) -> bool {
         if !established || self.arrived.is_empty() || self.round.is_some() {
             return false;
@@ -116,9 +116,9 @@ impl Reads {
         true
     }
 
-    /// Puts the round under way back: its reads wait for the next one, with a new sequence.
+    /// Cancels the round in progress. Its reads wait for the next round, which has a new sequence.
     ///
-    /// Tells whether there was one.
+    /// Returns true if there was a round.
     pub(super) fn put_back(&mut self) -> bool {
         let Some(round) = self.round.take() else {
             return false;
@@ -128,15 +128,15 @@ impl Reads {
         true
     }
 
-    /// Asks the leader on behalf of the reads that wait, one question for all of them; a question
-    /// without an answer is put again, as the same.
+    /// Sends one ReadIndex request for all new local reads. Resends the last request, with the same
+    /// id, if it has timed out.
     pub(super) fn ask(&mut self, now: Time, leader: Member, timeout: Duration, out: &mut Outbox) {
         if self.asked.is_empty() && self.unasked.is_empty() {
             return;
         }
-        // The answer to the last question answers those before it. Its reads arrived before it was
-        // put for the first time: whichever answer comes is good for them, and where the way is
-        // long the first one may come after the second question.
+        // An answer to the last request also covers the earlier ones. The id stays the same because
+        // its reads arrived before the first send, so an answer to either copy is valid. On a slow
+        // link, the first answer may arrive after the resend.
         if let Some(mut last) = self.asked.last_entry()
             && now.since(last.get().sent) > timeout
         {
@@ -146,22 +146,22 @@ impl Reads {
         if self.unasked.is_empty() {
             return;
         }
-        self.next_question += 1;
+        self.next_request += 1;
         let reads = std::mem::take(&mut self.unasked);
         self.asked
-            .insert(self.next_question, Question { sent: now, reads });
+            .insert(self.next_request, ReadIndexRequest { sent: now, reads });
         out.send(
             leader,
             Message::ReadIndex {
-                id: self.next_question,
+                id: self.next_request,
             },
         );
     }
 
-    /// Puts all questions again, to whoever leads now.
+    /// Requeues the reads of all unanswered requests, so that they go to the current leader.
     pub(super) fn ask_again(&mut self) {
-        for question in std::mem::take(&mut self.asked).into_values() {
-            self.unasked.extend(question.reads);
+        for pending in std::mem::take(&mut self.asked).into_values() {
+            self.unasked.extend(pending.reads);
         }
     }
 
@@ -178,19 +178,19 @@ impl Reads {
         }
     }
 
-    /// Answers those whose deadline has passed.
+    /// Answers the reads whose deadline has passed.
     pub(super) fn expire(&mut self, now: Time, out: &mut Outbox) {
         self.end(|read| read.deadline <= now, &Reply::Unavailable, out);
     }
 
-    /// Answers all clients here; what other peers ask goes on.
+    /// Answers all local reads with `reply`. Other peers' requests continue.
     pub(super) fn refuse(&mut self, reply: &Reply, out: &mut Outbox) {
         if !self.is_empty() {
             self.end(|_| true, reply, out);
         }
     }
 
-    /// Answers the clients here whose reads are over.
+    /// Answers the local reads that match `over` with `reply`.
     fn end(&mut self, over: impl Fn(&Local) -> bool, reply: &Reply, out: &mut Outbox) {
         let mut ended = Vec::new();
         let mut keep = |read: &Local| {
@@ -203,7 +203,7 @@ impl Reads {
         self.unasked.retain(&mut keep);
         self.asked
             .values_mut()
-            .for_each(|question| question.reads.retain(&mut keep));
+            .for_each(|pending| pending.reads.retain(&mut keep));
         self.until
             .values_mut()
             .for_each(|reads| reads.retain(&mut keep));
@@ -214,7 +214,7 @@ impl Reads {
                 Asker::Remote(..) => true,
             });
         }
-        self.asked.retain(|_, question| !question.reads.is_empty());
+        self.asked.retain(|_, pending| !pending.reads.is_empty());
         self.until.retain(|_, reads| !reads.is_empty());
         for request in ended {
             self.waiting -= 1;
@@ -222,7 +222,8 @@ impl Reads {
         }
     }
 
-    /// Gives the reads of clients here to the next leader; tells others that this one is none.
+    /// Requeues local reads for the next leader, and tells other peers that this one is not the
+    /// leader.
     pub(super) fn lose_leadership(&mut self, out: &mut Outbox) {
         let round = self
             .round
@@ -239,7 +240,7 @@ impl Reads {
         }
     }
 
-    /// Answers everybody for the last time.
+    /// Answers all pending reads at shutdown.
     pub(super) fn close(&mut self, reply: &Reply, out: &mut Outbox) {
         self.ask_again();
         self.lose_leadership(out);
@@ -252,7 +253,8 @@ impl Reads {
 }
 
 impl Raft {
-    /// Takes a client's read; `applied` is what the state has applied, if it is of this history.
+    /// Handles a client's read. `applied` is the last applied cursor, or `None` if the state does
+    /// not belong to this history yet.
     pub(crate) fn read(
         &mut self,
         request: RequestId,
@@ -290,7 +292,7 @@ impl Raft {
         self.reads.waiting += 1;
     }
 
-    /// On the leader: takes a question of another peer.
+    /// Handles another peer's ReadIndex request. Only a leader below its limit accepts it.
     pub(super) fn on_read_index(&mut self, from: Member, id: u64, out: &mut Outbox) {
         if self.is_leader() && !self.is_established_leader() {
             out.mark("read.waits_for_own_term");
@@ -302,16 +304,16 @@ impl Raft {
         }
     }
 
-    /// Takes the answer to a question; who does not lead leaves it open.
+    /// Handles a ReadIndex response. A refusal leaves the request pending.
     pub(super) fn on_read_at(&mut self, id: u64, index: Option<Index>) {
         let Some(index) = index else { return };
         if !self.reads.asked.contains_key(&id) {
             return;
         }
-        // What was asked before it arrived earlier still.
+        // The reads of earlier requests arrived even earlier, so this index covers them too.
         let later = self.reads.asked.split_off(&(id + 1));
         let answered = std::mem::replace(&mut self.reads.asked, later);
-        let reads = answered.into_values().flat_map(|question| question.reads);
+        let reads = answered.into_values().flat_map(|pending| pending.reads);
         self.reads.until.entry(index).or_default().extend(reads);
     }
 
@@ -360,7 +362,7 @@ impl Raft {
         }
     }
 
-    /// On the leader: moves reads that arrived before the lead was won to the next round.
+    /// On the leader: moves the reads that arrived before its election into the next round.
     pub(super) fn adopt_reads(&mut self) {
         if !self.reads.unasked.is_empty() {
             let mine = std::mem::take(&mut self.reads.unasked);

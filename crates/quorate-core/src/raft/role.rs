@@ -1,49 +1,53 @@
-//! Roles, and what moves a peer from one to another (Raft, section 5.1 and figure 4).
+//! Raft roles and the transitions between them (Raft, section 5.1 and figure 4).
 //!
-//! [`TRANSITIONS`] names every way from one role to another, once, and is what changes roles: code
-//! that learns of a cause names the cause, and the table says which role it leads to. A cause that
-//! has no row for a role leaves it. What a role keeps begins with the role and ends with it.
+//! [`TRANSITIONS`] lists every transition, and all role changes go through it. A caller names a
+//! [`Cause`], and the table gives the new role. A cause without a row leaves the role unchanged. A
+//! role's state is created on entry and dropped on exit.
 //!
 //! ```text
 //! follower
 //!   an election timeout                 -> pre-candidate  dissertation, section 9.6
-//!   told to by a leader that hands over -> candidate      dissertation, section 3.10
+//!   TimeoutNow from the leader          -> candidate      dissertation, section 3.10
 //! pre-candidate
 //!   an election timeout                 -> pre-candidate  dissertation, section 9.6
 //!   a quorum would vote for it          -> candidate      dissertation, section 9.6
 //!   a leader of its term                -> follower       section 5.2
 //!   a higher term                       -> follower       section 5.1
-//!   it gives another one its vote       -> follower       section 5.2
-//!   it is no voter any more             -> follower       ours
+//!   it votes for another candidate      -> follower       section 5.2
+//!   it is no longer a voter             -> follower       ours
 //!   it has left the group               -> follower       ours
-//!   its disk has no space               -> follower       ours
-//!   its state begins anew               -> follower       ours
-//!   its own disk cannot be trusted      -> follower       ours
+//!   its disk is full                    -> follower       ours
+//!   its state is lost                   -> follower       ours
+//!   the group is poisoned               -> follower       ours
 //! candidate
 //!   an election timeout                 -> pre-candidate  ours
 //!   votes of a quorum, its own durable  -> leader         section 5.2
 //!   a leader of its term                -> follower       section 5.2
 //!   a higher term                       -> follower       section 5.1
-//!   it is no voter any more             -> follower       ours
+//!   it is no longer a voter             -> follower       ours
 //!   it has left the group               -> follower       ours
-//!   its disk has no space               -> follower       ours
-//!   its state begins anew               -> follower       ours
-//!   its own disk cannot be trusted      -> follower       ours
+//!   its disk is full                    -> follower       ours
+//!   its state is lost                   -> follower       ours
+//!   the group is poisoned               -> follower       ours
 //! leader
 //!   a higher term                       -> follower       section 5.1
-//!   no quorum heard for so long         -> follower       dissertation, section 6.2
+//!   no contact with a quorum            -> follower       dissertation, section 6.2
 //!   its removal is committed            -> follower       dissertation, section 4.2.2
 //!   it has left the group               -> follower       ours
-//!   its disk has no space               -> follower       ours
-//!   its state begins anew               -> follower       ours
-//!   its own disk cannot be trusted      -> follower       ours
+//!   its disk is full                    -> follower       ours
+//!   its state is lost                   -> follower       ours
+//!   the group is poisoned               -> follower       ours
 //! ```
 //!
-//! Ours, where the paper has something else or nothing: a candidate whose election timeout passes
-//! asks again before it raises its term, so that a peer that cannot win disturbs nobody; whoever
-//! learns from its log that it does not vote stops asking for votes, unless it may still be needed
-//! ([`super::election`]); and a peer that takes no part any more is a follower of nobody. A joiner,
-//! and whoever has an empty log, is a follower to which no election timeout happens.
+//! "Ours" marks the transitions that differ from the paper:
+//!
+//! - A candidate that times out repeats the pre-vote before it raises its term, so a peer that
+//!   cannot win disrupts nobody.
+//! - A peer whose log says that it is not a voter stops campaigning, unless it may still be needed
+//!   ([`super::election`]).
+//! - A peer that stops taking part becomes a follower without a leader.
+//!
+//! A peer with an empty log, such as a joining peer, is a follower that never campaigns.
 
 use super::{Raft, election::Campaign, replication::leader::Leader};
 use crate::{
@@ -55,7 +59,7 @@ use crate::{
     time::Time,
 };
 
-/// A role, and what a peer keeps while it is in it.
+/// A role, with the state that a peer has only in that role.
 #[derive(Clone, Hash, Debug)]
 pub(super) enum RoleState {
     Follower,
@@ -67,48 +71,48 @@ pub(super) enum RoleState {
 /// Why a peer changes its role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Cause {
-    /// Nobody was heard that leads.
+    /// The election timer expired.
     ElectionTimeout,
-    /// The leader hands over to this peer.
-    ToldTo,
-    /// A quorum would vote for it.
+    /// The leader is transferring leadership to this peer.
+    TimeoutNow,
+    /// A quorum granted the pre-vote.
     PreVotes,
-    /// A quorum has voted for it.
+    /// A quorum granted its votes.
     Votes,
-    /// Somebody else leads its term.
+    /// Another peer is the leader of this term.
     LeaderHeard,
-    /// Its term is over.
+    /// A message carried a higher term.
     HigherTerm,
-    /// It votes for another one.
+    /// This peer voted for another candidate.
     VoteGiven,
-    /// A configuration in its log does not count it.
+    /// This peer may no longer campaign, usually because it is not a voter any more.
     NotVoter,
-    /// It leads, and could not commit.
+    /// The leader has lost contact with a quorum, or its disk hangs, so it cannot commit.
     NoQuorum,
-    /// It leads, and the configuration without it is committed.
+    /// The configuration that removes the leader is committed.
     Removed,
-    /// It has given up its seat, or ends the group.
+    /// This peer has left the group, or has ended it as its last voter.
     Left,
-    /// There is no space for what it would have to write.
+    /// The disk is full.
     NoSpace,
-    /// The state here is lost, and begins anew.
+    /// The local state is lost and must be rebuilt.
     StateLost,
-    /// It does not know what it has promised.
+    /// This peer's durable state is unreliable, so it no longer knows what it has promised.
     Poisoned,
 }
 
-/// One way from a role to another.
+/// One transition between roles.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transition {
     from: Role,
     cause: Cause,
     to: Role,
-    /// Which part of the paper, or of the dissertation, it implements.
+    /// The section of the paper or the dissertation that the transition implements.
     #[cfg_attr(not(test), allow(dead_code, reason = "for readers, and for the test"))]
     source: &'static str,
 }
 
-const fn way(from: Role, cause: Cause, to: Role, source: &'static str) -> Transition {
+const fn transition(from: Role, cause: Cause, to: Role, source: &'static str) -> Transition {
     Transition {
         from,
         cause,
@@ -125,52 +129,52 @@ const TRANSFER: &str = "dissertation, section 3.10";
 const CHECK_QUORUM: &str = "dissertation, section 6.2";
 const REMOVAL: &str = "dissertation, section 4.2.2";
 
-/// Every way from one role to another.
+/// All transitions between roles.
 pub(super) const TRANSITIONS: [Transition; 28] = {
     use Cause::*;
     use Role::*;
     [
-        way(Follower, ElectionTimeout, PreCandidate, PRE_VOTE),
-        way(Follower, ToldTo, Candidate, TRANSFER),
-        way(PreCandidate, ElectionTimeout, PreCandidate, PRE_VOTE),
-        way(PreCandidate, PreVotes, Candidate, PRE_VOTE),
-        way(PreCandidate, LeaderHeard, Follower, ELECTION),
-        way(PreCandidate, HigherTerm, Follower, TERMS),
-        way(PreCandidate, VoteGiven, Follower, ELECTION),
-        way(PreCandidate, NotVoter, Follower, OURS),
-        way(PreCandidate, Left, Follower, OURS),
-        way(PreCandidate, NoSpace, Follower, OURS),
-        way(PreCandidate, StateLost, Follower, OURS),
-        way(PreCandidate, Poisoned, Follower, OURS),
-        way(Candidate, ElectionTimeout, PreCandidate, OURS),
-        way(Candidate, Votes, Leader, ELECTION),
-        way(Candidate, LeaderHeard, Follower, ELECTION),
-        way(Candidate, HigherTerm, Follower, TERMS),
-        way(Candidate, NotVoter, Follower, OURS),
-        way(Candidate, Left, Follower, OURS),
-        way(Candidate, NoSpace, Follower, OURS),
-        way(Candidate, StateLost, Follower, OURS),
-        way(Candidate, Poisoned, Follower, OURS),
-        way(Leader, HigherTerm, Follower, TERMS),
-        way(Leader, NoQuorum, Follower, CHECK_QUORUM),
-        way(Leader, Removed, Follower, REMOVAL),
-        way(Leader, Left, Follower, OURS),
-        way(Leader, NoSpace, Follower, OURS),
-        way(Leader, StateLost, Follower, OURS),
-        way(Leader, Poisoned, Follower, OURS),
+        transition(Follower, ElectionTimeout, PreCandidate, PRE_VOTE),
+        transition(Follower, TimeoutNow, Candidate, TRANSFER),
+        transition(PreCandidate, ElectionTimeout, PreCandidate, PRE_VOTE),
+        transition(PreCandidate, PreVotes, Candidate, PRE_VOTE),
+        transition(PreCandidate, LeaderHeard, Follower, ELECTION),
+        transition(PreCandidate, HigherTerm, Follower, TERMS),
+        transition(PreCandidate, VoteGiven, Follower, ELECTION),
+        transition(PreCandidate, NotVoter, Follower, OURS),
+        transition(PreCandidate, Left, Follower, OURS),
+        transition(PreCandidate, NoSpace, Follower, OURS),
+        transition(PreCandidate, StateLost, Follower, OURS),
+        transition(PreCandidate, Poisoned, Follower, OURS),
+        transition(Candidate, ElectionTimeout, PreCandidate, OURS),
+        transition(Candidate, Votes, Leader, ELECTION),
+        transition(Candidate, LeaderHeard, Follower, ELECTION),
+        transition(Candidate, HigherTerm, Follower, TERMS),
+        transition(Candidate, NotVoter, Follower, OURS),
+        transition(Candidate, Left, Follower, OURS),
+        transition(Candidate, NoSpace, Follower, OURS),
+        transition(Candidate, StateLost, Follower, OURS),
+        transition(Candidate, Poisoned, Follower, OURS),
+        transition(Leader, HigherTerm, Follower, TERMS),
+        transition(Leader, NoQuorum, Follower, CHECK_QUORUM),
+        transition(Leader, Removed, Follower, REMOVAL),
+        transition(Leader, Left, Follower, OURS),
+        transition(Leader, NoSpace, Follower, OURS),
+        transition(Leader, StateLost, Follower, OURS),
+        transition(Leader, Poisoned, Follower, OURS),
     ]
 };
 
-/// Returns where `cause` leads from a role, if it leads anywhere.
+/// Returns the role that `cause` leads to, or `None` if there is no such transition.
 pub(super) fn next_role(from: Role, cause: Cause) -> Option<Role> {
     TRANSITIONS
         .iter()
-        .find(|way| way.from == from && way.cause == cause)
-        .map(|way| way.to)
+        .find(|transition| transition.from == from && transition.cause == cause)
+        .map(|transition| transition.to)
 }
 
 impl Raft {
-    /// Changes the role as the table has it; tells whether there is a way.
+    /// Applies the transition for `cause`. Returns false if the current role has none.
     pub(super) fn change_role(&mut self, cause: Cause, out: &mut Outbox) -> bool {
         let was = self.role();
         let Some(to) = next_role(was, cause) else {
@@ -185,7 +189,7 @@ impl Raft {
             Role::Leader => RoleState::Leader(Box::new(Leader::new(self.log.last().index.next()))),
         };
         if to == Role::Candidate {
-            self.elected_by_transfer = cause == Cause::ToldTo;
+            self.elected_by_transfer = cause == Cause::TimeoutNow;
         }
         if was == Role::Leader {
             self.proposals.lose_leadership(&self.log, out);
@@ -202,7 +206,7 @@ impl Raft {
         true
     }
 
-    /// Follows `term`, under `leader` if it is known, and ends what was of another term or role.
+    /// Becomes a follower in `term`, and resets the state of the previous term or role.
     pub(super) fn become_follower(
         &mut self,
         now: Time,
@@ -211,9 +215,9 @@ impl Raft {
         leader: Option<Member>,
         out: &mut Outbox,
     ) {
-        // Who only asked whether it would be elected goes on with the stream that it was in:
-        // its leader knows how far it has got, and says nothing of it again until the next write.
-        let goes_on = term == self.hard_state.term && self.role() == Role::PreCandidate;
+        // A pre-candidate that stays in its term keeps its replication stream. The leader already
+        // knows its match index, and would not probe it again before the next write.
+        let keeps_stream = term == self.hard_state.term && self.role() == Role::PreCandidate;
         if term > self.hard_state.term {
             let voted_for = None;
             self.hard_state = HardState { term, voted_for };
@@ -229,7 +233,7 @@ impl Raft {
         if led {
             self.reset_election(now);
         }
-        if !goes_on {
+        if !keeps_stream {
             self.stream_id = 0;
             self.matched = Index(0);
             self.read_seen = 0;
@@ -237,7 +241,6 @@ impl Raft {
         self.set_leader(leader, out);
     }
 
-    /// Returns what this peer is.
     pub(crate) fn role(&self) -> Role {
         match self.role {
             RoleState::Follower => Role::Follower,
@@ -247,7 +250,6 @@ impl Raft {
         }
     }
 
-    /// Tells whether this peer leads.
     pub(crate) fn is_leader(&self) -> bool {
         matches!(self.role, RoleState::Leader(_))
     }

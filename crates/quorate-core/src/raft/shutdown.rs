@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Raft {
-    /// Stops taking part: this peer's own durable state contradicts itself.
+    /// Stops taking part in the group, because this peer's durable state cannot be trusted.
     pub(crate) fn poison(&mut self, reason: &'static str, out: &mut Outbox) {
         if self.poisoned.is_none() {
             self.poisoned = Some(reason);
@@ -23,7 +23,7 @@ impl Raft {
         }
     }
 
-    /// Answers everybody who waits: this peer takes no part any more.
+    /// Answers all pending requests, because this peer stops taking part.
     pub(crate) fn close(&mut self, out: &mut Outbox) {
         self.proposals.close(&Reply::Closed, &Reply::Unknown, out);
         self.reads.close(&Reply::Closed, out);
@@ -32,7 +32,7 @@ impl Raft {
         self.member_requests.close(MemberError::Closed, out);
     }
 
-    /// Answers everybody who waits: the genesis came to nothing, and nothing was ever ordered.
+    /// Answers all pending requests, because the genesis was dropped before any entry followed it.
     pub(crate) fn disband(&mut self, out: &mut Outbox) {
         self.proposals
             .close(&Reply::Unavailable, &Reply::Unknown, out);
@@ -42,8 +42,8 @@ impl Raft {
         self.member_requests.close(MemberError::Unavailable, out);
     }
 
-    /// Answers everybody who waits: the history was given up for another one, and nothing that
-    /// waits was applied in it or ever will be. Followers are told how far it is committed.
+    /// Answers all pending requests, because the history was dissolved and no pending write can
+    /// take effect. A leader first sends its followers the commit index.
     pub(crate) fn dissolve(&mut self, now: Time, out: &mut Outbox) {
         if self.is_leader() {
             self.broadcast_heartbeat(now, out);
@@ -53,7 +53,7 @@ impl Raft {
         self.reads.close(&unavailable, out);
         self.close_transfer_requests(&unavailable, out);
         self.member_requests.close(MemberError::Unavailable, out);
-        // There is no seat any more.
+        // A dissolved history has no members, so a pending leave is complete.
         self.close_leaving(&Reply::Done, out);
     }
 }

@@ -1,24 +1,27 @@
-//! A member without a state: what it may still do in its group.
+//! The rules for a *stateless* member, which has its log but no usable state.
 //!
-//! Consensus is about the log, and a log that is whole is worth as much without a state: such a
-//! member acknowledges and votes as ever, and may win an election that nobody else could win, if
-//! its log is the longest. But it can answer nobody, and it cannot restore, since a snapshot is
-//! asked for from a leader: a group led by it would stand still for good. So a leader that lost its
-//! state steps down, and one whose log cannot bring its state on hands over as soon
-//! as somebody has its entries, again and again until somebody leads who has a state. Every ack
-//! says whether the member that sends it has one: nobody is handed to who has none, nobody becomes
-//! a voter without, and no leader lets the last voter go that has it.
+//! Consensus needs only the log. A stateless member therefore acknowledges and votes as usual, and
+//! may be the only one that can win an election. But it cannot serve clients. As the leader it
+//! cannot restore either, because snapshots are requested from the leader, so its group would stall
+//! for ever. These rules prevent that:
 //!
-//! Before an entry of its term is committed it cannot hand over. If a follower needs a snapshot
-//! before it can help to commit one, there will be none as long as this one leads. So after a few
-//! election timeouts it gives up, if a voter that has a state is heard, and calls the next election
-//! after those who have one.
+//! - A leader that loses its state steps down.
+//! - A leader whose log cannot rebuild its state transfers leadership as soon as a voter has its
+//!   entries. This repeats until the leader has a state.
+//! - Every ack says whether its sender is stateless. A stateless member is neither a transfer
+//!   target nor promoted, and the leader never removes the last voter that has the state.
 //!
-//! A state that most voters are said to differ from counts as none. One that is merely in doubt
-//! counts, since all may be and one has to stay; but a leader orders no command on top of it.
+//! A leader cannot transfer leadership before it has committed an entry of its term. That commit
+//! may depend on a follower that needs a snapshot, which a stateless leader cannot provide. So the
+//! leader steps down after a few election timeouts if a voter with a state is responsive. It then
+//! campaigns later than the voters that have a state.
 //!
-//! *Alternative, rejected:* not to campaign. The others may have shorter logs, and then nobody
-//! could be elected.
+//! A state whose digest is reported to differ from the majority's counts as lost. A disputed state
+//! without a known majority still counts, because all states may be disputed and one must survive.
+//! A leader appends no command while its state is disputed.
+//!
+//! Rejected alternative: a stateless member never campaigns. The other voters may have shorter
+//! logs, and then no leader could be elected.
 
 use super::{
     Raft,
@@ -27,13 +30,14 @@ use super::{
 use crate::{cursor::Index, outbox::Outbox, time::Time};
 
 impl Raft {
-    /// Leads no more: the state here is lost and begins anew.
+    /// Steps down and drops any staged entries, because the local state is lost.
     pub(crate) fn lose_state(&mut self, now: Time, out: &mut Outbox) {
         if !matches!(self.role, RoleState::Follower) {
             self.become_follower(now, Cause::StateLost, self.hard_state.term, None, out);
         }
         if self.staging.take().is_some() {
-            // What restored it is gone as well, and the leader goes on to stage: restore once more.
+            // The restore was lost with the state, but the leader keeps sending entries to stage.
+            // Start a new restore.
             out.mark("staging.lost_with_the_state");
             self.behind = Some(super::Behind {
                 first: Index(u64::MAX),
@@ -41,28 +45,28 @@ impl Raft {
         }
     }
 
-    /// Takes note of whether there is a state here that the log can bring on, and if not, whether
-    /// there will be none: nothing that was kept is being read either.
+    /// Records whether this peer lacks a state that the log can advance. `for_good` means that no
+    /// checkpoint is being loaded either, so only a snapshot can help.
     pub(crate) fn note_lack(&mut self, now: Time, lacks_state: bool, for_good: bool) {
         if self.lacks_state && !lacks_state && self.election_at != Time::NEVER {
-            // It need not be the last to campaign any more.
+            // This peer no longer needs to campaign after the others.
             let soon = Time(now.0.saturating_add(self.election_wait));
             self.election_at = self.election_at.min(soon);
         }
         (self.lacks_state, self.state_is_gone) = (lacks_state, for_good);
     }
 
-    /// Takes note of whether digests speak against the state here.
+    /// Records whether the digests show that the local state may have diverged.
     pub(crate) fn note_divergence(&mut self, diverged: bool) {
         self.diverged = diverged;
     }
 
-    /// Tells whether commands can be applied to the state here, and reads be answered from it.
+    /// Returns true if the local state can apply commands and serve reads.
     pub(super) fn serves_clients(&self) -> bool {
         !self.diverged && !self.is_version_unsupported()
     }
 
-    /// On a leader: hands over if only a snapshot can bring the state here on, or gives up.
+    /// On a stateless leader: transfers leadership, or steps down if the transfer is stuck.
     pub(super) fn judge_state(&mut self, now: Time, out: &mut Outbox) {
         if self.lacks_state && !self.is_transferring() {
             out.mark("raft.leader_without_a_state_hands_over");

@@ -1,54 +1,62 @@
-//! Upgrades: which version of the state machine the group's commands are applied by.
+//! State machine upgrades, which select the version that applies the group's commands.
 //!
-//! **The problem.** Replicas agree only while the same code runs on each of them. A new binary
-//! whose machine does something else with the same command must not do it before all the others do.
+//! **Problem.** Replicas agree only while they apply commands in the same way. A new binary must
+//! not change a command's behaviour before all other replicas can do the same.
 //!
-//! **The rule.** The version in effect is part of the replicated state. A history begins at version
-//! 1; an entry [`Body::Upgrade`] in the log changes it for every command after it, on every peer
-//! at the same place, and never back. A peer runs a command only if its machine reads the version
-//! in effect there. So replicas cannot part, whoever was started with whatever; what is left is
-//! that nobody be shut out, and that is what the leader's care is for.
+//! **Rule.** The *active version* is part of the replicated state. A history starts at version 1. A
+//! [`Body::Upgrade`] entry raises the version for all later commands, at the same index on every
+//! peer, and nothing lowers it. A peer applies a command only if its machine supports the active
+//! version. So replicas cannot diverge, whichever binaries they run. The leader's remaining job is
+//! to avoid locking a member out.
 //!
-//! **Who says what.** Each peer states the range of versions that its machine reads in every ack,
-//! and a leader keeps it with the stream: a follower that was started anew has a new link,
-//! which begins a new stream, in which it has said nothing yet. Nothing of it is durable.
+//! **Reporting.** Every ack states the range of versions that the sender supports. The leader keeps
+//! the range in memory, per replication stream. A restarted follower has a new stream, so its range
+//! is unknown until its next ack.
 //!
-//! **When the leader proposes.** At a heartbeat, once it has committed an entry of its term and its
-//! state has been given that entry and every upgrade before it, so that it knows the version in
-//! effect: if every member of the committed configuration (voters, learners and itself) has stated
-//! its range, was heard just now, and all of them read a version higher than the one in effect, the
-//! highest of those. Nobody has to ask. The decision to upgrade is the operator's, and it is made
-//! by starting the last peer with the new binary; a second step would be forgotten, and its lack
-//! shows nowhere. Whoever wants to keep a way back lets the machine say that it reads no more than
-//! it did until the time has come. A member that is gone holds the upgrade up until it is back or
-//! let go.
+//! **Proposing.** At a heartbeat, the leader proposes the highest version that all members support,
+//! if that is above the active version and these conditions hold:
+//!
+//! - The leader knows the active version: it has committed an entry of its term, and has passed
+//!   that entry and all earlier upgrades to its state machine.
+//! - The latest configuration is committed.
+//! - Every voter and learner has stated its range and has responded recently.
+//!
+//! The operator triggers an upgrade by starting the last peer with the new binary. A separate
+//! command would be easy to forget, and nothing would show the omission. To keep a rollback
+//! possible, let the machine report only its old versions until the upgrade is wanted. An
+//! unreachable member delays the upgrade until it returns or is removed.
 //!
 //! **A new group.** The leader of a log without commands does not wait for a heartbeat, and holds
 //! the first commands back until it has proposed the upgrade. Otherwise a race would decide which
 //! version applies them. The hold ends when a member states that it cannot upgrade, and after one
 //! election timeout at the latest.
 //!
-//! | what happens | what follows |
+//! | Event | Result |
 //! |---|---|
-//! | the leader is lost before the entry commits | the next one looks anew; a second does no harm |
-//! | a member comes back with an older binary | it stops before the first command it cannot run |
-//! | a peer joins that cannot run it | it stays a learner, stops, and is told why |
-//! | a leader cannot run it | it appends no command, and transfers leadership to a voter that can |
-//! | no voter can | a learner that can replaces the leader ([`super::membership::leave`]) |
-//! | the last voter that can wants to go | it stays until another one can |
+//! | the leader fails before the entry commits | the next one checks again; a repeat is harmless |
+//! | a member restarts with an older binary | it stops before the first command it cannot run |
+//! | a joining peer cannot run the version | it stays a learner, stops applying and reports why |
+//! | the leader cannot run it | it appends no command, and transfers to a voter that can |
+//! | no voter can run it | a learner that can replaces the leader ([`super::membership::leave`]) |
+//! | the last voter that can run it asks to leave | it stays until another voter can |
 //!
-//! A peer that is *too old* keeps its log, acknowledges and votes: the group counts on that. It
-//! waits longer before it campaigns, since somebody who can lead to some purpose may be there. It
-//! gives no reads. It goes on applying what no machine is needed for, because an upgrade may be
-//! what it waits for: a group all of whose members read 2 and 3 begins at 1, and its leader orders
-//! no command before it has upgraded.
+//! A peer is *too old* if the active version is above its range. It keeps its log, acknowledges and
+//! votes, because the group depends on that. It serves no reads, and campaigns later than the peers
+//! that can serve clients.
 //!
-//! Rejected: to refuse a peer that is too old at the door. It may hold the one copy that a quorum
-//! needs. Rejected: to let it drop the entries that it cannot apply. If all members are too old,
-//! because somebody has taken the new binary back everywhere, the entries are all there is.
+//! A peer that cannot run the active version still applies entries other than commands, because it
+//! may be waiting for an upgrade. For example, a group whose members all support only versions 2
+//! and 3 starts at version 1, and its leader appends no command until it has upgraded.
 //!
-//! What stands in a log must be read by whoever starts from it: a binary that no longer runs a
-//! version cannot replay commands of that version, and needs a snapshot of a peer that could.
+//! Rejected alternatives:
+//!
+//! - Refuse the link of a peer that is too old. That peer may hold the one copy that a quorum
+//!   needs.
+//! - Let that peer drop the entries that it cannot apply. If the new binary was rolled back on all
+//!   members, those entries are the only copy of the data.
+//!
+//! A binary that has dropped support for a version cannot replay that version's commands. It needs
+//! a snapshot from a peer that has applied them.
 
 use super::{Raft, replication::progress::Progress, role::RoleState};
 use crate::{
@@ -61,17 +69,16 @@ use crate::{
     versions::Versions,
 };
 
-/// What a peer knows of the version in effect.
+/// This peer's knowledge of the active state machine version.
 #[derive(Clone, Copy, Hash, Debug)]
 pub(super) struct ActiveVersion {
-    /// What the machine here reads.
+    /// The versions that the local machine supports.
     pub(super) versions: Versions,
     /// The version after the entry at `upto`.
     version: u32,
-    /// The last entry that the state was given.
+    /// The last entry that was passed to the state machine.
     pub(super) upto: Index,
-    /// Where the last upgrade stands that this peer has proposed; another leader may have replaced
-    /// it.
+    /// The cursor of the last upgrade that this peer proposed. Another leader may have replaced it.
     proposed: Cursor,
     /// When this peer first held a command back for the upgrade of a new group.
     held_since: Option<Time>,
@@ -91,7 +98,7 @@ impl ActiveVersion {
 }
 
 impl Raft {
-    /// Takes note of the version in effect after the last entry that the state was given.
+    /// Records the active version after `upto`, the last entry passed to the state machine.
     pub(crate) fn note_version(&mut self, upto: Index, version: u32, out: &mut Outbox) {
         self.active_version.upto = upto;
         self.active_version.version = version;
@@ -100,7 +107,7 @@ impl Raft {
         }
     }
 
-    /// Returns the version in effect, if the state here is of this log: else it is not known.
+    /// Returns the active version, or `None` if the local state does not connect to the log.
     fn version_in_effect(&self) -> Option<u32> {
         let known = !self.lacks_state && self.active_version.upto >= self.log.base().index;
         known.then_some(self.active_version.version)
@@ -117,19 +124,19 @@ impl Raft {
         Versions::new(versions.first()..=versions.last().min(last)).unwrap_or(versions)
     }
 
-    /// Tells whether the machine here cannot run what comes next, for all that is known.
+    /// Returns true if the active version is known and the local machine does not support it.
     pub(super) fn is_version_unsupported(&self) -> bool {
         let version = self.version_in_effect();
         version.is_some_and(|version| !self.active_version.versions.contains(version))
     }
 
-    /// Tells whether the version in effect is newer than all that the machine here reads.
+    /// Returns true if the active version is newer than all that the local machine supports.
     pub(crate) fn is_too_old(&self) -> bool {
         let version = self.version_in_effect();
         version.is_some_and(|version| version > self.active_version.versions.last())
     }
 
-    /// Refuses a read of a state that the machine here does not read.
+    /// Refuses a read if this peer is too old. Returns true if it was refused.
     pub(super) fn refuse_too_old(&self, request: RequestId, out: &mut Outbox) -> bool {
         let refused = self.is_too_old();
         if refused {
@@ -139,8 +146,8 @@ impl Raft {
         refused
     }
 
-    /// Tells whether a follower has said that it runs the version in effect; any does if nobody
-    /// knows which that is.
+    /// Returns true if a follower has reported support for the active version, or if that version
+    /// is unknown.
     pub(super) fn runs_what_is_in_effect(&self, follower: &Progress) -> bool {
         self.version_in_effect().is_none_or(|version| {
             let stated = follower.versions;
@@ -148,8 +155,8 @@ impl Raft {
         })
     }
 
-    /// On the leader: proposes the next upgrade if it is due, or steps back if it cannot run what
-    /// is in effect.
+    /// On the leader: proposes the next upgrade if it is due, or transfers leadership if this peer
+    /// cannot run the active version.
     pub(super) fn tick_upgrade(&mut self, now: Time, out: &mut Outbox) {
         if !self.is_established_leader() || self.is_transferring() {
             return;
@@ -175,7 +182,7 @@ impl Raft {
         if let Some(version) = self.next_version(now) {
             self.propose_upgrade(version, out);
         }
-        if self.upgrades() || !self.proposals.has_queued() {
+        if self.is_upgrade_pending() || !self.proposals.has_queued() {
             return false;
         }
         let held_since = *self.active_version.held_since.get_or_insert(now);
@@ -203,19 +210,19 @@ impl Raft {
         }
     }
 
-    /// Tells whether the machine here cannot run what comes next, and will not either.
+    /// Returns true if the active version is unsupported and no upgrade of this peer is pending.
     pub(super) fn stays_version_unsupported(&self) -> bool {
-        self.is_version_unsupported() && !self.upgrades()
+        self.is_version_unsupported() && !self.is_upgrade_pending()
     }
 
-    /// Tells whether an upgrade that this peer has proposed is still to come.
-    fn upgrades(&self) -> bool {
+    /// Returns true if an upgrade that this peer proposed is in the log and not yet active.
+    fn is_upgrade_pending(&self) -> bool {
         let ActiveVersion { upto, proposed, .. } = self.active_version;
         let stands = self.log.term_at(proposed.index) == Some(proposed.term);
         upto < proposed.index && stands
     }
 
-    /// Returns the version to upgrade to, if all members can.
+    /// Returns the highest version that all members support, if an upgrade to it is due.
     fn next_version(&self, now: Time) -> Option<u32> {
         let RoleState::Leader(leader) = &self.role else {
             return None;
@@ -223,7 +230,7 @@ impl Raft {
         let (versions, upto) = (self.accepted_versions(), self.active_version.upto);
         let version = self.version_in_effect()?;
         let (changed_at, configuration) = self.configurations.latest();
-        if upto < leader.first || self.upgrades() || changed_at > self.commit {
+        if upto < leader.first || self.is_upgrade_pending() || changed_at > self.commit {
             return None;
         }
         if self.planted.has(Canary::UpgradeUnheard) {

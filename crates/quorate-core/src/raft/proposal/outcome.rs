@@ -13,7 +13,7 @@ use crate::{
     wire::{ForwardOutcome, Outcomes, Replication},
 };
 
-/// Says what came of the entry at `cursor`; `sent` tells whether another copy may stand in a log.
+/// Returns the outcome of the entry at `cursor`. `sent` is true if a log may hold another copy.
 #[inline]
 pub(in crate::raft) fn of_entry(cursor: Cursor, sent: bool, applied: Applied) -> ForwardOutcome {
     let outcome = match applied {
@@ -29,19 +29,18 @@ pub(in crate::raft) fn of_entry(cursor: Cursor, sent: bool, applied: Applied) ->
         Applied::Superseded => ForwardOutcome::Superseded,
         Applied::Silent => ForwardOutcome::Unknown,
     };
-    in_view_of(sent, outcome)
+    adjust_for_copies(sent, outcome)
 }
 
-/// Takes back what cannot be said of a command of which another copy may stand in a log: that it
-/// was surely not applied.
-pub(in crate::raft) fn in_view_of(sent: bool, outcome: ForwardOutcome) -> ForwardOutcome {
+/// Turns `Busy`, which promises "not applied", into `Unknown` if a log may hold another copy.
+pub(in crate::raft) fn adjust_for_copies(sent: bool, outcome: ForwardOutcome) -> ForwardOutcome {
     match outcome {
         ForwardOutcome::Busy if sent => ForwardOutcome::Unknown,
         outcome => outcome,
     }
 }
 
-/// Returns what can be told of a command that the client table was asked for.
+/// Returns the outcome that the client table reports, or `None` if it has not seen the command.
 pub(in crate::raft) fn known(recalled: &Recalled) -> Option<ForwardOutcome> {
     Some(match recalled {
         Recalled::Applied(remembered) => ForwardOutcome::Committed {
@@ -68,7 +67,7 @@ pub(in crate::raft) fn reply(outcome: ForwardOutcome) -> Reply {
 }
 
 impl Proposals {
-    /// Sends others the outcomes of their proposals.
+    /// Sends the pending outcomes of forwarded proposals to the peers that forwarded them.
     pub(in crate::raft) fn flush_outcomes(&mut self, term: Term, out: &mut Outbox) {
         if self.outcomes.is_empty() {
             return;

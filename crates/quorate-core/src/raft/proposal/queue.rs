@@ -30,30 +30,30 @@ mod tests;
 /// The proposals that wait on one peer for one group.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Proposals {
-    /// Not yet appended or passed on.
+    /// The proposals that are neither appended nor forwarded yet.
     queue: VecDeque<Queued>,
     queue_bytes: usize,
-    /// Appended here, by index.
+    /// The proposals that this peer has appended, sorted by index.
     waiters: VecDeque<Waiter>,
-    /// The term of the last applied entry, as of the last look at those who wait beyond it.
+    /// The last applied term for which [`Proposals::supersede`] has run.
     settled: Term,
-    /// Passed on, by number.
+    /// The forwarded proposals, by number.
     forwarded: BTreeMap<u64, Forwarded>,
     next_number: u64,
     forwarded_bytes: usize,
-    /// Outcomes of others' proposals that wait to be sent.
+    /// The unsent outcomes of other peers' proposals.
     pub(in crate::raft) outcomes: BTreeMap<Member, Vec<(u64, ForwardOutcome)>>,
-    /// The numbers after the last ones that each member's latest boots passed on to this peer.
+    /// For each member, the next expected proposal number of each of its latest boots.
     taken: BTreeMap<Member, Vec<u64>>,
     planted: Planted,
 }
 
-/// Boots of one member whose numbers are remembered.
+/// The number of boots per member whose proposal numbers are remembered.
 const BOOTS: usize = 4;
 
-/// How far behind the last number taken a number is still one of the same boot.
+/// The distance within which two proposal numbers belong to the same boot.
 ///
-/// Each boot starts its numbers at random, so another one's are farther away than this.
+/// Each boot starts at a random number, so two boots are almost certainly farther apart.
 const SAME_BOOT: u64 = 1 << 32;
 
 /// A proposal that waits for a leader.
@@ -62,7 +62,7 @@ pub(in crate::raft) struct Queued {
     pub(in crate::raft) origin: Origin,
     pub(in crate::raft) proposal: Proposal,
     pub(in crate::raft) deadline: Time,
-    /// Whether a copy of it may stand in a log.
+    /// Whether a log may already hold a copy.
     pub(in crate::raft) sent: bool,
 }
 
@@ -72,7 +72,7 @@ struct Waiter {
     term: Term,
     origin: Origin,
     deadline: Time,
-    /// Whether another copy may stand in a log.
+    /// Whether a log may hold another copy.
     sent: bool,
 }
 
@@ -81,21 +81,21 @@ struct Forwarded {
     request: RequestId,
     proposal: Proposal,
     deadline: Time,
-    /// Whether another copy may stand in a log.
+    /// Whether a log may hold another copy.
     sent: bool,
 }
 
-/// Whose proposal it is.
+/// The source of a proposal.
 #[derive(Clone, Copy, Hash, Debug)]
 pub(in crate::raft) enum Origin {
     /// A client of this peer.
     Local(RequestId),
-    /// A client of another peer, which passed it on under a number.
+    /// A client of another peer, which forwarded the proposal with this number.
     Remote(Member, u64),
 }
 
 impl Proposals {
-    /// Starts with nothing waiting and with numbers from `number` on.
+    /// Creates an empty queue that numbers forwarded proposals from `number` on.
     pub(in crate::raft) fn starting_at(number: u64, planted: Planted) -> Self {
         Self {
             next_number: number,
@@ -104,11 +104,11 @@ impl Proposals {
         }
     }
 
-    /// Leaves out of `forward` what was taken, or overtaken, before.
+    /// Removes duplicated and reordered proposals from `forward`.
     ///
-    /// A link that delivers a frame twice must not make two entries of one command, whatever became
-    /// of the first copy: its client may have been told already that it was refused. The second
-    /// copy may come when a later boot of that peer has begun to send: a few are remembered.
+    /// A duplicated frame must not create a second entry, because the client may already have been
+    /// told that the first copy was refused. The duplicate may arrive after a later boot of the
+    /// sender has begun to forward, so several boots are remembered.
     pub(in crate::raft) fn skip_taken(&mut self, from: Member, forward: &mut Forward) {
         let end = forward.first.saturating_add(forward.proposals.len() as u64);
         let first = forward.first;
@@ -132,12 +132,11 @@ impl Proposals {
         }
     }
 
-    /// Tells whether nothing waits.
     pub(in crate::raft) fn is_empty(&self) -> bool {
         self.queue.is_empty() && self.waiters.is_empty() && self.forwarded.is_empty()
     }
 
-    /// Tells whether some wait for a leader.
+    /// Returns true if a proposal waits to be appended or forwarded.
     pub(in crate::raft) fn has_queued(&self) -> bool {
         !self.queue.is_empty()
     }
@@ -147,17 +146,17 @@ impl Proposals {
         self.queue.len() + self.waiters.len() + self.forwarded.len()
     }
 
-    /// Returns how many wait for their entry.
+    /// Returns the number of appended proposals that wait to be applied.
     pub(in crate::raft) fn appended_len(&self) -> usize {
         self.waiters.len()
     }
 
-    /// Returns how many bytes wait for a leader or for one's answer.
+    /// Returns the bytes of queued and forwarded proposals.
     pub(in crate::raft) fn bytes(&self) -> usize {
         self.queue_bytes + self.forwarded_bytes
     }
 
-    /// Tells whether somebody waits for the outcome of an entry up to `last`.
+    /// Returns true if a proposal waits for the outcome of an entry up to `last`.
     pub(in crate::raft) fn awaits(&self, last: Index) -> bool {
         self.waiters
             .front()
@@ -174,8 +173,8 @@ impl Proposals {
         match origin {
             Origin::Local(request) => out.reply(request, outcome::reply(outcome)),
             Origin::Remote(member, number) => {
-                // What no frame holds would never arrive. Whoever repeats a write with a name is
-                // told that the answer is gone.
+                // An outcome that exceeds a frame cannot be delivered, so report `Unknown`. A retry
+                // with an idempotency key is then answered with `Dropped`.
                 let fits = |outcome: &ForwardOutcome| match outcome {
                     ForwardOutcome::Committed { outcome, .. } => outcome.len() <= limits::OUTCOME,
                     _ => true,
@@ -190,7 +189,6 @@ impl Proposals {
         }
     }
 
-    /// Puts a proposal at the end of the queue.
     pub(in crate::raft) fn enqueue(&mut self, queued: Queued) {
         self.queue_bytes += queued.proposal.size();
         self.queue.push_back(queued);
@@ -210,14 +208,13 @@ impl Proposals {
         Some(queued)
     }
 
-    /// Takes the whole queue.
     fn take_queue(&mut self) -> VecDeque<Queued> {
         self.queue_bytes = 0;
         std::mem::take(&mut self.queue)
     }
 
-    /// Makes entries of the queue, on the leader, to be appended from `first` on, until they have
-    /// `room` bytes; from now on each proposal waits for its entry.
+    /// On the leader: turns queued proposals into entries that start at `first`, until they fill
+    /// `room` bytes. Each proposal then waits for its entry to be applied.
     pub(in crate::raft) fn append(
         &mut self,
         first: Cursor,
@@ -250,15 +247,16 @@ impl Proposals {
             entries.push(Entry { term, body });
         }
         if !in_order {
-            // This peer led before, and lost entries since that somebody waits for.
+            // Waiters from this peer's earlier term as leader remain, at indexes that were
+            // truncated since.
             let waiters = self.waiters.make_contiguous();
             waiters.sort_by_key(|waiter| waiter.index);
         }
         entries
     }
 
-    /// Answers those whose entries were applied up to `last`; `applied` says what came of the
-    /// entries that end there.
+    /// Answers the proposals whose entries were applied. `applied` holds the results of the entries
+    /// that end at `last`.
     pub(in crate::raft) fn applied(
         &mut self,
         last: Cursor,
@@ -269,7 +267,8 @@ impl Proposals {
         let Some(front) = self.waiters.front() else {
             return;
         };
-        // Terms never fall along a log: between two entries of one term all are of that term.
+        // Terms never decrease along a log, so if both ends have one term, all entries between them
+        // do too.
         let term = log.term_at(front.index);
         let one_term = term.filter(|_| log.term_at(last.index) == term);
         let first = last.index.0 + 1 - applied.len() as u64;
@@ -285,7 +284,7 @@ impl Proposals {
                 .and_then(|place| applied.get_mut(usize::try_from(place).ok()?));
             let outcome = match (one_term.or_else(|| log.term_at(waiter.index)), place) {
                 (Some(term), Some(applied)) if term == waiter.term => {
-                    // There is one entry of this term at the index, and one who waits for it.
+                    // A term and an index identify one entry, which has one waiter.
                     let applied = std::mem::replace(applied, Applied::Silent);
                     outcome::of_entry(Cursor::new(term, waiter.index), waiter.sent, applied)
                 }
@@ -297,9 +296,10 @@ impl Proposals {
         self.supersede(last.term, out);
     }
 
-    /// Answers those who wait for an entry beyond what is applied, of an earlier term than that: in
-    /// no log that holds the applied entry does such a one follow. Else they would wait for the
-    /// group's next writes.
+    /// Answers `Superseded` to the waiters whose term is older than the last applied `term`.
+    ///
+    /// Their entries cannot follow the applied entry in any log. Without this check they would wait
+    /// until later writes reach their indexes.
     fn supersede(&mut self, term: Term, out: &mut Outbox) {
         if term <= self.settled {
             return;
@@ -318,7 +318,7 @@ impl Proposals {
         }
     }
 
-    /// Answers those whose entries an installed snapshot passed over.
+    /// Answers `Unknown` to the waiters whose entries an installed snapshot has skipped.
     pub(in crate::raft) fn passed_over(&mut self, anchor: Index, out: &mut Outbox) {
         while self
             .waiters
@@ -331,15 +331,15 @@ impl Proposals {
         }
     }
 
-    /// Returns the names of the commands of this peer's clients that may have been applied.
-    pub(in crate::raft) fn diverged(&self) -> Vec<ClientSequence> {
+    /// Returns the idempotency keys of the local commands that may already have been applied.
+    pub(in crate::raft) fn unresolved_keys(&self) -> Vec<ClientSequence> {
         let queued = self.queue.iter().filter(|queued| queued.sent);
         let queued = queued.map(|queued| &queued.proposal);
         let forwarded = self.forwarded.values().map(|forwarded| &forwarded.proposal);
         queued.chain(forwarded).filter_map(name_of).collect()
     }
 
-    /// Answers those whose commands the client table knows.
+    /// Answers the local commands whose outcomes the client table knows.
     pub(in crate::raft) fn recalled(
         &mut self,
         recalled: &[(ClientSequence, Recalled)],
@@ -373,8 +373,8 @@ impl Proposals {
         });
     }
 
-    /// Puts back what was passed on and may be sent again: it may have been lost on the way, or
-    /// with the leader it was for.
+    /// Requeues the forwarded proposals that are safe to resend. They may have been lost in transit
+    /// or with their leader.
     pub(in crate::raft) fn resend(&mut self) {
         let all = self.planted.has(Canary::UnnamedResent);
         let numbers: Vec<u64> = self
@@ -390,9 +390,9 @@ impl Proposals {
         self.put_back(again);
     }
 
-    /// On a leader that leads no more: puts back what may be sent again.
+    /// Requeues the local proposals that are safe to resend, after this peer has stepped down.
     ///
-    /// The others' proposals are theirs to send again.
+    /// Other peers resend their own proposals.
     pub(in crate::raft) fn lose_leadership(&mut self, log: &Log, out: &mut Outbox) {
         let mut again = Vec::new();
         if self.planted.has(Canary::DeposedMeansSuperseded) {
@@ -430,7 +430,7 @@ impl Proposals {
         Some(forwarded)
     }
 
-    /// Takes what became of a proposal that was passed on; returns it if it is to be put back.
+    /// Handles the outcome of a forwarded proposal. Returns the proposal if it must be requeued.
     pub(in crate::raft) fn answered(
         &mut self,
         number: u64,
@@ -440,7 +440,7 @@ impl Proposals {
         let forwarded = self.take_forwarded(number)?;
         let sent = forwarded.sent;
         match outcome {
-            // It was surely not appended: it waits for the next leader.
+            // This copy was not appended, so it waits for the next leader.
             ForwardOutcome::NotLeader => Some(forwarded.again(sent)),
             ForwardOutcome::Unknown | ForwardOutcome::Superseded
                 if may_repeat(&forwarded.proposal) =>
@@ -450,14 +450,14 @@ impl Proposals {
             outcome => {
                 out.reply(
                     forwarded.request,
-                    outcome::reply(outcome::in_view_of(sent, outcome)),
+                    outcome::reply(outcome::adjust_for_copies(sent, outcome)),
                 );
                 None
             }
         }
     }
 
-    /// Passes on what waits to the leader of `term`, as far as the window allows.
+    /// Forwards queued proposals to the leader of `term`, as far as the window allows.
     pub(in crate::raft) fn forward(&mut self, leader: Member, term: Term, out: &mut Outbox) {
         while !self.queue.is_empty() && self.forwarded_bytes < limits::INFLIGHT_BYTES {
             let first = self.next_number;
@@ -475,7 +475,7 @@ impl Proposals {
                     break;
                 };
                 let Origin::Local(request) = queued.origin else {
-                    // Others' proposals were for a term in which this peer led.
+                    // A remote proposal was meant for a term in which this peer was the leader.
                     self.finish(queued.origin, ForwardOutcome::NotLeader, out);
                     continue;
                 };
@@ -506,7 +506,7 @@ impl Proposals {
         self.flush_outcomes(term, out);
     }
 
-    /// Answers those whose deadline has passed.
+    /// Answers the proposals whose deadline has passed.
     pub(in crate::raft) fn expire(&mut self, now: Time, out: &mut Outbox) {
         let mut late = Vec::new();
         let bytes = &mut self.queue_bytes;
@@ -540,15 +540,15 @@ impl Proposals {
             stays
         });
         for (origin, answer) in late {
-            // A client of another peer has its own deadline there.
+            // A remote proposal's own peer enforces its deadline.
             if let Origin::Local(request) = origin {
                 out.reply(request, answer);
             }
         }
     }
 
-    /// Answers everybody for the last time; `unsent` is for those whose proposals never left the
-    /// queue, `sent` for the others.
+    /// Answers all local proposals at shutdown: with `unsent` if no log can hold a copy, and
+    /// otherwise with `sent`.
     pub(in crate::raft) fn close(&mut self, unsent: &Reply, sent: &Reply, out: &mut Outbox) {
         for queued in self.take_queue() {
             if let Origin::Local(request) = queued.origin {
@@ -569,7 +569,7 @@ impl Proposals {
 }
 
 impl Forwarded {
-    /// Makes it wait for a leader again.
+    /// Converts the proposal back into a queued one.
     fn again(self, sent: bool) -> Queued {
         Queued {
             origin: Origin::Local(self.request),
@@ -580,7 +580,7 @@ impl Forwarded {
     }
 }
 
-/// Returns what was proposed at `cursor`, if it may be sent again.
+/// Returns the proposal in the entry at `cursor`, if it is safe to resend.
 fn proposal_at(log: &Log, cursor: Cursor) -> Option<Proposal> {
     let entry = log.get(cursor.index)?;
     if entry.term != cursor.term {

@@ -15,19 +15,19 @@ fn name(role: Role) -> &'static str {
 fn words(cause: Cause) -> &'static str {
     match cause {
         Cause::ElectionTimeout => "an election timeout",
-        Cause::ToldTo => "told to by a leader that hands over",
+        Cause::TimeoutNow => "TimeoutNow from the leader",
         Cause::PreVotes => "a quorum would vote for it",
         Cause::Votes => "votes of a quorum, its own durable",
         Cause::LeaderHeard => "a leader of its term",
         Cause::HigherTerm => "a higher term",
-        Cause::VoteGiven => "it gives another one its vote",
-        Cause::NotVoter => "it is no voter any more",
-        Cause::NoQuorum => "no quorum heard for so long",
+        Cause::VoteGiven => "it votes for another candidate",
+        Cause::NotVoter => "it is no longer a voter",
+        Cause::NoQuorum => "no contact with a quorum",
         Cause::Removed => "its removal is committed",
         Cause::Left => "it has left the group",
-        Cause::NoSpace => "its disk has no space",
-        Cause::StateLost => "its state begins anew",
-        Cause::Poisoned => "its own disk cannot be trusted",
+        Cause::NoSpace => "its disk is full",
+        Cause::StateLost => "its state is lost",
+        Cause::Poisoned => "the group is poisoned",
     }
 }
 
@@ -36,9 +36,12 @@ fn diagram() -> String {
     let mut lines = Vec::new();
     for (role, title) in ROLES {
         lines.push(title.to_owned());
-        for way in TRANSITIONS.iter().filter(|way| way.from == role) {
-            let (cause, to) = (words(way.cause), name(way.to));
-            lines.push(format!("  {cause:<35} -> {to:<13}  {}", way.source));
+        for transition in TRANSITIONS
+            .iter()
+            .filter(|transition| transition.from == role)
+        {
+            let (cause, to) = (words(transition.cause), name(transition.to));
+            lines.push(format!("  {cause:<35} -> {to:<13}  {}", transition.source));
         }
     }
     lines.join("\n")
@@ -61,15 +64,19 @@ fn the_header_draws_the_table() {
 
 #[test]
 fn a_cause_leads_from_a_role_to_one_other_and_all_roles_can_be_reached() {
-    for (number, way) in TRANSITIONS.iter().enumerate() {
-        let again = |other: &Transition| (other.from, other.cause) == (way.from, way.cause);
-        assert!(!TRANSITIONS[number + 1..].iter().any(again), "{way:?}");
+    for (number, transition) in TRANSITIONS.iter().enumerate() {
+        let again =
+            |other: &Transition| (other.from, other.cause) == (transition.from, transition.cause);
+        assert!(
+            !TRANSITIONS[number + 1..].iter().any(again),
+            "{transition:?}"
+        );
     }
     let mut reached = vec![Role::Follower];
     for _ in ROLES {
-        for way in TRANSITIONS {
-            if reached.contains(&way.from) && !reached.contains(&way.to) {
-                reached.push(way.to);
+        for transition in TRANSITIONS {
+            if reached.contains(&transition.from) && !reached.contains(&transition.to) {
+                reached.push(transition.to);
             }
         }
     }
@@ -78,13 +85,13 @@ fn a_cause_leads_from_a_role_to_one_other_and_all_roles_can_be_reached() {
 
 #[test]
 fn only_a_candidate_with_a_quorum_s_votes_begins_to_lead() {
-    let ways: Vec<&Transition> = TRANSITIONS
+    let transitions: Vec<&Transition> = TRANSITIONS
         .iter()
-        .filter(|way| way.to == Role::Leader)
+        .filter(|transition| transition.to == Role::Leader)
         .collect();
-    assert_eq!(ways.len(), 1);
+    assert_eq!(transitions.len(), 1);
     assert_eq!(
-        (ways[0].from, ways[0].cause),
+        (transitions[0].from, transitions[0].cause),
         (Role::Candidate, Cause::Votes)
     );
 }

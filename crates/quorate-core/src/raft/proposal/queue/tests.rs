@@ -1,4 +1,4 @@
-//! What may be said of a proposal, depending on whether another copy of it may stand in a log.
+//! Tests of a proposal's reply, which depends on whether a log may hold another copy.
 
 use bytes::Bytes;
 
@@ -38,7 +38,7 @@ fn anonymous() -> Proposal {
     Proposal::Command(Command::anonymous(Bytes::from_static(b"anonymous")))
 }
 
-/// Proposals of local clients, numbered from 0, passed on to a leader under the same numbers.
+/// Forwards local proposals to a leader, with request ids and numbers from 0.
 fn passed_on(proposals: impl IntoIterator<Item = Proposal>) -> Proposals {
     let mut waiting = Proposals::starting_at(0, Planted::default());
     for (request, proposal) in (0..).zip(proposals) {
@@ -61,7 +61,7 @@ fn replies(act: impl FnOnce(&mut Outbox)) -> Vec<(u64, Reply)> {
     replies.map(|(request, reply)| (request.0, reply)).collect()
 }
 
-/// Takes the answer to one proposal, as it comes in a frame of its own.
+/// Delivers the outcome of one proposal, as if in a frame of its own.
 fn answer(waiting: &mut Proposals, number: u64, outcome: ForwardOutcome, out: &mut Outbox) {
     let again = waiting.answered(number, outcome, out);
     waiting.put_back(again.into_iter().collect());
@@ -79,7 +79,7 @@ fn what_may_be_repeated_goes_back_and_the_rest_waits_for_its_one_answer() {
     let mut waiting = passed_on([anonymous(), named(0), Proposal::Register]);
     waiting.resend();
     assert_eq!((waiting.queue.len(), waiting.forwarded.len()), (2, 1));
-    // An answer to the copy that was given up is nobody's any more.
+    // An answer to the abandoned copy is ignored.
     let told = replies(|out| answer(&mut waiting, 1, committed(7), out));
     assert_eq!(told, []);
     waiting.forward(leader(), Term(4), &mut Outbox::default());
@@ -159,7 +159,7 @@ fn what_was_overwritten_is_sent_again_if_it_has_a_name() {
 }
 
 #[test]
-fn the_client_table_of_a_snapshot_answers_what_was_in_doubt() {
+fn the_client_table_of_a_snapshot_answers_unresolved_commands() {
     let mut waiting = passed_on([named(0), named(1), anonymous(), named(3), named(4)]);
     let told = replies(|out| answer(&mut waiting, 3, ForwardOutcome::Unknown, out));
     assert_eq!(told, []);
@@ -169,8 +169,11 @@ fn the_client_table_of_a_snapshot_answers_what_was_in_doubt() {
         deadline: SOON,
         sent: false,
     });
-    // What was never sent is not in doubt.
-    assert_eq!(waiting.diverged(), [name(3), name(0), name(1), name(4)]);
+    // A command that was never sent cannot have been applied.
+    assert_eq!(
+        waiting.unresolved_keys(),
+        [name(3), name(0), name(1), name(4)]
+    );
     let remembered = Remembered {
         cursor: Cursor::new(Term(2), Index(4)),
         outcome: Bytes::from_static(b"then"),
