@@ -1,79 +1,84 @@
 //! State sync: a lagging peer fetches a snapshot from many peers at once. It replaces the paper's
 //! InstallSnapshot RPC (Raft, section 7).
 //!
-//! The peer asks the leader; the leader puts the request through the log as a *marker*; every peer
-//! that applies the marker cuts a snapshot exactly at the marker's index, whatever its batches
-//! were, so that all of them have the same bytes under the same *anchor*. Each offers its snapshot
-//! with a digest; the peer that lags fetches ranges from all of them, has every chunk verified
-//! against the digest, installs the whole, and goes on with the entries after the anchor that the
-//! leader streamed meanwhile.
+//! The lagging peer sends a request to the leader, which appends a *marker* entry. Every peer that
+//! applies the marker takes a snapshot exactly at the marker's index, so all snapshots with that
+//! *anchor* are identical. Each peer offers its snapshot with a digest. The lagging peer fetches
+//! ranges from all of them, verifies every chunk against the digest and installs the result. It
+//! then continues with the entries after the anchor, which the leader has streamed meanwhile.
 //!
-//! Three parts without any knowledge of links: [`Requests`] on the leader, [`Provider`] on every
-//! peer, [`Session`] on the one that lags. They take what happened and the time, and push what is
-//! to be done to a list of [`SyncOut`].
+//! There are three components: [`Requests`] on the leader, [`Provider`] on every peer and
+//! [`Session`] on the lagging peer. They know nothing of links. Each takes events and the time, and
+//! pushes its outputs to a list of [`SyncOut`].
 //!
 //! ```text
 //! session                leader                     every peer that applies the marker
-//!   SnapshotRequest --->  gathers, a marker --log--> Cut at its index, Hash in slices
+//!   SnapshotRequest --->  batches, a marker --log--> Cut at its index, Hash in slices
 //!   <--- Authorized ----  (with its own offer)
 //!   <--------------------------------- Offer ------  {anchor, items, bytes, digest}
-//!   Authorize --------->  a committed cursor? is what follows still there?
-//!   StageFrom --------->  streams what follows the anchor, to be staged
-//!   Fetch {outline} ------------------------------>  if there is a state to compare, first
+//!   Authorize --------->  is the anchor committed, and the log after it retained?
+//!   StageFrom --------->  streams the entries after the anchor, to be staged
+//!   Fetch {outline} ------------------------------>  first, if there is local data to reuse
 //!   Fetch {range} -------------------------------->  clamps, Read
 //!   <----------------- chunk, or FetchRefused -----  with the reason
 //!   Verify each, Install
 //! ```
 //!
-//! Timers, all of the local monotonic clock, all local parameters:
+//! All timers use the local monotonic clock and the local profile:
 //!
-//! | timer | where | length |
+//! | Timer | Owner | Length |
 //! |---|---|---|
-//! | a marker follows the one before it | leader | a heartbeat, at least 100 ms |
-//! | a marker is not applied | leader | the longest election timeout |
-//! | a snapshot is not fetched from | provider | `snapshot_ttl`, from its offer |
-//! | nothing came of a request | session | `request_timeout` |
-//! | the leader did not answer about an anchor | session | the longest election timeout |
-//! | nobody confirms the leader's digest | session | two election timeouts, or half a TTL |
-//! | a slice of the own state is not hashed | session | `fetch_timeout`, then again |
-//! | a limit of bytes a second is reached | session, provider | until what went by was due |
-//! | a fetch is not answered | session | `fetch_timeout` after the provider's last answer |
-//! | other late peers do not bring their stripes | session | as long as alone, or half a TTL |
-//! | a busy provider is left alone | session | 50 ms, doubling to 1 s |
-//! | a silent provider is in backoff | session | 1 s, doubling to 30 s |
-//! | a provider that sent a wrong chunk is in backoff | session | 30 s, doubling to 5 min |
-//! | the same, when nobody else is left to ask | session | 1 s |
+//! | interval between markers | leader | a heartbeat, at least 100 ms |
+//! | wait for a marker to be applied | leader | the longest election timeout |
+//! | lifetime of an unused snapshot | provider | `snapshot_ttl`, from its offer or last fetch |
+//! | retry of a snapshot request | session | `request_timeout` |
+//! | retry of an `Authorize` request | session | the longest election timeout |
+//! | wait to confirm the leader's digest | session | two election timeouts, at most half a TTL |
+//! | retry of hashing the local state | session | `fetch_timeout` |
+//! | rate limit | session, provider | until the transferred bytes fit the rate |
+//! | fetch timeout | session | `fetch_timeout` after the provider's last answer |
+//! | wait for the swarm's stripes | session | the time to fetch them alone, at most half a TTL |
+//! | backoff of a busy provider | session | 50 ms, doubling to 1 s |
+//! | backoff of a silent provider | session | 1 s, doubling to 30 s |
+//! | backoff after a wrong chunk | session | 30 s, doubling to 5 min |
+//! | any backoff, if no other provider is left | session | at most 1 s |
 //!
-//! What can go wrong, and what happens then:
+//! Failures and special cases:
 //!
-//! - The marker cannot commit, since its quorum needs the one that lags, or it cannot be proposed:
-//!   the leader offers its own applied state, cut on the spot; without room for that, the request
-//!   is refused with a time to retry.
-//! - Requests come in floods: those that wait share one marker, markers have a rate, and a repeated
-//!   request makes none.
-//! - A peer applies in other batches: nothing, since each batch is cut at the marker
-//!   ([`one_batch`]). It applies the marker long after it was appended: it cuts nothing, since the
-//!   requester has others by now.
-//! - A range is reversed, beyond the end, or as large as a number can be: it is refused with the
-//!   reason, and the snapshot's life is not prolonged.
-//! - A snapshot expires while in use: the fetch is refused; the session asks others, and for a new
-//!   snapshot when nobody is left.
-//! - Most of the snapshot is here already: outlines say what is not, and only that is fetched.
-//! - A provider is slow, silent or gone: others take its ranges over, and it is in backoff for a
-//!   time. Its chunk is wrong: it is reported, with a longer backoff. Nobody is given up for ever.
-//! - Many are late at once: each fetches a stripe, and the rest from the others.
-//! - An answer is short: the rest is asked for again. Late: verified all the same. Doubled: known.
-//!   Not ours: counted and dropped.
-//! - Two peers state different digests: an alarm, and the majority of voters is believed. The
-//!   leader's word alone is not, against a voter's. For those who differ see [`DivergenceState`].
-//! - The leader changes: fetching goes on, and the new leader is asked whether it still has the
-//!   tail after the anchor. The tail is gone: the session moves to a newer anchor.
-//! - The parts do not make the digest: everybody who stated it is suspect for a while, and all
-//!   begins again.
-//! - A link is lost: what the peer owes goes to others; offers are repeated when it is back.
+//! - **The marker cannot be proposed or committed,** for example because the quorum needs the
+//!   lagging peer. The leader offers a snapshot of its own applied state. If it has no room for
+//!   one, it refuses the request with a retry time.
+//! - **Requests flood in.** Waiting requests share one marker, markers are rate-limited, and a
+//!   repeated request adds no marker.
+//! - **Peers apply different batches.** Every batch ends at a marker ([`one_batch`]), so the
+//!   snapshots still agree.
+//! - **A peer applies the marker very late.** It takes no snapshot, because the requester has other
+//!   providers by then.
+//! - **A range is reversed, out of bounds or huge.** The provider clamps its end, or refuses it
+//!   with the reason. A refused fetch does not extend the snapshot's TTL.
+//! - **A snapshot expires while in use.** The fetch is refused. The session asks other providers,
+//!   and requests a new snapshot if none is left.
+//! - **The local state has most of the snapshot.** Outlines find the differences, and only those
+//!   are fetched.
+//! - **A provider is slow, silent or gone.** Others take over its ranges, and it goes into backoff.
+//!   A wrong chunk is reported and causes a longer backoff. No provider is banned for ever.
+//! - **Many peers lag at once.** Each fetches one stripe from the providers, and the rest from the
+//!   other lagging peers.
+//! - **An answer is short, late, duplicated or unsolicited.** The rest of a short answer is
+//!   requested again. A late answer is still verified, and a duplicate adds nothing. An unsolicited
+//!   answer is counted and dropped.
+//! - **Two peers state different digests.** An event reports it, and the majority of the voters
+//!   wins. The leader's digest alone does not outweigh a voter's. [`DivergenceState`] describes
+//!   what happens to the minority.
+//! - **The leader changes.** Fetching continues, and the session asks the new leader whether it
+//!   still has the entries after the anchor. If not, the session moves to a newer anchor.
+//! - **The assembled parts do not match the digest.** All providers of that digest go into backoff,
+//!   and the session starts again.
+//! - **A link is lost.** Other providers take over its fetches. Offers are repeated when it
+//!   returns.
 //!
-//! The rejected alternative is a snapshot sent by the leader: it costs the one peer that has writes
-//! to order, and it dies with it.
+//! Rejected alternative: the leader sends the snapshot. That loads the one peer that must order
+//! writes, and the transfer fails if the leader does.
 
 mod missing;
 mod offers;
@@ -112,66 +117,67 @@ pub(crate) use tally::Tally;
 #[allow(deprecated)]
 pub use crate::compat::sync::*;
 
-/// One thing that a part of state sync wants done.
+/// An output of state sync, which the caller must execute.
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum SyncOut {
-    /// Do something with the group's state, in order.
+    /// Run an operation on the group's state, in order.
     State(StateOp),
     /// Send a message of the control lane.
     Send {
-        /// To whom.
+        /// The receiver.
         to: Member,
-        /// What.
+        /// The message.
         message: Message,
     },
-    /// Send a message of the control lane to all in sight.
+    /// Send a control message to all connected peers.
     Announce(Message),
     /// Send a chunk on the bulk lane.
     Chunk {
-        /// To whom.
+        /// The receiver.
         to: Member,
         /// The session that asked.
         session: SessionId,
-        /// The session's name for the fetch.
+        /// The session's id for the fetch.
         fetch: u64,
-        /// The snapshot it is of.
+        /// The snapshot's cursor.
         anchor: Cursor,
         /// The chunk.
         chunk: Bytes,
     },
-    /// Tell the user.
+    /// Report an event to the application.
     Event(GroupEvent),
-    /// Note that a named situation was reached.
+    /// Record a coverage mark: the name of a notable situation that was reached.
     Mark(&'static str),
-    /// Propose a marker; only a leader is asked to. If it cannot be appended, tell
+    /// Propose a marker. Only a leader gets this output. If the marker cannot be appended, call
     /// [`Requests::on_unproposable`].
     Propose(Marker),
-    /// Ask the leader for what follows this anchor, and stage it.
+    /// Ask the leader for the entries after this anchor, and stage them.
     StageFrom(Cursor),
-    /// Send this member entries again, if the log holds what it has: a leader has no newer state.
+    /// Resume sending entries to a member if the log reaches back to `after`, because the leader
+    /// has no newer state to offer.
     Replay {
-        /// Whom.
+        /// The member.
         to: Member,
-        /// What it has.
+        /// The member's last applied cursor.
         after: Cursor,
     },
 }
 
-/// What a leader adds to its own offers: its permission to use the anchor.
+/// The data with which a leader authorizes an anchor.
 #[derive(Clone, Copy, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Leading<'a> {
-    /// Its term.
+    /// The leader's term.
     pub term: Term,
-    /// The voters whose digests weigh.
+    /// The voters whose digests count.
     pub voters: &'a [Member],
 }
 
-/// Returns how many of `entries` may be applied in one operation: up to the first marker, included.
+/// Returns how many of `entries` one operation may apply: up to and including the first marker.
 ///
-/// This is what makes anchors agree: however differently peers learn of commits, each of them
-/// stands exactly at the marker when it cuts.
+/// Every peer's state is therefore exactly at the marker when it takes the snapshot, however the
+/// peer learned of the commits.
 pub fn one_batch(entries: &[Entry]) -> usize {
     let marker = |entry: &Entry| matches!(entry.body, Body::Marker(_));
     entries
@@ -180,11 +186,11 @@ pub fn one_batch(entries: &[Entry]) -> usize {
         .map_or(entries.len(), |at| at + 1)
 }
 
-/// Answers a session's question whether `anchor` may be restored from.
+/// Answers a session's request to authorize `anchor` for a restore.
 ///
-/// `term_at_anchor` is the term of the leader's entry at the anchor's index, if its log holds it or
-/// starts right behind it. A new leader that does not know yet how far its predecessor had
-/// committed says nothing; the session asks again.
+/// `term_at_anchor` is the term at the anchor's index in the leader's log, which may be the log's
+/// base. A new leader whose commit index has not reached the anchor does not answer, and the
+/// session asks again.
 pub fn authorize(
     to: Member,
     (session, anchor): (SessionId, Cursor),

@@ -1,13 +1,14 @@
-//! What a restore still needs, as work that can be handed out.
+//! The missing parts of a restore, as work that can be assigned to providers.
 //!
-//! Invariant: every rank that is not verified is in exactly one of three places: to be handed out,
-//! behind a leaf that was received in part, or with somebody who was asked for it. Work that comes
-//! back, for whatever reason, is reduced by what was verified meanwhile, so an answer that is
-//! short, late or doubled can neither lose a rank nor stall the rest.
+//! Invariant: every unverified rank is in exactly one state. It is unassigned, waits for a partly
+//! received leaf, or is assigned to a provider. Returned work is reduced by the ranks that were
+//! verified meanwhile. A short, late or duplicated answer therefore cannot lose a rank or stall the
+//! restore.
 //!
-//! Where much of the snapshot may be here already, work begins with *outlines*: what they say is
-//! here is verified, and only what they say is not is asked for. A differing node is first
-//! requested as a *sketch*, which is smaller than its outline but fails if the node differs much.
+//! If local data may contain much of the snapshot, the restore starts with *outlines*. Ranges whose
+//! hashes match local data count as verified, and only the rest is fetched. A differing node is
+//! first requested as a *sketch*, which is smaller than its outline but fails if the node differs
+//! much.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,33 +20,35 @@ use crate::{limits, state_op::Part};
 pub(super) struct Missing {
     total: u64,
     verified: Ranges,
-    /// Those of them that came in chunks, with all their pieces: there is a proof of them here.
+    /// The verified ranks that arrived in chunks, with all their pieces. This peer has their
+    /// proofs, so it can serve them.
     held: Ranges,
-    /// Ranks nobody has been asked for.
+    /// The unassigned ranks.
     todo: Ranges,
-    /// Ranges to be looked into before their items are asked for, by first rank. Their ranks are in
-    /// no other list.
-    nodes: BTreeMap<u64, Closed>,
-    /// Ranges whose outlines have come.
+    /// The ranges that need an outline before their items are requested, by first rank. Their ranks
+    /// are in no other list.
+    nodes: BTreeMap<u64, PendingOutline>,
+    /// The ranges whose outlines have arrived.
     outlined: BTreeSet<(u64, u64)>,
     /// Nodes whose sketch was requested and has not failed, with the size of the outline to request
     /// if it does.
     sketched: BTreeMap<(u64, u64), u64>,
-    /// Leaves received in part: (where the range that began with it ends, offset) by first rank.
+    /// The partly received leaves, by first rank: (end of the range that waits for it, next
+    /// offset).
     resume: BTreeMap<u64, (u64, u64)>,
-    /// Pieces of large values that are not kept, by rank.
+    /// The missing pieces of large values, by rank.
     wanted: BTreeMap<u64, Ranges>,
-    /// Those of them that nobody has been asked for.
+    /// The missing pieces that are unassigned, by rank.
     pieces: BTreeMap<u64, Ranges>,
 }
 
-/// A range of which only the hash is known, if anything.
+/// A range that needs an outline. At most its hash is known.
 #[derive(Clone, Copy, Hash, Debug)]
-struct Closed {
+struct PendingOutline {
     end: u64,
-    /// How many nodes its outline may have.
+    /// The most nodes that its outline may have.
     most: u64,
-    /// Whether it is one node, of which an outline has told.
+    /// Whether the range is one node that an earlier outline listed.
     told: bool,
     /// Whether to request a sketch of the node.
     sketch: bool,
@@ -60,7 +63,7 @@ pub(super) struct OutlineRequest {
     pub(super) max_bytes: u64,
 }
 
-impl Closed {
+impl PendingOutline {
     fn outline(end: u64, most: u64, told: bool) -> Self {
         Self {
             end,
@@ -71,25 +74,25 @@ impl Closed {
     }
 }
 
-/// What an outline says.
+/// The result of comparing an outline with local data.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Outline {
-    /// Ranks that are here.
+    /// Ranks that local data already has.
     pub(super) here: Vec<(u64, u64)>,
-    /// Nodes that are not, and may hold others that are.
+    /// Inner nodes that differ. Some of their children may still match.
     pub(super) nodes: Vec<(u64, u64)>,
-    /// Leaves that are not.
+    /// Leaves that must be fetched.
     pub(super) leaves: Vec<(u64, u64)>,
 }
 
-/// What the state kept of one chunk.
+/// The data that the replica kept from one chunk.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Kept {
-    /// The ranks it brought.
+    /// The range of ranks that the chunk delivered.
     pub(super) items: (u64, u64),
-    /// The leaf it brought a part of: first rank, offset of what is missing.
+    /// The partly delivered leaf, if any: its first rank and the next offset.
     pub(super) unfinished: Option<(u64, u64)>,
-    /// Large values it names: rank, number of pieces.
+    /// The large values that the chunk refers to, as (rank, number of pieces).
     pub(super) pieces: Vec<(u64, u64)>,
 }
 
@@ -110,11 +113,11 @@ impl Missing {
         }
     }
 
-    /// Starts anew with outlines: something of it may be here.
-    pub(super) fn look_first(&mut self) {
+    /// Restarts with an outline of the whole snapshot, because local data may contain parts of it.
+    pub(super) fn start_with_outlines(&mut self) {
         *self = Self::new(self.total);
         self.todo = Ranges::default();
-        let whole = Closed::outline(self.total, limits::OUTLINE_NODES, false);
+        let whole = PendingOutline::outline(self.total, limits::OUTLINE_NODES, false);
         self.nodes = BTreeMap::from([(0, whole)]);
     }
 
@@ -133,46 +136,46 @@ impl Missing {
         self.verified.count() == self.total && self.wanted.is_empty()
     }
 
-    /// Tells whether there is anything to hand out.
+    /// Returns true if any work is unassigned.
     pub(super) fn has_work(&self) -> bool {
         let ranks = !self.todo.is_empty() || !self.nodes.is_empty();
         ranks || !self.resume.is_empty() || !self.pieces.is_empty()
     }
 
-    /// Returns how many ranks wait to be handed out.
+    /// Returns the number of unassigned ranks.
     pub(super) fn waiting(&self) -> u64 {
         self.todo.count()
     }
 
-    /// Hands out the next outline or sketch.
+    /// Assigns the next outline or sketch.
     pub(super) fn take_outline(&mut self) -> Option<OutlineRequest> {
-        while let Some((start, closed)) = self.nodes.pop_first() {
-            let Closed { end, told, .. } = closed;
-            // Another outline may have said more than it was asked for.
+        while let Some((start, pending)) = self.nodes.pop_first() {
+            let PendingOutline { end, told, .. } = pending;
+            // Another outline may have covered more than its requested range.
             if self.verified.gaps(start, end).is_empty() {
                 continue;
             }
             let mut max_bytes = limits::OUTLINE_BYTES;
-            if closed.sketch {
-                self.sketched.insert((start, end), closed.most);
+            if pending.sketch {
+                self.sketched.insert((start, end), pending.most);
                 max_bytes = limits::SKETCH_BYTES;
             }
             return Some(OutlineRequest {
                 part: Part::Outline { start, end, told },
-                max_nodes: closed.most,
+                max_nodes: pending.most,
                 max_bytes,
             });
         }
         None
     }
 
-    /// Hands out the next work that is no outline: leaves begun, then pieces (so that few are
-    /// remembered), then up to `max_items` ranks.
+    /// Assigns the next work other than an outline. Partial leaves come first, then pieces (which
+    /// keeps their list short), then up to `max_items` ranks.
     pub(super) fn take(&mut self, max_items: u64) -> Option<Part> {
         self.take_within(&Ranges::of(0, u64::MAX), max_items)
     }
 
-    /// As [`Self::take`], of these ranks only.
+    /// Like [`Self::take`], but only within `ranks`.
     pub(super) fn take_within(&mut self, ranks: &Ranges, max_items: u64) -> Option<Part> {
         if let Some(start) = first_within(&self.resume, ranks) {
             let (end, offset) = self.resume.remove(&start)?;
@@ -221,7 +224,8 @@ impl Missing {
         }
     }
 
-    /// Takes back work that `part` did not finish, unless it is with somebody else (`elsewhere`).
+    /// Returns the unfinished work of `part` to the pool, except for the parts that other fetches
+    /// have in flight (`elsewhere`).
     pub(super) fn put_back(&mut self, part: Part, elsewhere: &[Part]) {
         match part {
             Part::Piece { rank, piece } => {
@@ -233,7 +237,10 @@ impl Missing {
             }
             Part::Outline { start, end, told } => {
                 if !elsewhere.contains(&part) && !self.outlined.contains(&(start, end)) {
-                    self.look_into(start, Closed::outline(end, limits::OUTLINE_NODES, told));
+                    self.queue_outline(
+                        start,
+                        PendingOutline::outline(end, limits::OUTLINE_NODES, told),
+                    );
                 }
             }
             Part::Items { start, end, offset } => {
@@ -245,7 +252,7 @@ impl Missing {
         }
     }
 
-    /// Takes in what the state kept of the answer to `part`.
+    /// Records the data that the replica kept from the answer to `part`.
     pub(super) fn keep(&mut self, part: Part, kept: &Kept, elsewhere: &[Part]) {
         let (start, end) = (kept.items.0, kept.items.1.min(self.total));
         for (start, end) in self.verified.gaps(start, end) {
@@ -275,7 +282,7 @@ impl Missing {
         self.put_back(part, elsewhere);
     }
 
-    /// Takes note that the answer to `part` brought nothing new.
+    /// Records that the answer to `part` added nothing new.
     pub(super) fn known(&mut self, part: Part, elsewhere: &[Part]) {
         match part {
             Part::Piece { rank, piece } => self.keep_piece(rank, piece),
@@ -283,11 +290,11 @@ impl Missing {
         }
     }
 
-    /// Takes in what an outline says that was to be `part`; tells whether it says where that
-    /// begins.
+    /// Records an outline that was received for `part`. Returns true if it is a valid answer, which
+    /// must cover the start of `part`.
     ///
-    /// What is here is kept whatever it answers, so it must not be asked for. Of the rest only what
-    /// was asked for, and once, is work that nobody else has.
+    /// The replica keeps the matching ranges of any outline, so they always count as verified. The
+    /// differing ranges become work only for the first valid answer, so no range is assigned twice.
     pub(super) fn keep_outline(
         &mut self,
         part: Part,
@@ -312,12 +319,13 @@ impl Missing {
         {
             // An honest sketch can fail, so the provider is not blamed.
             if !elsewhere.contains(&part) && !self.outlined.contains(&(start, end)) {
-                self.look_into(start, Closed::outline(end, most, told));
+                self.queue_outline(start, PendingOutline::outline(end, most, told));
             }
             return true;
         }
         let all = || here.iter().chain(nodes).chain(leaves);
-        // One that only says that the node is not here says nothing: it was asked what is in it.
+        // An outline that only repeats the requested node is no answer: the request was for its
+        // children.
         let same = |(first, after): &(u64, u64)| *first <= start && end <= *after;
         let begins = |(first, after): &(u64, u64)| (*first..*after).contains(&start);
         if nodes.iter().any(same) || !all().any(begins) {
@@ -338,8 +346,8 @@ impl Missing {
             false => limits::OUTLINE_NODES,
         };
         for (start, end) in nodes {
-            let outline = Closed::outline(*end, most, true);
-            self.look_into(*start, Closed { sketch, ..outline });
+            let outline = PendingOutline::outline(*end, most, true);
+            self.queue_outline(*start, PendingOutline { sketch, ..outline });
         }
         for (start, end) in leaves {
             for (start, end) in self.verified.gaps(*start, (*end).min(self.total)) {
@@ -347,24 +355,24 @@ impl Missing {
             }
         }
         if upto < end {
-            self.look_into(upto, Closed::outline(end, most, false));
+            self.queue_outline(upto, PendingOutline::outline(end, most, false));
         }
         true
     }
 
-    /// Adds a range to be looked into, or more of one that is to be.
-    fn look_into(&mut self, start: u64, closed: Closed) {
-        let known = self.nodes.entry(start).or_insert(closed);
-        if known.end < closed.end {
-            *known = closed;
+    /// Queues a range for an outline, or extends the queued range with the same start.
+    fn queue_outline(&mut self, start: u64, pending: PendingOutline) {
+        let known = self.nodes.entry(start).or_insert(pending);
+        if known.end < pending.end {
+            *known = pending;
         }
     }
 
-    /// Tells whether `part` has had its answer, from whomever: what it begins with is there, or
-    /// the leaf it begins with has gone beyond the offset.
+    /// Returns true if some provider has answered `part`: its first rank is verified, or its first
+    /// leaf has advanced past the offset.
     ///
-    /// Every true answer does that much, so what does not is no answer, and whoever sends true
-    /// chunks that nobody asked for cannot keep a session busy for ever.
+    /// Every honest answer achieves that. The check stops a provider from stalling a session with
+    /// valid chunks that were not requested.
     pub(super) fn is_answered(&self, part: Part, unfinished: Option<(u64, u64)>) -> bool {
         match part {
             Part::Piece { .. } | Part::Outline { .. } => true,
@@ -390,10 +398,10 @@ impl Missing {
         }
     }
 
-    /// Notes a leaf received up to `offset`; the ranks from it to `end` wait for it.
+    /// Records a leaf that was received up to `offset`. The ranks from `rank` to `end` wait for it.
     ///
-    /// The leaf may begin before the range that was asked for, never behind it. If somebody was
-    /// asked for what follows already, their answer decides.
+    /// The leaf may start before the requested range, but never after its start. Nothing is
+    /// recorded if another fetch in flight already continues the leaf.
     fn begin_leaf(&mut self, rank: u64, end: u64, offset: u64, elsewhere: &[Part]) {
         let further = |part: &Part| match part {
             Part::Items {
@@ -428,8 +436,8 @@ impl Missing {
         }
     }
 
-    /// Puts the unverified ranks of a range back, but those that somebody has or that wait for a
-    /// leaf.
+    /// Returns the unverified ranks of a range to the pool, except those that are in flight or wait
+    /// for a leaf.
     fn put_back_ranks(&mut self, start: u64, end: u64, elsewhere: &[Part]) {
         for (start, end) in self.verified.gaps(start, end.min(self.total)) {
             self.todo.insert(start, end);
@@ -509,7 +517,7 @@ mod tests {
         };
         assert_eq!(part, next);
         assert!(!missing.has_work());
-        // Lost on the way: it goes on where it stopped.
+        // After a lost answer, the leaf resumes at the same offset.
         missing.put_back(part, &[]);
         assert_eq!(missing.take(1), Some(next));
         missing.keep(next, &kept(10, 14), &[]);
@@ -581,7 +589,7 @@ mod tests {
     #[test]
     fn a_failed_sketch_is_followed_by_an_outline_and_is_excused_once() {
         let mut missing = Missing::new(100);
-        missing.look_first();
+        missing.start_with_outlines();
         let root = missing.take_outline().unwrap();
         assert_eq!(root.max_bytes, limits::OUTLINE_BYTES);
         assert!(missing.keep_outline(root.part, &differing(&[(0, 80)], &[(80, 100)]), &[]));

@@ -1,14 +1,18 @@
-//! Who offers a snapshot of which anchor, and which of them may be believed.
+//! The snapshot offers that a session has received, and the rules for trusting them.
 //!
-//! An offer is a claim. Two things make it usable: a leader says that the anchor is a committed
-//! cursor whose tail it still has, and enough voters state one digest: a majority of them, or the
-//! leader and one other. When only the leader answers (its followers are gone, or the requester is
-//! the quorum that is missing) its word alone counts after a while, and is reported as
-//! unconfirmed, because a session that waited for a second voice could wait for ever. It does not
-//! count against another voter's.
+//! An offer is only a claim. It becomes usable under two conditions:
 //!
-//! Learners may serve, but their digests do not weigh: nobody counted on them when the entries
-//! were committed.
+//! - A leader *authorizes* the anchor: it is committed, and the leader still has the entries after
+//!   it.
+//! - Enough voters state the same digest: a majority, or the leader and one other voter.
+//!
+//! The leader may be the only one to answer, because its followers are down or the requester is
+//! needed for the quorum. Waiting for a second digest could then take for ever. So after a timeout
+//! the leader's digest alone is accepted and reported as unconfirmed, unless a voter states a
+//! different one.
+//!
+//! Learners may serve a snapshot, but their digests do not count, because no commit depended on
+//! them.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,19 +24,19 @@ use crate::{
     time::Time,
 };
 
-/// Questions to the leader within one retry time: more than honest providers ever cause, and a
-/// bound on what a hostile one makes us ask.
-const QUESTIONS: usize = 8;
+/// The most `Authorize` requests per retry interval. Honest providers never cause as many, and the
+/// limit bounds the requests that a hostile provider can cause.
+const AUTHORIZE_REQUESTS: usize = 8;
 
-/// What a provider states about its snapshot.
+/// A provider's description of its snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SnapshotMeta {
-    /// How many items it has.
+    /// The number of items in the snapshot.
     pub items: u64,
-    /// How many bytes of keys and values it has.
+    /// The size of the snapshot's keys and values, in bytes.
     pub bytes: u64,
-    /// Its root digest.
+    /// The snapshot's root digest.
     pub digest: Digest,
 }
 
@@ -43,22 +47,22 @@ pub(super) struct Choice {
     pub(super) meta: SnapshotMeta,
     /// Whether enough voters state the digest.
     pub(super) confirmed: bool,
-    /// How many may serve it now.
+    /// The number of providers that can serve it now.
     pub(super) providers: usize,
 }
 
-/// Every offer one session has heard.
+/// All offers that one session has received.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Offers {
     /// Anchors at or below this are of no use.
     have: Cursor,
-    /// How long the leader's word waits for a second one.
+    /// How long to wait for a second voter to confirm the leader's digest.
     timeout: Duration,
     /// Whether equal states have equal digests.
     canonical: bool,
     pub(super) planted: Planted,
     anchors: BTreeMap<Cursor, Anchor>,
-    /// When the present window for questions began, and how many were asked in it.
+    /// The start of the current rate-limit window, and the `Authorize` requests sent in it.
     window: (Time, usize),
 }
 
@@ -66,7 +70,7 @@ pub(super) struct Offers {
 struct Anchor {
     stated: BTreeMap<Member, (SnapshotMeta, Time)>,
     authority: Option<Authority>,
-    /// The leader said that it may not be used.
+    /// Whether the leader refused the anchor.
     refused: bool,
     /// When the leader was last asked about it.
     asked: Option<Time>,
@@ -91,15 +95,14 @@ impl Offers {
         }
     }
 
-    /// Forgets everything.
     pub(super) fn clear(&mut self) {
         self.anchors.clear();
     }
 
-    /// Takes note of an offer; false if its anchor is of no use.
+    /// Records an offer. Returns false if its anchor is too old or out of range.
     ///
-    /// One provider has at most as many anchors here as it may keep snapshots, so that a hostile
-    /// one only displaces itself; `chosen` is never displaced.
+    /// Each provider is limited to as many anchors as it can keep snapshots, so a hostile provider
+    /// evicts only its own offers. The `chosen` anchor is never evicted.
     pub(super) fn state(
         &mut self,
         now: Time,
@@ -134,14 +137,14 @@ impl Offers {
         anchor.index > self.have.index && anchor.index.0 <= limits::LAST_INDEX
     }
 
-    /// Takes an offer back.
+    /// Removes an offer.
     pub(super) fn withdraw(&mut self, anchor: Cursor, from: Member) {
         if let Some(entry) = self.anchors.get_mut(&anchor) {
             entry.stated.remove(&from);
         }
     }
 
-    /// Takes note of what the leader says about an anchor.
+    /// Records the leader's verdict on an anchor.
     pub(super) fn authorize(
         &mut self,
         now: Time,
@@ -173,7 +176,7 @@ impl Offers {
         }
     }
 
-    /// Makes everything askable again, because another leader may answer otherwise.
+    /// Clears refusals and retry timers, because a new leader may answer differently.
     pub(super) fn forget_answers(&mut self) {
         for anchor in self.anchors.values_mut() {
             anchor.refused = false;
@@ -181,9 +184,10 @@ impl Offers {
         }
     }
 
-    /// Returns the anchors to ask the leader of `term` about now, and notes that it was asked.
+    /// Returns the anchors that the leader of `term` should be asked to authorize now, and records
+    /// them as asked.
     ///
-    /// Those that most providers state come first, so that invented ones wait.
+    /// The anchors with the most offers come first, so forged anchors wait.
     pub(super) fn questions(
         &mut self,
         now: Time,
@@ -204,7 +208,7 @@ impl Offers {
             .map(|(cursor, anchor)| (anchor.stated.len(), *cursor))
             .collect();
         due.sort_unstable_by_key(|(stated, cursor)| (std::cmp::Reverse(*stated), *cursor));
-        due.truncate(QUESTIONS.saturating_sub(self.window.1));
+        due.truncate(AUTHORIZE_REQUESTS.saturating_sub(self.window.1));
         self.window.1 += due.len();
         for (_, cursor) in &due {
             if let Some(anchor) = self.anchors.get_mut(cursor) {
@@ -222,9 +226,9 @@ impl Offers {
             .any(|authority| authority.voters.contains(&member))
     }
 
-    /// Returns the best snapshot to restore, if there is one; never of `but`.
+    /// Returns the best snapshot to restore, excluding the anchor `but`.
     ///
-    /// Confirmed before unconfirmed, then with the most providers, then the newest.
+    /// The order of preference is: confirmed, most providers, newest.
     pub(super) fn choose(
         &self,
         now: Time,
@@ -240,7 +244,7 @@ impl Offers {
             .max_by_key(|choice| (choice.confirmed, choice.providers, choice.anchor))
     }
 
-    /// Returns what may be believed about one anchor, if anything.
+    /// Returns the trusted snapshot at `anchor`, if there is one.
     pub(super) fn judge(
         &self,
         now: Time,
@@ -254,8 +258,9 @@ impl Offers {
         let any = any.filter(|_| self.planted.has(Canary::OneOfferTrusted));
         let accepted = entry.majority(authority).or(any).map(|meta| (meta, true));
         let (meta, confirmed) = accepted.or_else(|| {
-            let (meta, since) = entry.leaders_word(leader, authority)?;
-            // Its own former life is no second witness: that had the same memory and program.
+            let (meta, since) = entry.leader_offer(leader, authority)?;
+            // The leader's earlier incarnation is not an independent witness, because it ran the
+            // same program on the same hardware.
             let second = authority.voters.iter().any(|voter| {
                 Some(voter.peer) != leader.map(|it| it.peer)
                     && entry
@@ -267,7 +272,10 @@ impl Offers {
             let contested = self.canonical && authority.voters.iter().any(differs);
             (second || (!contested && since.after(self.timeout) <= now)).then_some((meta, second))
         })?;
-        let providers = self.who_state(anchor, meta).filter(|m| usable(*m)).count();
+        let providers = self
+            .providers_of(anchor, meta)
+            .filter(|m| usable(*m))
+            .count();
         Some(Choice {
             anchor,
             meta,
@@ -276,19 +284,19 @@ impl Offers {
         })
     }
 
-    /// Returns those who state `terms` at `anchor`.
-    pub(super) fn who_state(
+    /// Returns the members that offer `meta` at `anchor`.
+    pub(super) fn providers_of(
         &self,
         anchor: Cursor,
         meta: SnapshotMeta,
     ) -> impl Iterator<Item = Member> + '_ {
-        self.who_spoke(anchor)
+        self.offers_at(anchor)
             .filter(move |(_, other)| *other == meta)
             .map(|(member, _)| member)
     }
 
-    /// Returns who states what at `anchor`.
-    pub(super) fn who_spoke(
+    /// Returns all offers at `anchor`.
+    pub(super) fn offers_at(
         &self,
         anchor: Cursor,
     ) -> impl Iterator<Item = (Member, SnapshotMeta)> + '_ {
@@ -300,13 +308,14 @@ impl Offers {
     }
 
     /// Tells whether anything was offered that may still be chosen.
-    pub(super) fn is_hopeful(&self) -> bool {
+    pub(super) fn has_candidates(&self) -> bool {
         self.anchors
             .values()
             .any(|entry| !entry.refused && !entry.stated.is_empty())
     }
 
-    /// Returns when, after `now`, an unconfirmed word may be taken or the leader is asked again.
+    /// Returns the next time at which an unconfirmed digest is accepted or an `Authorize` request
+    /// is due.
     pub(super) fn deadline(
         &self,
         now: Time,
@@ -316,7 +325,7 @@ impl Offers {
         chosen: Option<Cursor>,
     ) -> Option<Time> {
         let room = match self.window {
-            (_, asked) if asked < QUESTIONS => Time(0),
+            (_, asked) if asked < AUTHORIZE_REQUESTS => Time(0),
             (began, _) => began.after(retry),
         };
         self.anchors
@@ -325,7 +334,7 @@ impl Offers {
                 let word = entry
                     .authority
                     .as_ref()
-                    .and_then(|authority| entry.leaders_word(leader, authority))
+                    .and_then(|authority| entry.leader_offer(leader, authority))
                     .map(|(_, since)| since.after(self.timeout));
                 let again = leader
                     .filter(|_| entry.is_open(*cursor, term, chosen))
@@ -341,7 +350,7 @@ impl Offers {
             .min()
     }
 
-    /// Finds or makes an entry, within the limit.
+    /// Returns the entry for `anchor`, and creates it if needed. At the limit, evicts the oldest.
     fn entry(&mut self, anchor: Cursor, chosen: Option<Cursor>) -> &mut Anchor {
         let keep = |cursor: &Cursor| *cursor == anchor || Some(*cursor) == chosen;
         self.anchors
@@ -366,7 +375,7 @@ impl Anchor {
             }
     }
 
-    /// Returns what a majority of the voters states.
+    /// Returns the snapshot that a majority of the voters offers, if any.
     fn majority(&self, authority: &Authority) -> Option<SnapshotMeta> {
         let stated = |voter: &Member| self.stated.get(voter).map(|(meta, _)| *meta);
         authority.voters.iter().filter_map(stated).find(|meta| {
@@ -375,8 +384,8 @@ impl Anchor {
         })
     }
 
-    /// Returns what the leader states, and since when its statement and its permission stand.
-    fn leaders_word(
+    /// Returns the leader's offer, and the time since which it is both offered and authorized.
+    fn leader_offer(
         &self,
         leader: Option<Member>,
         authority: &Authority,

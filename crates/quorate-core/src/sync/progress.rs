@@ -1,46 +1,46 @@
-//! How far a catch-up is, for people.
+//! The progress of a catch-up, for status output.
 
 use super::session::Phase;
 use crate::{cursor::Cursor, id::Member, time::Time};
 
-/// How far a catch-up is, for people.
+/// The progress of a catch-up, for status output.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Progress {
-    /// Where it stands.
+    /// The current phase.
     pub phase: Phase,
-    /// The anchor it restores, once one is chosen.
+    /// The anchor being restored, once one is chosen.
     pub anchor: Option<Cursor>,
     /// Whether enough voters state the digest.
     pub confirmed: bool,
-    /// Items verified.
+    /// The number of items verified so far.
     pub verified: u64,
-    /// Items the snapshot has.
+    /// The number of items in the snapshot.
     pub total: u64,
-    /// Bytes of keys and values verified, of this and earlier anchors.
+    /// The bytes of keys and values verified so far, including those for earlier anchors.
     pub bytes: u64,
-    /// Bytes of keys and values the snapshot has.
+    /// The size of the snapshot's keys and values, in bytes.
     pub total_bytes: u64,
-    /// Answers that belonged to nothing.
+    /// The number of responses that matched no request.
     pub strays: u64,
-    /// Everybody who offered something.
+    /// All known providers.
     pub sources: Vec<SourceProgress>,
 }
 
-/// What one provider brought so far.
+/// One provider's contribution to a catch-up.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SourceProgress {
-    /// Who.
+    /// The provider.
     pub member: Member,
-    /// Items it brought.
+    /// The number of items that it has delivered.
     pub items: u64,
-    /// Bytes of keys and values it brought.
+    /// The bytes of keys and values that it has delivered.
     pub bytes: u64,
     /// Bytes per second of one fetch, smoothed.
     pub rate: u64,
-    /// Fetches under way there.
+    /// The number of fetches in flight to the provider.
     pub busy: usize,
-    /// Until when it is set aside.
+    /// The end of the provider's backoff, if it is in backoff.
     pub aside_until: Option<Time>,
 }

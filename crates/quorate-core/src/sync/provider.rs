@@ -1,10 +1,14 @@
-//! Every peer's side: keeps snapshots for a while, offers them, and serves ranges of them.
+//! The provider, which keeps snapshots for a limited time, offers them and serves their ranges.
 //!
-//! Invariants: a snapshot is cut exactly where it is told to be; only a fetch that brought a chunk
-//! prolongs its life, by the local monotonic clock; whatever a peer asks, the answer is a chunk
-//! within the limits or a refusal with its reason, never silence and never a panic. One slice of
-//! hashing, one of freeing and a few reads are under way at a time, so that a burst of fetches
-//! delays an apply by milliseconds, not by the burst.
+//! Invariants:
+//!
+//! - A snapshot is taken exactly at the requested cursor.
+//! - A fetch extends a snapshot's TTL only if it returns a chunk. The TTL uses the local monotonic
+//!   clock.
+//! - Every fetch gets a chunk within the limits or a refusal with a reason. No fetch causes a
+//!   panic.
+//! - At most one hashing slice, one freeing slice and a few reads are pending, so a burst of
+//!   fetches delays an apply only by milliseconds.
 
 mod fetches;
 mod pinned;
@@ -28,16 +32,16 @@ use crate::{
     wire::Message,
 };
 
-/// After this part of its TTL without a fetch a snapshot may give way to a new one.
+/// A snapshot may be evicted after `1 / IDLE` of its TTL without a fetch.
 const IDLE: u32 = 4;
 
-/// A marker that was applied, and what decides whether it is cut for.
+/// An applied marker, with the facts that decide whether to take a snapshot for it.
 #[derive(Clone, Copy, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct MarkerApplied<'a> {
-    /// The marker's cursor: the last entry handed to the state.
+    /// The marker's cursor, which is the last entry passed to the state machine.
     pub anchor: Cursor,
-    /// What it says.
+    /// The marker.
     pub marker: &'a Marker,
     /// This peer.
     pub me: Member,
@@ -47,19 +51,19 @@ pub struct MarkerApplied<'a> {
     pub appended_at: Time,
 }
 
-/// A fetch as it came from another peer: nothing of it is to be trusted but who sent it.
+/// Another peer's fetch request. Every field except `from` is untrusted.
 #[derive(Clone, Copy, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct FetchRequest {
-    /// Who asks, as its link proves.
+    /// The requester, as authenticated by its link.
     pub from: Member,
     /// Its session.
     pub session: SessionId,
-    /// Its name for the fetch.
+    /// The session's id for the fetch.
     pub fetch: u64,
-    /// Which snapshot.
+    /// The snapshot's cursor.
     pub anchor: Cursor,
-    /// Which part.
+    /// The requested part.
     pub part: Part,
     /// At most this many items.
     pub max_items: u64,
@@ -72,7 +76,7 @@ pub struct FetchRequest {
 pub struct Provider {
     ttl: Duration,
     kept: BTreeMap<Cursor, Snapshot>,
-    /// Fetches found valid that wait for a read.
+    /// Validated fetches that wait for a read.
     queue: VecDeque<FetchRequest>,
     reading: BTreeMap<FetchId, FetchRequest>,
     next_read: u64,
@@ -80,7 +84,7 @@ pub struct Provider {
     /// The snapshot of which a slice is being hashed.
     hashing: Option<Cursor>,
     sweep: Sweep,
-    /// The snapshot that this peer restores, and its length.
+    /// The anchor and the item count of the snapshot that this peer is restoring.
     restoring: Option<(Cursor, u64)>,
     /// How many bytes all snapshots together may pin.
     most_pinned: u64,
@@ -89,18 +93,18 @@ pub struct Provider {
 
 #[derive(Clone, Hash, Debug)]
 struct Snapshot {
-    /// Who waits for the offer.
+    /// The requesters that wait for the offer.
     requesters: Vec<Requester>,
-    /// Who was sent it, the latest session of each.
+    /// The members that were sent the offer, each with its latest session.
     offered: BTreeMap<Member, SessionId>,
-    /// Items and bytes, once the state has said so.
+    /// The numbers of items and bytes, once the replica has reported them.
     size: Option<(u64, u64)>,
     digest: Option<Digest>,
-    /// When it was last of use.
+    /// When the snapshot was last hashed, offered or served.
     used: Time,
-    /// Who restores it as this peer did, and waits to hear that all of it is here.
+    /// The swarm peers that are still restoring it, to be told that this peer has all of it.
     swarm: Vec<Member>,
-    /// Bytes that it alone keeps in memory, when it was last weighed.
+    /// The bytes that only this snapshot keeps in memory, as last measured.
     pinned: u64,
 }
 
@@ -108,7 +112,7 @@ struct Snapshot {
 enum Sweep {
     Idle,
     UnderWay,
-    /// Something was forgotten after the slice under way was asked for.
+    /// A snapshot was dropped after the pending sweep was requested.
     Again,
 }
 
@@ -130,12 +134,15 @@ impl Provider {
         }
     }
 
-    /// Cuts a snapshot at a marker, unless there is no use in it.
+    /// Takes a snapshot at a marker if one is needed. Returns false if there is no room for it.
     ///
-    /// To be called right after the batch that ends with the marker was handed to the state and
-    /// before anything else is. Skipped are a marker that names only this peer, one at or below
-    /// the commit index at which this peer started (it was answered long ago), and one that waited
-    /// here for longer than a snapshot lives. Returns false if there is no room for its snapshot.
+    /// Call this right after passing the batch that ends with the marker to the state machine, and
+    /// before passing any other entry. A marker is skipped in three cases:
+    ///
+    /// - It names only this peer.
+    /// - It is at or below the commit index at which this peer started, so it was answered long
+    ///   ago.
+    /// - It was appended here more than one snapshot TTL ago.
     pub fn on_marker_applied(
         &mut self,
         now: Time,
@@ -165,8 +172,8 @@ impl Provider {
         self.cut(now, applied.anchor, &requesters, out)
     }
 
-    /// Offers a snapshot at `applied`, the last cursor handed to the state, re-using one that is
-    /// there; false if there is no room for another.
+    /// Offers a snapshot at `applied`, the last cursor passed to the state machine, and reuses an
+    /// existing one if possible. Returns false if there is no room for a new snapshot.
     pub fn offer_own(
         &mut self,
         now: Time,
@@ -185,9 +192,9 @@ impl Provider {
         self.cut(now, applied, requesters, out)
     }
 
-    /// Keeps the state that was just restored at `anchor` for those who still restore it.
+    /// Keeps the snapshot that was just restored at `anchor` for the peers that still restore it.
     ///
-    /// They get no offer: it is a copy, and must confirm no digest.
+    /// Those peers get no offer, because a copy must not confirm a digest.
     pub fn keep_for(
         &mut self,
         now: Time,
@@ -203,7 +210,7 @@ impl Provider {
         }
     }
 
-    /// Takes the size of a snapshot that was cut.
+    /// Records the size of a new snapshot, and starts hashing it.
     pub fn on_cut(&mut self, anchor: Cursor, items: u64, bytes: u64, out: &mut Vec<SyncOut>) {
         if let Some(snapshot) = self.kept.get_mut(&anchor) {
             snapshot.size = Some((items, bytes));
@@ -212,9 +219,9 @@ impl Provider {
         self.hash(out);
     }
 
-    /// Takes a slice of hashing, and offers the snapshot once its digest is there.
+    /// Handles a completed hashing slice, and offers the snapshot once its digest is known.
     ///
-    /// A leader passes what it adds to its offer.
+    /// A leader passes `leading`, so that its offer also authorizes the anchor.
     pub fn on_hashed(
         &mut self,
         now: Time,
@@ -232,7 +239,7 @@ impl Provider {
         self.hash(out);
     }
 
-    /// Takes the answer to a sweep.
+    /// Handles a completed sweep slice, and requests another if there is more to free.
     pub fn on_swept(&mut self, more: bool, out: &mut Vec<SyncOut>) {
         let again = more || self.sweep == Sweep::Again;
         self.sweep = Sweep::Idle;
@@ -241,13 +248,13 @@ impl Provider {
         }
     }
 
-    /// Drops the fetches of a peer whose link is gone; offers wait for it to come back.
+    /// Drops the queued fetches of a disconnected peer. Its offers are repeated when it reconnects.
     pub fn on_peer_down(&mut self, peer: PeerId) {
         self.queue.retain(|request| request.from.peer != peer);
     }
 
-    /// Offers again what was offered to a member over a link that is gone: the offer may have
-    /// been lost with it. That prolongs no snapshot's life.
+    /// Repeats the offers to a reconnected member, because they may have been lost with the old
+    /// link. This does not extend any snapshot's TTL.
     pub fn on_peer_up(
         &mut self,
         member: Member,
@@ -262,7 +269,7 @@ impl Provider {
         }
     }
 
-    /// Forgets one snapshot: what follows it costs more log than it is worth.
+    /// Drops a snapshot and refuses its queued fetches. The snapshot then no longer pins the log.
     pub fn forget(&mut self, anchor: Cursor, out: &mut Vec<SyncOut>) {
         if self.kept.remove(&anchor).is_none() {
             return;
@@ -279,7 +286,7 @@ impl Provider {
         self.start_sweep(out);
     }
 
-    /// Forgets what nobody has fetched from for its TTL, and reads on for those who had to wait.
+    /// Drops expired snapshots, measures pinned memory if due, and resumes rate-limited reads.
     pub fn tick(&mut self, now: Time, out: &mut Vec<SyncOut>) {
         let expired: Vec<Cursor> = self
             .kept
@@ -298,24 +305,24 @@ impl Provider {
     /// Returns when [`Provider::tick`] has something to do.
     pub fn deadline(&self) -> Option<Time> {
         let expire = self.kept.keys().filter_map(|anchor| self.expires(*anchor));
-        // Whoever waits for a read alone goes on when one is done.
+        // While a read is pending, its completion resumes the queue, so no timer is needed.
         let waiting = self.queue.iter().filter(|_| self.reading.is_empty());
         let open = waiting.filter_map(|request| self.limiters.opens(request.from.peer));
         expire.chain(open).chain(self.weighs_at()).min()
     }
 
-    /// Tells whether no snapshot lives here.
+    /// Returns true if there are no snapshots and no queued fetches.
     pub fn is_idle(&self) -> bool {
         self.kept.is_empty() && self.queue.is_empty()
     }
 
-    /// Returns the lowest anchor of a live snapshot: the log behind it is needed by whoever
-    /// restores from it.
+    /// Returns the lowest anchor of a live snapshot. A peer that restores it needs the entries
+    /// after it.
     pub fn oldest_anchor(&self) -> Option<Cursor> {
         self.kept.keys().min_by_key(|anchor| anchor.index).copied()
     }
 
-    /// Returns where live snapshots were cut, in order.
+    /// Returns the anchors of the live snapshots, in order.
     pub fn anchors(&self) -> impl ExactSizeIterator<Item = Cursor> + '_ {
         self.kept.keys().copied()
     }
@@ -330,7 +337,7 @@ impl Provider {
         requesters.map(|r| (r.member, r.session)).collect()
     }
 
-    /// Keeps a new snapshot; false if there is no room.
+    /// Takes a new snapshot, and evicts idle ones to make room. Returns false if there is no room.
     fn cut(
         &mut self,
         now: Time,
@@ -362,7 +369,7 @@ impl Provider {
         true
     }
 
-    /// Returns the snapshot that was of no use for the longest time, if any is idle.
+    /// Returns the least recently used idle snapshot, if any.
     fn oldest_idle(&self, now: Time) -> Option<Cursor> {
         let idle = |(anchor, snapshot): &(&Cursor, &Snapshot)| {
             snapshot.digest.is_some()
@@ -376,14 +383,14 @@ impl Provider {
             .map(|(anchor, _)| *anchor)
     }
 
-    /// Returns when a snapshot expires: not before it was offered, nor while it is read.
+    /// Returns when a snapshot expires, or `None` while it is being hashed or fetched.
     fn expires(&self, anchor: Cursor) -> Option<Time> {
         let snapshot = self.kept.get(&anchor)?;
         let idle = snapshot.digest.is_some() && !self.is_wanted(anchor);
         idle.then(|| snapshot.used.after(self.ttl))
     }
 
-    /// Tells whether a fetch of the snapshot waits or is read.
+    /// Returns true if a fetch of the snapshot is queued or being read.
     fn is_wanted(&self, anchor: Cursor) -> bool {
         let mut fetches = self.queue.iter().chain(self.reading.values());
         fetches.any(|request| request.anchor == anchor)
@@ -405,7 +412,7 @@ impl Provider {
         }
     }
 
-    /// Sends the offer to everybody who waits for it, once there is a digest.
+    /// Sends the offer to all waiting requesters, once the digest is known.
     fn offer(
         &mut self,
         now: Time,
@@ -449,7 +456,7 @@ impl Provider {
 }
 
 impl Snapshot {
-    /// Sends the offer to one session, with the leader's permission before it.
+    /// Sends the offer to one session. A leader sends its authorization first.
     fn offer(
         &self,
         anchor: Cursor,

@@ -1,14 +1,14 @@
 //! A set of ranks as disjoint half-open ranges.
 //!
-//! A restore of ten million items is a handful of ranges at any moment, so the set costs what the
-//! transfer's raggedness costs, not what the state costs.
+//! Even a restore of ten million items has only a few ranges at a time. The set's cost depends on
+//! how fragmented the transfer is, and not on the size of the state.
 
 use std::collections::BTreeMap;
 
 /// Ranks, kept as the fewest half-open ranges.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Ranges {
-    /// End by start; no two touch or overlap.
+    /// Maps each range's start to its end. No two ranges touch or overlap.
     ends: BTreeMap<u64, u64>,
     count: u64,
 }
@@ -26,7 +26,6 @@ impl Ranges {
         self.count
     }
 
-    /// Tells whether the set is empty.
     pub(super) fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
@@ -43,7 +42,7 @@ impl Ranges {
         self.ends.iter().map(|(start, end)| (*start, *end))
     }
 
-    /// Returns the lowest range that is in `other`, too.
+    /// Returns the lowest range of the intersection with `other`.
     pub(super) fn first_within(&self, other: &Self) -> Option<(u64, u64)> {
         other.iter().find_map(|(start, end)| {
             let before = self.ends.range(..start).next_back();
@@ -81,7 +80,7 @@ impl Ranges {
         self.count += end - start;
     }
 
-    /// Takes all ranks in `start..end` out.
+    /// Removes all ranks in `start..end`.
     pub(super) fn remove(&mut self, start: u64, end: u64) {
         if start >= end {
             return;

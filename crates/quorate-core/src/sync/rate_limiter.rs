@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use crate::{id::PeerId, time::Time};
 
-/// How many bytes a second may go by; any number, unless one is set.
+/// A limit in bytes per second. Without a rate, transfers are unlimited.
 #[derive(Clone, Copy, Hash, Debug, Default)]
 pub(super) struct RateLimiter {
     rate: Option<u64>,
@@ -23,22 +23,22 @@ impl RateLimiter {
         }
     }
 
-    /// Tells whether something may go by now.
+    /// Returns true if a transfer may start now.
     pub(super) fn is_open(&self, now: Time) -> bool {
         self.free_at <= now
     }
 
-    /// Returns when it opens again.
+    /// Returns when the next transfer may start.
     pub(super) fn opens(&self) -> Time {
         self.free_at
     }
 
-    /// Takes note that so many bytes go by.
+    /// Charges `bytes` against the limit.
     pub(super) fn spend(&mut self, now: Time, bytes: u64) {
         self.free_at = self.free_at.max(now).after(self.takes(bytes));
     }
 
-    /// Takes note that `came` bytes came where `spent` were expected.
+    /// Corrects an earlier charge of `spent` bytes to the `came` bytes that actually arrived.
     pub(super) fn settle(&mut self, now: Time, spent: u64, came: u64) {
         let unspent = self.takes(spent.saturating_sub(came));
         let nanos = u64::try_from(unspent.as_nanos()).unwrap_or(u64::MAX);
@@ -54,19 +54,18 @@ impl RateLimiter {
         Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
-    /// Returns how many of `bytes` may be asked for at once: what a fiftieth of a second lets by,
-    /// so that it comes evenly.
+    /// Caps a request of `bytes` at 20 ms of the rate, so that data arrives evenly.
     pub(super) fn portion(&self, bytes: u64) -> u64 {
         self.rate
             .map_or(bytes, |rate| bytes.min((rate / 50).max(1)))
     }
 }
 
-/// The same for each of many peers.
+/// One rate limiter per peer.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct RateLimiters {
     rate: Option<u64>,
-    /// Those who have to wait.
+    /// The limiters of the peers that may still have to wait.
     waiting: BTreeMap<PeerId, RateLimiter>,
 }
 
@@ -76,19 +75,19 @@ impl RateLimiters {
         Self { rate, waiting }
     }
 
-    /// Tells whether something may go to this peer now.
+    /// Returns true if a transfer to `peer` may start now.
     pub(super) fn is_open(&self, peer: PeerId, now: Time) -> bool {
         self.waiting
             .get(&peer)
             .is_none_or(|limiter| limiter.is_open(now))
     }
 
-    /// Returns when something may go to this peer again.
+    /// Returns when the next transfer to `peer` may start.
     pub(super) fn opens(&self, peer: PeerId) -> Option<Time> {
         self.waiting.get(&peer).map(RateLimiter::opens)
     }
 
-    /// Takes note that so many bytes go to this peer.
+    /// Charges `bytes` against the limit of `peer`.
     pub(super) fn spend(&mut self, now: Time, peer: PeerId, bytes: u64) {
         if self.rate.is_none() {
             return;
@@ -120,7 +119,7 @@ mod tests {
             now = limiter.opens();
         }
         assert_eq!(sent, 1_000_000);
-        // What was expected and did not come may come later, and the other way round.
+        // Bytes that did not arrive are refunded, and extra bytes are charged.
         limiter.settle(now, 1_000, 400);
         assert_eq!(limiter.opens(), Time(now.0 - 600_000));
         limiter.settle(now, 400, 1_000);

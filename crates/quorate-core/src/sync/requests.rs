@@ -1,15 +1,15 @@
-//! The leader's side: from requests to markers, and what to do when a marker does not commit.
+//! The leader's side of state sync, which turns snapshot requests into markers.
 //!
-//! Invariant: every request is answered within bounded time, by a marker that was applied, by the
-//! leader's own offer, or by a refusal with a time to retry; never by silence. The marker alone
-//! would not do: a voter that lags may be the one whose ack its commit waits for. Hence the leader
-//! offers what it has applied itself (an applied cursor is committed, so it is a valid anchor) as
-//! soon as a marker has waited for an election timeout. Only while its own state is in doubt do
-//! requests wait, for the end of that.
+//! Invariant: every request is answered in bounded time, by an applied marker, by the leader's own
+//! offer or by a refusal with a retry time. Markers alone are not enough, because a marker's commit
+//! may need the lagging voter's ack. So after one election timeout the leader offers its own
+//! applied state. An applied cursor is committed, and is therefore a valid anchor. Requests wait
+//! longer only while the leader's state may have diverged or is being replaced.
 //!
-//! A request has its marker at once, unless there was one within the interval before it: those that
-//! wait for its end share the next. So a thousand requests cost as many snapshots as ten, and the
-//! one peer that is late waits for nobody. A new leader waits as if it had proposed one.
+//! A request gets a marker at once, unless the previous marker is less than one interval old.
+//! Requests that arrive within the interval share the next marker. A flood of requests therefore
+//! costs few snapshots, and a single request does not wait. A new leader waits for one interval
+//! before its first marker.
 
 use std::time::Duration;
 
@@ -33,15 +33,15 @@ const LEAST_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Requests {
     interval: Duration,
     timeout: Duration,
-    /// To be named in the next marker, in order of arrival.
+    /// The requesters for the next marker, in order of arrival.
     waiting: Vec<Requester>,
-    /// To be offered the leader's own state.
+    /// The requesters that will be offered the leader's own state.
     own: Vec<Requester>,
     /// Markers proposed and not applied, oldest first.
     under_way: Vec<UnderWay>,
     /// When the last marker was proposed.
     last_marker: Option<Time>,
-    /// When the leader last cut on the spot.
+    /// When the leader last tried to offer its own state without a marker.
     last_cut: Option<Time>,
 }
 
@@ -71,11 +71,11 @@ impl Requests {
         self.timeout = timeout;
     }
 
-    /// Takes a request; the caller has checked that its origin is its member, or a member of the
-    /// group that vouches for it.
+    /// Queues a snapshot request. The caller must have checked that it comes from the requester, or
+    /// from a member that vouches for the requester.
     ///
-    /// A newer session of the same member takes the place of its older one. A session that is
-    /// waited for already makes nothing new, however often it asks.
+    /// A member's newer session replaces its older one. A repeated request of a pending session has
+    /// no effect.
     pub fn on_request(&mut self, requester: Requester, out: &mut Vec<SyncOut>) {
         let same = |other: &Requester| {
             (other.member, other.session) == (requester.member, requester.session)
@@ -108,7 +108,7 @@ impl Requests {
         self.waiting.push(requester);
     }
 
-    /// Takes note that a marker was applied here: those it names get offers.
+    /// Removes the requests that an applied marker names. Their requesters will get offers.
     pub fn on_applied(&mut self, marker: &Marker) {
         self.under_way.retain(|u| u.marker != *marker);
         let named = |other: &Requester| {
@@ -119,8 +119,8 @@ impl Requests {
         self.own.retain(|other| !named(other));
     }
 
-    /// Tells those whom an applied marker names to ask again: there was no room for its snapshot,
-    /// on any peer alike.
+    /// Tells an applied marker's requesters to retry, because there was no room for its snapshot.
+    /// The other peers have the same limits.
     pub fn refuse(&self, marker: &Marker, out: &mut Vec<SyncOut>) {
         for requester in &marker.requesters {
             refuse_request(
@@ -133,29 +133,31 @@ impl Requests {
         }
     }
 
-    /// Takes note that a marker could not be appended: those it names get the leader's own offer.
+    /// Handles a marker that could not be appended. Its requesters get the leader's own offer.
     pub fn on_unproposable(&mut self, marker: &Marker, out: &mut Vec<SyncOut>) {
         out.push(SyncOut::Mark("requests.unproposable"));
         self.under_way.retain(|u| u.marker != *marker);
         self.fall_back(&marker.requesters);
     }
 
-    /// Takes note that this peer leads: before an entry of its term is committed it can propose no
-    /// marker, and would offer its own state alone.
+    /// Delays the first marker of a new leader. It cannot propose one before it has committed an
+    /// entry of its term, and would fall back to being the only provider.
     pub fn on_leadership(&mut self, now: Time) {
         self.last_marker = Some(now);
     }
 
-    /// Drops everything: this peer does not lead any more, and sessions ask whoever does.
+    /// Drops all requests, because this peer has stepped down. Their sessions ask the next leader.
     pub fn on_leadership_lost(&mut self) {
         self.waiting.clear();
         self.own.clear();
         self.under_way.clear();
     }
 
-    /// Does what is due; `applied` is the last cursor handed to the state so far, and nothing while
-    /// that is in doubt, or a restored one is put in its place: it would be offered under the
-    /// cursor of the old one.
+    /// Proposes the markers and makes the offers that are due.
+    ///
+    /// `applied` is the last cursor passed to the state machine. Pass `None` while the state may
+    /// have diverged, and during an install, when the new state would be offered under the old
+    /// cursor.
     pub fn tick(
         &mut self,
         now: Now,
@@ -175,7 +177,7 @@ impl Requests {
         self.fall_back(&late);
         if self.marker_due(now.time).is_some_and(|due| due <= now.time) {
             if self.under_way.iter().any(|u| u.overdue) {
-                // Another marker would only wait behind the one that does not commit.
+                // Another marker would only queue after the one that does not commit.
                 let waiting = std::mem::take(&mut self.waiting);
                 let newer = |old: &Requester| waiting.iter().any(|r| r.member == old.member);
                 self.own.retain(|old| !newer(old));
@@ -192,7 +194,7 @@ impl Requests {
         }
     }
 
-    /// Tells whether nobody waits for a snapshot.
+    /// Returns true if no request is pending.
     pub fn is_idle(&self) -> bool {
         self.under_way.is_empty() && self.waiting.is_empty() && self.own.is_empty()
     }
@@ -218,7 +220,7 @@ impl Requests {
         self.due(&self.own, self.last_cut, now)
     }
 
-    /// Returns when those who wait are served: `now`, or an interval after the last time.
+    /// Returns when `waiting` is served: one interval after `last`, or `now` the first time.
     fn due(&self, waiting: &[Requester], last: Option<Time>, now: Time) -> Option<Time> {
         (!waiting.is_empty()).then(|| last.map_or(now, |last| last.after(self.interval)))
     }
@@ -263,7 +265,8 @@ impl Requests {
         }
         for requester in refused {
             if requester.have.index >= applied.index {
-                // No snapshot would bring it on: entries do, whatever was said before.
+                // A snapshot would not advance this requester. It needs entries, even if it was
+                // told to restore.
                 out.push(SyncOut::Replay {
                     to: requester.member,
                     after: requester.have,
@@ -279,8 +282,8 @@ impl Requests {
         }
     }
 
-    /// Offers the leader's own state to whoever waited for a marker in vain, but for those whose
-    /// newer session waits already.
+    /// Queues `requesters` for the leader's own offer, except members that are already queued,
+    /// perhaps with a newer session.
     fn fall_back(&mut self, requesters: &[Requester]) {
         for requester in requesters {
             let waits = |other: &Requester| other.member == requester.member;
@@ -291,10 +294,10 @@ impl Requests {
     }
 }
 
-/// Passes a request on to the leader, for a peer that does not lead.
+/// On a peer that is not the leader: forwards a snapshot request to the leader.
 ///
-/// At most once: what was passed on already is refused, or two peers that take each other for the
-/// leader would send it to and fro for ever.
+/// A request that was already forwarded is refused. Otherwise two peers that each believe the other
+/// to be the leader would pass it back and forth for ever.
 pub fn pass_on(
     from: Member,
     requester: Requester,

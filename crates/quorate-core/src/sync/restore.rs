@@ -1,13 +1,12 @@
-//! The transfer of one chosen snapshot from all who state it.
+//! The transfer of one chosen snapshot from all of its providers.
 //!
-//! Ranges are handed out to whoever is free, several to each, sized by how fast its answers come;
-//! the leader comes last, since it has writes to order. Once nothing is left to hand out, a fast
-//! idle provider is asked again for what a slow one still owes, so that the end of the transfer
-//! does not wait for the slowest link. All of it is safe because the state verifies each chunk
-//! against the digest, and doubles bring nothing new.
+//! Each free provider gets several ranges, sized by its response time. The leader comes last,
+//! because it must order writes. When all work is assigned, a fast idle provider *steals* work: it
+//! is also asked for a slow provider's pending range, so the slowest link does not delay the end.
+//! This is safe because the replica verifies each chunk against the digest and ignores duplicates.
 //!
-//! A fetch holds its place in the provider's credit until the state has verified the answer: a
-//! session that verifies more slowly than it receives asks more slowly.
+//! A fetch counts against its provider's limit until the replica has verified the answer, so slow
+//! verification applies backpressure.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -29,18 +28,19 @@ use crate::{
     wire::Message,
 };
 
-/// Fetches at a leader while others can be asked: its writes go first.
+/// The most fetches in flight to the leader while other providers are available. The leader's
+/// writes have priority.
 const LEADER_CREDIT: usize = 1;
 
-/// The smallest share of the rest that is asked for at once; smaller ones cost more than they
-/// spread.
+/// The lower bound on a provider's fair share, in items. Smaller fetches cost more in overhead than
+/// they gain in parallelism.
 const LEAST_SHARE: u64 = 64;
 
 /// About how many bytes a node has in an outline.
-const OUTLINED: u64 = 40;
+const OUTLINE_NODE_BYTES: u64 = 40;
 
-/// How long an answer may take, in fetch timeouts, as long as others of the same provider come.
-const PATIENCE: u32 = 4;
+/// The most fetch timeouts that an answer may take while its provider answers other fetches.
+const MAX_FETCH_TIMEOUTS: u32 = 4;
 
 /// A fetch that is about to be sent.
 struct Request {
@@ -63,9 +63,9 @@ pub(super) struct Restore {
     missing: Missing,
     under_way: BTreeMap<u64, Fetch>,
     late: BTreeMap<u64, Fetch>,
-    /// When the next idle provider may take over work, if nothing else happens first.
+    /// The next time at which an idle provider may steal work.
     steal_at: Option<Time>,
-    /// Bytes that were asked for and will not come: others may come instead.
+    /// Requested bytes that will not arrive, to be refunded to the rate limiter.
     unspent: u64,
 }
 
@@ -74,18 +74,18 @@ struct Fetch {
     from: Member,
     part: Part,
     bytes: u64,
-    /// About how many will come.
+    /// The estimated size of the answer, in bytes.
     expected: u64,
     asked: Time,
     verifying: bool,
 }
 
-/// What the session knows that the schedule depends on.
+/// The session's inputs to the scheduler.
 pub(super) struct ScheduleContext<'a> {
     pub(super) session: SessionId,
     pub(super) leader: Option<Member>,
     pub(super) me: Member,
-    /// Those who offer the whole, and fellows.
+    /// The providers of the whole snapshot, and the swarm peers.
     pub(super) providers: &'a [Member],
     pub(super) snapshot_ttl: Duration,
     pub(super) fetch_timeout: Duration,
@@ -106,14 +106,15 @@ impl Restore {
         }
     }
 
-    /// Looks first for what is here already; not once something has come.
-    pub(super) fn look_first(&mut self) {
+    /// Makes the restore start with outlines, unless fetching has already begun.
+    pub(super) fn start_with_outlines(&mut self) {
         if self.missing.verified() == 0 && self.under_way.is_empty() {
-            self.missing.look_first();
+            self.missing.start_with_outlines();
         }
     }
 
-    /// Takes in what an outline says; tells whether it is one of what was asked for.
+    /// Records an outline. Returns the number of newly verified items, and whether the outline
+    /// answers `part`.
     pub(super) fn keep_outline(&mut self, part: Part, outline: &Outline) -> (u64, bool) {
         let before = self.missing.verified();
         let answers = self.missing.keep_outline(part, outline, &self.elsewhere());
@@ -135,12 +136,12 @@ impl Restore {
         !self.under_way.is_empty()
     }
 
-    /// Returns how many fetches `member` works on.
+    /// Returns the number of fetches in flight to `member`, including those being verified.
     pub(super) fn busy(&self, member: Member) -> usize {
         self.under_way.values().filter(|f| f.from == member).count()
     }
 
-    /// Hands out work until all credit is used or nothing is left.
+    /// Assigns work until all providers are at their limits or no work is left.
     pub(super) fn schedule(
         &mut self,
         now: Time,
@@ -174,7 +175,7 @@ impl Restore {
         }
     }
 
-    /// Finds the best one who is free and has something that is missing: whom, what, how much.
+    /// Returns the next request, for the best free provider that has a missing part.
     fn next_work(
         &mut self,
         now: Time,
@@ -219,8 +220,8 @@ impl Restore {
         }
     }
 
-    /// Takes a chunk that came; returns what was asked for, and how many bytes of it were expected,
-    /// if it belongs to a fetch of ours and is to be verified.
+    /// Matches a chunk to its fetch. Returns the requested part and its expected size, or `None` if
+    /// the chunk is unsolicited or a duplicate.
     pub(super) fn on_chunk(
         &mut self,
         from: Member,
@@ -247,7 +248,7 @@ impl Restore {
         }
     }
 
-    /// Ends a fetch whose chunk was verified; returns from whom it was and when it was asked.
+    /// Ends a fetch whose chunk was verified. Returns its provider, its part and its request time.
     pub(super) fn end(&mut self, fetch: u64) -> Option<(Member, Part, Time)> {
         let ended = self.under_way.get(&fetch).filter(|f| f.verifying)?;
         let ended = (ended.from, ended.part, ended.asked);
@@ -255,8 +256,8 @@ impl Restore {
         Some(ended)
     }
 
-    /// Takes in what was kept of the answer to `part`; returns how many items were new, and whether
-    /// it is an answer at all.
+    /// Records the data that was kept from the answer to `part`. Returns the number of new items,
+    /// and whether the chunk answers `part`.
     pub(super) fn keep(&mut self, part: Part, kept: &Kept) -> (u64, bool) {
         let before = self.missing.verified();
         self.missing.keep(part, kept, &self.elsewhere());
@@ -264,19 +265,19 @@ impl Restore {
         (self.missing.verified() - before, answers)
     }
 
-    /// Takes note that what came for `part` brought nothing new; returns whether it is an answer
-    /// that somebody else gave before.
+    /// Records that the chunk for `part` added nothing new. Returns true if an earlier chunk has
+    /// already answered `part`.
     pub(super) fn known(&mut self, part: Part) -> bool {
         self.missing.known(part, &self.elsewhere());
         self.missing.is_answered(part, None)
     }
 
-    /// Puts `part` back: it has to be asked for again.
+    /// Returns `part` to the pool, so that it is requested again.
     pub(super) fn put_back(&mut self, part: Part) {
         self.missing.put_back(part, &self.elsewhere());
     }
 
-    /// Ends a fetch that was refused; false if it is not `from`'s.
+    /// Ends a refused fetch. Returns false if `from` has no such fetch pending.
     pub(super) fn on_refused(&mut self, from: Member, fetch: u64) -> bool {
         if self.late.get(&fetch).is_some_and(|f| f.from == from) {
             self.late.remove(&fetch);
@@ -294,7 +295,7 @@ impl Restore {
         }
     }
 
-    /// Puts back everything that `member` still owes; its late answers stay welcome.
+    /// Returns all of a provider's unanswered fetches to the pool. Late answers are still accepted.
     pub(super) fn release(&mut self, member: Member) {
         let owed: Vec<u64> = self
             .under_way
@@ -314,7 +315,7 @@ impl Restore {
         }
     }
 
-    /// Returns those who owe an answer for too long.
+    /// Returns the providers that have an overdue fetch.
     pub(super) fn overdue(
         &self,
         now: Time,
@@ -332,7 +333,7 @@ impl Restore {
         overdue
     }
 
-    /// Returns when the next answer is overdue or work may be taken over.
+    /// Returns when the next fetch is overdue, or more work may be assigned or stolen.
     pub(super) fn deadline(
         &self,
         now: Time,
@@ -349,12 +350,12 @@ impl Restore {
             .min()
     }
 
-    /// Tells whether more may be asked for now, whoever is free.
+    /// Returns true if the limit on bytes in flight and the rate limit allow another fetch.
     fn may_ask(&self, now: Time, sources: &Sources) -> bool {
         self.asked_bytes() < limits::ASKED_BYTES && sources.limiter.is_open(now)
     }
 
-    /// Asks for a part; returns about how many bytes will come.
+    /// Sends a fetch, and returns the estimated size of its answer.
     fn ask(
         &mut self,
         now: Time,
@@ -374,7 +375,7 @@ impl Restore {
             Part::Items { start, end, .. } => {
                 (items.min(end.saturating_sub(start)), self.average())
             }
-            Part::Outline { .. } => (items, OUTLINED),
+            Part::Outline { .. } => (items, OUTLINE_NODE_BYTES),
             Part::Piece { .. } => (1, limits::PIECE),
         };
         let expected = max_items.saturating_mul(each).min(bytes);
@@ -401,11 +402,12 @@ impl Restore {
         expected
     }
 
-    /// Returns those who may be asked now, the best first: seldom silent, not the leader, few
-    /// fetches, quick.
+    /// Returns the providers that can take a fetch, best first. The order is: fewest timeouts, not
+    /// the leader, fewest fetches in flight, fastest.
     ///
-    /// Whoever offers and then sends nothing comes back with each offer. Were they all asked before
-    /// the leader each time, the snapshot would be gone when its turn comes, again and again.
+    /// Timeouts come first because each new offer ends a silent provider's backoff. If such
+    /// providers were always tried before the leader, the leader's snapshot would keep expiring
+    /// before its turn.
     fn free<'s>(
         &self,
         now: Time,
@@ -443,8 +445,8 @@ impl Restore {
             .collect()
     }
 
-    /// Returns how many items to ask `source` for: what fits its batch, but no more than leaves
-    /// something for everybody else.
+    /// Returns how many items to request from `source`: its batch size, capped so that work remains
+    /// for the other providers.
     fn share(
         &self,
         now: Time,
@@ -465,7 +467,7 @@ impl Restore {
         (self.meta.bytes / self.meta.items.max(1)).max(1)
     }
 
-    /// Finds work for somebody idle: the oldest fetch of somebody slower.
+    /// Returns a request that makes an idle provider duplicate an old fetch of a slower one.
     fn steal(
         &mut self,
         now: Time,
@@ -481,7 +483,7 @@ impl Restore {
                 let rest = self
                     .missing
                     .rest_of(owed.part)
-                    .filter(|rest| self.is_lone(*rest));
+                    .filter(|rest| self.has_no_duplicate(*rest));
                 let Some(rest) = rest.filter(|_| !owed.verifying) else {
                     continue;
                 };
@@ -506,12 +508,12 @@ impl Restore {
         None
     }
 
-    /// Tells whether one fetch at most is under way for what `rest` begins with.
+    /// Returns true if at most one fetch in flight covers the start of `rest`.
     ///
-    /// Together with asking only for what is missing, this is what makes each double bring
-    /// something, or find that somebody else just brought it: without it two slow providers could
-    /// be asked in turn for the half that is there already, for ever.
-    fn is_lone(&self, rest: Part) -> bool {
+    /// A stolen fetch requests only missing data, and only if this check passes. So each duplicate
+    /// either makes progress or finds that the original just did. Otherwise two slow providers
+    /// could be asked in turn, for ever, for the half that has already arrived.
+    fn has_no_duplicate(&self, rest: Part) -> bool {
         let copies = self.under_way.values().filter(|f| match (f.part, rest) {
             (Part::Items { start, end, .. }, Part::Items { start: rank, .. }) => {
                 (start..end).contains(&rank)
@@ -531,17 +533,19 @@ impl Restore {
 }
 
 impl Fetch {
-    /// Returns when the answer is overdue. A provider that answers others meanwhile works through
-    /// what it was asked, and has more time.
+    /// Returns when the answer is overdue. A provider that keeps answering other fetches is working
+    /// through its queue, and gets more time.
     fn due(&self, sources: &Sources, fetch_timeout: Duration) -> Time {
         let answered = sources.get(self.from).map_or(Time(0), |s| s.answered);
-        let most = self.asked.after(fetch_timeout.saturating_mul(PATIENCE));
+        let most = self
+            .asked
+            .after(fetch_timeout.saturating_mul(MAX_FETCH_TIMEOUTS));
         self.asked.max(answered).after(fetch_timeout).min(most)
     }
 }
 
-/// Returns how old a fetch must be before `thief` is asked for it too: twice what the thief's own
-/// answers take.
+/// Returns how old a fetch must be before `thief` may steal it: twice the thief's response time,
+/// within bounds.
 fn timeout(thief: &Source, fetch_timeout: Duration) -> Duration {
     let own = match thief.typical {
         0 => fetch_timeout / 4,
@@ -553,7 +557,7 @@ fn timeout(thief: &Source, fetch_timeout: Duration) -> Duration {
     )
 }
 
-/// Names why a provider was set aside.
+/// Puts a provider into backoff and reports the reason.
 pub(super) fn back_off(
     now: Time,
     member: Member,

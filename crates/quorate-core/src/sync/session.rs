@@ -1,20 +1,24 @@
-//! The lagging side: one catch-up by a snapshot, from the request to the install.
+//! The lagging peer's side of state sync: one catch-up, from the request to the install.
 //!
-//! | phase | what it waits for | becomes |
+//! | Phase | Waits for | Next phase |
 //! |---|---|---|
-//! | asking | an offer | choosing |
-//! | choosing | a leader's permission, and enough voices for a digest | fetching, or asking |
-//! | fetching | parts, from everybody who states the digest | installing, or asking |
-//! | installing | the state's answer | following, or asking |
-//! | following | nothing: entries after the anchor flow | |
+//! | asking | an offer | choosing or fetching |
+//! | choosing | a leader's authorization, and enough voters for a digest | fetching or asking |
+//! | fetching | parts, from all providers of the digest | installing or asking |
+//! | installing | the replica's answer | following or asking |
+//! | following | nothing: the entries after the anchor are replicated | |
 //!
-//! It goes back to asking when every offer was ruled out, when the tail behind the anchor is lost,
-//! and when the parts made something else than the digest names.
+//! The session returns to asking if every offer is ruled out, if the entries after the anchor are
+//! lost, or if the assembled parts do not match the digest.
 //!
-//! Progress is never thrown away for a newer offer: a session moves to another anchor only when
-//! nobody serves the present one any more, when nothing is verified yet and a better founded one
-//! is there, or when the leader no longer has what follows. It never gives up, and it sets no
-//! deadline on anything but its own questions: elections go on beside it.
+//! A newer offer alone never discards progress. The session moves to another anchor in three cases:
+//!
+//! - No provider serves the current anchor any more.
+//! - The current snapshot is unconfirmed, nothing is verified yet, and a confirmed one is offered.
+//! - The leader no longer has the entries after the anchor.
+//!
+//! The session never gives up. Only its own requests have timeouts, and elections continue
+//! independently.
 
 mod responses;
 mod schedule;
@@ -37,26 +41,26 @@ use crate::{
     time::Time,
 };
 
-/// The shortest time after which a refused request is repeated, whatever the leader says.
+/// The shortest delay before a refused request is retried, even if the leader suggests less.
 const LEAST_RETRY: Duration = Duration::from_millis(20);
 
-/// Where a catch-up stands.
+/// The phase of a catch-up.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Phase {
-    /// It asked for a snapshot and has no offer.
+    /// The session has requested a snapshot and has no offer.
     Asking,
-    /// It has offers, none of which may be believed yet.
+    /// The session has offers, but cannot trust any of them yet.
     Choosing,
-    /// It fetches.
+    /// The session is fetching the snapshot.
     Fetching,
-    /// It has every part; the state puts them in place.
+    /// All parts have arrived, and the replica is installing them.
     Installing,
-    /// The restored state is in place.
+    /// The snapshot is installed.
     Following,
 }
 
-/// Every step from one phase to another.
+/// All transitions between phases.
 pub(super) const STEPS: &[(Phase, Phase)] = &[
     (Phase::Asking, Phase::Choosing),
     (Phase::Asking, Phase::Fetching),
@@ -68,35 +72,36 @@ pub(super) const STEPS: &[(Phase, Phase)] = &[
     (Phase::Installing, Phase::Following),
 ];
 
-/// Who catches up, and with what.
+/// The initial parameters of a catch-up.
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SessionStart {
-    /// The catch-up; its id is not used for another one of this incarnation.
+    /// The id of the catch-up, unique within this incarnation.
     pub session: SessionId,
     /// The history.
     pub genesis: GenesisId,
     /// This peer.
     pub me: Member,
-    /// The last applied cursor, or the last one that is of no use: only later states are.
+    /// Only snapshots after this cursor are useful. It is usually the last applied cursor.
     pub have: Cursor,
-    /// The known leader, or somebody who passes requests on.
+    /// The known leader, or a peer that forwards requests to the leader.
     pub leader: Option<Member>,
     /// The known term.
     pub term: Term,
 }
 
-/// What is known of the state that the one to be restored replaces.
+/// Whether the restore can reuse local data.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-enum Own {
-    /// There is nothing.
+enum LocalData {
+    /// There is no local data.
     Empty,
-    /// It is being hashed: nothing is fetched before that, for most of it may be here.
+    /// The local data is being hashed. Fetching waits, because most of the snapshot may be here.
     ///
-    /// Since then a slice is awaited. A state that begins anew meanwhile does not answer.
+    /// The time is that of the last `Gather` request. The request needs a timeout, because a state
+    /// that is reset meanwhile does not answer.
     Gathering(Time),
-    /// It is found again wherever a snapshot has it.
-    Familiar,
+    /// The local data is hashed, and is reused wherever it matches the snapshot.
+    Hashed,
 }
 
 /// One catch-up on the lagging side.
@@ -110,12 +115,11 @@ pub struct Session {
     offers: Offers,
     sources: Sources,
     restore: Option<Restore>,
-    /// What of the own state may be found again in a snapshot.
-    own: Own,
-    /// Whether anything has come since that was last gathered.
+    own: LocalData,
+    /// Whether any data has arrived since the last `Gather`.
     brought: bool,
     next_fetch: u64,
-    /// When to ask for a snapshot again; nothing if no answer is awaited.
+    /// When to repeat the snapshot request, or `None` if no request is pending.
     ask_at: Option<Time>,
     strays: u64,
     now: Time,
@@ -143,7 +147,7 @@ impl Session {
             phase: Phase::Asking,
             sources: Sources::new(profile),
             restore: None,
-            own: Own::Empty,
+            own: LocalData::Empty,
             brought: false,
             next_fetch: 0,
             ask_at: None,
@@ -157,22 +161,22 @@ impl Session {
         session
     }
 
-    /// Returns the name of the catch-up.
+    /// Returns the id of the catch-up.
     pub fn id(&self) -> SessionId {
         self.start.session
     }
 
-    /// Returns where it stands.
+    /// Returns the current phase.
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// Returns the anchor it restores, once one is chosen.
+    /// Returns the anchor being restored, once one is chosen.
     pub fn anchor(&self) -> Option<Cursor> {
         self.restore.as_ref().map(|restore| restore.anchor)
     }
 
-    /// Returns what it restores, once that is chosen.
+    /// Returns the description of the snapshot being restored, once one is chosen.
     pub fn snapshot_meta(&self) -> Option<SnapshotMeta> {
         self.restore.as_ref().map(|restore| restore.meta)
     }
@@ -182,10 +186,10 @@ impl Session {
         self.offers.planted = planted;
     }
 
-    /// Takes note of who leads (or who passes requests on), and in which term.
+    /// Updates the term and the leader, which may be a peer that forwards requests to the leader.
     ///
-    /// What was fetched stays: anchors are committed cursors whoever leads. The new leader is asked
-    /// whether it still has what follows the anchor.
+    /// Fetched data stays valid, because anchors are committed. The session asks the new leader
+    /// whether it still has the entries after the anchor.
     pub fn on_leader(
         &mut self,
         now: Time,
@@ -207,7 +211,7 @@ impl Session {
             Phase::Fetching | Phase::Installing => {
                 out.push(SyncOut::Mark("session.leader_changed"));
                 out.extend(self.anchor().map(SyncOut::StageFrom));
-                if !self.is_fed() {
+                if !self.can_progress() {
                     self.ask(out);
                 }
             }
@@ -216,7 +220,7 @@ impl Session {
         self.advance(out);
     }
 
-    /// Takes an offer.
+    /// Handles a provider's offer.
     pub fn on_offer(
         &mut self,
         now: Time,
@@ -251,7 +255,8 @@ impl Session {
         self.advance(out);
     }
 
-    /// Takes another late peer's word on what it holds; it is of use if that is of this snapshot.
+    /// Handles another lagging peer's announcement of its ranges. That peer joins the swarm if it
+    /// restores the same snapshot.
     pub fn on_holds(
         &mut self,
         now: Time,
@@ -274,13 +279,13 @@ impl Session {
         self.advance(out);
     }
 
-    /// Returns those who restore the same snapshot, as far as is known.
+    /// Returns the swarm: the peers that are known to restore the same snapshot.
     pub fn fellows(&self) -> Vec<Member> {
         let restore = self.restore.iter();
         restore.flat_map(|it| it.swarm.members()).collect()
     }
 
-    /// Takes the leader's word on an anchor.
+    /// Handles the leader's verdict on an anchor.
     pub fn on_authorized(
         &mut self,
         now: Time,
@@ -303,7 +308,7 @@ impl Session {
         self.advance(out);
     }
 
-    /// Takes the leader's refusal to have a snapshot made now.
+    /// Handles the leader's refusal of a snapshot request, and schedules the retry.
     pub fn on_refused(
         &mut self,
         now: Time,
@@ -321,37 +326,41 @@ impl Session {
         out.push(SyncOut::Mark("session.request_refused"));
     }
 
-    /// Takes the news that a slice of the own state is hashed.
+    /// Handles a completed slice of hashing the local data.
     pub fn on_gathered(&mut self, now: Time, more: bool, any: bool, out: &mut Vec<SyncOut>) {
         self.now = now;
-        if !matches!(self.own, Own::Gathering(_)) {
+        if !matches!(self.own, LocalData::Gathering(_)) {
             return;
         }
         if more {
             return self.gather(out);
         }
-        self.own = if any { Own::Familiar } else { Own::Empty };
+        self.own = if any {
+            LocalData::Hashed
+        } else {
+            LocalData::Empty
+        };
         if let Some(restore) = self.restore.as_mut().filter(|_| any) {
-            restore.look_first();
+            restore.start_with_outlines();
         }
         self.advance(out);
     }
 
-    /// Returns when a slice that does not come is asked for again.
+    /// Returns when an unanswered `Gather` is repeated.
     fn gather_again(&self) -> Option<Time> {
         match self.own {
-            Own::Gathering(since) => Some(since.after(self.profile.fetch_timeout)),
-            Own::Empty | Own::Familiar => None,
+            LocalData::Gathering(since) => Some(since.after(self.profile.fetch_timeout)),
+            LocalData::Empty | LocalData::Hashed => None,
         }
     }
 
     fn gather(&mut self, out: &mut Vec<SyncOut>) {
-        (self.own, self.brought) = (Own::Gathering(self.now), false);
+        (self.own, self.brought) = (LocalData::Gathering(self.now), false);
         let session = self.start.session;
         out.push(SyncOut::State(StateOp::Gather { session }));
     }
 
-    /// Takes the end of the link to a peer: what it owed goes to others.
+    /// Handles a lost link, and reassigns that peer's fetches.
     pub fn on_peer_down(&mut self, now: Time, member: Member, out: &mut Vec<SyncOut>) {
         self.now = now;
         if let Some(restore) = self.restore.as_mut() {
@@ -362,7 +371,7 @@ impl Session {
         self.advance(out);
     }
 
-    /// Takes a new link to a peer: it may be asked again.
+    /// Handles a new link. The peer's backoff ends, unless it was caused by a wrong chunk.
     pub fn on_peer_up(&mut self, now: Time, member: Member, out: &mut Vec<SyncOut>) {
         self.now = now;
         if let Some(source) = self.sources.get_mut(member) {
@@ -377,8 +386,9 @@ impl Session {
         self.advance(out);
     }
 
-    /// Takes the news that what follows the anchor can no longer be had, or staged: moves on to a
-    /// newer anchor. While installing it is too late for that, and of no harm.
+    /// Moves to a newer anchor, because the entries after the current one can no longer be fetched
+    /// or staged. During an install this does nothing: it is too late to switch, and finishing is
+    /// harmless.
     pub fn on_staging_lost(&mut self, now: Time, out: &mut Vec<SyncOut>) {
         self.now = now;
         let Some(anchor) = self.anchor().filter(|_| self.phase == Phase::Fetching) else {
@@ -394,8 +404,8 @@ impl Session {
         }
     }
 
-    /// Takes the state's answer to the install; nothing means that the parts did not make what the
-    /// digest named, so everybody who stated it is suspect for a while and all begins again.
+    /// Handles the result of the install. `None` means that the parts did not match the digest. All
+    /// providers of that digest then go into backoff, and the session starts again.
     pub fn on_installed(&mut self, now: Time, restored: Option<&Restored>, out: &mut Vec<SyncOut>) {
         self.now = now;
         if self.phase != Phase::Installing {
@@ -410,7 +420,7 @@ impl Session {
         }
         out.push(SyncOut::Mark("session.install_failed"));
         if let Some(restore) = self.restore.take() {
-            let suspects = self.offers.who_state(restore.anchor, restore.meta);
+            let suspects = self.offers.providers_of(restore.anchor, restore.meta);
             for member in suspects.collect::<Vec<_>>() {
                 back_off(now, member, Refusal::WrongChunk, &mut self.sources, out);
             }
@@ -420,9 +430,10 @@ impl Session {
         self.ask(out);
     }
 
-    /// Ends the catch-up whatever it has reached: the state drops what was gathered.
+    /// Ends the catch-up in any phase, and makes the replica drop the collected data.
     ///
-    /// What it wished for in this step is taken back, or the peer would stage entries for nobody.
+    /// Any [`SyncOut::StageFrom`] in `out` is removed, or the peer would stage entries without a
+    /// session.
     pub fn abandon(self, out: &mut Vec<SyncOut>) {
         out.retain(|output| !matches!(output, SyncOut::StageFrom(_)));
         if self.phase != Phase::Following {
@@ -432,7 +443,7 @@ impl Session {
         }
     }
 
-    /// Does what is due.
+    /// Handles timeouts and retries that are due.
     pub fn tick(&mut self, now: Time, out: &mut Vec<SyncOut>) {
         self.now = now;
         if self.phase == Phase::Fetching
@@ -455,7 +466,7 @@ impl Session {
         self.advance(out);
     }
 
-    /// Returns when [`Session::tick`] has something to do; later than its last input.
+    /// Returns when [`Session::tick`] is due. The time is later than the last input.
     pub fn deadline(&self) -> Option<Time> {
         if matches!(self.phase, Phase::Installing | Phase::Following) {
             return None;
@@ -474,7 +485,7 @@ impl Session {
             .min()
     }
 
-    /// Returns how far it is.
+    /// Returns the progress of the catch-up.
     pub fn progress(&self) -> Progress {
         let restore = self.restore.as_ref();
         let source = |(member, source): (Member, &super::sources::Source)| SourceProgress {
@@ -499,12 +510,14 @@ impl Session {
     }
 }
 
-/// How long the leader's word waits for a second one: others learn of the commit within a
-/// heartbeat and hash the same state in about the same time. It never waits until the snapshot is
-/// forgotten: where the leader alone has the state, no other word would ever come.
+/// Returns how long to wait for a second voter to confirm the leader's digest.
+///
+/// Other voters learn of the commit within a heartbeat, and hash the state in about the same time
+/// as the leader. The wait must end before the snapshot expires, because the leader may be the only
+/// peer with the state.
 fn confirm_timeout(profile: &GroupProfile) -> Duration {
     if profile.one_source {
-        // There will be none.
+        // Digests are not comparable, so no confirmation will come.
         return Duration::ZERO;
     }
     let second = profile.election_max.saturating_mul(2);

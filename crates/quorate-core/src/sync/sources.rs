@@ -1,25 +1,24 @@
-//! What a session knows of those who may serve it: how fast, how busy, how trustworthy.
+//! A session's record of each provider: its speed, its batch size and its backoff.
 //!
-//! Nobody is given up for ever. A provider that was slow or lied is set aside for a time that
-//! doubles with each repetition, because the only honest source may be the one whose link was bad
-//! for a moment, and a session that crossed all names off its list would hang.
+//! A slow or lying provider goes into exponential backoff, but is never banned. The only honest
+//! provider may just have had a bad link, and a session that banned all providers would hang.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use super::rate_limiter::RateLimiter;
 use crate::{event::Refusal, id::Member, limits, profile::GroupProfile, time::Time};
 
-/// How long a provider whose chunk was wrong is set aside at first, and at most.
+/// The initial and the maximum backoff after a wrong chunk.
 const WRONG: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(300));
 
-/// How long a provider whose chunk was wrong is set aside when nobody else is left to ask: what it
-/// sends is verified, so that trying costs a chunk, and a group may be waiting for its only source.
-const PAROLE: Duration = Duration::from_secs(1);
+/// The longest remaining backoff when no other provider is left. A retry costs only one chunk,
+/// because chunks are verified, and the group may be waiting for its only provider.
+const LAST_RESORT_BACKOFF: Duration = Duration::from_secs(1);
 
-/// How long a provider that did not answer is set aside at first, and at most.
+/// The initial and the maximum backoff after a timeout.
 const SILENT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 
-/// How long a provider that is busy is left alone at first, and at most.
+/// The initial and the maximum backoff after a `Busy` refusal.
 const BUSY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// The smallest number of items asked for at once: a few leaves.
@@ -31,19 +30,19 @@ const LEAST_BYTES: u64 = 64 << 10;
 /// One provider as one session knows it.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct Source {
-    /// Items and bytes it brought that were verified and new.
+    /// The new, verified items and bytes that the provider has delivered.
     pub(super) brought: (u64, u64),
-    /// How much to ask for at once.
+    /// The most items and bytes per fetch.
     pub(super) batch: (u64, u64),
-    /// How long an answer of it takes, in nanoseconds, smoothed; 0 before the first.
+    /// The smoothed response time in nanoseconds; 0 before the first answer.
     pub(super) typical: u64,
     /// Bytes per second of one fetch, smoothed; 0 before the first answer.
     pub(super) rate: u64,
-    /// Until when it is not asked, and why.
+    /// The end of the backoff, and its reason.
     backoff: Option<(Time, Refusal)>,
-    /// How often it has not answered in time since it last brought anything.
+    /// The number of timeouts since the last verified answer.
     missed: u32,
-    /// How often in a row it was set aside, for each kind of reason.
+    /// The number of consecutive backoffs, per reason.
     strikes: Strikes,
     /// When it last answered anything.
     pub(super) answered: Time,
@@ -56,16 +55,15 @@ struct Strikes {
     busy: u32,
 }
 
-/// Everybody a session has heard an offer from.
+/// All providers that a session knows.
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct Sources {
     known: BTreeMap<Member, Source>,
-    /// How much may be asked for, of all of them together.
+    /// The rate limit for all providers together.
     pub(super) limiter: RateLimiter,
 }
 
 impl Sources {
-    /// Starts without anybody.
     pub(super) fn new(profile: &GroupProfile) -> Self {
         Self {
             known: BTreeMap::new(),
@@ -73,10 +71,10 @@ impl Sources {
         }
     }
 
-    /// Takes note of a provider; false if there are too many. There is always room for those who
-    /// `count`: what no leader and no majority of voters states is not believed.
+    /// Adds a provider, or returns false if there are too many. The leader and the voters
+    /// (`counts`) have extra room, because no digest is trusted without them.
     ///
-    /// An offer is a sign of life: it ends the time aside of one that was silent or busy.
+    /// An offer shows that the provider is alive, so it ends a backoff for a timeout or for `Busy`.
     pub(super) fn admit(&mut self, member: Member, counts: bool, profile: &GroupProfile) -> bool {
         let most = limits::PROVIDERS + if counts { 2 * limits::VOTERS } else { 0 };
         if !self.known.contains_key(&member) && self.known.len() >= most {
@@ -111,9 +109,10 @@ impl Sources {
         self.known.iter().map(|(member, source)| (*member, source))
     }
 
-    /// Has everybody who is set aside return soon, because nobody else is left.
-    pub(super) fn pardon(&mut self, now: Time) {
-        let soon = now.after(PAROLE);
+    /// Shortens all backoffs. The session calls this when it has no usable provider and requests a
+    /// snapshot.
+    pub(super) fn shorten_backoffs(&mut self, now: Time) {
+        let soon = now.after(LAST_RESORT_BACKOFF);
         for (until, _) in self
             .known
             .values_mut()
@@ -123,7 +122,7 @@ impl Sources {
         }
     }
 
-    /// Returns when the next provider set aside may be asked again.
+    /// Returns when the next backoff ends.
     pub(super) fn next_return(&self, now: Time) -> Option<Time> {
         let until = |source: &Source| source.backoff.map(|(until, _)| until);
         self.known
@@ -135,29 +134,29 @@ impl Sources {
 }
 
 impl Source {
-    /// Tells whether it may be asked now.
+    /// Returns true if the provider is not in backoff.
     pub(super) fn is_open(&self, now: Time) -> bool {
         self.backoff.is_none_or(|(until, _)| until <= now)
     }
 
-    /// Tells whether it is to be counted on: open, or only busy for the moment.
+    /// Returns true if the provider is available, or only temporarily busy.
     pub(super) fn is_usable(&self, now: Time) -> bool {
         self.is_open(now) || matches!(self.backoff, Some((_, Refusal::Busy)))
     }
 
-    /// Returns how often it has not answered in time since it last brought anything.
+    /// Returns the number of timeouts since the last verified answer.
     pub(super) fn missed(&self) -> u32 {
         self.missed
     }
 
-    /// Returns until when it is set aside.
+    /// Returns the end of the current backoff, if any.
     pub(super) fn backoff_until(&self, now: Time) -> Option<Time> {
         self.backoff
             .map(|(until, _)| until)
             .filter(|until| *until > now)
     }
 
-    /// Sets it aside for a time that doubles with each repetition.
+    /// Starts a backoff, which doubles with each repetition, and halves the batch size.
     pub(super) fn back_off(&mut self, now: Time, reason: Refusal) {
         let (strikes, (first, most)) = match reason {
             Refusal::WrongChunk => (&mut self.strikes.wrong, WRONG),
@@ -169,22 +168,22 @@ impl Source {
         let time = first.saturating_mul(1 << (*strikes).min(16)).min(most);
         *strikes = strikes.saturating_add(1);
         let until = now.after(time);
-        // A lesser reason never shortens a greater one.
+        // A new backoff never shortens a longer one.
         if self.backoff.is_none_or(|(other, _)| other < until) {
             self.backoff = Some((until, reason));
         }
         self.halve();
     }
 
-    /// Ends the time aside unless it lied: it shows signs of life.
+    /// Ends the backoff of a provider that is responsive again, unless it sent a wrong chunk.
     pub(super) fn revive(&mut self) {
         if !matches!(self.backoff, Some((_, Refusal::WrongChunk))) {
             self.backoff = None;
         }
     }
 
-    /// Takes note of a verified answer and adapts to its speed: what comes back well within the
-    /// fetch timeout is doubled, what takes a good part of it is halved.
+    /// Records a verified answer and adapts the batch size. An answer within a quarter of the fetch
+    /// timeout doubles it, and one that takes more than half of the timeout halves it.
     pub(super) fn on_answer(&mut self, took: Duration, bytes: u64, fetch_timeout: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX).max(1);
         let rate = u64::try_from(u128::from(bytes) * 1_000_000_000 / u128::from(nanos));
@@ -275,15 +274,18 @@ mod tests {
             source.back_off(now, Refusal::WrongChunk);
         };
         back_off(&mut sources, Time(0));
-        sources.pardon(Time(0));
-        let back = Time(0).after(PAROLE);
+        sources.shorten_backoffs(Time(0));
+        let back = Time(0).after(LAST_RESORT_BACKOFF);
         assert_eq!(sources.next_return(Time(0)), Some(back));
-        // It is no pardon for the next lie, nor does it keep anybody away for longer.
+        // The next wrong chunk still doubles the backoff, and shortening never extends one.
         back_off(&mut sources, back);
         assert_eq!(sources.next_return(back), Some(back.after(2 * WRONG.0)));
-        sources.pardon(back);
-        sources.pardon(back.after(PAROLE / 2));
-        assert_eq!(sources.next_return(back), Some(back.after(PAROLE)));
+        sources.shorten_backoffs(back);
+        sources.shorten_backoffs(back.after(LAST_RESORT_BACKOFF / 2));
+        assert_eq!(
+            sources.next_return(back),
+            Some(back.after(LAST_RESORT_BACKOFF))
+        );
     }
 
     #[test]
@@ -310,7 +312,7 @@ mod tests {
             .count();
         assert_eq!(admitted, limits::PROVIDERS);
         assert!(sources.admit(member(3), false, &profile));
-        // Without the word of a leader or of voters nothing is believed.
+        // The leader and the voters are still admitted, because no digest is trusted without them.
         assert!(!sources.admit(member(255), false, &profile));
         assert!(sources.admit(member(255), true, &profile));
     }

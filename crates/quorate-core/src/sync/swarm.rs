@@ -22,12 +22,12 @@ use std::{collections::BTreeMap, time::Duration};
 use super::{SyncOut, ranges::Ranges, sources::Sources};
 use crate::{id::Member, limits, time::Time, wire::Message};
 
-/// Those who restore the same snapshot as one session.
+/// The other peers that restore the same snapshot as this session.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct SwarmPeers {
     holds: BTreeMap<Member, Ranges>,
     began: Time,
-    /// Until when their stripes are left to them; known once the own one is here.
+    /// When to stop waiting for the other stripes. It is set once the local stripe has arrived.
     until: Option<Time>,
 }
 
@@ -40,7 +40,7 @@ impl SwarmPeers {
         }
     }
 
-    /// Takes note of what a fellow holds; tells whether it is a new one.
+    /// Records the ranks that a swarm peer holds. Returns true if the peer was added.
     pub(super) fn note(&mut self, swarm_peer: Member, ranks: &[(u64, u64)]) -> bool {
         if self.holds.len() >= limits::SWARM_PEERS && !self.holds.contains_key(&swarm_peer) {
             return false;
@@ -52,12 +52,13 @@ impl SwarmPeers {
         self.holds.insert(swarm_peer, holds).is_none()
     }
 
-    /// Forgets one that has lost its link.
+    /// Removes a peer from the swarm.
     pub(super) fn forget(&mut self, swarm_peer: Member) {
         self.holds.remove(&swarm_peer);
     }
 
-    /// Asks one for nothing until it speaks again: it puts its state in place, or has moved on.
+    /// Stops fetching from a peer until its next announcement. The peer is installing its snapshot,
+    /// or has moved to another anchor.
     pub(super) fn pause(&mut self, swarm_peer: Member) {
         if let Some(holds) = self.holds.get_mut(&swarm_peer) {
             *holds = Ranges::default();
@@ -68,12 +69,12 @@ impl SwarmPeers {
         self.holds.keys().copied()
     }
 
-    /// Returns what a member holds, if it is a fellow.
+    /// Returns the ranks that `member` holds, if it is in the swarm.
     pub(super) fn holds(&self, member: Member) -> Option<&Ranges> {
         self.holds.get(&member)
     }
 
-    /// Sends all of them a message.
+    /// Sends a message to all swarm peers.
     pub(super) fn tell(&self, message: impl Fn() -> Message, out: &mut Vec<SyncOut>) {
         out.extend(self.members().map(|to| SyncOut::Send {
             to,
@@ -81,7 +82,7 @@ impl SwarmPeers {
         }));
     }
 
-    /// Returns which of `total` ranks `me` fetches from those who offer the whole; nothing if any.
+    /// Returns the ranks that `me` fetches from the full providers, or `None` for no restriction.
     pub(super) fn stripe(
         &self,
         now: Time,
@@ -104,7 +105,7 @@ impl SwarmPeers {
         Some(stripe)
     }
 
-    /// Takes note that the own stripe is here; the others' are waited for for `longest` at most.
+    /// Records that the local stripe has arrived, and waits at most `longest` for the others.
     pub(super) fn stripe_is_here(&mut self, now: Time, longest: Duration) {
         let others = u32::try_from(self.holds.len()).unwrap_or(u32::MAX);
         let alone = now.since(self.began).saturating_mul(others);
@@ -112,7 +113,7 @@ impl SwarmPeers {
         self.until.get_or_insert(now.after(wait));
     }
 
-    /// Returns when, after `now`, their stripes are left to them no more.
+    /// Returns when the wait for the other stripes ends, if that is after `now`.
     pub(super) fn deadline(&self, now: Time) -> Option<Time> {
         self.until.filter(|until| *until > now)
     }

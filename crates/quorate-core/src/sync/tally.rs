@@ -1,8 +1,8 @@
-//! Who has which digest at one anchor, and what follows from that for the state here.
+//! The tally of state digests at one anchor, which decides whether the local state has diverged.
 //!
-//! Invariant: only what the voters *at the anchor* have stated makes a majority, so two digests
-//! never both have one. Findings may differ all the same: one peer has first hand what another
-//! knows by hearsay, or has seen a member go.
+//! Invariant: only the voters *at the anchor* count towards a majority, so at most one digest has
+//! one. Peers may still reach different verdicts. One may have heard a digest directly that another
+//! knows only second-hand, or may have seen a member leave.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,15 +17,15 @@ use crate::{
 pub(crate) struct Tally {
     me: Member,
     configuration: Configuration,
-    /// What voters have hashed of their own states.
+    /// The digest that each voter has computed of its own state.
     stated: BTreeMap<Member, Digest>,
-    /// Who of them has said so itself.
+    /// The voters that reported their digests directly.
     spoke: BTreeSet<Member>,
-    /// That of the state here, hashed or restored.
+    /// The digest of the local state, whether computed or restored.
     own: Option<Digest>,
-    /// Voters whose states are no more.
+    /// The voters whose states no longer exist.
     gone: BTreeSet<Member>,
-    /// Who was named to the user.
+    /// The members that were already reported as diverged.
     named: BTreeSet<Member>,
 }
 
@@ -43,9 +43,9 @@ impl Tally {
         }
     }
 
-    /// Takes the digest of the state here; false if it was known.
+    /// Records the digest of the local state. Returns false if it was already known.
     ///
-    /// One that was `restored` is a copy of somebody's, and no second opinion.
+    /// A `restored` state is a copy of another peer's, so its digest does not count as a vote.
     pub(crate) fn note_own(&mut self, digest: Digest, restored: bool) -> bool {
         let new = self.own.replace(digest) != Some(digest);
         if new && !restored && self.weighs(self.me) {
@@ -54,7 +54,8 @@ impl Tally {
         new
     }
 
-    /// Takes what a voter knows. Its own word replaces an earlier one; hearsay only fills gaps.
+    /// Merges the digests that a voter reports. The voter's own digest replaces an earlier one, and
+    /// second-hand digests only fill gaps.
     pub(crate) fn hear(&mut self, from: Member, stated: &[(Member, Digest)]) {
         for (member, digest) in stated {
             let counts = *member == from || !self.stated.contains_key(member);
@@ -65,7 +66,7 @@ impl Tally {
         }
     }
 
-    /// Takes note of whose states are no more: nobody waits on their account.
+    /// Records the voters whose states no longer exist, so that they cannot prolong a dispute.
     pub(crate) fn note_gone(&mut self, is_gone: impl Fn(Member) -> bool) {
         let stated = self.stated.keys().copied();
         self.gone.extend(stated.filter(|member| is_gone(*member)));
@@ -76,9 +77,10 @@ impl Tally {
         self.configuration.is_voter(member)
     }
 
-    /// Returns what the voters have stated, as far as `to` is to know it.
+    /// Returns the voters' digests to send to `to`.
     ///
-    /// Who has not seen a member go would begin the dispute anew that ended with it.
+    /// This omits a departed member's digest if its departure ended a dispute. A receiver that has
+    /// not seen the member leave would reopen the dispute.
     pub(crate) fn stated_for(&self, to: Member) -> Vec<(Member, Digest)> {
         let ended = |(member, digest): &(Member, Digest)| {
             self.gone.contains(member)
@@ -90,7 +92,8 @@ impl Tally {
         all.filter(|stated| !ended(stated)).collect()
     }
 
-    /// Tells whether this would stop a member that is not known to differ from this peer.
+    /// Returns true if sending this tally would stop `member` from applying entries, although it is
+    /// not known to differ from this peer.
     pub(crate) fn stops_bystander(&self, member: Member) -> bool {
         let differs = self
             .stated
@@ -99,19 +102,19 @@ impl Tally {
         !differs && self.majority().is_none() && self.is_split()
     }
 
-    /// Tells whether a majority has another digest than this peer, be it by hearsay.
+    /// Returns true if a majority has another digest than this peer, counting second-hand reports.
     pub(crate) fn contradicts(&self) -> bool {
         self.majority().is_some() && self.divergence().is_some()
     }
 
-    /// Tells whether two states that still are differ.
+    /// Returns true if two states that still exist have different digests.
     pub(crate) fn is_split(&self) -> bool {
         let mut all = self.living().map(|(_, digest)| digest).chain(self.own);
         let first = all.next();
         all.any(|digest| Some(digest) != first)
     }
 
-    /// Tells whether a majority of the voters has told this peer of one digest, each by itself.
+    /// Returns true if a majority of the voters has directly reported the same digest.
     pub(crate) fn is_decided(&self) -> bool {
         self.majority().is_some_and(|most| {
             let says = |it| self.spoke.contains(&it) && self.stated.get(&it) == Some(&most);
@@ -119,28 +122,30 @@ impl Tally {
         })
     }
 
-    /// Tells whether the state here is known to be that of a majority.
+    /// Returns true if the local digest is known to be the majority's.
     pub(crate) fn bears_out(&self) -> bool {
         self.own.is_some() && self.own == self.majority()
     }
 
-    /// Tells whether there is something to say to a peer that was out of reach, or to ask it.
+    /// Returns true if the tally is unresolved, so that it must be exchanged with a reconnected
+    /// peer.
     pub(crate) fn is_open(&self) -> bool {
         self.is_split() || (self.own.is_some() && !self.bears_out())
     }
 
-    /// Returns what speaks against the state here, if anything does.
+    /// Returns whether the local state is disputed or outvoted, or `None` if it is neither.
     pub(crate) fn divergence(&self) -> Option<DivergenceState> {
         match self.majority() {
             Some(most) if self.mine()? == most => None,
-            // No state is given up on hearsay.
+            // A state is never discarded because of second-hand reports.
             Some(_) if self.is_decided() => Some(DivergenceState::Outvoted),
             Some(_) => Some(DivergenceState::Disputed),
             None => self.is_split().then_some(DivergenceState::Disputed),
         }
     }
 
-    /// Returns, once each, those who differ from the majority; without one, from this peer.
+    /// Returns the members that differ from the majority, or from this peer if there is no
+    /// majority. Each member is returned only once.
     pub(crate) fn name(&mut self) -> Vec<Member> {
         let Some(measure) = self.majority().or(self.mine()) else {
             return Vec::new();
@@ -152,7 +157,7 @@ impl Tally {
         others
     }
 
-    /// Returns the digest of the state here; after a new start the others remember it.
+    /// Returns the local digest. After a restart, it comes from the other peers' reports.
     fn mine(&self) -> Option<Digest> {
         self.own.or(self.stated.get(&self.me).copied())
     }
@@ -235,10 +240,10 @@ mod tests {
         says(&mut ours, 1, 2);
         assert!(ours.stops_bystander(member(2)) && !ours.stops_bystander(member(1)));
         ours.note_gone(|it| it == member(1));
-        for (restarted, doubt) in [(1, Some(DivergenceState::Disputed)), (2, None)] {
+        for (restarted, expected) in [(1, Some(DivergenceState::Disputed)), (2, None)] {
             let mut theirs = tally(restarted);
             theirs.hear(member(0), &ours.stated_for(member(restarted)));
-            assert_eq!(theirs.divergence(), doubt);
+            assert_eq!(theirs.divergence(), expected);
         }
     }
 
@@ -246,7 +251,7 @@ mod tests {
     fn neither_a_copy_nor_a_learners_tale_makes_a_majority() {
         let mut tally = tally(0);
         tally.note_own(digest(1), true);
-        // It is hashed when it is served.
+        // A restored state is hashed again when it is served.
         tally.note_own(digest(1), false);
         for (from, hash) in [(1, 1), (2, 1), (3, 2)] {
             says(&mut tally, from, hash);

@@ -1,4 +1,4 @@
-//! What the tests of this module share.
+//! Shared helpers for the state sync tests.
 
 use std::time::Duration;
 
@@ -105,7 +105,7 @@ pub(super) fn proposed(out: &[SyncOut]) -> Vec<&Marker> {
         .collect()
 }
 
-/// Tells whether a situation was reached.
+/// Returns true if the coverage mark `name` was pushed.
 pub(super) fn marked(out: &[SyncOut], name: &str) -> bool {
     out.iter()
         .any(|out| matches!(out, SyncOut::Mark(mark) if *mark == name))

@@ -1,4 +1,4 @@
-//! What a provider does with a fetch: checks it, clamps it, has it read, and answers.
+//! The provider's handling of a fetch: validation, clamping, the read and the response.
 
 use bytes::Bytes;
 
@@ -14,13 +14,13 @@ use crate::{
 };
 
 impl Provider {
-    /// Takes note of which snapshot this peer restores itself, and of its length: what has come of
-    /// it is served, too.
+    /// Sets the anchor and the item count of the snapshot that this peer is restoring, so that the
+    /// parts received so far can be served.
     pub fn note_restoring(&mut self, restoring: Option<(Cursor, u64)>) {
         self.restoring = restoring;
     }
 
-    /// Takes a fetch: it is read, or refused with the reason.
+    /// Handles a fetch: queues a read, or refuses the fetch with the reason.
     pub fn on_fetch(&mut self, now: Time, request: FetchRequest, out: &mut Vec<SyncOut>) {
         match self.check(now, request) {
             Ok(request) => {
@@ -31,7 +31,7 @@ impl Provider {
         }
     }
 
-    /// Takes what was read; only this prolongs the snapshot's life.
+    /// Sends the result of a read. Only a read that returns a chunk extends the snapshot's TTL.
     pub fn on_read(
         &mut self,
         now: Time,
@@ -66,7 +66,7 @@ impl Provider {
         self.read(now, out);
     }
 
-    /// Checks a fetch and brings it within the limits.
+    /// Validates a fetch and clamps it to the limits.
     fn check(&self, now: Time, request: FetchRequest) -> Result<FetchRequest, Refusal> {
         let snapshot = self
             .kept
@@ -108,7 +108,7 @@ impl Provider {
         })
     }
 
-    /// Hands the next reads to the state.
+    /// Submits queued reads to the replica, within the concurrency and rate limits.
     pub(super) fn read(&mut self, now: Time, out: &mut Vec<SyncOut>) {
         let may_go = |request: &FetchRequest| self.limiters.is_open(request.from.peer, now);
         while self.reading.len() < limits::READS

@@ -1,32 +1,34 @@
-//! What snapshots keep in memory beside the state, and the cap on it.
+//! The measurement of the memory that snapshots pin, and the limit on it.
 //!
-//! A snapshot costs nothing when it is cut, and a whole state once everything was written anew. So
-//! while entries are applied the state is asked now and then, in slices, what each snapshot has
-//! that the next newer one, or the state itself, has not: together that is what forgetting them all
-//! would free. Beyond the cap idle snapshots go, and no new one is cut. One that is fetched from
-//! stays, or a state larger than the cap could never be restored under load.
+//! A new snapshot costs nothing, but pins a whole copy of the state once every item has been
+//! overwritten. So while entries are applied, the provider periodically *weighs* its snapshots, in
+//! slices. A snapshot's weight is the bytes that it does not share with the next newer snapshot, or
+//! with the live state. The sum is the memory that dropping all snapshots would free.
+//!
+//! Above the limit, idle snapshots are dropped and no new one is taken. A snapshot that is being
+//! fetched stays, or a state larger than the limit could never be restored under load.
 
 use super::Provider;
 use crate::{cursor::Cursor, state_op::StateOp, sync::SyncOut, time::Time};
 
-/// How often snapshots are weighed within their TTL, at most.
+/// The most rounds of weighing per snapshot TTL.
 const ROUNDS: u32 = 5;
 
-/// Where weighing stands.
+/// The schedule for weighing snapshots.
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct Weighing {
-    /// When the next round begins; nothing if nothing was applied since the last one did.
+    /// When the next round starts, or `None` if nothing was applied since the last one started.
     due: Option<Time>,
     under_way: bool,
 }
 
 impl Provider {
-    /// Returns how many bytes snapshots keep in memory that the state does not, as last weighed.
+    /// Returns the bytes that only snapshots keep in memory, as last measured.
     pub fn pinned_bytes(&self) -> u64 {
         self.kept.values().map(|snapshot| snapshot.pinned).sum()
     }
 
-    /// Takes note that the state is at `applied`.
+    /// Schedules a round of weighing if the state, now at `applied`, has moved past a snapshot.
     #[inline]
     pub fn on_applied(&mut self, now: Time, applied: Cursor) {
         if self
@@ -40,7 +42,7 @@ impl Provider {
         }
     }
 
-    /// Takes a slice of weighing, with what the snapshot pins if it was the last one.
+    /// Handles a completed slice of weighing. `pinned` is set after a snapshot's last slice.
     pub fn on_weighed(
         &mut self,
         now: Time,

@@ -196,7 +196,7 @@ fn one_slice_of_hashing_and_one_of_freeing_are_under_way_at_a_time() {
             .count()
     };
     assert_eq!(hashes(out), 1);
-    // The one being hashed is forgotten: its last slice still has to come back.
+    // The snapshot is dropped while a hashing slice is still pending.
     peer.provider.forget(at(20), out);
     peer.provider.forget(at(21), out);
     assert_eq!(hashes(out), 1);
@@ -267,7 +267,7 @@ fn a_snapshot_dies_after_its_ttl_and_lives_on_by_fetches_that_were_served() {
     let mut peer = Peer::with(100, 20);
     for time in [9_000, 18_000, 27_000] {
         peer.fetch(ms(time), fetch(20, 0, 10)).unwrap();
-        // While it is read it does not die, however long that takes.
+        // A snapshot does not expire while a read is pending.
         assert_eq!(peer.provider.deadline(), None);
         peer.answer(ms(time), Some(b"chunk"));
         assert!(matches!(
@@ -323,7 +323,7 @@ fn the_number_of_snapshots_is_bounded_and_the_oldest_idle_one_goes() {
     for index in 0..limits::SNAPSHOTS as u64 {
         assert!(peer.keep(ms(index * 10), index + 1, 100));
     }
-    // All of them are fresh: a new one would only spoil what others fetch.
+    // No snapshot is idle, so none is evicted for a new one.
     assert!(!peer.keep(ms(100), 50, 100));
     assert!(marked(&peer.out, "provider.no_room"));
     // The first is in use, the second is not.
@@ -342,7 +342,7 @@ fn the_log_behind_the_oldest_live_snapshot_stays_pinned_until_it_is_forgotten() 
         let pinned = peer.provider.oldest_anchor();
         assert_eq!(pinned, Some(if time < 10_000 { at(20) } else { at(90) }));
     }
-    // The lead may judge that it costs too much log.
+    // The caller may drop a snapshot that pins too much log.
     peer.provider.forget(at(90), &mut peer.out);
     assert_eq!(peer.provider.oldest_anchor(), None);
 }
@@ -368,7 +368,7 @@ fn one_peers_fetches_are_bounded_and_do_not_crowd_out_others_or_the_state() {
     peer.out.clear();
     peer.provider.on_fetch(ms(1), other, &mut peer.out);
     assert!(sent(&peer.out).is_empty());
-    // The link to the greedy one ends: what it waits for is dropped.
+    // The queued fetches of the greedy peer are dropped with its link.
     peer.provider.on_peer_down(member(9).peer);
     peer.answer(ms(2), Some(b"chunk"));
     assert_eq!(ops(&peer.out).len(), 1);
@@ -391,7 +391,7 @@ fn forgetting_a_snapshot_refuses_the_fetches_that_wait_for_it() {
         1,
         "the one that was not handed to the state"
     );
-    // The others were asked of the state before: whatever it says is passed on.
+    // The other reads were already submitted, so their results are still sent.
     peer.answer(ms(2), Some(b"chunk"));
     peer.provider
         .on_read(ms(2), FetchId(1), None, &mut peer.out);
@@ -489,7 +489,7 @@ proptest! {
         }
     }
 
-    /// The provider answers every fetch as the plain rules say, and only what it serves counts.
+    /// The provider answers every fetch as a simple model does. Only served fetches extend a TTL.
     #[test]
     fn fetches_are_clamped_by_items_and_bytes_as_a_plain_model_says(
         len in prop_oneof![Just(0), 1_u64..5_000, Just(u64::MAX)],

@@ -21,7 +21,7 @@ struct Leader {
     requests: Requests,
     provider: Provider,
     voters: Vec<Member>,
-    /// When somebody asked last.
+    /// The time of the last request.
     asked: Time,
     out: Vec<SyncOut>,
 }
@@ -363,7 +363,7 @@ proptest! {
                 }
             }
             if marked(&leader.out, "requests.own_offer") {
-                // Everybody who waits is in the snapshot that was cut or re-used now.
+                // The new or reused snapshot names all waiting requesters.
                 let cut = leader.provider.anchors().last().unwrap();
                 prop_assert_eq!(cut, at(5 + step));
                 let mut waiting = leader.provider.waiting_at(cut);
@@ -420,7 +420,7 @@ fn whom_a_marker_without_room_names_is_told_to_ask_again() {
         let has_room = leader
             .provider
             .on_marker_applied(now, &applied, &mut leader.out);
-        // Those before it are just being restored from.
+        // The earlier snapshots are still in use.
         assert_eq!(has_room, usize::from(asks) < 2 + limits::SNAPSHOTS);
         if !has_room {
             leader.requests.refuse(&markers[0], &mut leader.out);

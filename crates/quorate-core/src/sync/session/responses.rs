@@ -17,7 +17,7 @@ use crate::{
 };
 
 impl Session {
-    /// Takes a chunk; passes it on to be verified if it answers a fetch of this session.
+    /// Handles a chunk, and submits it for verification if it answers a fetch of this session.
     pub fn on_chunk(
         &mut self,
         now: Time,
@@ -50,7 +50,7 @@ impl Session {
         }));
     }
 
-    /// Takes what the state says of a chunk.
+    /// Handles the result of verifying a chunk.
     pub fn on_verified(
         &mut self,
         now: Time,
@@ -62,7 +62,7 @@ impl Session {
         let Some(restore) = self.restore.as_mut() else {
             return;
         };
-        // Nothing to end: it was asked for an anchor that was left since.
+        // An unknown fetch belongs to an anchor that the session has abandoned.
         let Some((from, part, asked)) = restore.end(fetch) else {
             return;
         };
@@ -118,7 +118,7 @@ impl Session {
         self.advance(out);
     }
 
-    /// Takes a provider's refusal to serve a fetch.
+    /// Handles a provider's refusal to serve a fetch.
     pub fn on_fetch_refused(
         &mut self,
         now: Time,

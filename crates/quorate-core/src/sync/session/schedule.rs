@@ -1,6 +1,6 @@
 //! The session's scheduler, which chooses a snapshot, assigns fetches and repeats requests.
 
-use super::{Own, Phase, STEPS, Session};
+use super::{LocalData, Phase, STEPS, Session};
 use crate::{
     cursor::Cursor,
     event::GroupEvent,
@@ -16,9 +16,9 @@ use crate::{
 };
 
 impl Session {
-    /// Asks the leader for a snapshot, and again if nothing comes of it.
+    /// Requests a snapshot from the leader, and schedules a retry.
     pub(super) fn ask(&mut self, out: &mut Vec<SyncOut>) {
-        self.sources.pardon(self.now);
+        self.sources.shorten_backoffs(self.now);
         self.ask_at = Some(self.now.after(self.profile.request_timeout));
         if let Some(leader) = self.leader.filter(|leader| *leader != self.start.me) {
             out.push(SyncOut::Send {
@@ -32,7 +32,7 @@ impl Session {
         }
     }
 
-    /// Goes as far as what is known allows.
+    /// Advances the session as far as the current offers and answers allow.
     pub(super) fn advance(&mut self, out: &mut Vec<SyncOut>) {
         match self.phase {
             Phase::Asking | Phase::Choosing => self.choose(out),
@@ -48,7 +48,7 @@ impl Session {
     pub(super) fn choose(&mut self, out: &mut Vec<SyncOut>) {
         match self.best(None) {
             Some(choice) => self.begin(choice, out),
-            None if self.offers.is_hopeful() => self.enter(Phase::Choosing),
+            None if self.offers.has_candidates() => self.enter(Phase::Choosing),
             None => self.enter(Phase::Asking),
         }
     }
@@ -62,7 +62,7 @@ impl Session {
         self.offers.choose(self.now, self.leader, but, usable)
     }
 
-    /// Restores the snapshot chosen.
+    /// Starts restoring the chosen snapshot.
     pub(super) fn begin(&mut self, choice: Choice, out: &mut Vec<SyncOut>) {
         let Choice {
             anchor,
@@ -70,7 +70,7 @@ impl Session {
             confirmed,
             providers,
         } = choice;
-        for (member, other) in self.offers.who_spoke(anchor) {
+        for (member, other) in self.offers.offers_at(anchor) {
             if other != meta && !self.profile.one_source {
                 let peer = member.peer;
                 out.push(SyncOut::Event(GroupEvent::Diverged { anchor, peer }));
@@ -81,8 +81,8 @@ impl Session {
         if self.is_worth_sharing(meta) {
             out.push(SyncOut::Announce(restore.holds()));
         }
-        if self.own == Own::Familiar {
-            restore.look_first();
+        if self.own == LocalData::Hashed {
+            restore.start_with_outlines();
         }
         self.restore = Some(restore);
         self.enter(Phase::Fetching);
@@ -110,14 +110,15 @@ impl Session {
         self.fetch(out);
     }
 
-    /// Tells whether a snapshot is more than one fetch brings, and the same for everybody.
+    /// Returns true if a swarm can help: the snapshot exceeds one fetch and is identical on all
+    /// providers.
     pub(super) fn is_worth_sharing(&self, meta: SnapshotMeta) -> bool {
         let profile = &self.profile;
         let large = meta.items > profile.batch_items || meta.bytes > profile.batch_bytes;
         large && !profile.one_source
     }
 
-    /// Looks whether the present anchor is still the one to restore.
+    /// Updates the confirmation of the current snapshot, and switches to another one if needed.
     pub(super) fn reconsider(&mut self, out: &mut Vec<SyncOut>) {
         let Some(restore) = self.restore.as_mut() else {
             return;
@@ -133,7 +134,7 @@ impl Session {
             out.push(SyncOut::Mark("session.confirmed_later"));
         }
         let untouched = restore.verified() == 0 && !restore.confirmed;
-        let fed = self.is_fed();
+        let fed = self.can_progress();
         let better = |choice: &Choice| !fed || (untouched && choice.confirmed);
         if let Some(choice) = self.best(Some(anchor)).filter(better) {
             out.push(SyncOut::Mark("session.moved_to_another_anchor"));
@@ -141,20 +142,22 @@ impl Session {
         }
     }
 
-    /// Tells whether anybody may still bring parts of the chosen snapshot.
-    pub(super) fn is_fed(&self) -> bool {
+    /// Returns true if the chosen snapshot is complete, or a provider may still deliver parts of
+    /// it.
+    pub(super) fn can_progress(&self) -> bool {
         let usable = |member| {
             self.sources
                 .get(member)
                 .is_some_and(|s| s.is_usable(self.now))
         };
         self.restore.as_ref().is_some_and(|restore| {
-            let mut providers = self.offers.who_state(restore.anchor, restore.meta);
+            let mut providers = self.offers.providers_of(restore.anchor, restore.meta);
             restore.is_complete() || restore.is_waiting() || providers.any(usable)
         })
     }
 
-    /// Hands out work; installs when there is none left; asks again when nobody can do it.
+    /// Assigns fetches. Installs the snapshot once it is complete, and requests a new one if no
+    /// provider is left.
     pub(super) fn fetch(&mut self, out: &mut Vec<SyncOut>) {
         let Some(restore) = self.restore.as_mut() else {
             return;
@@ -165,12 +168,12 @@ impl Session {
                 session: self.start.session,
             }));
         }
-        if matches!(self.own, Own::Gathering(_)) {
+        if matches!(self.own, LocalData::Gathering(_)) {
             return;
         }
         let providers: Vec<Member> = self
             .offers
-            .who_state(restore.anchor, restore.meta)
+            .providers_of(restore.anchor, restore.meta)
             .filter(|member| restore.swarm.holds(*member).is_none())
             .chain(restore.swarm.members())
             .collect();
@@ -184,13 +187,13 @@ impl Session {
         };
         let next = &mut self.next_fetch;
         restore.schedule(self.now, &around, &mut self.sources, next, out);
-        if !self.is_fed() && self.ask_at.is_none() {
+        if !self.can_progress() && self.ask_at.is_none() {
             out.push(SyncOut::Mark("session.no_source_remains"));
             self.ask(out);
         }
     }
 
-    /// Asks the leader about anchors it has said nothing of.
+    /// Asks the leader to authorize the anchors that it has not ruled on.
     pub(super) fn question(&mut self, out: &mut Vec<SyncOut>) {
         let Some(leader) = self.leader else {
             return;

@@ -69,7 +69,7 @@ fn no_anchor_is_used_without_the_leaders_permission() {
     rig.authorized(0, 20, 2, false);
     rig.pass(5_000);
     assert_eq!((rig.started(), rig.questions().len()), (vec![], 2));
-    // Another leader may see it otherwise.
+    // Another leader may answer differently.
     rig.lead(1, 3);
     assert_eq!(rig.questions().last(), Some(&(member(1), at(20))));
     rig.authorized(1, 20, 3, true);
@@ -193,7 +193,7 @@ fn a_majority_against_the_leaders_word_is_believed_and_reported() {
         [StateOp::Restore { digest: d, .. }, StateOp::Gather { .. }] if *d == digest(2)
     ));
     rig.out.clear();
-    // What came may be found again; here nothing is.
+    // The received parts could be reused, but none matches here.
     let (session, now) = (&mut rig.session, rig.now);
     session.on_gathered(now, false, false, &mut rig.out);
     let asked = rig.asked();
@@ -245,7 +245,7 @@ fn progress_is_not_thrown_away_for_a_newer_offer() {
     }
     assert!(rig.started().is_empty());
     assert_eq!(rig.session.anchor(), Some(at(20)));
-    // Only when nobody serves it any more is it left.
+    // The session leaves the anchor only when no provider serves it.
     for a in asked.iter().skip(1).chain(&rig.asked()) {
         rig.refuse(*a, Refusal::UnknownAnchor);
     }
@@ -301,7 +301,7 @@ fn when_the_tail_behind_the_anchor_is_gone_it_moves_to_a_newer_anchor() {
     rig.offer(0, 30, 2);
     rig.offer(1, 30, 2);
     assert_eq!(rig.started(), vec![(at(30), true)]);
-    // The leader's word has the same effect, and another offered anchor is taken at once.
+    // The leader's refusal has the same effect, and the session moves to another offer at once.
     rig.authorize(40);
     rig.offer(0, 40, 3);
     rig.offer(1, 40, 3);

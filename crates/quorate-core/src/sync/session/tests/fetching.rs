@@ -199,7 +199,7 @@ fn a_provider_whose_chunk_is_wrong_is_named_and_set_aside_but_not_for_ever() {
         },
     );
     assert_eq!(rig.backoffs(), vec![(member(3), Refusal::WrongChunk)]);
-    // A new offer does not wash it clean.
+    // A new offer does not end the backoff for a wrong chunk.
     rig.offer(3, 20, 1);
     let others: Vec<Asked> = asked.into_iter().filter(|a| a.to != member(3)).collect();
     rig.answer(others[0], others[0].end);
@@ -273,7 +273,7 @@ fn what_a_slow_provider_owes_is_asked_of_an_idle_one() {
         taken.iter().any(|a| a.to == member(2) && stolen(a)),
         "{taken:?}"
     );
-    // The slow one answers after all: the double brings nothing and harms nothing.
+    // The slow provider answers after all. Its duplicate changes nothing.
     rig.answer(owed[0], owed[0].end);
     let double = taken.iter().find(|a| a.start == owed[0].start).copied();
     if let Some(double) = double {
@@ -303,7 +303,7 @@ fn a_new_leader_is_asked_about_the_anchor_while_fetching_goes_on() {
     open.extend(rig.asked());
     rig.pass(2_000);
     assert!(rig.questions().is_empty());
-    // No answer of the next leader is waited for: an anchor once permitted is committed.
+    // The session does not wait for the next leader, because an authorized anchor is committed.
     rig.lead(2, 4);
     rig.session.on_leader(rig.now, None, Term(5), &mut rig.out);
     open.extend(rig.asked());
@@ -340,8 +340,8 @@ fn parts_that_do_not_make_the_digest_begin_all_again_without_those_who_stated_it
     assert_eq!(rig.started(), vec![(at(30), true)], "suspicion ends");
 }
 
-/// Two slow providers that were asked in turn for a range of which the first half was there
-/// already kept each other's second half "under way" for ever.
+/// Two slow providers must not be asked in turn for a range whose first half has already arrived,
+/// or its second half would stay in flight for ever.
 #[test]
 fn a_double_is_asked_only_for_what_is_still_missing() {
     let mut rig = Rig::new();

@@ -49,7 +49,7 @@ fn trouble(peers: usize) -> impl Strategy<Value = Trouble> {
     ]
 }
 
-/// A group in which the first peer is honest and the others are as they are.
+/// Generates a group whose first peer is honest and whose other peers are arbitrary.
 fn plan() -> impl Strategy<Value = Plan> {
     (0_usize..5).prop_flat_map(|others| {
         let items = prop_oneof![Just(0_u64), Just(1), 2_u64..300, 300_u64..2_500];
@@ -159,7 +159,7 @@ fn when_all_snapshots_expire_in_mid_fetch_it_asks_again_and_completes() {
     assert_eq!(world.restores, 2);
 }
 
-/// The table of phases is what happens, no more and no less.
+/// The table of phase transitions lists exactly the transitions that occur.
 #[test]
 fn every_step_of_the_table_is_taken() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
@@ -173,7 +173,8 @@ fn every_step_of_the_table_is_taken() {
     assert_eq!(taken, STEPS.iter().copied().collect());
 }
 
-/// Four offer and send nothing, and the first fetch at the leader, who is asked last, is lost.
+/// Four providers offer and send nothing, and the first fetch from the leader, which is asked last,
+/// is lost.
 #[test]
 fn who_sends_nothing_does_not_keep_a_session_from_the_one_who_does() {
     let peer = |(delay, bulk, loss, doubled), kind, lag| PeerPlan {

@@ -1,4 +1,4 @@
-//! A session alone, with everybody else played by the test.
+//! A test rig for one session, in which the test plays all other peers.
 
 use std::time::Duration;
 
@@ -174,7 +174,7 @@ impl Rig {
             .on_fetch_refused(now, asked.to, named, reason, &mut self.out);
     }
 
-    /// Answers everything that is asked, by whomever, until the session installs.
+    /// Answers all fetches until the session installs.
     pub(super) fn finish(&mut self, mut asked: Vec<Asked>) {
         for _ in 0..10_000 {
             let Some(next) = asked.pop() else { break };

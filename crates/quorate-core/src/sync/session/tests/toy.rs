@@ -1,8 +1,7 @@
-//! A state of the test's own: what its snapshots look like, and how chunks of them are verified.
+//! A toy state, with its own snapshot format and chunk verification.
 //!
-//! It shares nothing with the session but the contract: leaves with boundaries that nobody chose,
-//! some too large for one chunk, some items with values in pieces; what is kept is a plain list of
-//! booleans per rank.
+//! The toy shares only the contract with the session. Its leaves have arbitrary boundaries, some
+//! leaves exceed one chunk, and some values come in pieces. It counts how often each rank is kept.
 
 use std::collections::BTreeSet;
 
@@ -63,7 +62,8 @@ enum Body {
     Outline { start: u64, end: u64 },
 }
 
-/// Ranks from which on an outline tells of nodes and not of leaves, and about how many each has.
+/// The width from which an outline lists inner nodes instead of leaves, and about how many ranks
+/// each node has.
 const WIDE: u64 = 120;
 const NODE: u64 = 40;
 
@@ -86,7 +86,7 @@ pub(super) fn read(
         }
         Part::Piece { .. } => return None,
         Part::Items { start, .. } | Part::Outline { start, .. } if start >= len => return None,
-        // The last node may be cut off: what is behind it is asked for again.
+        // The last node may be omitted. The session then requests the rest again.
         Part::Outline { start, end, .. } => Body::Outline {
             start: leaf(start, len).0,
             end: leaf(end.min(start + 400 * (1 + generous)) - 1, len).1,
@@ -156,7 +156,7 @@ impl Assembly {
         self.kept.iter().all(|times| *times == 1) && self.pieces.len() as u64 == wanted
     }
 
-    /// Keeps what is new of a chunk. What is neither new nor what was asked for is wrong.
+    /// Keeps a chunk's new data. A chunk that is neither new nor requested is wrong.
     pub(super) fn verify(&mut self, part: Part, chunk: &[u8]) -> Verdict {
         let wrong = |reason| Verdict::Wrong { reason };
         let Ok(chunk) = postcard::from_bytes::<Chunk>(chunk) else {
@@ -213,7 +213,7 @@ impl Assembly {
         }
     }
 
-    /// Keeps what is here of a range, and says where to look on.
+    /// Reuses the local data in a range, and lists the nodes and leaves that differ.
     fn look_at(&mut self, start: u64, end: u64) -> Verdict {
         let least = if end - start > WIDE { NODE } else { 1 };
         let (mut here, mut nodes, mut leaves) = (Vec::new(), Vec::new(), Vec::new());
@@ -275,7 +275,7 @@ impl Assembly {
                 let (start, end) = leaf(rank, self.len());
                 self.keep_leaves(start, end)
             }
-            // Also of what is known: it says where to go on.
+            // A known part also reports the resume point.
             Some(missing) => kept((rank, rank), Some((rank, missing * STEP)), Vec::new()),
         }
     }

@@ -1,7 +1,7 @@
 //! A session among real providers and a real leader's requests, over links that misbehave.
 //!
-//! Everything happens in one queue by model time. What the session asks is checked as it asks it;
-//! the state is a toy that counts what was verified.
+//! All events run in one queue, ordered by simulated time. Each request is checked when the session
+//! makes it. The state is a toy that counts the verified items.
 
 mod links;
 
@@ -33,15 +33,15 @@ use crate::{
 pub(super) const ME: u8 = 99;
 const NAME: SessionId = SessionId(7);
 
-/// One run: who is there, and what goes wrong until when.
+/// The plan of one run: its peers and its faults.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) items: u64,
     pub(super) batch: u64,
     pub(super) peers: Vec<PeerPlan>,
-    /// At which millisecond what happens.
+    /// The faults, each with its time in milliseconds.
     pub(super) troubles: Vec<(u64, Trouble)>,
-    /// From when on nothing new goes wrong.
+    /// The time after which no new fault occurs.
     pub(super) calm: u64,
     pub(super) seed: u64,
 }
@@ -52,7 +52,7 @@ pub(super) struct PeerPlan {
     pub(super) delay: u64,
     /// How much longer a chunk takes.
     pub(super) bulk: u64,
-    /// Of a hundred messages, how many are lost until it is calm, and how many come twice.
+    /// The percentages of messages that are lost (until `calm`) and duplicated.
     pub(super) loss: u64,
     pub(super) doubled: u64,
     pub(super) kind: Kind,
@@ -65,11 +65,11 @@ pub(super) struct PeerPlan {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
     Honest,
-    /// Every other chunk is of something else.
+    /// Every second chunk belongs to another snapshot.
     Liar,
-    /// Every chunk is the first one it ever sent: true, and never what was asked for.
+    /// The provider always repeats its first chunk, which is valid but not the requested one.
     Parrot,
-    /// No chunk ever leaves it.
+    /// The provider never sends a chunk.
     Silent,
 }
 
@@ -82,7 +82,7 @@ pub(super) enum Trouble {
     ExpireAll,
     Commits(bool),
     StagingLost,
-    /// The leader prunes what follows every anchor.
+    /// The leader compacts the entries after every anchor.
     Pruned,
     InstallFails,
 }
@@ -135,7 +135,7 @@ impl World {
     pub(super) fn new(plan: Plan) -> Self {
         let profile = GroupProfile {
             batch_items: plan.batch,
-            // Toys are small: this is slow.
+            // This rate is slow even for the small toy states.
             catch_up_rate: plan.seed.is_multiple_of(3).then_some(64 << 10),
             serve_rate: plan.seed.is_multiple_of(5).then_some(64 << 10),
             ..GroupProfile::lan()
@@ -144,7 +144,7 @@ impl World {
             session: NAME,
             genesis: GenesisId([3; 16]),
             me: member(ME),
-            // Half of them have something that they find again.
+            // Half of the runs have local data to reuse.
             have: Cursor::new(Term(1), Index(plan.seed % 2)).max(Cursor::ZERO),
             leader: Some(member(0)),
             term: Term(2),
@@ -248,7 +248,7 @@ impl World {
         if let Some(leader) = self.leader
             && self.requests.deadline().is_some_and(|at| at <= self.now)
         {
-            // Writes go on: whatever is cut, is cut somewhere else.
+            // Writes continue, so each snapshot has a new anchor.
             self.last += 1;
             let applied = Cursor::new(self.term, Index(self.last));
             self.committed.insert(applied);
@@ -560,7 +560,7 @@ impl World {
         }
     }
 
-    /// Gives the session an input and does what it wants.
+    /// Gives the session an input and executes its outputs.
     fn own(&mut self, input: impl FnOnce(&mut Session, Time, &mut Vec<SyncOut>)) {
         let mut out = Vec::new();
         input(&mut self.session, self.now, &mut out);

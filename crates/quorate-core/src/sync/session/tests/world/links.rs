@@ -1,5 +1,4 @@
-//! What the parts push, carried over links that lose, double and delay it; and what a session asks,
-//! checked as it asks it.
+//! Links that lose, duplicate and delay messages, and the checks on a session's requests.
 
 use std::time::Duration;
 
@@ -41,7 +40,7 @@ impl World {
                     self.marks.insert(mark);
                 }
                 SyncOut::Event(_) | SyncOut::StageFrom(_) => {}
-                // Nobody else is late here.
+                // This model has no other lagging peer.
                 SyncOut::Announce(_) => {}
                 other => panic!("not a session's: {other:?}"),
             }
