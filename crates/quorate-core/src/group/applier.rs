@@ -24,26 +24,26 @@ use crate::{
     versions::Versions,
 };
 
-/// How far the state is.
+/// The state machine's progress through the log.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Applier {
     /// The last cursor the state has applied.
     pub(crate) applied: Cursor,
-    /// The last cursor that was handed to it.
+    /// The last cursor that was passed to the state machine.
     handed: Cursor,
-    /// How many bytes of entries were handed over.
+    /// The total bytes of entries passed to the state machine.
     bytes_handed: u64,
-    /// Batches handed over and not answered.
+    /// The number of submitted batches that are not answered yet.
     under_way: usize,
-    /// The version of the state machine after what was handed over.
+    /// The active state machine version after `handed`.
     version: u32,
     /// The versions that can be run here.
     versions: Versions,
     /// Whether the next entry is a command of a version that cannot be run here.
     stuck: bool,
-    /// Up to where the log was searched for an upgrade that leads on from there.
+    /// The index up to which a stuck applier has searched for an upgrade to a supported version.
     searched: Index,
-    /// Whether there is one: what comes after it can be run here, if another state leads there.
+    /// Whether that search found one. A snapshot from after the upgrade would let this peer resume.
     passed_over: bool,
     /// Items in the state.
     pub(crate) items: u64,
@@ -52,7 +52,7 @@ pub(crate) struct Applier {
     planted: Planted,
 }
 
-/// Batches the state may have before it has answered one: one to work on, one to go on with.
+/// The most unanswered batches: one being applied, and one queued.
 const AHEAD: usize = 2;
 
 impl Applier {
@@ -74,7 +74,7 @@ impl Applier {
         }
     }
 
-    /// Hands over the next batch; returns false if there is none, or the state is busy.
+    /// Submits the next batch. Returns `None` if there is none, or the state machine is busy.
     ///
     /// A marker at the end of the batch is returned with its cursor.
     pub(crate) fn submit_committed(
@@ -99,7 +99,7 @@ impl Applier {
         if entries.is_empty() {
             return None;
         }
-        // Mostly there is no marker, nor anything else that a batch would be cut at.
+        // Most batches are plain, and need no search for a marker.
         let marked = if entries.are_plain() {
             0
         } else {
@@ -173,8 +173,8 @@ impl Applier {
         out.event(GroupEvent::CannotRun { version, runs });
     }
 
-    /// Looks in what was committed since for an upgrade to a version that can be run here, if the
-    /// state has got stuck before it.
+    /// If the applier is stuck, searches the newly committed entries for an upgrade to a supported
+    /// version.
     pub(crate) fn look_ahead(&mut self, raft: &Raft) {
         if !self.stuck || self.passed_over || self.searched >= raft.commit() {
             return;
@@ -192,12 +192,12 @@ impl Applier {
         self.searched = commit;
     }
 
-    /// Tells whether the log goes on with commands that can be run here, behind some that cannot.
+    /// Returns true if the applier is stuck, but a later upgrade leads to a supported version.
     pub(crate) fn is_passed_over(&self) -> bool {
         self.passed_over
     }
 
-    /// Takes note of an applied batch.
+    /// Records an applied batch.
     pub(crate) fn applied(&mut self, last: Cursor, items: u64, bytes: u64) {
         self.under_way = self.under_way.saturating_sub(1);
         self.applied = last;
@@ -205,7 +205,7 @@ impl Applier {
         self.bytes = bytes;
     }
 
-    /// Takes note of a snapshot that replaced the state.
+    /// Resets the applier to a snapshot that replaced the state.
     pub(crate) fn installed(&mut self, anchor: Cursor, version: u32, items: u64, bytes: u64) {
         *self = Self {
             applied: anchor,
@@ -218,7 +218,7 @@ impl Applier {
         };
     }
 
-    /// Returns the version of the state machine after what was handed over.
+    /// Returns the active state machine version after the last submitted entry.
     pub(crate) fn version(&self) -> u32 {
         self.version
     }
@@ -233,19 +233,19 @@ impl Applier {
         self.stuck
     }
 
-    /// Returns how many bytes of entries were handed over, since the state began.
+    /// Returns the total bytes of entries passed to the state machine since it was started.
     pub(crate) fn bytes_handed(&self) -> u64 {
         self.bytes_handed
     }
 
-    /// Returns the last cursor that was handed over.
+    /// Returns the last cursor that was passed to the state machine.
     pub(crate) fn handed(&self) -> Cursor {
         self.handed
     }
 }
 
 impl Group {
-    /// Hands over what the state has room for.
+    /// Submits committed entries until the state machine is busy, and handles their markers.
     pub(super) fn feed_state(&mut self, now: Now, out: &mut Outbox) {
         while let Some(raft) = &self.raft {
             if self.state_sync.is_installing() || self.awaits_checkpoint() || self.is_diverged() {

@@ -31,14 +31,14 @@ use crate::{
 #[derive(Clone, Hash, Debug)]
 pub(super) struct CatchUp {
     pub(super) session: Session,
-    /// How far the log matched the leader's when it began.
+    /// The match index when the catch-up started.
     matched: Index,
-    /// Whether what follows the anchor cannot be had before the state is in place.
+    /// Whether the entries after the anchor are unavailable until the install has finished.
     tail_gone: bool,
 }
 
 impl Group {
-    /// Takes a message for the session here; gives back any other.
+    /// Passes a message to the local session. Other kinds of message are ignored.
     pub(super) fn on_session_message(
         &mut self,
         now: Time,
@@ -99,7 +99,7 @@ impl Group {
         }
     }
 
-    /// Takes a chunk for the session here.
+    /// Passes a chunk to the local session.
     pub(crate) fn on_chunk(&mut self, now: Now, from: Member, chunk: BulkChunk, out: &mut Outbox) {
         let BulkChunk {
             address,
@@ -166,7 +166,8 @@ impl Group {
         self.stand_at(now, *restored, out);
     }
 
-    /// What follows when another state takes the place of the one here.
+    /// Updates the applier, Raft and the history status after a snapshot or checkpoint has replaced
+    /// the state.
     pub(super) fn stand_at(&mut self, now: Now, restored: Restored, out: &mut Outbox) {
         let Some(raft) = &mut self.raft else { return };
         let Restored {
@@ -180,7 +181,7 @@ impl Group {
         self.applier.installed(anchor, version, items, bytes);
         raft.note_version(anchor.index, version, out);
         if anchor.index < raft.log().base().index {
-            // The log begins later: another state is needed, at a later anchor.
+            // The log starts after this anchor, so a newer snapshot is needed.
             out.mark("install.below_the_log");
             self.state_sync.session = None;
         }
@@ -189,7 +190,7 @@ impl Group {
         self.on_history_status(now, fate, out);
     }
 
-    /// Starts, moves on and ends the catch-up as the consensus asks for it.
+    /// Starts, advances or ends the catch-up according to Raft's state.
     pub(super) fn follow_sync(&mut self, now: Now, out: &mut Outbox) {
         let awaits_checkpoint = self.awaits_checkpoint();
         let (diverged, outvoted) = (self.is_diverged(), self.is_outvoted());
@@ -203,19 +204,19 @@ impl Group {
         }
         self.state_sync.was_leader = leads;
         self.applier.look_ahead(raft);
-        // The log cannot bring the state here on: it begins later, or with what cannot be run here,
-        // or the state is the wrong one.
+        // The log cannot advance the local state if the state is outvoted, the log starts too late,
+        // or the next commands have an unsupported version.
         let begins_late = outvoted
             || self.applier.handed().index < raft.log().base().index
             || self.applier.is_passed_over();
-        // Who waits for a checkpoint has no state either, and may wait for good: for one of a newer
-        // program, say.
+        // A peer that is loading a checkpoint has no state either. It may wait for ever, for
+        // example if a newer binary wrote the checkpoint.
         let lacks = begins_late || awaits_checkpoint || self.state_sync.divergence.contradicted;
         raft.note_lack(now.time, lacks, begins_late && !awaits_checkpoint);
         if let Some(behind) = raft.take_behind() {
             self.on_behind(now, behind.first, out);
         } else if begins_late && !awaits_checkpoint && !leads {
-            // What was restored may be of before the upgrade that this program needs.
+            // The restored snapshot may predate the upgrade that this binary needs.
             let ended = |one: &CatchUp| one.session.phase() == Phase::Following;
             if self.state_sync.session.as_ref().is_none_or(ended) {
                 self.start_session(now);
@@ -225,7 +226,7 @@ impl Group {
         self.carry_out(out);
     }
 
-    /// The leader no longer has what is needed here.
+    /// Handles the leader's report that it has compacted entries that this peer needs.
     fn on_behind(&mut self, now: Now, first: Index, out: &mut Outbox) {
         match &mut self.state_sync.session {
             None => self.start_session(now),
@@ -243,9 +244,9 @@ impl Group {
                     session.on_staging_lost(now.time, &mut self.state_sync.effects);
                 }
                 (Phase::Installing, Some(anchor)) if *tail_gone || first > anchor.index.next() => {
-                    // What follows is gone there, or more than can be staged here. Asking for it
-                    // would come to the same at once, and so on; what is missing then shows when
-                    // the state is in place.
+                    // The leader has compacted the entries after the anchor, or they exceed the
+                    // staging limit. Asking again would fail at once, in a loop. Any gap is
+                    // detected after the install.
                     *tail_gone = true;
                     out.mark("install.tail_gone");
                 }
@@ -263,7 +264,7 @@ impl Group {
         let (Some(raft), Some(genesis)) = (&self.raft, self.genesis) else {
             return;
         };
-        // A state from before the log's start would leave a gap: it is as good as none.
+        // A snapshot from before the log's base would leave a gap, so it is useless.
         let (base, applied) = (raft.log().base(), self.applier.applied);
         let have = if applied.index < base.index {
             Cursor::new(base.term, base.index.previous())
@@ -288,7 +289,7 @@ impl Group {
         });
     }
 
-    /// Tells the session who leads, and ends it when there is nothing to catch up with any more.
+    /// Tells the session of the current leader, and ends the session once this peer has caught up.
     fn follow_session(&mut self, now: Now, out: &mut Outbox) {
         let (
             Some(raft),
@@ -334,7 +335,7 @@ impl Group {
         }
     }
 
-    /// Has the restored snapshot put in place, unless the state has passed its anchor meanwhile.
+    /// Installs the restored snapshot, unless the state has reached its anchor meanwhile.
     pub(super) fn install(&mut self, session: SessionId, out: &mut Outbox) {
         let handed = self.applier.handed().index;
         let Some(CatchUp {
@@ -359,7 +360,7 @@ impl Group {
         }
     }
 
-    /// Returns what a catch-up here looks like.
+    /// Returns the status of the current catch-up, if any.
     pub(super) fn session_view(&self) -> Option<SessionView> {
         let CatchUp { session, .. } = self.state_sync.session.as_ref()?;
         let progress = session.progress();
@@ -377,9 +378,9 @@ impl Group {
     }
 }
 
-/// Tells whether the state here follows the log of the leader.
+/// Returns true if the local state has caught up with the leader's log.
 ///
-/// A state that cannot follow is as far as it will ever be, unless another one leads further.
+/// A stuck applier counts as caught up, unless a later snapshot could get it further.
 fn is_followed(raft: &Raft, applier: &Applier) -> bool {
     let stays = applier.is_stuck() && !applier.is_passed_over();
     raft.leader().is_some()

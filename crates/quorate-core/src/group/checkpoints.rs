@@ -37,33 +37,33 @@ use crate::{
     time::{Now, Time},
 };
 
-/// How long a peer waits before it tries again to write a checkpoint; each time twice as long.
+/// The first delay before a failed checkpoint is retried. The delay doubles with each failure.
 ///
-/// On a disk that is almost full each try takes the space that the log would have had.
+/// On an almost full disk, each attempt uses space that the log needs.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// How often that wait doubles: up to a minute.
+/// The most doublings of [`RETRY`], which give about a minute.
 const DOUBLINGS: u32 = 6;
 
-/// Why a group is poisoned whose log and checkpoint contradict each other.
+/// The poison reason when the log contradicts the checkpoint.
 const CHECKPOINT: &str = "this leader's log contradicts its own checkpoint";
 
 /// The checkpoints of one group.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Checkpoints {
-    /// Where the two latest were cut, the older one first; zero where there is none.
+    /// The cursors of the two latest checkpoints, older first. Zero means no checkpoint.
     kept: [Cursor; 2],
-    /// Where the one was cut that is being written.
+    /// The cursor of the checkpoint that is being written.
     writing: Option<Cursor>,
-    /// When the last one was cut, or the state began, and how many bytes it had been handed then.
+    /// The time and the applier's byte count when the last checkpoint, or the state, was started.
     since: (Time, u64),
-    /// When to try again, if one could not be written.
+    /// When to retry after a failed checkpoint.
     retry_at: Option<Time>,
-    /// How many in a row could not be written.
+    /// The number of consecutive failed checkpoints.
     given_up: u32,
     asked: Vec<Asked>,
-    /// From where on the next one is due whatever the policy's limits say: the log is in the way of
-    /// others on the disk, and too long to be written once more, or a checkpoint is damaged.
+    /// The index from which a checkpoint is due regardless of the policy's limits. It is set if a
+    /// checkpoint is corrupt, or if the log pins shared disk space and is too large to rewrite.
     wanted: Option<Index>,
     pub(super) compaction: Compaction,
 }
@@ -73,12 +73,12 @@ pub(crate) struct Checkpoints {
 struct Asked {
     request: RequestId,
     deadline: Time,
-    /// What had been applied when it asked.
+    /// The applied index at the time of the request.
     applied: Index,
 }
 
 impl Checkpoints {
-    /// Returns where the two latest were cut, the older one first.
+    /// Returns the cursors of the two latest checkpoints, older first.
     pub(crate) fn kept(&self) -> [Cursor; 2] {
         self.kept
     }
@@ -98,7 +98,7 @@ impl Checkpoints {
         self.given_up
     }
 
-    /// Forgets those of a history that is left or begins anew; clients go on waiting.
+    /// Resets the checkpoints when the history or its state is discarded. Requests keep waiting.
     pub(super) fn forget(&mut self) {
         *self = Self {
             asked: std::mem::take(&mut self.asked),
@@ -106,7 +106,7 @@ impl Checkpoints {
         };
     }
 
-    /// Answers everybody who waits.
+    /// Answers all pending requests with `Closed`.
     pub(super) fn close(&mut self, out: &mut Outbox) {
         for asked in self.asked.drain(..) {
             out.reply(asked.request, Reply::Closed);
@@ -133,12 +133,12 @@ impl Checkpoints {
             || policy.interval.is_some_and(late)
     }
 
-    /// Takes note that a state is kept or being so, as it was at `index`.
+    /// Clears `wanted` if the checkpoint at `index`, durable or in progress, satisfies it.
     fn reach(&mut self, index: Index) {
         self.wanted = self.wanted.filter(|from| *from > index);
     }
 
-    /// Tells those who waited for what is now kept.
+    /// Answers the requests that the checkpoint at `anchor` covers, with its success or failure.
     fn answer(&mut self, kept: bool, anchor: Cursor, out: &mut Outbox) {
         self.asked.retain(|asked| {
             let answered = asked.applied <= anchor.index;
@@ -155,12 +155,12 @@ impl Checkpoints {
 }
 
 impl Group {
-    /// Tells whether nobody knows yet from where the state here goes on.
+    /// Returns true while the replica is loading its checkpoint, so the applied index is unknown.
     pub(super) fn awaits_checkpoint(&self) -> bool {
         self.profile.checkpoints.is_some() && !self.begun
     }
 
-    /// Takes the wish of a client that the state here be kept.
+    /// Handles a client's request for a checkpoint.
     pub(super) fn ask_for_checkpoint(
         &mut self,
         request: RequestId,
@@ -179,7 +179,7 @@ impl Group {
         } else if self.checkpoints.asked.len() >= limits::ADMIN_REQUESTS {
             out.reply(request, Reply::Busy);
         } else {
-            // Whoever asks may have made room.
+            // Retry at once, because the operator may have freed space.
             self.checkpoints.retry_at = None;
             self.checkpoints.asked.push(Asked {
                 request,
@@ -189,13 +189,14 @@ impl Group {
         }
     }
 
-    /// Has the state kept as soon as it can be, so that the log need not go back so far.
+    /// Requests a checkpoint as soon as possible, so that the log can be compacted.
     pub(crate) fn want_checkpoint(&mut self, out: &mut Outbox) {
         out.mark("checkpoint.wanted_for_a_long_log");
         self.checkpoints.wanted = Some(Index(0));
     }
 
-    /// Has the state kept once it is where a checkpoint was cut that could not be taken.
+    /// Requests a checkpoint for when the state reaches the index of one that was skipped at
+    /// startup.
     pub(super) fn replace_checkpoint(&mut self, stepped_over: Index, out: &mut Outbox) {
         if stepped_over > Index(0) {
             out.mark("checkpoint.wanted_for_a_damaged_one");
@@ -203,7 +204,7 @@ impl Group {
         }
     }
 
-    /// Has the state kept if that is due.
+    /// Starts a checkpoint if one is due.
     pub(super) fn maybe_checkpoint(&mut self, now: Now, out: &mut Outbox) {
         let Some(policy) = self.profile.checkpoints else {
             return;
@@ -230,7 +231,7 @@ impl Group {
         }
     }
 
-    /// Tells whether there is a state that is not kept, and nothing against keeping it now.
+    /// Returns true if a new checkpoint would be useful and can be started now.
     fn may_checkpoint(&self) -> bool {
         let Checkpoints {
             kept,
@@ -262,7 +263,7 @@ impl Group {
         first.unwrap_or(Time::NEVER)
     }
 
-    /// Does what is due; whether a checkpoint is, is looked at when the group settles.
+    /// Ends the retry delay and expires requests. A due checkpoint starts when the group settles.
     pub(super) fn tick_checkpoints(&mut self, now: Time, out: &mut Outbox) {
         let checkpoints = &mut self.checkpoints;
         checkpoints.retry_at = checkpoints.retry_at.filter(|at| *at > now);
@@ -275,7 +276,7 @@ impl Group {
         });
     }
 
-    /// Takes the news that a checkpoint is kept, or that it was given up.
+    /// Handles a completed or failed checkpoint.
     pub(super) fn on_checkpointed(
         &mut self,
         now: Now,
@@ -315,7 +316,8 @@ impl Group {
         self.compact_log(out);
     }
 
-    /// Takes note that the state is one that is kept itself, where checkpoints are.
+    /// Records a loaded checkpoint or an installed snapshot as the only checkpoint, if checkpoints
+    /// are enabled.
     pub(super) fn on_checkpoint_durable(&mut self, now: Now, anchor: Cursor, out: &mut Outbox) {
         if self.profile.checkpoints.is_some() {
             let checkpoints = &mut self.checkpoints;
@@ -328,7 +330,7 @@ impl Group {
         }
     }
 
-    /// Takes the news that the state of the history stands, as a checkpoint held it or empty.
+    /// Handles the replica's report that it has loaded a checkpoint or started empty.
     pub(super) fn on_begun(&mut self, now: Now, restored: Option<Box<Restored>>, out: &mut Outbox) {
         self.begun = true;
         self.checkpoints.since.0 = now.time;
@@ -341,15 +343,15 @@ impl Group {
             return;
         }
         out.mark("checkpoint.taken_up");
-        // Markers up to there are nobody's any more.
+        // No requester waits for the markers up to this index any more.
         let commit = raft.commit();
         self.state_sync.started_at(commit);
         self.on_checkpoint_durable(now, anchor, out);
         self.stand_at(now, *restored, out);
     }
 
-    /// Drops what the log need not hold any more: all but a reserve of what the state has applied,
-    /// and what checkpoints, live snapshots, sessions elsewhere and slow followers still need.
+    /// Compacts the log. Retains the configured amount of applied entries, and the entries that
+    /// checkpoints, live snapshots, other peers' sessions and slow followers still need.
     pub(crate) fn compact_log(&mut self, out: &mut Outbox) {
         if self.is_poisoned() || self.profile.needs_whole_log() {
             return;

@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl Group {
-    /// Takes a control message of `from` that is for this life.
+    /// Handles a control message that is addressed to this incarnation.
     pub(crate) fn on_message(
         &mut self,
         now: Now,
@@ -66,7 +66,7 @@ impl Group {
         self.follow_up(now, out);
     }
 
-    /// Passes a message of this peer's own history to its owner.
+    /// Passes a message of the local history to state sync, the session or Raft.
     fn dispatch(&mut self, now: Now, from: Member, message: Message, out: &mut Outbox) {
         match message {
             Message::SnapshotRequest { .. }
@@ -86,7 +86,7 @@ impl Group {
         }
     }
 
-    /// Takes a frame of the entries lane of `from` that is for this life.
+    /// Handles a frame of the entries lane that is addressed to this incarnation.
     pub(crate) fn on_replication(
         &mut self,
         now: Now,
@@ -110,11 +110,12 @@ impl Group {
         self.follow_up(now, out);
     }
 
-    /// Tells whether a message of `genesis` is for this peer; a joiner follows the first leader
-    /// that talks to it, and votes for the first candidate of an established history.
+    /// Returns true if this peer takes part in the history `genesis`. A peer without a history
+    /// joins that of the first leader that contacts it, or of the first candidate of an established
+    /// history.
     ///
-    /// That it has refused the genesis does not matter then: a leader proves that a quorum of its
-    /// members took part without this one, so that nobody gives it up on the refusal's account.
+    /// An earlier refusal of the genesis does not prevent joining. A leader proves that a quorum
+    /// accepted the genesis without this peer, so the refusal cannot make any peer drop it.
     fn takes_part_in(
         &mut self,
         now: Time,
@@ -127,7 +128,7 @@ impl Group {
             return self.genesis == Some(genesis);
         }
         if self.formation.holds_one() {
-            // A genesis of one's own is on its way to the disk.
+            // This peer has accepted a genesis that is still being written.
             return false;
         }
         if self.formation.has_refused(genesis) {

@@ -16,9 +16,9 @@ use crate::{
 };
 
 impl Group {
-    /// Takes note of a new route to a peer, or of one more group proven on it.
+    /// Handles a new link to a peer, or the proof of this group's key on an existing link.
     ///
-    /// One that is not `trusted` may learn here, and not vote.
+    /// A peer that is not `trusted` can be a learner but not a voter.
     pub(crate) fn on_peer(&mut self, now: Now, member: Member, trusted: bool, out: &mut Outbox) {
         self.peers.retain(|other| other.peer != member.peer);
         self.peers.push(member);
@@ -55,7 +55,7 @@ impl Group {
         raft.is_some_and(|raft| raft.is_long_round_trip(before.max(time)))
     }
 
-    /// Notes, for people, when a link came or went.
+    /// Records when a link opened or closed, for status output.
     fn note_link(&mut self, now: Time, peer: PeerId) {
         self.links.insert(peer, now);
         if self.links.len() > limits::PEERS {
@@ -68,7 +68,7 @@ impl Group {
         }
     }
 
-    /// Takes note that a peer has no route any more, and whether it said goodbye.
+    /// Handles the loss of the link to a peer. `goodbye` is true if the peer shut down cleanly.
     pub(crate) fn on_peer_gone(&mut self, now: Now, peer: PeerId, goodbye: bool, out: &mut Outbox) {
         let Some(place) = self.peers.iter().position(|other| other.peer == peer) else {
             return;

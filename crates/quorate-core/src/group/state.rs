@@ -32,14 +32,14 @@ use crate::{
     time::Now,
 };
 
-/// Why a group is poisoned whose log is in doubt.
+/// The poison reason after a failed log write.
 const LOG: &str = "a write to the log failed, so its contents are unknown";
 
-/// Why a group is poisoned whose machine fails time and again.
+/// The poison reason after a repeated state machine failure.
 const MACHINE: &str = "the state machine failed again before it was rebuilt past the first failure";
 
 impl Group {
-    /// Takes an answer of the state.
+    /// Handles the replica's answer to a state operation.
     pub(crate) fn on_state(&mut self, now: Now, done: StateDone, out: &mut Outbox) {
         match done {
             StateDone::Begun {
@@ -83,20 +83,20 @@ impl Group {
         self.follow_up(now, out);
     }
 
-    /// Stops taking part: what the durable log holds is in doubt.
+    /// Poisons the group, because the contents of the durable log are unknown.
     pub(crate) fn on_disk_lost(&mut self, out: &mut Outbox) {
         if let Some(raft) = &mut self.raft {
             raft.poison(LOG, out);
         }
     }
 
-    /// Tells whether what is durable here is in doubt: this peer takes no part any more.
+    /// Returns true if the group is poisoned, so this peer no longer takes part in it.
     pub(super) fn is_poisoned(&self) -> bool {
         let raft = self.raft.as_ref();
         raft.is_some_and(|raft| raft.poisoned().is_some())
     }
 
-    /// Takes the news that the machine failed at the entry after `at`.
+    /// Handles a failure of the state machine at the entry after `at`.
     fn on_state_failed(&mut self, now: Now, at: Cursor, text: String, out: &mut Outbox) {
         let (Some(genesis), Some(raft)) = (self.genesis, &mut self.raft) else {
             return;
@@ -116,7 +116,7 @@ impl Group {
         out.state.push(StateOp::Begin { genesis });
     }
 
-    /// Returns the entry after which the machine failed, until the state here is beyond it.
+    /// Returns the last cursor applied before a failure, until the rebuilt state has passed it.
     pub(super) fn state_lost_at(&self) -> Option<Cursor> {
         let applied = self.applier.applied.index;
         self.state_lost.filter(|at| applied <= at.index)

@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Group {
-    /// Returns where this peer stands.
+    /// Returns this peer's current status in the group.
     pub(in crate::group) fn announcement(&self) -> GroupAnnouncement {
         GroupAnnouncement {
             genesis: self.lasting_genesis(),
@@ -21,7 +21,7 @@ impl Group {
         }
     }
 
-    /// Tells whether the history here exists: the log holds anything after its genesis.
+    /// Returns true if the local history is established: the log has an entry after its genesis.
     fn is_established(&self) -> bool {
         let held = self
             .raft
@@ -30,7 +30,7 @@ impl Group {
         held && !self.is_bare() && self.lasting_genesis().is_some()
     }
 
-    /// Returns whether and how this peer founds; never again after a group that it has ended.
+    /// Returns whether and how this peer would bootstrap. A peer that ended its group never does.
     fn bootstrap_intent(&self) -> BootstrapIntent {
         if self.has_ended() {
             BootstrapIntent::Never
@@ -39,8 +39,8 @@ impl Group {
         }
     }
 
-    /// Returns the history here, unless this peer was its last voter and has ended it: then nobody
-    /// is to look for it, or to wait on its account.
+    /// Returns the local history, unless this peer ended it as its last voter. Other peers must not
+    /// look for an ended history or wait for it.
     pub(in crate::group) fn lasting_genesis(&self) -> Option<GenesisId> {
         self.genesis.filter(|_| !self.has_ended())
     }
@@ -49,8 +49,8 @@ impl Group {
         self.raft.as_ref().is_some_and(Raft::has_ended)
     }
 
-    /// Tells whether everybody was told where this peer stands: asked at the end of every turn, so
-    /// that it is compared where it is kept and not put together for that.
+    /// Returns true if the last announcement is still current. This runs at the end of every turn,
+    /// so it compares field by field instead of building a new announcement.
     fn is_told(&self) -> bool {
         self.told.as_ref().is_some_and(|told| {
             told.used == self.history_status.is_used()
@@ -61,7 +61,7 @@ impl Group {
         })
     }
 
-    /// Tells everybody where this peer stands, when that has changed.
+    /// Announces this peer's status to all connected peers, if it has changed.
     pub(in crate::group) fn announce(&mut self, out: &mut Outbox) {
         if self.is_told() {
             return;
@@ -73,7 +73,8 @@ impl Group {
         }
     }
 
-    /// Takes note of where a peer stands; one that looks for the history is told where it is.
+    /// Handles a peer's announcement, and replies if that peer is looking for the history or its
+    /// leader.
     pub(in crate::group) fn on_announcement(
         &mut self,
         now: Time,
@@ -81,7 +82,7 @@ impl Group {
         announcement: GroupAnnouncement,
         out: &mut Outbox,
     ) {
-        // From a link that another one has replaced: nobody would take note of that peer's going.
+        // The message came over a replaced link. No disconnect would ever remove this announcement.
         if !self.peers.contains(&from) {
             return out.mark("formation.word_of_one_who_has_gone");
         }
@@ -95,7 +96,7 @@ impl Group {
         }
         self.on_foreign_genesis(now, from, announcement, out);
         let mine = self.announcement();
-        // Only to whoever knows less: two that know the same would answer each other for ever.
+        // Reply only to a peer that knows less, or two peers would answer each other for ever.
         let news =
             !announcement.established || (announcement.leader.is_none() && mine.leader.is_some());
         if mine.established && news {

@@ -82,39 +82,38 @@ use crate::{
     wire::{BootstrapIntent, GroupAnnouncement, Message},
 };
 
-/// How often an unestablished genesis is proposed again, and a joiner asks again.
+/// The interval at which an unestablished genesis is proposed again.
 const REPEAT: Duration = Duration::from_millis(200);
 
-/// For how long nothing may be in the way of a founder that nobody named.
-const LOOK_AROUND: Duration = Duration::from_millis(500);
+/// How long a peer in auto mode must see no obstacle before it bootstraps.
+const AUTO_BOOTSTRAP_DELAY: Duration = Duration::from_millis(500);
 
 /// How long this peer waits for each connected peer with a lower id to propose a genesis.
 ///
-/// Founders that are started together see each other within a second or two, also on a machine
-/// with much to do.
+/// Peers that start together connect within a second or two, even on a busy machine.
 const TURN: Duration = Duration::from_secs(3);
 
-/// The formation of one group on one peer.
+/// The bootstrap state of one group on one peer.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Formation {
     group: GroupId,
     me: Member,
     form: Bootstrap,
-    /// Where the peers connected stand, and which life each is in.
+    /// The incarnation and the latest announcement of each connected peer.
     announcements: BTreeMap<PeerId, (Member, GroupAnnouncement)>,
-    /// Histories that this peer never takes part in, the oldest refusal first.
+    /// The histories whose genesis this peer has refused or dropped, oldest first.
     refused: VecDeque<GenesisId>,
     /// The first established history that was seen.
     met: Option<GenesisId>,
     held: Option<Held>,
-    /// Refusals that wait to be durable, and who is told of each then.
+    /// The refusals that are being written, each with the proposer to answer once it is durable.
     refusals: Vec<(DiskId, Option<Member>, GenesisId)>,
     repeat_at: Time,
-    /// Whether this peer holds the lock that picks the founder.
+    /// Whether this peer holds the bootstrap lock.
     holds_lock: bool,
-    /// Whether a peer with a known address has neither answered nor failed to.
+    /// Whether a dial to a known address has neither succeeded nor failed yet.
     unanswered: bool,
-    /// Since when nothing is in the way of founding, and for how long that has to last.
+    /// Since when nothing has blocked a bootstrap, and how long that must last.
     clear: Option<(Time, Duration)>,
     planted: Planted,
 }
@@ -127,26 +126,26 @@ struct Held {
     /// The write that makes the acceptance durable, until it is done.
     write: Option<DiskId>,
     accepted: BTreeSet<Member>,
-    /// Who said that it never will.
+    /// The voters that refused the genesis.
     refused: BTreeSet<Member>,
-    /// Of whose peers another life was seen since they were.
+    /// The voters whose peers were seen with another incarnation.
     renewed: BTreeSet<Member>,
-    /// Who proposed it and waits for an answer.
+    /// The proposers that wait for an answer.
     proposers: BTreeSet<Member>,
     mine: bool,
 }
 
-/// What formation wants done with the group.
+/// An action that the bootstrap protocol requests from the group.
 #[derive(Clone, Hash, Debug)]
 pub(crate) enum Step {
-    /// Start the consensus with this genesis, which is durable; `first` if it is this peer's own.
+    /// Start Raft with this genesis, which is durable.
     Start {
         /// The genesis.
         genesis: Genesis,
         /// Whether this peer proposed it, so that it campaigns first.
         first: bool,
     },
-    /// Forget the consensus of this genesis: it was dropped.
+    /// Discard the Raft instance of this genesis, which was dropped.
     Drop(GenesisId),
 }
 
@@ -184,7 +183,7 @@ impl Formation {
         }
     }
 
-    /// Returns whether and how this peer founds, if it sees nothing to join.
+    /// Returns whether and how this peer would bootstrap if it finds no history to join.
     pub(crate) fn bootstrap_intent(&self) -> BootstrapIntent {
         let ignores_lock = self.planted.has(Canary::FounderBySight);
         match self.form {
@@ -205,33 +204,33 @@ impl Formation {
         self.met.is_some()
     }
 
-    /// Takes note that this peer holds the lock that picks the founder.
+    /// Records that this peer holds the bootstrap lock.
     pub(crate) fn on_bootstrap_lock(&mut self) {
         self.holds_lock = true;
     }
 
-    /// Never founds from now on: this peer has left, or its history was given up for another one.
+    /// Disables bootstrapping, because this peer has left or its history was dissolved.
     pub(crate) fn retire(&mut self) {
         self.form = Bootstrap::Join;
         self.clear = None;
     }
 
-    /// Tells whether this peer looks around, or will.
+    /// Returns true if this peer is in auto mode and holds no genesis.
     pub(crate) fn looks_around(&self) -> bool {
         self.held.is_none() && matches!(self.form, Bootstrap::Auto { .. })
     }
 
-    /// Takes note of whether a peer with a known address has neither answered nor failed to.
+    /// Records whether a dial to a known address has neither succeeded nor failed yet.
     pub(crate) fn note_unanswered(&mut self, unanswered: bool) {
         self.unanswered = unanswered;
     }
 
-    /// Tells whether the genesis was refused here while it was proposed.
+    /// Returns true if this peer has refused or dropped the genesis.
     pub(crate) fn has_refused(&self, genesis: GenesisId) -> bool {
         self.refused.contains(&genesis)
     }
 
-    /// Takes over a genesis that the durable log held, with nothing after it.
+    /// Resumes with a recovered genesis that no entry follows.
     pub(crate) fn resume(&mut self, genesis: Genesis) {
         let id = genesis.id();
         self.held = Some(Held {
@@ -251,7 +250,7 @@ impl Formation {
         self.held = None;
     }
 
-    /// Takes note of where a peer stands.
+    /// Records a peer's announcement, and updates that peer's answer to the held genesis.
     pub(crate) fn on_announcement(&mut self, from: Member, announcement: GroupAnnouncement) {
         self.announcements.insert(from.peer, (from, announcement));
         let Some(held) = &mut self.held else {
@@ -262,22 +261,22 @@ impl Formation {
             return;
         };
         if *member != from {
-            // A newer life of a member cannot keep the word of the older one.
+            // A new incarnation cannot keep the promises of the old one.
             held.renewed.insert(*member);
             return;
         }
-        // What was heard of another life was old news.
+        // Any earlier report of another incarnation was stale.
         held.renewed.remove(member);
         if announcement.genesis == Some(held.id) {
-            // A leader had it join, though it had refused.
+            // The voter refused the genesis, but has since joined through a leader.
             held.refused.remove(member);
         } else {
-            // It has dropped what it had accepted: asked once more, it refuses.
+            // The voter has dropped the genesis. It will refuse the next proposal.
             held.accepted.remove(member);
         }
     }
 
-    /// Takes note of an established history that is not this peer's.
+    /// Records that another established history was seen.
     pub(crate) fn on_met(&mut self, genesis: GenesisId, out: &mut Outbox) {
         if self.met.is_none() {
             out.mark("formation.met_a_history");
@@ -285,12 +284,12 @@ impl Formation {
         }
     }
 
-    /// Takes note that a peer is out of sight.
+    /// Forgets a disconnected peer.
     pub(crate) fn on_gone(&mut self, peer: PeerId) {
         self.announcements.remove(&peer);
     }
 
-    /// Returns a peer connected that takes part in an established history.
+    /// Returns the connected peers that take part in an established history.
     pub(crate) fn established_peers(
         &self,
     ) -> impl Iterator<Item = (Member, GroupAnnouncement)> + '_ {
@@ -300,7 +299,7 @@ impl Formation {
             .copied()
     }
 
-    /// Takes a proposed genesis; `holds` is what the log here holds, and whether durably so.
+    /// Handles a proposed genesis. `holds` is the local log's genesis, and whether it is durable.
     pub(crate) fn on_propose(
         &mut self,
         from: Member,
@@ -312,8 +311,8 @@ impl Formation {
         if genesis.group != self.group || !genesis.voters.contains(&self.me) {
             return;
         }
-        // What is on its way to the disk counts as held: a proposal that comes twice, or comes
-        // again once others are seen to be further, must not be taken for a new one.
+        // A genesis that is still being written counts as held. A duplicated or repeated proposal
+        // must not be treated as a new one, even if other peers have advanced meanwhile.
         let held = self.held.as_ref().map(|held| (held.id, false));
         let holds = holds.or(held);
         if let Some((_, durable)) = holds.filter(|(held, _)| *held == id) {
@@ -321,7 +320,8 @@ impl Formation {
                 Some(held) if held.write.is_some() => {
                     held.proposers.insert(from);
                 }
-                // Who joined the history without its genesis says nothing before it has it.
+                // A peer that joined the history without its genesis entry answers only once that
+                // entry is durable.
                 _ if durable => out.send(from, Message::Accept(id)),
                 _ => {}
             }
@@ -351,7 +351,8 @@ impl Formation {
 
     fn refuse(&mut self, to: Member, id: GenesisId, out: &mut Outbox) {
         if !self.refused.contains(&id) {
-            // Who proposes that many histories is no founder, and may wait for the disk.
+            // No correct peer proposes so many histories. Ignore the proposal until the pending
+            // refusals are durable.
             if self.refusals.len() < limits::REFUSALS_UNDER_WAY {
                 self.never_join(id);
                 let write = out.write(DiskWrite::Refuse(id));
@@ -362,7 +363,8 @@ impl Formation {
         }
     }
 
-    /// Remembers that a history is refused, and forgets the oldest of too many, as the log does.
+    /// Remembers a refused history. At the limit it forgets the oldest one, as the durable log
+    /// does.
     fn never_join(&mut self, id: GenesisId) {
         if self.refused.len() == limits::REFUSED {
             self.refused.pop_front();
@@ -385,21 +387,21 @@ impl Formation {
         });
     }
 
-    /// Takes note that a member holds the genesis.
+    /// Records that a voter has accepted the genesis.
     pub(crate) fn on_accept(&mut self, from: Member, id: GenesisId) {
         if let Some(held) = self.held.as_mut().filter(|held| held.id == id) {
             held.accepted.insert(from);
         }
     }
 
-    /// Takes note that a member never will.
+    /// Records that a voter has refused the genesis.
     pub(crate) fn on_refuse(&mut self, from: Member, id: GenesisId) {
         if let Some(held) = self.held.as_mut().filter(|held| held.id == id) {
             held.refused.insert(from);
         }
     }
 
-    /// Takes the completion of a write; returns what the group is to do.
+    /// Handles a completed write, and returns the group's next action, if any.
     pub(crate) fn on_disk(&mut self, id: DiskId, out: &mut Outbox) -> Option<Step> {
         self.refusals.retain(|(write, to, genesis)| {
             if let Some(to) = to.filter(|_| *write == id) {
@@ -468,11 +470,12 @@ impl Formation {
         None
     }
 
-    /// Tells whether another history is established, and this one had no leader and can have none
-    /// unless this peer votes for one.
+    /// Returns true if another history is established with a leader, and the held genesis cannot
+    /// elect one without this peer's vote.
     fn is_overtaken(&self, held: &Held) -> bool {
         if held.genesis.voters == [self.me] {
-            // It leads at once, and its own log gives the history up.
+            // A sole voter becomes the leader at once, and can dissolve the history through its
+            // log.
             return false;
         }
         let without_me = |member| member != self.me && !held.refused.contains(&member);
@@ -481,25 +484,26 @@ impl Formation {
             && !held.genesis.configuration().quorum(without_me)
     }
 
-    /// Tells whether a member's peer is connected and says that it takes no part in a history.
+    /// Returns true if a member's peer is connected and announces that it is not in the history
+    /// `id`.
     fn is_seen_outside(&self, member: Member, id: GenesisId) -> bool {
         let seen = self.announcements.get(&member.peer);
         seen.is_some_and(|(_, announcement)| announcement.genesis != Some(id))
     }
 
-    /// Tells whether nobody can have given this peer a seat that it did not ask for: founders that
-    /// expect each other may be in a genesis that has not reached them.
+    /// Returns true if this peer cannot be a member without having asked. In expect mode it may be
+    /// a voter of a genesis that has not reached it.
     pub(crate) fn is_unbound(&self) -> bool {
         self.held.is_none() && !matches!(self.form, Bootstrap::Expect(_))
     }
 
-    /// Tells whether a genesis is accepted here, or on its way to the disk.
+    /// Returns true if this peer has accepted a genesis, durably or not yet.
     pub(crate) fn holds_one(&self) -> bool {
         self.held.is_some()
     }
 
-    /// Returns when [`Formation::tick`] is due; never while a write is under way, which ends by
-    /// itself.
+    /// Returns when [`Formation::tick`] is due. A pending write needs no timer, because its
+    /// completion resumes the protocol.
     pub(crate) fn deadline(&self) -> Time {
         match &self.held {
             Some(held) if held.write.is_none() => self.repeat_at,
@@ -510,9 +514,9 @@ impl Formation {
         }
     }
 
-    /// Tells whether nothing has been in the way for long enough.
-    fn has_looked_around(&mut self, now: Time) -> bool {
-        let in_the_way = |(member, announcement): &(Member, GroupAnnouncement)| {
+    /// In auto mode: returns true once no obstacle was seen for [`AUTO_BOOTSTRAP_DELAY`].
+    fn is_auto_bootstrap_due(&mut self, now: Time) -> bool {
+        let is_obstacle = |(member, announcement): &(Member, GroupAnnouncement)| {
             let bootstraps = match announcement.founding {
                 BootstrapIntent::Never => false,
                 BootstrapIntent::Alone | BootstrapIntent::Together(_) => true,
@@ -521,21 +525,22 @@ impl Formation {
             announcement.genesis.is_some() || bootstraps
         };
         let may = self.bootstrap_intent() == BootstrapIntent::Perhaps && !self.unanswered;
-        if !may || self.announcements.values().any(in_the_way) {
+        if !may || self.announcements.values().any(is_obstacle) {
             self.clear = None;
             return false;
         }
-        self.has_waited(now, LOOK_AROUND)
+        self.has_waited(now, AUTO_BOOTSTRAP_DELAY)
     }
 
-    /// Tells whether nothing has been in the way for as long as `wait`.
+    /// Starts or continues the wait, and returns true once it has lasted for `wait`.
     fn has_waited(&mut self, now: Time, wait: Duration) -> bool {
         let (since, _) = self.clear.unwrap_or((now, wait));
         self.clear = Some((since, wait));
         now.since(since) >= wait
     }
 
-    /// Returns the founders that expect each other, if they are enough and it is this peer's turn.
+    /// In expect mode: returns the initial voters, once enough are connected and it is this peer's
+    /// turn to propose.
     fn expected(&mut self, now: Time, count: usize) -> Option<Vec<Member>> {
         let candidates = self.announcements.values().filter(|(_, announcement)| {
             announcement.genesis.is_none()
@@ -553,20 +558,20 @@ impl Formation {
             self.clear = None;
             return None;
         };
-        // Longer after each genesis that came to nothing: on slow disks two founders might else be
-        // in each other's way again and again.
+        // Back off after each failed genesis. On slow disks, two proposers could otherwise collide
+        // again and again.
         let turns = lower * (1 + self.refused.len().min(8));
         let turns = u32::try_from(turns).expect("voters are few");
         self.has_waited(now, TURN * turns).then_some(voters)
     }
 
-    /// Accepts a genesis of its own, if it is this peer's turn to found.
+    /// Creates and accepts a new genesis, if it is this peer's turn to bootstrap.
     fn bootstrap(&mut self, now: Time, random: &mut Random, out: &mut Outbox) {
         let voters = match self.form {
             Bootstrap::Join => return,
             Bootstrap::Alone => vec![self.me],
             Bootstrap::Auto { .. } => {
-                if !self.has_looked_around(now) {
+                if !self.is_auto_bootstrap_due(now) {
                     return;
                 }
                 vec![self.me]

@@ -16,11 +16,11 @@ use crate::{
     wire::{GroupAnnouncement, Message},
 };
 
-/// How often a peer that nobody replicates to asks to join, and one that leaves to be let go.
+/// The interval at which a join or leave request is repeated.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
 impl Group {
-    /// Tells whether nobody replicates to this peer, although it does not want to go.
+    /// Returns true if this peer has no leader and is not leaving, so it should ask to join.
     pub(in crate::group) fn wants_in(&self) -> bool {
         !self.left
             && self.raft.as_ref().is_none_or(|raft| {
@@ -28,19 +28,19 @@ impl Group {
             })
     }
 
-    /// Tells whether this peer waits to be let go.
+    /// Returns true if this peer waits for its removal.
     pub(in crate::group) fn wants_out(&self) -> bool {
         self.raft.as_ref().is_some_and(Raft::wants_out)
     }
 
-    /// Asks the group to let this peer in, when nobody replicates to it, or out, when it leaves.
+    /// Sends a join or leave request if one is due.
     pub(in crate::group) fn ask_the_group(&mut self, now: Time, out: &mut Outbox) {
         let wants_out = self.wants_out();
         if !(wants_out || self.wants_in()) || now < self.ask_at {
             return;
         }
         self.ask_at = now.after(ASK_EVERY);
-        // Said again until somebody leads here: what was lost on the way is not missed for ever.
+        // Repeat the announcement with each request, in case the last one was lost.
         self.told = None;
         let member = self.me;
         let number = self.raft.as_ref().map_or(0, Raft::leave_request);
@@ -66,15 +66,15 @@ impl Group {
             })
             .collect();
         hosts.sort_by_key(|(member, announcement)| preference(*member, announcement));
-        // Whoever leaves asks one after the other: not all vouch for it.
+        // A leaving peer tries the members in turn, because not every member will vouch for it.
         let place = if wants_out {
             self.asked += 1;
             self.asked % hosts.len().max(1)
         } else {
             0
         };
-        // Not where those that there are do not suit: whom this peer told of itself would answer,
-        // and be asked again at once.
+        // This stays false if there are established peers but none is suitable. Otherwise each
+        // reply to this peer's announcement would trigger another request at once.
         self.found_nobody = self.formation.established_peers().next().is_none();
         if let Some((host, announcement)) = hosts.get(place) {
             let history = announcement.genesis.unwrap_or(GenesisId([0; 16]));

@@ -14,7 +14,7 @@ pub(crate) struct PendingRequests {
 }
 
 impl PendingRequests {
-    /// Keeps a request, if there is room.
+    /// Queues a request, or answers `Busy` at the limit.
     pub(crate) fn push(&mut self, request: RequestId, op: ClientOp, out: &mut Outbox) {
         if self.requests.len() >= limits::WAITING {
             out.reply(request, Reply::Busy);
@@ -23,24 +23,23 @@ impl PendingRequests {
         }
     }
 
-    /// Tells whether there is none.
     pub(crate) fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }
 
-    /// Returns all of them, once the group has formed.
+    /// Removes and returns all requests.
     pub(crate) fn take(&mut self) -> Vec<(RequestId, ClientOp)> {
         std::mem::take(&mut self.requests)
     }
 
-    /// Answers all of them: there will be no group here.
+    /// Answers all requests with `Closed`.
     pub(crate) fn close(&mut self, out: &mut Outbox) {
         for (request, _) in self.take() {
             out.reply(request, Reply::Closed);
         }
     }
 
-    /// Answers those whose deadline has passed.
+    /// Answers the requests whose deadline has passed.
     pub(crate) fn expire(&mut self, now: Time, out: &mut Outbox) {
         self.requests.retain(|(request, op)| {
             let stays = op.deadline() > now;
@@ -51,7 +50,7 @@ impl PendingRequests {
         });
     }
 
-    /// Returns when the first one is late.
+    /// Returns the earliest deadline.
     pub(crate) fn deadline(&self) -> Time {
         self.requests
             .iter()

@@ -91,11 +91,11 @@ use crate::{
     wire::{GroupAnnouncement, Message},
 };
 
-/// How often members of two histories that see each other say again where they stand.
-const SAY_AGAIN: Duration = Duration::from_millis(500);
+/// The interval at which connected members of two histories repeat their announcements.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// For how long what was said of another history counts.
-const NEWS: Duration = Duration::from_secs(2);
+/// How long a report about another history stays valid.
+const REPORT_TTL: Duration = Duration::from_secs(2);
 
 /// How long two histories may coexist before that is a conflict, even if one of them seems empty.
 const UNRESOLVED: Duration = Duration::from_secs(4);
@@ -103,34 +103,34 @@ const UNRESOLVED: Duration = Duration::from_secs(4);
 /// How long an empty history gets to dissolve before all members are told of it.
 const SHARE_AFTER: Duration = Duration::from_secs(1);
 
-/// What one peer knows of other histories of its group.
+/// One peer's knowledge of the other histories of its group.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct SplitBrainResolver {
-    /// Histories that are no more, and what each dissolved into.
+    /// The histories that this peer has given up, each with its successor.
     tombstones: BTreeMap<GenesisId, GenesisId>,
-    /// What the last of them dissolved into.
+    /// The successor in the latest tombstone.
     went_to: Option<GenesisId>,
-    /// Tombstones that are on their way to the disk.
+    /// The tombstones that are being written.
     pending_tombstones: Vec<(DiskId, GenesisId)>,
-    /// Other histories that were heard of lately.
+    /// The other histories that were recently reported.
     others: BTreeMap<GenesisId, Other>,
-    /// Those among them with which this one is in conflict, and that were reported.
+    /// The reported conflicts in which both histories are used.
     conflicts: BTreeSet<GenesisId>,
     /// The other reported histories: they have outlasted [`UNRESOLVED`], but are not known to be
     /// used on both sides.
     unresolved: BTreeSet<GenesisId>,
     /// The dissolve entry proposed last.
     proposed: Option<Cursor>,
-    /// When to look at the others again.
+    /// When to check the other histories again.
     look_at: Option<Time>,
 }
 
 /// Another history of the group.
 #[derive(Clone, Copy, Hash, Debug)]
 struct Other {
-    /// Whether it has applied user commands; never taken back.
+    /// Whether it has applied user commands. This never becomes false again.
     used: bool,
-    /// When it was last said that it has a leader.
+    /// When it was last reported to have a leader.
     led: Option<Time>,
     heard: Time,
     /// When this peer first heard of it.
@@ -150,12 +150,12 @@ impl SplitBrainResolver {
         split_brain
     }
 
-    /// Tells whether a history was buried here: then this peer founds none.
+    /// Returns true if this peer has given up a history. Such a peer never bootstraps.
     pub(crate) fn has_tombstone(&self) -> bool {
         !self.tombstones.is_empty()
     }
 
-    /// Tells whether this history is no more, as far as is known here.
+    /// Returns true if this peer has a tombstone for `genesis`.
     pub(crate) fn is_dissolved(&self, genesis: GenesisId) -> bool {
         self.tombstones.contains_key(&genesis)
     }
@@ -166,12 +166,12 @@ impl SplitBrainResolver {
         into.filter(|into| *into != STEPPED_ASIDE)
     }
 
-    /// Returns the histories that are known to be no more, and what each dissolved into.
+    /// Returns the histories that this peer has given up, each with its successor.
     pub(crate) fn tombstones(&self) -> &BTreeMap<GenesisId, GenesisId> {
         &self.tombstones
     }
 
-    /// Returns the history that the last one buried here dissolved into.
+    /// Returns the history that this peer's last history dissolved into, if any.
     pub(crate) fn went_to(&self) -> Option<GenesisId> {
         self.went_to.filter(|into| *into != STEPPED_ASIDE)
     }
@@ -186,17 +186,17 @@ impl SplitBrainResolver {
         self.conflicts.iter().chain(&self.unresolved).copied()
     }
 
-    /// Returns the histories with which the one here is in conflict.
+    /// Returns the conflicting histories that are known to be used, like the local one.
     pub(crate) fn conflicts(&self) -> &BTreeSet<GenesisId> {
         &self.conflicts
     }
 
-    /// Returns when the others are looked at next.
+    /// Returns when the other histories are checked next.
     pub(crate) fn deadline(&self) -> Time {
         self.look_at.unwrap_or(Time::NEVER)
     }
 
-    /// Takes note of another history.
+    /// Records a report about another history.
     fn note(&mut self, now: Time, genesis: GenesisId, used: bool, led: bool) {
         if self.successor(genesis).is_some() {
             return;
@@ -227,14 +227,17 @@ impl SplitBrainResolver {
         }
     }
 
-    /// Forgets what was not heard of for long; what remains is looked at again later.
+    /// Drops stale reports, and schedules the next check if any remain.
     fn expire(&mut self, now: Time) {
-        self.others.retain(|_, other| now.since(other.heard) < NEWS);
+        self.others
+            .retain(|_, other| now.since(other.heard) < REPORT_TTL);
         for other in self.others.values_mut() {
-            other.led = other.led.filter(|led| now.since(*led) < NEWS);
-            other.announced = other.announced.filter(|(at, _)| now.since(*at) < NEWS);
+            other.led = other.led.filter(|led| now.since(*led) < REPORT_TTL);
+            other.announced = other
+                .announced
+                .filter(|(at, _)| now.since(*at) < REPORT_TTL);
         }
-        self.look_at = (!self.others.is_empty()).then(|| now.after(SAY_AGAIN));
+        self.look_at = (!self.others.is_empty()).then(|| now.after(ANNOUNCE_INTERVAL));
     }
 
     /// Updates the reported conflicts, and emits an event for each one that begins or ends.
@@ -262,7 +265,7 @@ impl SplitBrainResolver {
         }
     }
 
-    /// Returns the history that an empty one called `mine` is to be given up for, if there is one.
+    /// Returns the history that the empty history `mine` should dissolve into, if any.
     fn better_than(&self, mine: GenesisId) -> Option<GenesisId> {
         let led = self.others.iter().filter(|(_, other)| other.led.is_some());
         let better = led.filter(|(genesis, other)| other.used || **genesis < mine);
@@ -273,8 +276,7 @@ impl SplitBrainResolver {
 }
 
 impl Group {
-    /// Takes note of another history in which somebody connected takes part; members of one that is
-    /// no more are told.
+    /// Handles an announcement of another history. If that history was dissolved, tells the sender.
     pub(in crate::group) fn on_foreign_genesis(
         &mut self,
         now: Time,
@@ -300,7 +302,7 @@ impl Group {
         }
     }
 
-    /// Takes a fellow member's word of another history.
+    /// Handles a fellow member's report of another history.
     pub(in crate::group) fn on_met(
         &mut self,
         now: Time,
@@ -308,14 +310,14 @@ impl Group {
         genesis: GenesisId,
         used: bool,
     ) {
-        let swarm_peer = self.raft.as_ref();
-        let swarm_peer = swarm_peer.is_some_and(|raft| raft.configuration().1.contains(from));
-        if swarm_peer && self.genesis != Some(genesis) {
+        let raft = self.raft.as_ref();
+        let is_member = raft.is_some_and(|raft| raft.configuration().1.contains(from));
+        if is_member && self.genesis != Some(genesis) {
             self.split_brain.note(now, genesis, used, true);
         }
     }
 
-    /// Answers what is said in a history that is no more; tells whether it is.
+    /// Returns true if `genesis` was dissolved, and tells `to` so once the tombstone is durable.
     pub(in crate::group) fn tell_of_tombstone(
         &mut self,
         to: Member,
@@ -336,7 +338,7 @@ impl Group {
         true
     }
 
-    /// Looks at the other histories connected, when that is due.
+    /// Checks the other histories if that is due: reports conflicts, or starts a dissolve.
     pub(in crate::group) fn tick_split_brain(&mut self, now: Time, out: &mut Outbox) {
         if self.split_brain.look_at.is_none_or(|at| now < at) {
             return;
@@ -355,7 +357,7 @@ impl Group {
             out.send(member, Message::Standing(announcement));
             // If both sides forgot each other during a pause, neither would speak again.
             if announcement.established && self.split_brain.successor(genesis).is_none() {
-                self.split_brain.look_at = Some(now.after(SAY_AGAIN));
+                self.split_brain.look_at = Some(now.after(ANNOUNCE_INTERVAL));
             }
         }
         self.share_other_histories(now, raft, out);
@@ -377,7 +379,7 @@ impl Group {
         }
     }
 
-    /// Tells the connected members of other histories, to which they may have no link.
+    /// Reports other histories to the connected members, which may have no link to them.
     fn share_other_histories(&self, now: Time, raft: &Raft, out: &mut Outbox) {
         let is_used = self.history_status.is_used();
         for (&genesis, other) in &self.split_brain.others {
@@ -403,11 +405,11 @@ impl Group {
         peers.map(|(member, _)| member.peer).collect()
     }
 
-    /// On the leader: proposes to give this history up, unless that is under way.
+    /// On the leader: proposes to dissolve this history, unless such a proposal is pending.
     fn propose_dissolve(&mut self, now: Time, into: GenesisId, used: bool, out: &mut Outbox) {
         let Some(raft) = &mut self.raft else { return };
         let under_way = self.split_brain.proposed.is_some_and(|cursor| {
-            // One of an earlier term may have been lost with its leader.
+            // A proposal from an earlier term may have been lost in the leader change.
             cursor.term == raft.hard_state().term
         });
         if under_way {
@@ -426,23 +428,24 @@ impl Group {
         }
     }
 
-    /// Takes note of what has become of the history here, as its state says.
+    /// Handles the history status that the replica reports, and dissolves the history if it says
+    /// so.
     pub(in crate::group) fn on_history_status(
         &mut self,
         now: Now,
-        fate: HistoryStatus,
+        status: HistoryStatus,
         out: &mut Outbox,
     ) {
         let applied = self.applier.applied.index;
         let through = |cursor: &mut Cursor| cursor.index <= applied;
-        if self.split_brain.proposed.take_if(through).is_some() && fate.is_used() {
+        if self.split_brain.proposed.take_if(through).is_some() && status.is_used() {
             out.mark("meeting.dissolve_void");
         }
-        if self.history_status == fate {
+        if self.history_status == status {
             return;
         }
-        self.history_status = fate;
-        if let Some(into) = fate.dissolved_into() {
+        self.history_status = status;
+        if let Some(into) = status.dissolved_into() {
             out.mark("meeting.dissolved");
             self.dissolve(now.time, into, out);
         } else if self.split_brain.look_at.is_some() {
@@ -450,7 +453,7 @@ impl Group {
         }
     }
 
-    /// Takes the word of `from` that the history here is no more.
+    /// Handles a peer's claim that the local history was dissolved.
     pub(in crate::group) fn on_dissolved(
         &mut self,
         now: Time,
@@ -471,7 +474,7 @@ impl Group {
         self.dissolve(now, into, out);
     }
 
-    /// Buries the history here.
+    /// Shuts down the local history's Raft instance and writes its tombstone.
     fn dissolve(&mut self, now: Time, into: GenesisId, out: &mut Outbox) {
         let (Some(genesis), Some(mut raft)) = (self.genesis.take(), self.raft.take()) else {
             return;
@@ -486,9 +489,9 @@ impl Group {
         self.write_tombstone(genesis, into, out);
     }
 
-    /// Writes a tombstone and forgets all there was of the history.
+    /// Writes a tombstone and resets all state of the history.
     fn write_tombstone(&mut self, genesis: GenesisId, into: GenesisId, out: &mut Outbox) {
-        // What was on its way out was said in that history.
+        // The pending messages belong to the dissolved history.
         out.belongs_to(genesis);
         self.forget_history();
         self.formation.established();
@@ -518,7 +521,7 @@ impl Group {
         out.event(GroupEvent::Dissolved { genesis, into });
     }
 
-    /// Forgets the state, the catch-up and all else that belonged to the history.
+    /// Resets the applier, the catch-up, the checkpoints and the other per-history state.
     pub(in crate::group) fn forget_history(&mut self) {
         let profile: &GroupProfile = &self.profile;
         self.state_sync = StateSync::new(profile);
@@ -530,7 +533,7 @@ impl Group {
         self.markers.clear();
     }
 
-    /// Takes the completion of a write; members connected are told of a tombstone that is durable.
+    /// Handles a completed write. If it was a tombstone, announces that to the connected peers.
     pub(in crate::group) fn on_tombstone_durable(&mut self, id: DiskId, out: &mut Outbox) {
         let place = self
             .split_brain
@@ -545,10 +548,10 @@ impl Group {
     }
 }
 
-/// Orders peers of established histories by whom a joiner asks first.
+/// Returns the sort key by which a joining peer picks the member to ask.
 ///
-/// Those that know a leader, the leader itself before all; where there are two histories, the one
-/// that will stay.
+/// Members that know a leader come first. Among two histories, the one that will survive comes
+/// first. Within a history, the leader comes first.
 pub(in crate::group) fn preference(
     member: Member,
     announcement: &GroupAnnouncement,
@@ -613,7 +616,7 @@ mod tests {
     #[test]
     fn news_grow_old() {
         let mut split_brain = met(&[(3, true, true)]);
-        let later = Time(1).after(NEWS);
+        let later = Time(1).after(REPORT_TTL);
         split_brain.note(later, id(3), true, false);
         split_brain.expire(later);
         assert_eq!(
@@ -621,7 +624,7 @@ mod tests {
             None,
             "its leader may be gone"
         );
-        split_brain.expire(later.after(NEWS));
+        split_brain.expire(later.after(REPORT_TTL));
         assert_eq!(split_brain.deadline(), Time::NEVER);
     }
 }

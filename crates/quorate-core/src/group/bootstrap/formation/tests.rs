@@ -1,4 +1,4 @@
-//! When a genesis that was accepted is given up, and when not.
+//! Tests of when an accepted genesis is dropped.
 
 use super::*;
 use crate::{
@@ -32,7 +32,7 @@ fn announcement(genesis: Option<GenesisId>, founding: BootstrapIntent) -> GroupA
     }
 }
 
-/// Peer 3 of three founders, which holds their genesis.
+/// The third of three initial voters, which holds their genesis.
 struct Holder {
     formation: Formation,
     genesis: Genesis,
@@ -106,7 +106,7 @@ fn it_is_dropped_once_refusals_and_newer_lives_leave_no_quorum() {
 }
 
 #[test]
-fn an_older_life_that_is_heard_of_late_is_no_refusal() {
+fn a_late_message_of_an_older_incarnation_is_no_refusal() {
     let mut holder = Holder::new(false);
     holder.is_refused_by(1);
     holder.sees(2, 8, false);
@@ -178,7 +178,7 @@ fn who_has_dropped_what_it_accepted_is_asked_once_more() {
     assert_eq!(asked(&holder), 1);
 }
 
-/// When peer `me` of those that expect three founders proposes, if it sees these; in seconds.
+/// Returns after how many seconds peer `me` proposes, if it expects three and sees `others`.
 fn proposes(me: u8, others: &[u8]) -> Option<u64> {
     let mut formation = Formation::new(
         GroupId([9; 16]),
@@ -205,7 +205,7 @@ fn proposes(me: u8, others: &[u8]) -> Option<u64> {
 }
 
 #[test]
-fn the_next_founder_proposes_if_the_lowest_does_not() {
+fn the_next_voter_proposes_if_the_lowest_does_not() {
     assert_eq!(proposes(1, &[2, 3]), Some(0));
     assert_eq!(proposes(1, &[2]), None, "too few");
     assert_eq!(proposes(2, &[1, 3]), Some(3));
