@@ -11,13 +11,14 @@ use crate::{
     time::Wall,
 };
 
-/// The bytes are not what the format says.
+/// The error for bytes that violate the wire format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed: {0}")]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Malformed(pub &'static str);
 
-/// Appends `value` in seven bits a byte, lowest first, the top bit saying that more follow.
+/// Appends `value` as an unsigned LEB128 integer: seven bits per byte, lowest first, with the top
+/// bit set if more bytes follow.
 #[inline]
 pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
@@ -27,13 +28,13 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Appends `bytes` behind their length.
+/// Appends `bytes` with a varint length prefix.
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-/// Takes values off the front of received bytes; byte strings are slices of them, not copies.
+/// A decoder over received bytes. The byte strings that it returns are slices, not copies.
 #[derive(Debug)]
 pub struct Reader {
     frame: Bytes,
@@ -56,7 +57,7 @@ impl Reader {
         self.frame.len() - self.at
     }
 
-    /// Takes one byte.
+    /// Reads one byte.
     #[inline]
     pub fn u8(&mut self) -> Result<u8, Malformed> {
         let byte = *self.frame.get(self.at).ok_or(Malformed("cut short"))?;
@@ -64,10 +65,10 @@ impl Reader {
         Ok(byte)
     }
 
-    /// Takes an integer; longer forms than needed are malformed.
+    /// Reads a varint. An encoding that is longer than necessary is malformed.
     #[inline]
     pub fn varint(&mut self) -> Result<u64, Malformed> {
-        // Most are small.
+        // Fast path: most integers fit in one byte.
         match self.frame.get(self.at) {
             Some(&byte) if byte < 0x80 => {
                 self.at += 1;
@@ -83,7 +84,7 @@ impl Reader {
         Ok(value)
     }
 
-    /// Takes an array.
+    /// Reads `N` bytes as an array.
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
         let rest = &self.frame[self.at..];
         let array = *rest.first_chunk().ok_or(Malformed("cut short"))?;
@@ -91,7 +92,7 @@ impl Reader {
         Ok(array)
     }
 
-    /// Takes a byte string.
+    /// Reads a length-prefixed byte string.
     #[inline]
     pub fn bytes(&mut self) -> Result<Bytes, Malformed> {
         let length = usize::try_from(self.varint()?).map_err(|_| Malformed("length too large"))?;
@@ -104,7 +105,7 @@ impl Reader {
         Ok(bytes)
     }
 
-    /// Takes everything that is left.
+    /// Reads all remaining bytes.
     pub fn take_rest(&mut self) -> Bytes {
         let rest = self.frame.split_off(self.at);
         self.frame.clear();
@@ -202,9 +203,9 @@ pub fn encode_entry(out: &mut Vec<u8>, entry: &Entry) {
     }
 }
 
-/// Takes an entry off the front of `reader`.
+/// Reads one entry from `reader`.
 ///
-/// A command's bytes are a slice of what `reader` reads.
+/// A command's bytes are a slice of the reader's buffer.
 #[inline]
 pub fn decode_entry(reader: &mut Reader) -> Result<Entry, Malformed> {
     let kind = reader.u8()?;
@@ -253,7 +254,7 @@ fn decode_other(kind: u8, reader: &mut Reader) -> Result<Body, Malformed> {
     })
 }
 
-/// Returns about how many bytes `entry` takes on the wire, never less for a command.
+/// Returns the approximate encoded size of `entry`. For a command it is an upper bound.
 #[inline]
 pub fn entry_size(entry: &Entry) -> usize {
     match &entry.body {
@@ -270,14 +271,14 @@ pub fn entry_size(entry: &Entry) -> usize {
     }
 }
 
-/// Appends the name of a command.
+/// Appends an idempotency key.
 pub(super) fn put_name(out: &mut Vec<u8>, name: ClientSequence) {
     put_varint(out, name.client.0);
     put_varint(out, name.sequence);
     put_varint(out, name.open);
 }
 
-/// Takes the name of a command; nobody's is malformed.
+/// Reads an idempotency key. A key without a client id is malformed.
 pub(super) fn take_name(reader: &mut Reader) -> Result<ClientSequence, Malformed> {
     let name = ClientSequence {
         client: Index(reader.varint()?),

@@ -25,8 +25,8 @@ pub enum Control {
     Prove(Proof),
     /// A message of one group.
     Group(Envelope),
-    /// The receiver's data directory is stale or a copy: its stated boot does not continue this
-    /// one, which the sender knows.
+    /// The receiver's data directory is stale or a copy: its boot does not continue this boot,
+    /// which the sender remembers.
     Disowned(Boot),
     /// The boot that the sender stated is confirmed, and the receiver may remember it.
     Taken,
@@ -62,20 +62,20 @@ pub struct Hello {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Proof {
-    /// A hash of what people call the group and of what runs in it: tells a wrong key from another
+    /// A hash of the group's label and machine name, which distinguishes a wrong key from another
     /// group.
     pub label: [u8; 8],
     /// The proof.
     pub proof: [u8; 32],
 }
 
-/// A message of one group, with whom and which history it is for.
+/// A message of one group, with its address.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Envelope {
-    /// For whom.
+    /// The group, history and incarnation that the message is for.
     pub address: Address,
-    /// What.
+    /// The message.
     pub message: Message,
 }
 
@@ -85,7 +85,7 @@ pub struct Envelope {
 pub struct Address {
     /// The group.
     pub group: GroupId,
-    /// The history; zeros where the message is about which history there is.
+    /// The history, or zeros if the sender has none, as during bootstrap.
     pub genesis: GenesisId,
     /// The receiver's incarnation.
     pub to: Incarnation,
@@ -95,7 +95,7 @@ pub struct Address {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Message {
-    // Formation and membership.
+    // Bootstrap and membership.
     /// The sender's status, sent when the group's key is proven on a link and on every change.
     Standing(GroupAnnouncement),
     /// Asks to accept this genesis and no other.
@@ -104,42 +104,42 @@ pub enum Message {
     Accept(GenesisId),
     /// The genesis is refused, durably.
     Refuse(GenesisId),
-    /// There is another history of the group, as a member tells its own leader.
+    /// Reports another history of the group to a member of the sender's own history.
     Met {
-        /// Which.
+        /// The other history.
         genesis: GenesisId,
         /// Whether it has applied user commands.
         used: bool,
     },
     /// The receiver's history was dissolved.
     Dissolved {
-        /// Which.
+        /// The dissolved history.
         genesis: GenesisId,
-        /// The one that its members have gone to.
+        /// The history that its members have joined.
         into: GenesisId,
     },
-    /// Asks for `member` to become a learner; passed on to the leader.
+    /// Requests that `member` become a learner. Forwarded to the leader.
     Join {
-        /// Who wants in: the sender, or somebody it vouches for.
+        /// The joining member: the sender, or a peer that the sender vouches for.
         member: Member,
     },
 
     /// Requests the removal of `member`, or its confirmation. Forwarded to the leader.
     Leave {
-        /// Who wants out: the sender, or somebody it vouches for.
+        /// The leaving member: the sender, or a peer that the sender vouches for.
         member: Member,
         /// The request number, which the member's process never reuses.
         wish: u64,
     },
     /// Answers [`Message::Leave`]: `member` is not in the committed configuration at `index`.
     Left {
-        /// Who is out: the receiver, or somebody whose question it passed on.
+        /// The removed member: the receiver, or a peer whose request the receiver forwarded.
         member: Member,
         /// The number of the request that this message answers.
         wish: u64,
-        /// The term of the leader that says so.
+        /// The term of the leader that confirms the removal.
         term: Term,
-        /// Where that configuration stands in the log.
+        /// The index of that configuration.
         index: Index,
     },
 
@@ -220,9 +220,9 @@ pub enum Message {
         term: Term,
         /// The stream id.
         run: u64,
-        /// The cursor that was looked for.
+        /// The previous cursor of the rejected request.
         previous: Cursor,
-        /// Where to look next: the last cursor here, or the one before the conflicting term's.
+        /// The cursor to try next: the follower's last one, or the one before the conflicting term.
         hint: Cursor,
     },
     /// The follower must restore a snapshot. Sent where the paper sends InstallSnapshot. The
@@ -237,7 +237,7 @@ pub enum Message {
         /// The leader's commit index.
         commit: Index,
     },
-    /// The follower restores from `anchor`: send what follows it, to be staged.
+    /// The follower is restoring `anchor`, and requests the entries after it for staging.
     StageFrom {
         /// The follower's term.
         term: Term,
@@ -279,50 +279,51 @@ pub enum Message {
     // Linearizable reads (dissertation, section 6.4).
     /// Asks for an index that covers every write acknowledged so far.
     ReadIndex {
-        /// The sender's name for the question.
+        /// The request id.
         id: u64,
     },
     /// Answers [`Message::ReadIndex`].
     ReadAt {
-        /// The question.
+        /// The request id.
         id: u64,
-        /// The index; nothing if the receiver of the question does not lead.
+        /// The read index, or `None` if the sender is not the leader or is overloaded.
         index: Option<Index>,
     },
 
     // State sync.
-    /// Asks for a snapshot; passed on to the leader.
+    /// Requests a snapshot. Forwarded to the leader.
     SnapshotRequest {
-        /// Who asks: the sender, or somebody it vouches for.
+        /// The requester: the sender, or a peer that the sender vouches for.
         member: Member,
         /// Its session.
         session: SessionId,
         /// Its last applied cursor.
         have: Cursor,
     },
-    /// No snapshot now.
+    /// Refuses a [`Message::SnapshotRequest`] for now.
     SnapshotRefused {
         /// The session that asked.
         session: SessionId,
-        /// Why.
+        /// The reason.
         reason: Refusal,
-        /// When to ask again, in milliseconds.
+        /// The delay before a retry, in milliseconds.
         retry_after_ms: u32,
     },
-    /// The sender keeps a snapshot for the receiver.
+    /// Offers a snapshot that the sender can serve.
     Offer {
         /// The session that asked.
         session: SessionId,
-        /// Where it was cut.
+        /// The snapshot's cursor.
         anchor: Cursor,
-        /// How many items it has.
+        /// The number of items in the snapshot.
         items: u64,
-        /// How many bytes of keys and values it has.
+        /// The size of the snapshot's keys and values, in bytes.
         bytes: u64,
         /// Its root digest.
         digest: Digest,
     },
-    /// Asks the leader whether `anchor` is one of this history and what follows it is still there.
+    /// Asks the leader whether `anchor` is committed in this history, and whether it still has the
+    /// entries after it.
     Authorize {
         /// The session.
         session: SessionId,
@@ -339,69 +340,70 @@ pub enum Message {
         anchor: Cursor,
         /// Whether it may be restored from.
         good: bool,
-        /// The voters whose digests weigh.
+        /// The voters whose digests count.
         voters: Vec<Member>,
     },
     /// Requests a part of a provider's snapshot. The answer is a [`super::BulkChunk`].
     Fetch {
         /// The session.
         session: SessionId,
-        /// The session's name for the fetch.
+        /// The session's id for the fetch.
         fetch: u64,
-        /// Which snapshot.
+        /// The snapshot's cursor.
         anchor: Cursor,
-        /// Which part of it.
+        /// The requested part.
         part: Part,
         /// At most this many items.
         max_items: u64,
         /// At most this many bytes.
         max_bytes: u64,
     },
-    /// The provider does not serve that fetch.
+    /// Refuses a [`Message::Fetch`].
     FetchRefused {
         /// The session.
         session: SessionId,
         /// The fetch.
         fetch: u64,
-        /// Why.
+        /// The reason.
         reason: Refusal,
     },
 
-    // Replay from others than the leader.
+    // Delegated replication.
     /// AppendEntries by delegation: the receiver fetches committed entries from another member.
     Refer(Box<DelegatedAppend>),
     /// Asks for committed entries; answered on the entries lane.
     FetchEntries {
-        /// The cursor before the first one.
+        /// The cursor before the first entry.
         previous: Cursor,
-        /// The cursor of the last one.
+        /// The cursor of the last entry.
         last: Cursor,
     },
 
     // Divergence.
     /// The digests that voters have at an anchor, as far as the sender knows.
     Digests {
-        /// Where.
+        /// The cursor at which the digests were computed.
         anchor: Cursor,
-        /// Whose, and which.
+        /// Each voter with its digest.
         stated: Vec<(Member, Digest)>,
-        /// Whether a voter that knows more is to say so.
+        /// Whether a voter that knows more digests should reply with them.
         asks: bool,
     },
 
-    // Late peers among themselves.
-    /// The sender restores a snapshot, or just has, and serves what it holds of it.
+    // Swarm restore.
+    /// Announces the ranges that the sender can serve of a snapshot that it is restoring or has
+    /// just restored.
     Holds {
-        /// Where it was cut.
+        /// The snapshot's cursor.
         anchor: Cursor,
         /// Its root digest.
         digest: Digest,
-        /// What is there with all its pieces: start included, end excluded.
+        /// The half-open ranges of ranks that the sender holds with all their pieces.
         ranks: Vec<(u64, u64)>,
     },
 }
 
-/// What a leader sends in the place of committed entries that another member has, too.
+/// A leader's reference to committed entries that the follower should fetch from another member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct DelegatedAppend {
@@ -411,11 +413,11 @@ pub struct DelegatedAppend {
     pub run: u64,
     /// The cursor before the first entry.
     pub previous: Cursor,
-    /// The cursor of the last one.
+    /// The cursor of the last entry.
     pub last: Cursor,
     /// The hash of `previous` and the entries.
     pub hash: Digest,
-    /// Who has them.
+    /// The member that has the entries.
     pub provider: Member,
 }
 
@@ -425,11 +427,11 @@ pub struct DelegatedAppend {
 pub struct GroupAnnouncement {
     /// The history it takes part in, or has accepted.
     pub genesis: Option<GenesisId>,
-    /// Whether its log holds anything after the genesis: the history exists.
+    /// Whether the history is established: the peer's log has an entry after the genesis.
     pub established: bool,
-    /// Whether it has applied a user command of that history: then the history stays.
+    /// Whether the peer has applied a user command, so that the history cannot be dissolved.
     pub used: bool,
-    /// Whom it follows, or itself if it leads.
+    /// The peer's leader, which may be the peer itself.
     pub leader: Option<Member>,
     /// Whether and how it would bootstrap the group while it has no history.
     pub founding: BootstrapIntent,
@@ -439,11 +441,11 @@ pub struct GroupAnnouncement {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum BootstrapIntent {
-    /// It waits for others.
+    /// The peer never bootstraps, and waits to join.
     Never,
-    /// At once, alone.
+    /// The peer bootstraps alone, at once.
     Alone,
-    /// Together with others, this many in all.
+    /// The peer bootstraps with others, once this many are connected, including itself.
     Together(u16),
     /// Alone, if it holds the lock or is the lowest connected peer with this intent.
     Perhaps,

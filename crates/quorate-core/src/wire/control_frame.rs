@@ -1,8 +1,7 @@
 //! The frames of the control lane.
 //!
-//! All is in the form of postcard. What there is most of, the ids of an envelope and the answers
-//! and heartbeats within, is written and read here without it, field by field instead of byte by
-//! byte.
+//! The format is postcard. Envelope addresses and the most frequent messages (heartbeats, acks and
+//! commit notices) have a faster codec here, which produces the same bytes field by field.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -18,8 +17,8 @@ use crate::{
     versions::Versions,
 };
 
-/// Encodes `messages` into as few frames as the limit allows, each message whole, and a hello by
-/// itself: of a stranger's first frame less is read.
+/// Encodes `messages` into as few frames as the size limit allows, without splitting a message. A
+/// `Hello` gets its own frame, because an unauthenticated peer's first frame has a lower limit.
 ///
 /// # Panics
 ///
@@ -28,7 +27,7 @@ pub fn encode_control(messages: &[Control], frame: impl FnMut(Bytes)) {
     encode_control_in(&mut Vec::new(), messages, frame);
 }
 
-/// As [`encode_control`], with room that is used again.
+/// Like [`encode_control`], but reuses the caller's buffer.
 pub(crate) fn encode_control_in(
     room: &mut Vec<u8>,
     messages: &[Control],
@@ -53,10 +52,10 @@ pub(crate) fn encode_control_in(
     }
 }
 
-/// The number of [`Control::Group`] on the wire.
+/// The wire tag of [`Control::Group`].
 const GROUP: u8 = 2;
-/// The numbers of the messages that there are most of: of [`Message::Heartbeat`],
-/// [`Message::Ack`] and [`Message::Committed`].
+/// The wire tags of the most frequent messages: [`Message::Heartbeat`], [`Message::Ack`] and
+/// [`Message::Committed`].
 const HEARTBEAT: u8 = 13;
 const ACK: u8 = 14;
 const COMMITTED: u8 = 15;
@@ -111,13 +110,13 @@ fn put(message: &Control, out: &mut Vec<u8>) -> Result<(), postcard::Error> {
     Ok(())
 }
 
-/// Appends a value without its length: its end is where it says.
+/// Appends a value without a length prefix, because postcard is self-delimiting.
 fn append_postcard(value: &impl Serialize, out: &mut Vec<u8>) -> Result<(), postcard::Error> {
     *out = postcard::to_extend(value, std::mem::take(out))?;
     Ok(())
 }
 
-/// Takes a message off the front of `bytes`.
+/// Decodes the first message in `bytes`, and returns it with the remaining bytes.
 fn take(bytes: &[u8]) -> Result<(Control, &[u8]), postcard::Error> {
     let Some((&GROUP, rest)) = bytes.split_first() else {
         return postcard::take_from_bytes(bytes);
@@ -135,8 +134,8 @@ fn take(bytes: &[u8]) -> Result<(Control, &[u8]), postcard::Error> {
     Ok((Control::Group(Envelope { address, message }), rest))
 }
 
-/// Takes one of the messages that there are most of, with whom it is for; nothing if it is another
-/// one, or not as [`put`] writes it: postcard is to judge it then.
+/// Decodes the receiver's incarnation and a frequent message. Returns `None` for another message,
+/// or an encoding that [`put`] does not produce. The caller then falls back to postcard.
 fn take_frequent(bytes: &[u8]) -> Option<((Incarnation, Message), &[u8])> {
     let mut rest = bytes;
     let to = Incarnation(take_varint(&mut rest)?);
@@ -181,11 +180,11 @@ fn take_frequent(bytes: &[u8]) -> Option<((Incarnation, Message), &[u8])> {
     Some(((to, message), rest))
 }
 
-/// Takes an integer in its shortest form.
+/// Reads a varint, which must be in its shortest form.
 #[inline]
 fn take_varint(rest: &mut &[u8]) -> Option<u64> {
     match rest.split_first() {
-        // Most are small.
+        // Fast path: most integers fit in one byte.
         Some((&byte @ ..0x80, behind)) => {
             *rest = behind;
             Some(u64::from(byte))
@@ -205,7 +204,8 @@ pub fn decode_control(frame: &[u8]) -> Result<Vec<Control>, Malformed> {
     Ok(messages)
 }
 
-/// As [`decode_control`], with room that is used again; all or nothing of a frame counts.
+/// Like [`decode_control`], but appends to the caller's vector. After an error, the caller must
+/// discard the messages that were appended, because a frame is valid only as a whole.
 pub fn decode_control_into(messages: &mut Vec<Control>, frame: &[u8]) -> Result<(), Malformed> {
     if frame.len() > limits::CONTROL_FRAME {
         return Err(Malformed("control frame too large"));
@@ -223,7 +223,7 @@ pub fn decode_control_into(messages: &mut Vec<Control>, frame: &[u8]) -> Result<
     Ok(())
 }
 
-/// Checks what the types alone do not.
+/// Checks the limits and invariants that the types do not enforce.
 fn check(message: &Control) -> Result<(), Malformed> {
     match message {
         Control::Hello(hello) if hello.proofs.len() > limits::HELLO_PROOFS => {
@@ -294,7 +294,7 @@ mod tests {
             frames[0].len()
         );
         assert_eq!(decode_control(&frames[0]), Ok(vec![hello]));
-        // What a transport counts on that reads so much of a stranger.
+        // The transport's read limit for an unauthenticated peer depends on this bound.
         let proofs: usize = frames[1..].iter().map(|frame| frame.len() + 4).sum();
         assert!(proofs <= limits::GROUPS * 48, "{proofs}");
         let decoded = frames.iter().map(|frame| decode_control(frame).unwrap());
@@ -353,7 +353,7 @@ mod tests {
             prop_assert_eq!(taken, ((address.to, message), &[][..]));
         }
 
-        /// What is not written so is left to postcard, which reads more forms.
+        /// The fast path leaves all other encodings to postcard, which accepts more of them.
         #[test]
         fn what_is_read_here_postcard_reads_alike(
             bytes in prop::collection::vec(prop_oneof![any::<u8>(), 0_u8..16], 0..60),

@@ -1,6 +1,6 @@
 //! Messages of the entries lanes and of the bulk lane.
 //!
-//! The codec is our own so that a frame of a thousand entries is decoded into slices of itself.
+//! The codec is custom so that decoded entries are slices of their frame, and not copies.
 
 use bytes::Bytes;
 
@@ -18,7 +18,7 @@ use crate::{
     limits,
 };
 
-/// One message of an entries lane, with whom it is for.
+/// One message of an entries lane.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Replication {
@@ -26,21 +26,22 @@ pub enum Replication {
     Append(Append),
     /// Commands of a follower's clients, to the leader.
     Forward(Forward),
-    /// What became of forwarded commands, from the leader.
+    /// The outcomes of forwarded commands, from the leader.
     Outcomes(Outcomes),
     /// Committed entries, from a member to which the leader has delegated an append.
     Replayed(Replayed),
 }
 
-/// The answer to [`super::Message::FetchEntries`]; worth nothing but by the leader's hash.
+/// The answer to [`super::Message::FetchEntries`]. It is trusted only if it matches the leader's
+/// hash.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Replayed {
     /// The cursor before the first entry that was asked for.
     pub previous: Cursor,
-    /// The cursor of the last one.
+    /// The cursor of the last entry.
     pub last: Cursor,
-    /// The entries; none if they are not to be had there.
+    /// The entries. Empty if the sender does not have them.
     pub entries: Entries,
 }
 
@@ -59,26 +60,26 @@ pub struct Append {
     pub commit: Index,
     /// The read sequence to confirm.
     pub read: u64,
-    /// The entries; none probes whether `previous` is there.
+    /// The entries. An empty request probes whether the follower has `previous`.
     pub entries: Entries,
 }
 
-/// Proposals that a follower passes on for its clients.
+/// Proposals that a follower forwards for its clients.
 ///
-/// Valid for one leader's term: another leader drops them, and the follower knows that they were
-/// never appended by it.
+/// Only the leader of `term` may append them. Any other receiver refuses them, so the follower
+/// knows that they were not appended.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Forward {
-    /// The term whose leader is meant.
+    /// The term of the intended leader.
     pub term: Term,
-    /// The number of the first proposal; the others count on.
+    /// The number of the first proposal. The others are numbered consecutively.
     pub first: u64,
     /// The proposals.
     pub proposals: Vec<Proposal>,
 }
 
-/// What a client wants to have ordered.
+/// A client's request that needs a log entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Proposal {
@@ -89,7 +90,7 @@ pub enum Proposal {
 }
 
 impl Proposal {
-    /// Returns about how many bytes it takes on the wire, never less.
+    /// Returns an upper bound on the encoded size, in bytes.
     pub fn size(&self) -> usize {
         match self {
             Self::Command(command) if command.client.is_anonymous() => command.bytes.len() + 32,
@@ -99,41 +100,42 @@ impl Proposal {
     }
 }
 
-/// What became of forwarded commands.
+/// The outcomes of forwarded proposals.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Outcomes {
     /// The leader's term.
     pub term: Term,
-    /// The commands' numbers and what became of each.
+    /// Each proposal's number and outcome.
     pub outcomes: Vec<(u64, ForwardOutcome)>,
 }
 
-/// What became of one forwarded command.
+/// The outcome of one forwarded proposal.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum ForwardOutcome {
-    /// It is committed and applied, now or, if it has a name, before.
+    /// The command was applied, by this entry or by an earlier one with the same idempotency key.
     Committed {
-        /// Where what was applied stands.
+        /// The cursor at which the command was applied.
         cursor: Cursor,
-        /// What the state machine answered.
+        /// The state machine's result.
         outcome: Bytes,
     },
     /// The client is registered.
     Registered {
-        /// Where the registration stands.
+        /// The cursor of the registration.
         cursor: Cursor,
     },
     /// It was not applied: the leader or the client table is full.
     Busy,
-    /// The leader did not append it: it does not lead that term.
+    /// Not appended: the receiver of the proposal is not the leader of that term.
     NotLeader,
-    /// The leader appended it and then lost its leadership.
+    /// The leader appended the proposal but cannot report its outcome, for example because a
+    /// snapshot skipped the entry or the outcome exceeds a frame.
     Unknown,
-    /// No copy of it can ever commit.
+    /// The entry was overwritten or its history was dissolved, so this copy cannot take effect.
     Superseded,
-    /// Not applied: its client is not known, or not any more.
+    /// Not applied: the client is unknown or has expired.
     Expired,
     /// Not applied: it was answered before, and the answer is no longer kept.
     Dropped,
@@ -143,13 +145,13 @@ pub enum ForwardOutcome {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct BulkChunk {
-    /// For whom.
+    /// The group, history and incarnation that the chunk is for.
     pub address: Address,
     /// The session that asked.
     pub session: SessionId,
-    /// The session's name for the fetch.
+    /// The session's id for the fetch.
     pub fetch: u64,
-    /// The snapshot it is of.
+    /// The snapshot's cursor.
     pub anchor: Cursor,
     /// The chunk, for the state to verify.
     pub chunk: Bytes,
@@ -172,14 +174,14 @@ pub fn encode_replication(address: &Address, message: &Replication) -> Bytes {
 /// frames of all.
 #[derive(Debug, Default)]
 pub(crate) struct Encoder {
-    /// The entries of the last append, encoded; behind them there is room for the rest of a frame.
+    /// The encoded entries of the last append, followed by scratch space for the rest of a frame.
     buffer: Vec<u8>,
     encoded: usize,
     entries: Option<Entries>,
 }
 
 impl Encoder {
-    /// Starts with room that is used again; see [`Encoder::into_room`].
+    /// Creates an encoder that reuses `buffer`; see [`Encoder::into_room`].
     pub(crate) fn with_room(buffer: Vec<u8>) -> Self {
         Self {
             buffer,
@@ -187,7 +189,7 @@ impl Encoder {
         }
     }
 
-    /// Gives the room back.
+    /// Returns the buffer for reuse.
     pub(crate) fn into_room(self) -> Vec<u8> {
         self.buffer
     }
@@ -228,7 +230,8 @@ impl Encoder {
         put_varint(out, append.entries.len() as u64);
         self.entries = Some(append.entries);
         let (entries, head) = out.split_at(self.encoded);
-        // Of its exact size: what has room to spare costs one more allocation.
+        // Allocate the exact size: `Bytes` needs a second allocation for a vector with spare
+        // capacity.
         Bytes::from([head, entries].concat())
     }
 
@@ -240,7 +243,7 @@ impl Encoder {
     }
 }
 
-/// Bytes of an append beside its entries, at most.
+/// The most bytes of an append frame, excluding its entries.
 const HEAD: usize = 128;
 
 fn put_forward(out: &mut Vec<u8>, forward: &Forward) {
@@ -322,8 +325,8 @@ pub fn decode_bulk(frame: Bytes) -> Result<BulkChunk, Malformed> {
     })
 }
 
-/// Tells whether a count can go on from `first`, over `len` numbers and two more: whoever counts
-/// along a list asks for the next number before it sees that the list is over.
+/// Returns true if `first + len + 2` does not overflow. The margin is for iterators, which compute
+/// the next number before they see that the list has ended.
 fn ends_in_range(first: u64, len: usize) -> bool {
     first.checked_add(len as u64 + 2).is_some()
 }
@@ -354,7 +357,7 @@ fn take_replayed(reader: &mut Reader) -> Result<Replayed, Malformed> {
     })
 }
 
-/// Takes entries that follow `previous`, none of them of a later term than `term`.
+/// Reads the entries after `previous`. Their terms must not decrease or exceed `term`.
 fn take_entries(reader: &mut Reader, previous: Cursor, term: Term) -> Result<Entries, Malformed> {
     let mut newest = previous.term;
     let mut in_order = true;
@@ -396,8 +399,8 @@ fn take_outcomes(reader: &mut Reader) -> Result<Outcomes, Malformed> {
     Ok(Outcomes { term, outcomes })
 }
 
-/// Takes a counted list; each element takes at least one byte, so the count is checked against
-/// what was received before anything is reserved.
+/// Reads a counted list. Each element takes at least one byte, so the count is checked against the
+/// remaining bytes before anything is allocated.
 fn take_counted<T>(
     reader: &mut Reader,
     limit: usize,
