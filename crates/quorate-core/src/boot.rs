@@ -1,23 +1,21 @@
-//! Boots: how often an incarnation was started, and how a restart is told from a copy.
+//! Boot numbers and nonces, which distinguish a restart from a copied data directory.
 //!
-//! A data directory that is copied, or brought back from a backup, looks like the peer it was taken
-//! from, and has forgotten what that peer promised since. A number alone does not show it: a
-//! directory that was copied before the last two starts is refused at its first and its second
-//! start, and at the third it states a number that nobody has seen. So each boot has a nonce too,
-//! the directory keeps those of its latest boots, and a boot states all of them: a boot continues
-//! another one only if it has that one's nonce among its own.
+//! A copied or restored data directory has the original's identity, but lacks the promises that the
+//! original has made since. A boot number alone cannot expose it: a copy that is two boots old is
+//! refused twice, and then states a number that no peer has seen. So each boot also has a nonce,
+//! and states the nonces of its latest predecessors (its *lineage*). A boot continues an earlier
+//! boot only if its lineage has that boot's nonce.
 //!
-//! Nobody could remember the nonces of all boots there ever were, so only as many are stated as
-//! [`limits::LINEAGE`] says, and whoever is further ahead is believed. A copy must not get there by
-//! being started often, as a supervisor would do with one that is refused. So a boot that came to
-//! nothing has no place in the lineage: one is *taken* once a member has talked to it, it makes
-//! that durable, and only then it tells the others, who do not remember it before. The start after
-//! a boot that was not taken stands in its place, under the same number. A copy that everybody
-//! refuses stays where it was copied; to get ahead it would have to be believed that often.
+//! A lineage holds at most [`limits::LINEAGE`] nonces, and a boot that is further ahead is trusted.
+//! A refused copy must not get that far ahead just because a supervisor keeps restarting it. So
+//! only *taken* boots count. A boot is taken once a member has talked to it. The peer makes that
+//! durable before it tells the others, and they remember the boot only from then on. A boot that
+//! was not taken is replaced by the next one, under the same number. A copy that every member
+//! refuses therefore never advances.
 //!
-//! What this cannot show: of a directory that was copied during the last boot that others have
-//! heard of, whichever of the two is started next is taken for the restart, and the other one for
-//! the copy. Copying the directory of a peer that runs, or that will run again, stays forbidden.
+//! Limit: if a directory was copied during the last boot that others know of, the directory that
+//! starts next is accepted as the restart, and the other one is refused as the copy. Never copy the
+//! directory of a peer that is running or will run again.
 
 use serde::{Deserialize, Serialize};
 
@@ -27,9 +25,9 @@ use crate::limits;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Boot {
-    /// Which one it is, counting this one and those before it that were taken.
+    /// The boot number: one more than the number of earlier taken boots.
     pub number: u64,
-    /// Tells it from a start of a copy that has the same number.
+    /// A random value that distinguishes this boot from a copy's boot with the same number.
     pub nonce: u64,
 }
 
@@ -44,7 +42,7 @@ pub struct Lineage {
 }
 
 impl Lineage {
-    /// Returns what a directory knows before its first boot.
+    /// Returns the lineage of a directory before its first boot.
     pub const fn unborn() -> Self {
         Self {
             number: 0,
@@ -53,7 +51,7 @@ impl Lineage {
         }
     }
 
-    /// Makes a lineage of its parts, as they were stored; nothing if they cannot be one.
+    /// Creates a lineage from its stored parts. Returns `None` if they are inconsistent.
     pub fn from_parts(number: u64, nonces: Vec<u64>, taken: bool) -> Option<Self> {
         if number == 0 && nonces.is_empty() {
             return Some(Self::unborn());
@@ -66,13 +64,13 @@ impl Lineage {
         lineage.is_plausible().then_some(lineage)
     }
 
-    /// Tells whether a peer that runs may say this of itself.
+    /// Returns true if a running peer could have this lineage.
     pub(crate) fn is_plausible(&self) -> bool {
         let most = self.number.min(limits::LINEAGE as u64);
         !self.nonces.is_empty() && self.nonces.len() as u64 <= most
     }
 
-    /// Adds a boot, in the place of the one before if that was not taken, and forgets the oldest
+    /// Adds a boot, which replaces the previous one if that was not taken. Drops the oldest nonce
     /// beyond the limit.
     pub fn boot(&mut self, nonce: u64) {
         if std::mem::take(&mut self.taken) {
@@ -85,12 +83,12 @@ impl Lineage {
         self.nonces.drain(..beyond);
     }
 
-    /// Takes note that a member has talked to the present boot.
+    /// Records that a member has talked to the current boot.
     pub fn take(&mut self) {
         self.taken = true;
     }
 
-    /// Tells whether the present boot is taken: whether others may remember it.
+    /// Returns true if the current boot is taken, so that other peers may remember it.
     pub fn is_taken(&self) -> bool {
         self.taken
     }
@@ -108,10 +106,10 @@ impl Lineage {
         &self.nonces
     }
 
-    /// Tells whether the present boot is `known` or may follow it; if not, the two are boots of
-    /// copies of one directory.
+    /// Returns true if the current boot is `known` or may descend from it. False means that the two
+    /// boots belong to different copies of one directory.
     ///
-    /// One that is too many boots ahead is believed: nobody can say anything of what lies between.
+    /// A boot that is too far ahead to have the nonce of `known` is trusted.
     pub fn continues(&self, known: Boot) -> bool {
         let Some(since) = self.number.checked_sub(known.number) else {
             return false;

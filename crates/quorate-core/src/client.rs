@@ -1,70 +1,75 @@
-//! What clients of a peer ask for, and what they are told.
+//! Client requests to a peer, and their replies.
 
 use bytes::Bytes;
 
 use crate::{cursor::Cursor, entry::Command, id::PeerId, time::Time};
 
-/// Numbers the requests of one driver; never re-used in a process.
+/// The id of a request. A driver never reuses an id within a process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct RequestId(pub u64);
 
-/// What a client asks of a group.
+/// A client's request to a group.
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum ClientOp {
-    /// Replicate a command and say what it answered; if it has a name, apply it at most once.
+    /// Replicates a command and returns its outcome. A command with an idempotency key is applied
+    /// at most once.
     Write {
         /// The command.
         command: Command,
         /// When the client stops waiting.
         deadline: Time,
     },
-    /// Register a client, which may then give its commands names.
+    /// Registers a client, which can then give its commands idempotency keys.
     ///
-    /// Whoever asks again, not knowing what became of it, may make another client; the one that
-    /// is never used expires.
+    /// A retry after an unknown outcome may register a second client. The unused client expires.
     Register {
         /// When the client stops waiting.
         deadline: Time,
     },
-    /// Say when the state here is fresh enough to be read.
+    /// Waits until the local state is fresh enough to read.
     Read {
-        /// How fresh.
+        /// The required freshness.
         freshness: Freshness,
         /// When the client stops waiting.
         deadline: Time,
     },
-    /// Hand the lead over; at any peer. [`Reply::Done`] once the wish is seen to be fulfilled here,
-    /// [`Reply::NotVoter`] or [`Reply::LastVoter`] at once if it cannot be, and
-    /// [`Reply::Unavailable`] at the deadline, when a handover may still be under way.
+    /// Transfers leadership. Any peer accepts this request.
+    ///
+    /// The reply is [`Reply::Done`] once this peer sees the requested change of leader. It is
+    /// [`Reply::NotVoter`] or [`Reply::LastVoter`] at once if the transfer is impossible. At the
+    /// deadline it is [`Reply::Unavailable`], and the transfer may still be in progress.
     Transfer {
-        /// To whom: a voter; else the voter that the leader finds best caught up.
+        /// The target voter. With `None`, the leader picks the most up-to-date voter.
         to: Option<PeerId>,
         /// When the client stops waiting.
         deadline: Time,
     },
-    /// Give up this peer's seat in the group: [`Reply::Done`] once that is committed, after which
-    /// the group needs nothing of this peer.
+    /// Removes this peer from the group. The reply is [`Reply::Done`] once the removal is
+    /// committed, and the group then needs nothing from this peer.
     ///
-    /// A leader hands over first. If nothing could be decided by the deadline the answer is
-    /// [`Reply::Unavailable`], and what has got into the log by then may still take effect.
+    /// A leader transfers leadership first. At the deadline the reply is [`Reply::Unavailable`],
+    /// and a removal that is already in the log may still take effect.
     ///
-    /// A driver that stops asks for this if the peer could not come back as itself, because its
-    /// memory is all it has, and for a transfer to anybody otherwise; it waits for the answer as
-    /// long as it likes, closes its links with [`crate::CloseCode::Shutdown`], and goes, whatever
-    /// the answer was.
+    /// At shutdown, a driver sends this request for an in-memory peer, which cannot restart as the
+    /// same member. For a durable peer it requests a transfer to any voter instead. The driver may
+    /// wait for the reply for any time. Whatever the reply, it then closes its links with
+    /// [`crate::CloseCode::Shutdown`] and exits.
     Leave {
-        /// Whether the last voter may go too, and the group with it. It is gone at once then,
-        /// without a commit: nobody is left to agree with. A learner that is ready takes the seat
-        /// of the last voter instead, whatever this says.
+        /// Whether the last voter may leave, which ends the group. That voter leaves at once,
+        /// without a commit, because no other voter remains. If a learner is ready, it replaces the
+        /// last voter instead, regardless of this flag.
         dissolve: bool,
         /// When the client stops waiting.
         deadline: Time,
     },
-    /// Keep the state here as a checkpoint: [`Reply::Checkpointed`] once one is kept that holds all
-    /// that was applied here before. [`Reply::Unavailable`] where none are kept, if it could not be
-    /// written, and at the deadline, when it may still be under way.
+    /// Writes a checkpoint of the local state.
+    ///
+    /// The reply is [`Reply::Checkpointed`] once a durable checkpoint covers all entries that were
+    /// applied before the request. It is [`Reply::Unavailable`] if checkpoints are disabled or the
+    /// write fails. It is also `Unavailable` at the deadline, when the write may still be in
+    /// progress.
     Checkpoint {
         /// When the client stops waiting.
         deadline: Time,
@@ -95,61 +100,62 @@ pub enum Freshness {
     Linearizable,
 }
 
-/// What became of a client's request.
+/// The reply to a client's request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Reply {
     /// The command is committed and was applied at `cursor`.
     ///
-    /// A repeat of a named command is told the cursor and the outcome of the one time it was
-    /// applied.
+    /// A retry with the same idempotency key gets the cursor and the outcome of the original.
     Committed {
-        /// Where the command that was applied stands in the log.
+        /// The cursor of the applied command.
         cursor: Cursor,
-        /// What the state machine answered.
+        /// The state machine's result.
         outcome: Bytes,
     },
-    /// The client is registered; its id is the cursor's index, within the genesis.
+    /// The client is registered. Its id is the cursor's index, and is valid within this history.
     Registered {
-        /// Where its registration stands in the log.
+        /// The cursor of the registration.
         cursor: Cursor,
     },
-    /// The client is not known, or not any more: the command was not applied by this request.
+    /// The client is unknown or has expired. This request did not apply the command.
     Expired,
-    /// The client's command was answered before and the answer is no longer kept, or the client
-    /// has said that it will not repeat it: not applied by this request.
+    /// The command's earlier outcome is no longer stored, or the client has promised not to retry
+    /// it. This request did not apply the command.
     Dropped,
-    /// The command lost its place to another leader's entries and no copy of it can ever commit.
+    /// Another leader's entries replaced the command, and no copy of it can ever commit.
     ///
-    /// Of a named command it is said only when its whole history was given up for another one:
-    /// else copies of it may be under way.
+    /// A command with an idempotency key gets this reply only if its whole history was dissolved.
+    /// In any other case, a resent copy could still commit.
     Superseded,
-    /// The deadline came first: the command may still commit, now or later.
+    /// The outcome is unknown, usually because the deadline passed. The command may have committed,
+    /// or may commit later.
     Unknown,
-    /// Surely not applied by this request: a limit was reached; try again later.
+    /// A limit was reached, and this request was not applied. Retry later.
     Busy,
-    /// The request was surely not carried out: no leader, or no quorum, until the deadline.
+    /// The request did not complete, usually for lack of a leader or a quorum until the deadline. A
+    /// write was not applied. [`ClientOp`] says which other requests may still take effect.
     Unavailable,
-    /// The command is larger than the limit; surely not applied.
+    /// The command exceeds the size limit and was not applied.
     TooLarge,
-    /// The state here is fresh enough now; read it before the next step.
+    /// The local state is now fresh enough. The driver must read it before the next step.
     Fresh {
         /// The last applied cursor.
         applied: Cursor,
     },
-    /// The state is kept as a checkpoint.
+    /// The checkpoint is durable.
     Checkpointed {
-        /// Where it was cut.
+        /// The checkpoint's cursor.
         anchor: Cursor,
     },
-    /// The wish is fulfilled: somebody else leads, or this peer's seat is given up.
+    /// The leadership transfer, or the removal of this peer, is complete.
     Done,
     /// Refused: this peer is the last voter, and the group would end with it.
     LastVoter,
-    /// Refused: the state here is of a newer version of the state machine than this peer can run.
+    /// Refused: this peer cannot run the group's active state machine version, which is newer.
     TooOld,
-    /// Refused: the peer that was to lead does not vote in the group.
+    /// Refused: the target of the transfer is not a voter.
     NotVoter,
-    /// The group was closed here.
+    /// The group is closed on this peer.
     Closed,
 }

@@ -1,10 +1,10 @@
-//! What the core asks of the durable log, and what comes back.
+//! The operations that the core requests on the durable log, and the result of recovery.
 //!
-//! These operations are logical; `quorate-store` turns them into records and block writes. They
-//! are submitted in order, take effect in that order, and may finish in any order. A completion
-//! counts only for what its operation wrote: the core keeps, per group, which appends are still
-//! under way, and nothing at or above the lowest of them counts as durable
-//! (<https://github.com/databendlabs/openraft/issues/1960> is what happens otherwise).
+//! These operations are logical: `quorate-store` turns them into records and block writes. They
+//! take effect in submission order, but may complete in any order. A completion counts only for its
+//! own operation. The core tracks each group's pending appends, and treats no index at or above the
+//! lowest of them as durable. <https://github.com/databendlabs/openraft/issues/1960> shows the bug
+//! that this prevents.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,18 +20,18 @@ use crate::{
 #[allow(deprecated)]
 pub use crate::compat::disk_op::*;
 
-/// Numbers the disk operations of one peer; never re-used in a process.
+/// The id of a disk operation. A peer never reuses an id within a process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct DiskId(pub u64);
 
-/// The promise a peer has given in elections: its term, and for whom it voted in it.
+/// Raft's persistent election state: `currentTerm` and `votedFor`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct HardState {
     /// The latest term the peer has heard of.
     pub term: Term,
-    /// For whom it voted in that term.
+    /// The candidate that the peer voted for in that term.
     pub voted_for: Option<Member>,
 }
 
@@ -39,11 +39,11 @@ pub struct HardState {
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct DiskOp {
-    /// Names the operation in its completion.
+    /// The id that the completion carries.
     pub id: DiskId,
     /// The group whose log it is.
     pub group: GroupId,
-    /// What to write.
+    /// The write.
     pub write: DiskWrite,
 }
 
@@ -53,45 +53,45 @@ pub struct DiskOp {
 pub enum DiskWrite {
     /// Replaces the group's hard state.
     Ballot(HardState),
-    /// Starts the group's log with the genesis entry; whatever the group had before is dropped.
+    /// Starts the group's log with the genesis entry, and drops the group's previous log.
     Genesis(Genesis),
-    /// Remembers never to accept this history; if it is the one the group has accepted, drops it
-    /// with the log.
+    /// Records that this peer must never accept the genesis. If the peer had accepted it, this also
+    /// drops the genesis and the log.
     Refuse(GenesisId),
-    /// Remembers that this history dissolved into another one, and never to take part in it again;
-    /// if it is the one the group has accepted, drops it with the log.
+    /// Records a tombstone: the history was dissolved, and this peer must never rejoin it. If it is
+    /// the group's current history, this also drops the genesis and the log.
     Dissolve {
-        /// The history that is no more.
+        /// The dissolved history.
         genesis: GenesisId,
-        /// The one that its members go to.
+        /// The history that its members join.
         into: GenesisId,
     },
-    /// Remembers that the present boot is taken: a member of the group has talked to it.
+    /// Records that the current boot is *taken*: a member of the group has talked to it.
     Taken,
-    /// Forgets the floor of the log ([`RecoveredGroup::floor`]): what it stood for is here again.
+    /// Clears the vote floor ([`RecoveredGroup::floor`]), because the lost entries were refilled.
     Whole,
-    /// Puts entries behind `previous`, dropping whatever was there.
+    /// Appends entries after `previous`, replacing any entries that followed it.
     Append {
         /// The cursor of the entry before the first one.
         previous: Cursor,
         /// The entries.
         entries: Entries,
     },
-    /// Writes all of the group's log once more, as it is after the operations before this one: what
-    /// was written of it before is not needed any more.
+    /// Rewrites the group's whole log as of all earlier operations, so that the store can delete
+    /// the group's older records.
     CopyForward {
         /// Where the log starts.
         base: Box<LogBase>,
         /// All its entries.
         entries: Entries,
     },
-    /// Makes the log start after `base`: a snapshot stands for everything up to it.
+    /// Makes the log start after `base`. A snapshot covers all entries up to `base`.
     Base {
         /// The last cursor that the log no longer holds.
         base: Cursor,
         /// The configuration at `base`.
         configuration: Box<Configuration>,
-        /// The history, for a log that begins with a snapshot.
+        /// The history. A log that starts after a snapshot has no genesis entry to name it.
         genesis: GenesisId,
         /// Whether the entries after `base` stay; an install over a conflicting log drops them.
         keep: bool,
@@ -110,64 +110,64 @@ pub struct LogBase {
     pub genesis: GenesisId,
 }
 
-/// Why a disk operation did not finish.
+/// The reason why a disk operation failed.
 ///
-/// Each is final for the store: nothing after it may be taken for durable. (That no space is left
-/// is no error here: the operation waits, see [`crate::Input::Space`].)
+/// Every error is final for the store: no later write may be treated as durable. A full disk is not
+/// an error. The operation waits instead; see [`crate::Input::Space`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DiskError {
-    /// The device reported an error; what was written since the last sync is in doubt.
+    /// The device reported an error. Data written since the last fsync may be lost.
     #[error("the device reported an error")]
     Device,
 }
 
-/// What the durable log of one peer held when the peer was started.
+/// The contents of a peer's durable log at startup.
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Recovered {
-    /// Which life of the data directory this is.
+    /// The incarnation of the data directory.
     pub incarnation: Incarnation,
-    /// The starts of this life, this one included.
+    /// The latest boots of this incarnation, including the current one.
     pub lineage: Lineage,
-    /// Whether this life was started before.
+    /// Whether this incarnation was started before.
     pub restarted: bool,
-    /// The latest boots that this peer has heard of, of others.
+    /// The latest known boot of each other member.
     pub remembered: Vec<(Member, Boot)>,
-    /// Whether an earlier life of the directory ended. What it founded may live on with others, so
-    /// this one founds nothing.
+    /// Whether this incarnation replaces an earlier one in the same directory. The earlier one's
+    /// groups may still run on other peers, so this incarnation never bootstraps a group.
     pub succeeds: bool,
-    /// The groups it knows, in order of their ids.
+    /// The stored groups, sorted by id.
     pub groups: Vec<RecoveredGroup>,
 }
 
-/// What the durable log held of one group.
+/// The recovered state of one group.
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct RecoveredGroup {
     /// The group.
     pub group: GroupId,
-    /// The history it takes part in, if it has accepted one.
+    /// The history that this peer has accepted, if any.
     pub genesis: Option<GenesisId>,
     /// The accepted genesis in full, while the log holds nothing after it.
     pub founding: Option<Genesis>,
-    /// Histories it has promised never to accept.
+    /// The histories that this peer has promised never to accept.
     pub refused: Vec<GenesisId>,
     /// Histories that have dissolved, each with the one it dissolved into.
     pub tombstones: Vec<(GenesisId, GenesisId)>,
-    /// Its hard state.
+    /// The hard state.
     pub ballot: HardState,
-    /// The cursor before the first entry it holds.
+    /// The cursor before the first entry in the log.
     pub base: Cursor,
     /// The configuration at `base`; empty at [`Cursor::ZERO`].
     pub configuration: Configuration,
     /// The entries after `base`.
     pub entries: Vec<Entry>,
-    /// Where the log once ended, or later, if damage has taken the end of it.
+    /// The vote floor: an upper bound on where the log ended before corruption shortened it.
     ///
-    /// Until the log ends there again (by term, then index), the peer votes as if it did and does
-    /// not campaign: what it has acknowledged is not there, and a vote for a candidate without it
-    /// could undo it.
+    /// Until the log reaches this cursor again (by term, then index), the peer votes as if its log
+    /// ended there, and does not campaign. It has lost entries that it acknowledged, and a vote for
+    /// a candidate without them could undo their commit.
     pub floor: Option<Cursor>,
 }
 
@@ -184,7 +184,7 @@ impl RecoveredGroup {
 }
 
 impl RecoveredGroup {
-    /// Returns the latest configuration that the log has; an empty one if it has none.
+    /// Returns the latest configuration in the log, the genesis or the base. It may be empty.
     pub(crate) fn members(&self) -> Configuration {
         let mut in_log = self.entries.iter().rev();
         let in_log = in_log.find_map(|entry| match &entry.body {

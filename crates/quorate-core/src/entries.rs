@@ -1,12 +1,11 @@
-//! Entries in a row, shared by everybody who has to do with them.
+//! Shared, immutable batches of entries, and a log's queue of such batches.
 //!
-//! What is appended once goes to the log, to the disk, to every follower and to the state. If each
-//! of them had a copy, a busy leader would spend most of its time on making and dropping them; so
-//! they share one batch, which nobody changes. A log is the row of the batches as they were
-//! appended: it hands on what lies within one of them, and copies only what spans several, which
-//! is what a follower is sent that lags.
+//! An appended entry goes to the log, the disk, every follower and the state machine. With a copy
+//! for each, a busy leader would spend most of its time copying and freeing, so they share one
+//! batch. The log keeps the batches as they were appended. A slice within one batch is shared. Only
+//! a slice that spans batches is copied, as for a lagging follower.
 //!
-//! Where batches begin and end means nothing: rows of equal entries are equal, and hash equally.
+//! Batch boundaries have no meaning: equal sequences of entries compare and hash as equal.
 
 use std::{
     collections::VecDeque,
@@ -18,32 +17,32 @@ use std::{
 
 use crate::{entry::Entry, wire::entry_size};
 
-/// Some entries in a row; clones and slices share them.
+/// A sequence of consecutive entries. Clones and slices share the storage.
 #[derive(Clone, Default)]
 pub struct Entries {
     shared: Arc<Vec<Entry>>,
     range: Range<usize>,
     bytes: usize,
-    /// Whether one of them may be of a kind that a step looks for; see [`Entries::are_plain`].
+    /// Whether an entry may be a configuration, a marker or an upgrade; see [`Entries::are_plain`].
     special: bool,
 }
 
 impl Entries {
-    /// Returns about how many bytes they take on the wire; see [`entry_size`].
+    /// Returns the approximate encoded size in bytes; see [`entry_size`].
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Tells whether none of them changes the configuration, cuts a snapshot or raises the version
-    /// of the machine; false only means that one of them may.
+    /// Returns true if no entry is a configuration, a marker or an upgrade. False means only that
+    /// there may be one.
     ///
-    /// What every step looks for in entries is hardly ever there, so it is looked for once, where
-    /// they come from.
+    /// Such entries are rare, so the batch is scanned once, when it is created, and not at every
+    /// step.
     pub(crate) fn are_plain(&self) -> bool {
         !self.special
     }
 
-    /// Tells whether both are the same entries in memory, and not only equal.
+    /// Returns true if both values refer to the same range of the same allocation.
     pub(crate) fn are_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared) && self.range == other.range
     }
@@ -55,7 +54,8 @@ impl Entries {
         }
     }
 
-    /// Returns those in `range`, which are shared. Costs a look at each unless all are wanted.
+    /// Returns the entries in `range` without copying them. Costs O(length of the range), or O(1)
+    /// for the full range.
     ///
     /// # Panics
     ///
@@ -134,21 +134,21 @@ impl fmt::Debug for Entries {
     }
 }
 
-/// So many entries are worth a batch of their own.
-const FEW: usize = 16;
+/// The fewest entries at the end of a batch that are worth a slice of their own.
+const MIN_SHARED_SLICE: usize = 16;
 
 /// The entries of a log.
 #[derive(Clone, Default)]
 pub struct LogEntries {
-    /// None of them empty, each with the number of its first entry.
+    /// The non-empty batches, each with the number of its first entry.
     batches: VecDeque<(u64, Entries)>,
-    /// The number of the first entry; numbers count on from the first entry that ever was here.
+    /// The number of the first entry. Numbers are not reset when entries are dropped at the front.
     first: u64,
     len: usize,
 }
 
 impl LogEntries {
-    /// Makes a row without entries.
+    /// Creates an empty sequence.
     pub const fn new() -> Self {
         Self {
             batches: VecDeque::new(),
@@ -157,17 +157,17 @@ impl LogEntries {
         }
     }
 
-    /// Returns how many there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Tells whether there is none.
+    /// Returns true if there are no entries.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Returns the entry at a place, counted from 0; O(log batches from the end), O(1) in the last.
+    /// Returns the entry at offset `at`. Costs O(log n), where n counts the batches from the end.
     pub fn get(&self, at: usize) -> Option<&Entry> {
         let (batch, within) = self.find(at)?;
         self.batches[batch].1.get(within)
@@ -178,12 +178,12 @@ impl LogEntries {
         self.batches.back()?.1.last()
     }
 
-    /// Returns all of them in order.
+    /// Returns all entries in order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Entry> {
         self.batches.iter().flat_map(|(_, batch)| batch)
     }
 
-    /// Returns those from a place on, in order.
+    /// Returns the entries from offset `at` on, in order.
     pub fn iter_from(&self, at: usize) -> impl DoubleEndedIterator<Item = &Entry> {
         let (batch, within) = self.find(at).unwrap_or((self.batches.len(), 0));
         let skip = self
@@ -196,8 +196,8 @@ impl LogEntries {
         })
     }
 
-    /// Returns those from a place on, within the bounds, at least one if there is one; shares them
-    /// if they lie in one batch.
+    /// Returns entries from offset `at` on, within the limits. The first entry may exceed
+    /// `max_bytes`. The entries are copied only if they span batches.
     pub(crate) fn slice(&self, at: usize, max_entries: usize, max_bytes: usize) -> Entries {
         let Some((place, within)) = self.find(at) else {
             return Entries::default();
@@ -222,8 +222,8 @@ impl LogEntries {
         self.iter_from(at).take(count).cloned().collect()
     }
 
-    /// As [`Self::slice`], but goes on to the next batch only where there is little left of one, so
-    /// that hardly any are copied: for whoever does not mind to ask again.
+    /// Like [`Self::slice`], but avoids copies by stopping at the end of a batch, unless fewer than
+    /// [`MIN_SHARED_SLICE`] entries remain in it. The caller must ask again for the rest.
     pub(crate) fn slice_of_batch(
         &self,
         at: usize,
@@ -233,14 +233,14 @@ impl LogEntries {
         if let Some((place, within)) = self.find(at) {
             let batch = &self.batches[place].1;
             let rest = batch.len() - within;
-            if (FEW..=max_entries).contains(&rest) && batch.bytes() <= max_bytes {
+            if (MIN_SHARED_SLICE..=max_entries).contains(&rest) && batch.bytes() <= max_bytes {
                 return batch.slice(within..batch.len());
             }
         }
         self.slice(at, max_entries, max_bytes)
     }
 
-    /// Returns about how many bytes `count` of them take, from a place on.
+    /// Returns the approximate size in bytes of `count` entries from offset `at` on.
     pub(crate) fn bytes_from(&self, at: usize, count: usize) -> usize {
         let Some((place, mut within)) = self.find(at) else {
             return 0;
@@ -272,7 +272,7 @@ impl LogEntries {
         }
     }
 
-    /// Drops all but the first `len`; returns how many bytes they took.
+    /// Drops all but the first `len` entries, and returns the bytes dropped.
     pub(crate) fn truncate(&mut self, len: usize) -> usize {
         let mut bytes = 0;
         while self.len > len
@@ -288,7 +288,7 @@ impl LogEntries {
         bytes
     }
 
-    /// Drops the first `count`; returns how many bytes they took.
+    /// Drops the first `count` entries, and returns the bytes dropped.
     pub(crate) fn drop_first(&mut self, count: usize) -> usize {
         let mut bytes = 0;
         let end = self.first + count.min(self.len) as u64;
@@ -309,19 +309,18 @@ impl LogEntries {
         bytes
     }
 
-    /// Drops all of them.
     pub(crate) fn clear(&mut self) {
         *self = Self::new();
     }
 
-    /// Returns in which batch a place is, and where within it.
+    /// Returns the batch that holds offset `at`, and the offset within that batch.
     fn find(&self, at: usize) -> Option<(usize, usize)> {
         if at >= self.len {
             return None;
         }
         let number = self.first + at as u64;
-        // What is looked for is mostly new: it is looked for one batch from the end, two, four and
-        // so on, and then, between the last two of these, in halves.
+        // Most lookups are for recent entries, so use an exponential search from the end, and then
+        // a binary search between its last two probes.
         let end = self.batches.len();
         let (mut low, mut after, mut back) = (end, end, 1);
         while low > 0 {
@@ -402,7 +401,7 @@ mod tests {
     }
 
     proptest! {
-        /// However it is made of batches and cut, a log holds what a plain vector would.
+        /// The log equals a plain vector, however it is batched and truncated.
         #[test]
         fn a_row_of_batches_is_like_a_vector(
             steps in prop::collection::vec((0_u8..6, 0_u64..5, 0_u64..5), 0..60)

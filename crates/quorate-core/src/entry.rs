@@ -13,45 +13,45 @@ use crate::{
 #[allow(deprecated)]
 pub use crate::compat::entry::*;
 
-/// One entry of the log: the term it was proposed in and what it says.
+/// One entry of the log: its term and its payload.
 ///
-/// Its index is its place. Clones share the command's bytes.
+/// The entry's position in the log gives its index. Clones share the command's bytes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Entry {
     /// The term in which a leader proposed it.
     pub term: Term,
-    /// What it says.
+    /// The payload.
     pub body: Body,
 }
 
-/// What an entry says.
+/// The payload of an entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Body {
-    /// Nothing: the first entry of a leader's term, whose commit proves all before it committed.
+    /// The first entry of a leader's term. Committing it also commits all earlier entries.
     Noop,
-    /// Who belongs to the group from here on.
+    /// The group's membership from this entry on.
     Configuration(Box<Configuration>),
-    /// A write for the state machine that nobody may repeat.
+    /// A state machine command without an idempotency key. It is never resent.
     Command(Bytes),
-    /// A write for the state machine under a name, applied at most once.
+    /// A state machine command with an idempotency key. It is applied at most once.
     Named(Box<SessionCommand>),
     /// Registers a client: its id is the index of this entry.
     Register {
-        /// What the leader's wall clock showed when it appended the entry.
+        /// The leader's wall-clock time when it appended the entry.
         at: Wall,
     },
-    /// Cuts a snapshot on every peer that applies it.
+    /// Makes every peer that applies this entry take a snapshot.
     Marker(Box<Marker>),
-    /// Gives this history up for another one, unless a user command precedes it
+    /// Dissolves this history in favour of another one, unless a user command precedes this entry
     /// ([`crate::HistoryStatus`]).
     Dissolve {
-        /// The history that the members go to.
+        /// The history that the members join.
         into: GenesisId,
     },
-    /// Has every command after it applied by a higher version of the state machine; without an
-    /// effect if it is not higher than the one in effect.
+    /// Raises the state machine version for all later commands. The entry has no effect unless its
+    /// version is higher than the active one.
     Upgrade {
         /// The version.
         version: u32,
@@ -59,8 +59,7 @@ pub enum Body {
 }
 
 impl Body {
-    /// Returns the version of the state machine in effect after this entry, `before` it was
-    /// another one.
+    /// Returns the active state machine version after this entry, given the version `before` it.
     #[inline]
     pub fn version_after(&self, before: u32) -> u32 {
         match self {
@@ -69,8 +68,8 @@ impl Body {
         }
     }
 
-    /// Tells whether this is one of the kinds that are looked for among entries on their way: those
-    /// that change the configuration, cut a snapshot or raise the version of the machine.
+    /// Returns true for the entries that replication and apply must inspect: configurations,
+    /// markers and upgrades.
     pub(crate) fn is_special(&self) -> bool {
         matches!(
             self,
@@ -84,63 +83,62 @@ impl Body {
     }
 }
 
-/// A write for the state machine as a client sends it, with the name under which it may repeat it.
+/// A state machine command as a client submits it, with its optional idempotency key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Command {
-    /// Who sent it; [`ClientSequence::ANONYMOUS`] if it must never be repeated.
+    /// The idempotency key, or [`ClientSequence::ANONYMOUS`] for a command that is never resent.
     pub client: ClientSequence,
     /// The write, in the machine's own encoding.
     pub bytes: Bytes,
 }
 
-/// A write under a name, as it stands in the log.
+/// A command with an idempotency key, as the log stores it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SessionCommand {
-    /// Its name.
+    /// The idempotency key.
     pub client: ClientSequence,
-    /// What the leader's wall clock showed when it appended the entry; by these stamps clients
-    /// expire, on every peer alike.
+    /// The leader's wall-clock time when it appended the entry. Clients expire by these timestamps,
+    /// so they expire identically on every peer.
     pub at: Wall,
     /// The write, in the machine's own encoding.
     pub bytes: Bytes,
 }
 
-/// A client's name for one of its commands.
+/// A command's idempotency key: a client id and a sequence number.
 ///
-/// `client` is the index of the entry that registered the client (its id is that index within the
-/// genesis), `sequence` is the client's own number for the command. A command with a name may be
-/// sent any number of times, through any peers; it is applied at most once.
+/// A command with a key may be sent any number of times, through any peers, and is applied at most
+/// once. A client id is valid only within its history.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct ClientSequence {
-    /// The index of the entry that registered the client; 0 for nobody.
+    /// The client id: the index of the entry that registered the client, or 0 for no client.
     pub client: Index,
     /// The number of the command among those of its client.
     pub sequence: u64,
-    /// The lowest number that the client may still repeat: what is below is forgotten.
+    /// The lowest sequence number that the client may still retry. Earlier outcomes are dropped.
     pub open: u64,
 }
 
 impl ClientSequence {
-    /// The name of a command that nobody may repeat.
+    /// The value for a command without an idempotency key, which must never be resent.
     pub const ANONYMOUS: Self = Self {
         client: Index(0),
         sequence: 0,
         open: 0,
     };
 
-    /// Tells whether this names nothing.
+    /// Returns true if this value has no client id, and so is not an idempotency key.
     pub fn is_anonymous(self) -> bool {
         self.client == Index(0)
     }
 }
 
 impl Command {
-    /// Makes a command that nobody may repeat.
+    /// Creates a command without an idempotency key, which must never be resent.
     pub fn anonymous(bytes: Bytes) -> Self {
         Self {
             client: ClientSequence::ANONYMOUS,
@@ -149,13 +147,13 @@ impl Command {
     }
 }
 
-/// The entry that cuts a snapshot: every peer takes one exactly at the marker's index.
+/// The entry that requests a snapshot. Every peer takes it exactly at the marker's index.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Marker {
-    /// Who asked for it.
+    /// The peers that requested the snapshot.
     pub requesters: Vec<Requester>,
-    /// When the leader's driver proposed it; for people, never compared with a clock.
+    /// The leader's wall-clock time at the proposal. It is for display, and decides nothing.
     pub requested_at: Wall,
 }
 
@@ -163,7 +161,7 @@ pub struct Marker {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Requester {
-    /// Who asks, as its authenticated link or a member that vouches for it says.
+    /// The requesting member, as authenticated by its link or by a member that vouches for it.
     pub member: Member,
     /// Its session.
     pub session: SessionId,
@@ -171,15 +169,15 @@ pub struct Requester {
     pub have: Cursor,
 }
 
-/// The beginning of one history of a group: what its first members agree on.
+/// The first entry of a history, on which the initial voters agree.
 ///
-/// It is the log's first entry at [`Genesis::CURSOR`], and it fixes the salt of the state's tree.
+/// The entry is at [`Genesis::CURSOR`], and determines the salt of the state's tree.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Genesis {
-    /// The group that begins.
+    /// The group.
     pub group: GroupId,
-    /// Tells two beginnings of the same members apart.
+    /// A random value that distinguishes two bootstraps by the same voters.
     pub nonce: u64,
     /// The first voters, sorted.
     pub voters: Vec<Member>,
@@ -189,7 +187,7 @@ impl Genesis {
     /// The cursor of the genesis entry. No leader is ever elected in its term.
     pub const CURSOR: Cursor = Cursor::new(Term(1), Index(1));
 
-    /// Returns the name of the history that begins here.
+    /// Returns the id of the history that starts with this genesis.
     pub fn id(&self) -> GenesisId {
         let mut voters = Vec::with_capacity(self.voters.len() * 40);
         for member in &self.voters {
@@ -202,7 +200,7 @@ impl Genesis {
         ))
     }
 
-    /// Returns the salt of the history's tree: the key of the hash that makes its boundaries.
+    /// Returns the salt of the history's tree: the key of the hash that picks node boundaries.
     pub fn salt(id: GenesisId) -> [u8; 32] {
         blake3::derive_key("quorate 2026 tree salt", &id.0)
     }

@@ -1,10 +1,9 @@
-//! What has become of a history, as far as its entries were applied.
+//! The status of a history as of its last applied entry: empty, used or dissolved.
 //!
-//! A history without user commands may be given up for another one of the same group; one with
-//! them never. Which it is must be the same for every member, so it is decided by the log alone:
-//! the first command and the first dissolve entry race, and whichever comes first in the log has
-//! won for ever. What comes after a dissolve that took effect changes nothing any more. An upgrade
-//! is no user command: without one it has changed the state of nobody.
+//! A history may be dissolved in favour of another one only if it has no user commands. All members
+//! must agree on that, so the log alone decides: the first command or dissolve entry fixes the
+//! status for ever. Entries after an effective dissolve change nothing. An upgrade does not count
+//! as a user command, because it changes no user data.
 
 use crate::{entry::Body, id::GenesisId};
 
@@ -16,24 +15,24 @@ pub use crate::compat::fate::*;
 /// Unlike a dissolved history, such a history may have user commands and may still be running.
 pub const STEPPED_ASIDE: GenesisId = GenesisId([0; 16]);
 
-/// What has become of a history.
+/// The status of a history, which decides whether it may be dissolved.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum HistoryStatus {
     /// No user command was applied.
     #[default]
     Empty,
-    /// A user command was applied: this history stays.
+    /// A user command was applied, so this history is never dissolved.
     Used,
-    /// It was given up for another history; no command was ever applied.
+    /// The history was dissolved before any user command was applied.
     Dissolved {
-        /// The history that its members go to.
+        /// The history that its members join.
         into: GenesisId,
     },
 }
 
 impl HistoryStatus {
-    /// Returns what becomes of the history by an entry that is applied.
+    /// Returns the status after applying an entry with this body.
     #[must_use]
     pub fn after(self, body: &Body) -> Self {
         match (self, body) {
@@ -47,7 +46,7 @@ impl HistoryStatus {
                 | Body::Upgrade { .. },
             ) => Self::Empty,
             (Self::Empty, _) => Self::Used,
-            (fate, _) => fate,
+            (status, _) => status,
         }
     }
 
@@ -56,7 +55,7 @@ impl HistoryStatus {
         self == Self::Used
     }
 
-    /// Returns the history that this one was given up for, if it was.
+    /// Returns the history that this one was dissolved into, if any.
     pub fn dissolved_into(self) -> Option<GenesisId> {
         match self {
             Self::Dissolved { into } => Some(into),

@@ -17,8 +17,8 @@ macro_rules! byte_id {
         #[allow(clippy::exhaustive_structs, reason = "released")]
         pub struct $name(pub [u8; $len]);
 
-        // The order of the bytes, by words: what is looked up by an id, which is most of what a
-        // step does, would call `memcmp` for each key on the way.
+        // Compares in byte order, but 8 bytes at a time. Most of a step's work is lookups by id,
+        // and the derived order would call `memcmp` for each key that a lookup passes.
         impl Ord for $name {
             #[inline]
             fn cmp(&self, other: &Self) -> Ordering {

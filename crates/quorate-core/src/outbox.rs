@@ -15,7 +15,7 @@ use crate::{
     wire::{MemberMessage, Message, Replication},
 };
 
-/// The wishes of one group; emptied by the peer after each call into the group.
+/// The pending outputs of one group. The peer drains them after each call into the group.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Outbox {
     /// Control messages, in order.
@@ -34,18 +34,18 @@ pub(crate) struct Outbox {
     pub(crate) state: Vec<StateOp>,
     /// Answers to clients.
     pub(crate) replies: Vec<(RequestId, Reply)>,
-    /// What happened.
+    /// Events for the application.
     pub(crate) events: Vec<GroupEvent>,
-    /// Situations reached.
+    /// Coverage marks: the names of notable situations that were reached.
     pub(crate) marks: Vec<&'static str>,
     /// Indexes of markers that were appended to the log.
     pub(crate) markers: Vec<Index>,
-    /// Peers that did what no correct peer does.
+    /// Peers that violated the protocol.
     pub(crate) misbehaved: Vec<PeerId>,
     next_disk: u64,
 }
 
-/// A chunk for a session elsewhere.
+/// A snapshot chunk for another peer's session.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Chunk {
     pub(crate) to: Member,
@@ -56,7 +56,7 @@ pub(crate) struct Chunk {
 }
 
 impl Outbox {
-    /// Tells whether nothing is asked for.
+    /// Returns true if no effect is pending. `member_replies` and `markers` do not count.
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.messages.is_empty()
@@ -71,7 +71,7 @@ impl Outbox {
             && self.misbehaved.is_empty()
     }
 
-    /// Submits a write and returns the name of its completion.
+    /// Submits a write and returns the id that its completion will carry.
     pub(crate) fn write(&mut self, write: DiskWrite) -> DiskId {
         self.next_disk += 1;
         let id = DiskId(self.next_disk);
@@ -79,7 +79,7 @@ impl Outbox {
         id
     }
 
-    /// Writes a group's whole log once more.
+    /// Rewrites the group's whole log; see [`DiskWrite::CopyForward`].
     pub(crate) fn copy_forward(&mut self, base: LogBase, entries: Entries) {
         self.mark("disk.log_copied_forward");
         let base = Box::new(base);
@@ -96,9 +96,10 @@ impl Outbox {
         self.messages.push((to, Some(genesis), message));
     }
 
-    /// Says what was sent so far in the history it was said in: the peer goes on in another one.
+    /// Addresses the pending messages to the history `genesis`, which this peer is about to leave.
     ///
-    /// Frames of entries are lost, as on a link that breaks.
+    /// Pending frames, chunks and membership messages other than profiles are dropped, as on a
+    /// broken link.
     pub(crate) fn belongs_to(&mut self, genesis: GenesisId) {
         for (_, history, _) in &mut self.messages {
             history.get_or_insert(genesis);
@@ -114,17 +115,16 @@ impl Outbox {
         self.frames.push((to, frame));
     }
 
-    /// Answers a client.
     pub(crate) fn reply(&mut self, request: RequestId, reply: Reply) {
         self.replies.push((request, reply));
     }
 
-    /// Tells the user.
+    /// Reports an event to the application.
     pub(crate) fn event(&mut self, event: GroupEvent) {
         self.events.push(event);
     }
 
-    /// Notes a situation.
+    /// Records a coverage mark.
     pub(crate) fn mark(&mut self, mark: &'static str) {
         self.marks.push(mark);
     }

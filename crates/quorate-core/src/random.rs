@@ -1,12 +1,12 @@
 //! Random numbers as a pure function of (seed, peer, purpose, counter).
 //!
-//! A stream of one generator would make every draw depend on all draws before it: leave one event
-//! out of a failing run and every later number changes, so the failure cannot be shrunk. Here each
-//! purpose has its own counter, and a draw depends on nothing else.
+//! With a single generator, every draw would depend on all earlier draws. Removing one event from a
+//! failing run would then change every later number, so the failure could not be shrunk. Here each
+//! purpose has its own counter.
 
 use crate::id::PeerId;
 
-/// What a random number is for; each purpose counts for itself.
+/// The purpose of a random number. Each purpose has its own counter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
@@ -17,7 +17,7 @@ pub enum Purpose {
     Dial = 2,
     /// The nonce of a genesis and the salt of its tree.
     Genesis = 3,
-    /// The id of a conversation's run.
+    /// The id of a replication stream, a first request number, or the seed of a Raft instance.
     Run = 4,
     /// The id of a catch-up session.
     Session = 5,
@@ -62,7 +62,7 @@ impl Random {
     pub fn between(&mut self, purpose: Purpose, low: u64, high: u64) -> u64 {
         let span = high.saturating_sub(low);
         let draw = self.draw(purpose);
-        // The bias of a modulo by spans far below 2^64 is of no consequence for timers.
+        // The modulo bias is negligible for timers, whose spans are far below 2^64.
         if span == 0 { low } else { low + draw % span }
     }
 }

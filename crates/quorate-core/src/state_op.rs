@@ -1,10 +1,9 @@
-//! What the core asks of a group's state, and what comes back.
+//! The operations that the core requests on a group's state, and their results.
 //!
-//! The core orders entries and runs state sync; the state itself (machine, tree, snapshots, the
-//! parts of a restore) lives outside, in a replica that executes these operations in the order in
-//! which they were asked, one at a time, per group. Each operation has one answer, an input of a
-//! later step. Bytes of chunks pass through the core unread: it moves them, the state verifies
-//! them.
+//! The core orders entries and runs state sync. The state itself (machine, tree, snapshots and
+//! restored parts) lives outside the core, in a replica. The replica executes a group's operations
+//! one at a time, in request order. An operation has at most one answer, which is the input of a
+//! later step. The core forwards chunks without reading them, and the replica verifies them.
 
 use bytes::Bytes;
 
@@ -21,141 +20,144 @@ use crate::{
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum StateOp {
-    /// Starts the state of a history: from its latest checkpoint that is whole, where checkpoints
-    /// are kept, and empty otherwise. Answered by [`StateDone::Begun`]. Always the first operation;
-    /// what was asked before it was of another history.
+    /// Loads the state of a history from its latest intact checkpoint, or starts empty if there is
+    /// none. Answered by [`StateDone::Begun`].
+    ///
+    /// This is always a history's first operation. Earlier operations belong to a discarded state.
     Begin {
-        /// The history, from which the tree's salt follows.
+        /// The history, which determines the tree's salt.
         genesis: GenesisId,
     },
-    /// Applies committed entries in order, the first right after the last applied one.
+    /// Applies committed entries in order, starting right after the last applied entry.
     ///
-    /// Answered by [`StateDone::Applied`]. A batch never crosses a marker that is to be cut.
+    /// Answered by [`StateDone::Applied`]. A batch never crosses a marker that triggers a snapshot.
     Apply {
         /// The cursor of the first entry.
         first: Cursor,
         /// The entries; their indexes are consecutive.
         entries: Entries,
-        /// Whether the outcomes are wanted (somebody here waits for one of them).
+        /// Whether to return the outcomes, because a request waits for one of them on this peer.
         outcomes: bool,
     },
-    /// Keeps the state as it is now, at `anchor`, where it outlives the process: a checkpoint.
+    /// Writes a durable checkpoint of the current state.
     ///
-    /// The state is forked at once, which is O(1), and written meanwhile. Answered by
-    /// [`StateDone::Checkpointed`] when that is done or given up. Asked only where checkpoints are
-    /// kept, and never while one is being written.
+    /// The replica forks the state in O(1) and writes the fork in the background. Answered by
+    /// [`StateDone::Checkpointed`] when the write completes or fails. The core requests this only
+    /// if checkpoints are enabled, and never while another checkpoint is being written.
     Checkpoint {
         /// The last applied cursor.
         anchor: Cursor,
     },
-    /// Asks the client table what became of commands; answered by [`StateDone::Recalled`].
+    /// Looks up commands in the client table. Answered by [`StateDone::Recalled`].
     Recall {
-        /// The commands' names.
+        /// The commands' idempotency keys.
         names: Vec<ClientSequence>,
     },
-    /// Keeps a snapshot of the state as it is now, at `anchor`, the last applied cursor.
+    /// Takes a snapshot of the current state.
     ///
-    /// O(1). Answered by [`StateDone::Cut`], at once unless the machine has to write its state out:
-    /// then later operations are answered meanwhile, and it may end in [`StateDone::NotCut`].
+    /// Costs O(1) and is answered at once by [`StateDone::Cut`], unless the machine must serialize
+    /// its state. In that case later operations may be answered first, and the answer may be
+    /// [`StateDone::NotCut`].
     Cut {
         /// The last applied cursor.
         anchor: Cursor,
     },
     /// Hashes a bounded slice of the snapshot at `anchor`; answered by [`StateDone::Hashed`].
     Hash {
-        /// Which snapshot.
+        /// The snapshot's cursor.
         anchor: Cursor,
     },
-    /// Counts, in a bounded slice, what the snapshot at `anchor` does not share with the next newer
-    /// one, or with the state; answered by [`StateDone::Weighed`].
+    /// Measures, in one bounded slice, the bytes that a snapshot does not share with the next newer
+    /// snapshot, or with the live state if there is none. Answered by [`StateDone::Weighed`].
     Weigh {
-        /// Which snapshot.
+        /// The snapshot's cursor.
         anchor: Cursor,
     },
-    /// Forgets the snapshot at `anchor`; freed in slices by [`StateOp::Sweep`].
+    /// Drops a snapshot. [`StateOp::Sweep`] then frees its memory in slices.
     ///
-    /// Answered by nothing.
+    /// This operation has no answer.
     Forget {
-        /// Which snapshot.
+        /// The snapshot's cursor.
         anchor: Cursor,
     },
-    /// Frees a bounded slice of what was forgotten; answered by [`StateDone::Swept`].
+    /// Frees a bounded slice of the dropped snapshots. Answered by [`StateDone::Swept`].
     Sweep,
-    /// Reads a range of the snapshot at `anchor` for a fetch, or of what has come of it if it is
-    /// being restored; answered by [`StateDone::Read`].
+    /// Reads a part of a snapshot to serve a fetch. If this peer is still restoring that snapshot,
+    /// it reads from the parts received so far. Answered by [`StateDone::Read`].
     Read {
-        /// Names the fetch in the answer.
+        /// The id that the answer carries.
         fetch: FetchId,
-        /// Which snapshot.
+        /// The snapshot's cursor.
         anchor: Cursor,
-        /// What to read, already checked against the snapshot's length.
+        /// The part to read, already checked against the snapshot's length.
         part: Part,
         /// At most this many items, rounded up to whole leaves.
         max_items: u64,
         /// At most this many bytes, but at least one leaf or piece.
         max_bytes: u64,
     },
-    /// Hashes a bounded slice of the state as it was at the first of these operations, and of what
-    /// came for other snapshots of the session, so that the restore finds it again; answered by
-    /// [`StateDone::Gathered`], the first of them as [`StateOp::Cut`] is.
+    /// Hashes a bounded slice of local data, so that a restore can reuse it instead of fetching it.
+    ///
+    /// The data is the state as of the first `Gather`, and the parts that the session received for
+    /// other snapshots. Answered by [`StateDone::Gathered`]. The first answer may be delayed like
+    /// that of [`StateOp::Cut`].
     Gather {
         /// The catch-up that will restore.
         session: SessionId,
     },
-    /// Starts the restore of `session` from the snapshot described; answered by nothing.
+    /// Starts restoring the described snapshot. This operation has no answer.
     ///
-    /// Parts verified for another anchor are found again once they are gathered.
+    /// Parts that were verified for another anchor are reused after a [`StateOp::Gather`].
     Restore {
         /// The catch-up that restores.
         session: SessionId,
-        /// The cursor at which the providers cut their snapshots.
+        /// The cursor at which the providers took the snapshot.
         anchor: Cursor,
-        /// How many items it has.
+        /// The number of items in the snapshot.
         items: u64,
-        /// Its root digest.
+        /// The snapshot's root digest.
         digest: Digest,
-        /// The history, from which the tree's salt follows.
+        /// The history, which determines the tree's salt.
         genesis: GenesisId,
     },
     /// Verifies and keeps a chunk that a provider sent; answered by [`StateDone::Verified`].
     ///
-    /// A piece is verified only against the piece that was asked for. A range that brings nothing
-    /// new and does not begin where it was asked to is wrong too, though it belongs to the
-    /// snapshot: a provider must not get away with sending what it likes. What is new is true and
-    /// kept, whoever asked for it, and is told as kept: a session never learns otherwise that it
-    /// need not ask for it.
+    /// A piece is verified only against the requested piece. A valid range is also rejected if it
+    /// adds nothing and does not start at the requested rank, so that a provider cannot answer with
+    /// arbitrary ranges. Valid new data is always kept and reported as kept, even if it was not
+    /// requested. Otherwise the session would never learn that it need not fetch that data.
     Verify {
-        /// The catch-up it is for.
+        /// The catch-up that fetched the chunk.
         session: SessionId,
-        /// Names the fetch in the answer.
+        /// The id that the answer carries.
         fetch: FetchId,
-        /// What was asked for.
+        /// The requested part.
         part: Part,
-        /// The chunk as it came.
+        /// The chunk as received.
         chunk: Bytes,
     },
     /// Replaces the state by the restored one; answered by [`StateDone::Installed`].
     ///
-    /// Where checkpoints are kept, one that is being written is abandoned, and the answer waits
-    /// until the restored state is kept as one: the log will begin behind it, and what is
-    /// acknowledged from there on is worth nothing without it.
+    /// If checkpoints are enabled, this cancels any checkpoint in progress, and the answer waits
+    /// until the restored state is checkpointed. The log will start after the snapshot, so later
+    /// acks would be worthless without a durable copy of it.
     Install {
         /// The catch-up that has every part.
         session: SessionId,
     },
-    /// Drops what the catch-up has gathered; answered by nothing.
+    /// Drops the data that a catch-up has collected. This operation has no answer.
     Abandon {
-        /// Which catch-up.
+        /// The catch-up.
         session: SessionId,
     },
 }
 
-/// Numbers the fetches of one peer's group, as provider or as session.
+/// The id of a fetch within one group on one peer, on the provider's or the session's side.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct FetchId(pub u64);
 
-/// A part of a snapshot, as sessions ask for it.
+/// A part of a snapshot that a session can request. An item's *rank* is its position in key order.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize,
 )]
@@ -167,7 +169,7 @@ pub enum Part {
         start: u64,
         /// The rank after the last item.
         end: u64,
-        /// Where to go on within a leaf that is too large for one chunk, else 0.
+        /// The offset at which to resume a leaf that is too large for one chunk, or 0.
         offset: u64,
     },
     /// The hashes of the nodes that hold a range, without their items.
@@ -176,15 +178,15 @@ pub enum Part {
         start: u64,
         /// The rank after the last item.
         end: u64,
-        /// Whether an outline has told of the node that holds just this range, so that its place in
-        /// the tree need not be proven again.
+        /// Whether an earlier outline listed the node that holds exactly this range. Its position
+        /// in the tree then needs no new proof.
         told: bool,
     },
     /// One piece of a value that is too large for a leaf.
     Piece {
         /// The rank of the item.
         rank: u64,
-        /// Which piece of its value.
+        /// The number of the piece within the value.
         piece: u64,
     },
 }
@@ -195,201 +197,200 @@ pub enum Part {
 pub enum StateDone {
     /// Entries were applied.
     Applied {
-        /// The cursor of the last one.
+        /// The cursor of the last applied entry.
         last: Cursor,
-        /// What came of each entry of the batch, or nothing if that was not wanted.
+        /// The result of each entry in the batch. Empty unless the outcomes were requested.
         outcomes: Vec<Applied>,
-        /// What has become of the history.
+        /// The history's status after the batch.
         fate: HistoryStatus,
         /// Items now in the state.
         items: u64,
         /// Bytes of keys and values now in the state.
         bytes: u64,
     },
-    /// The state of a history stands: every answer after this one is of that history.
+    /// The state of a history is loaded. Every later answer belongs to that history.
     Begun {
         /// The history.
         genesis: GenesisId,
-        /// What a checkpoint held; nothing if the state is empty.
+        /// The state that was loaded from a checkpoint, or `None` if the state is empty.
         restored: Option<Box<Restored>>,
-        /// Where a newer checkpoint was cut that could not be taken, the newest of them; zero if
-        /// there is none.
+        /// The index of the newest checkpoint that was skipped as unusable, or 0 if there is none.
         stepped_over: Index,
     },
-    /// A checkpoint is kept, or was given up.
+    /// A checkpoint write has completed or failed.
     Checkpointed {
-        /// Where it was cut.
+        /// The checkpoint's cursor.
         anchor: Cursor,
-        /// Whether it is kept, durably.
+        /// Whether the checkpoint is durable.
         kept: bool,
     },
-    /// What the client table knows of commands.
+    /// The result of a lookup in the client table.
     Recalled {
-        /// What it knows of each command asked for, in order.
+        /// The status of each requested command, in order.
         recalled: Vec<(ClientSequence, Recalled)>,
     },
-    /// A snapshot was cut.
+    /// A snapshot was taken.
     Cut {
-        /// Where.
+        /// The snapshot's cursor.
         anchor: Cursor,
-        /// How many items it has.
+        /// The number of items in the snapshot.
         items: u64,
-        /// How many bytes of keys and values it has.
+        /// The size of the snapshot's keys and values, in bytes.
         bytes: u64,
     },
-    /// There is no snapshot: the machine could not write its state.
+    /// No snapshot was taken, because the machine could not serialize its state.
     NotCut {
-        /// Where it was to be cut.
+        /// The requested cursor.
         anchor: Cursor,
     },
     /// A slice of a snapshot was hashed.
     Hashed {
-        /// Which snapshot.
+        /// The snapshot's cursor.
         anchor: Cursor,
         /// Its digest, once the last slice is done.
         digest: Option<Digest>,
     },
-    /// A slice of a snapshot was weighed.
+    /// A slice of a snapshot's pinned memory was measured.
     Weighed {
-        /// Which snapshot.
+        /// The snapshot's cursor.
         anchor: Cursor,
-        /// The bytes that it pins, once the last slice is done; 0 if it is gone.
+        /// The bytes that the snapshot pins, once the last slice is done; 0 if it was dropped.
         pinned: Option<u64>,
     },
-    /// A slice of what was forgotten was freed.
+    /// A slice of the dropped snapshots was freed.
     Swept {
         /// Whether there is more to free.
         more: bool,
     },
-    /// The machine failed while it applied an entry: the state is in doubt and gone. Until the next
-    /// [`StateOp::Begin`] nothing is done and nothing answered.
+    /// The machine failed while applying an entry, and the state was discarded. The replica ignores
+    /// all operations until the next [`StateOp::Begin`].
     Failed {
         /// The last entry that was applied.
         at: Cursor,
-        /// What the machine said, cut to [`crate::limits::FAILURE_TEXT`] bytes.
+        /// The machine's failure message, truncated to [`crate::limits::FAILURE_TEXT`] bytes.
         text: String,
     },
     /// A range was read.
     Read {
         /// The fetch.
         fetch: FetchId,
-        /// The encoded chunk; nothing if the snapshot is gone or the part is not in it.
+        /// The encoded chunk, or `None` if the snapshot is gone or does not contain the part.
         chunk: Option<Bytes>,
-        /// How many items the chunk brings.
+        /// The number of items in the chunk.
         items: u64,
     },
-    /// A slice of the state was made ready to be found again.
+    /// A slice of local data was hashed for reuse by a restore.
     Gathered {
         /// The catch-up.
         session: SessionId,
         /// Whether there is more to hash.
         more: bool,
-        /// Whether there is anything at all.
+        /// Whether there is any local data to reuse.
         any: bool,
     },
-    /// A chunk was verified, or not.
+    /// A chunk was checked against the snapshot's digest.
     Verified {
         /// The catch-up.
         session: SessionId,
         /// The fetch.
         fetch: FetchId,
-        /// What it brought.
+        /// The result of the check.
         verdict: Verdict,
     },
-    /// The restored state is in place; or the parts did not make the snapshot.
+    /// An install has completed or failed.
     Installed {
         /// The catch-up.
         session: SessionId,
-        /// What now stands, or nothing if the parts did not have the digest: start again.
+        /// The installed state, or `None` if the parts did not match the digest. The catch-up must
+        /// then start again.
         restored: Option<Box<Restored>>,
     },
 }
 
-/// What came of applying one entry.
+/// The result of applying one entry.
 ///
-/// Equal on every peer that applies the entry.
+/// The result is the same on every peer that applies the entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Applied {
-    /// It is no command of a client's: nothing to tell.
+    /// The entry is not a client's request and has no result.
     Silent,
-    /// The command was applied, and answered this.
+    /// The command was applied and returned this outcome.
     Outcome(Bytes),
     /// The command had been applied before; it changed nothing this time.
     Repeated(Box<Remembered>),
     /// The client is registered; its id is the entry's index.
     Registered,
-    /// The command's client is not known, or not any more; nothing changed.
+    /// The command's client is unknown or has expired. Nothing changed.
     Expired,
-    /// The command was answered before and the answer is no longer kept, or its client has said
-    /// that it would not repeat it; nothing changed.
+    /// The command's earlier outcome is no longer stored, or its client has promised not to retry
+    /// it. Nothing changed.
     Dropped,
-    /// The client table has no room for it; nothing changed.
+    /// The client table is full. Nothing changed.
     Full,
-    /// The history was given up for another one before this entry; nothing changed.
+    /// The history was dissolved before this entry. Nothing changed.
     Superseded,
 }
 
-/// What a named command answered when it was applied.
+/// The stored result of a command with an idempotency key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Remembered {
-    /// Where it stands in the log.
+    /// The cursor at which the command was applied.
     pub cursor: Cursor,
-    /// What it answered.
+    /// The command's outcome.
     pub outcome: Bytes,
 }
 
-/// What the client table knows of a named command.
+/// The client table's status for a command with an idempotency key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Recalled {
-    /// It was applied, and answered this.
+    /// The command was applied with this result.
     Applied(Remembered),
-    /// Its client is not known, or not any more.
+    /// The command's client is unknown or has expired.
     Expired,
-    /// It was answered before and the answer is no longer kept, or its client has said that it
-    /// would not repeat it.
+    /// The command's outcome is no longer stored, or its client has promised not to retry it.
     Dropped,
-    /// It has not been applied.
+    /// The command has not been applied.
     NotSeen,
 }
 
-/// What a chunk was worth.
+/// The result of verifying a chunk.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Verdict {
-    /// It was verified and is kept.
+    /// The chunk is valid and was kept.
     Kept {
-        /// The items it brought, by rank: start included, end excluded.
+        /// The half-open range of ranks that the chunk delivered.
         items: (u64, u64),
-        /// Where to go on, when it was a part of a leaf too large for one chunk: the rank of the
-        /// leaf's first item and the offset after this part.
+        /// The resume point if the chunk ends inside a leaf that is too large for one chunk: the
+        /// rank of the leaf's first item, and the offset after this part.
         unfinished: Option<(u64, u64)>,
-        /// Pieces of large values that its items need: (rank, number of pieces).
+        /// The large values that still need their pieces, as (rank, number of pieces).
         pieces: Vec<(u64, u64)>,
-        /// Bytes of keys and values it brought.
+        /// The size of the delivered keys and values, in bytes.
         bytes: u64,
     },
-    /// It was an outline. All ranges include their start and exclude their end.
+    /// The chunk is a valid outline. All ranges are half-open.
     Outlined {
-        /// Ranks that were here already, and are kept.
+        /// Ranks that local data already has. The restore reuses them.
         here: Vec<(u64, u64)>,
-        /// Nodes that are not here as they are, and may hold others that are.
+        /// Inner nodes that differ from local data. Some of their children may still match.
         nodes: Vec<(u64, u64)>,
-        /// Leaves that are not here.
+        /// Leaves that must be fetched.
         leaves: Vec<(u64, u64)>,
     },
-    /// It brought nothing new.
+    /// The chunk is valid but adds nothing new.
     Known,
-    /// It does not belong to the snapshot: the provider that sent it is wrong or lies.
+    /// The chunk does not match the snapshot or the request. Its provider is faulty or malicious.
     Wrong {
-        /// What is wrong with it.
+        /// The reason for the rejection.
         reason: &'static str,
     },
 }
 
-/// The state after an install, or as a checkpoint held it.
+/// A summary of the state after an install, or after loading a checkpoint.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Restored {
@@ -397,9 +398,9 @@ pub struct Restored {
     pub anchor: Cursor,
     /// The configuration at the anchor, which is part of the snapshot.
     pub configuration: Configuration,
-    /// What has become of the history by then.
+    /// The history's status at the anchor.
     pub fate: HistoryStatus,
-    /// The version of the state machine in effect by then.
+    /// The active state machine version at the anchor.
     pub version: u32,
     /// Items now in the state.
     pub items: u64,

@@ -1,9 +1,9 @@
-//! Time as the core sees it: an input.
+//! Monotonic and wall-clock time, which the driver passes to the core as inputs.
 //!
-//! [`Time`] is monotonic and counts from an origin of the driver's choosing; all timers, deadlines
-//! and TTLs use it, and it is never sent to another peer. [`Wall`] is for people to read, and for
-//! the client table, which adds up what passes between two stamps of one leader; two peers' wall
-//! clocks are never compared.
+//! [`Time`] is monotonic, and the driver chooses its origin. All timers, deadlines and TTLs use it,
+//! and it is never sent to another peer. [`Wall`] is used for display and by the client table,
+//! which sums the intervals between one leader's timestamps. The wall clocks of two peers are never
+//! compared.
 
 use std::{fmt, time::Duration};
 
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub struct Time(pub u64);
 
 impl Time {
-    /// The farthest point, which never comes.
+    /// The latest possible time, which means "no deadline".
     pub const NEVER: Self = Self(u64::MAX);
 
     /// Returns the point `by` later, or [`Time::NEVER`].
@@ -27,7 +27,7 @@ impl Time {
         )
     }
 
-    /// Returns how long ago `earlier` was; zero if it is yet to come.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is in the future.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -51,7 +51,7 @@ impl fmt::Debug for Time {
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Wall(pub u64);
 
-/// What the driver's clocks show at a step.
+/// The driver's clock readings at a step.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Now {
