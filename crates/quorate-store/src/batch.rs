@@ -1,4 +1,4 @@
-//! Records that are written together.
+//! A batch: log records that share one write and one fsync.
 
 use bytes::Bytes;
 use quorate_core::{Cursor, Entry, Genesis, GenesisId, GroupId};
@@ -9,7 +9,7 @@ use crate::{
     segment::{Change, end_of},
 };
 
-/// A batch in the making: its bytes, and what each record changes once they are synced.
+/// A batch being built: its bytes, and the changes that take effect once it is synced.
 #[derive(Debug)]
 pub(crate) struct Batch {
     marker: u64,
@@ -33,12 +33,12 @@ impl Batch {
         }
     }
 
-    /// Returns its number.
+    /// Returns the batch's sequence number.
     pub(crate) fn sequence(&self) -> u64 {
         self.sequence
     }
 
-    /// Returns how many bytes it takes in a segment.
+    /// Returns the batch's size in a segment, in bytes.
     pub(crate) fn len(&self) -> usize {
         self.bytes.len()
     }
@@ -86,7 +86,8 @@ impl Batch {
         self.note(start, head, links, change)
     }
 
-    /// Adds an append record with as many of `entries` as go into one, and returns how many.
+    /// Adds an append record with as many of `entries` as fit. Returns the batch's sequence number
+    /// and the number of entries taken.
     pub(crate) fn put_append(
         &mut self,
         links: &mut Links,
@@ -111,7 +112,7 @@ impl Batch {
         self.note(start, head, links, Change::based(base))
     }
 
-    /// Completes the header and returns the bytes to write and what they change.
+    /// Fills in the header. Returns the bytes to write and the changes that they make.
     pub(crate) fn finish(mut self, seal: Position) -> (Bytes, Vec<(GroupId, Change)>) {
         let header = BatchHeader {
             sequence: self.sequence,
@@ -124,7 +125,7 @@ impl Batch {
         (self.bytes.into(), self.changes)
     }
 
-    /// Returns where a record begins, and with what.
+    /// Returns the offset and the head of the next record.
     fn begin(&self, group: GroupId, links: &Links) -> (usize, Head) {
         let head = Head {
             seed: self.seed,
@@ -134,7 +135,7 @@ impl Batch {
         (self.bytes.len(), head)
     }
 
-    /// Takes note of the record that begins at `start`.
+    /// Registers the link and the change of the record at `start`. Returns the sequence number.
     fn note(&mut self, start: usize, head: Head, links: &mut Links, change: Change) -> u64 {
         links.note(head.group, Link::to(&self.bytes[start..]));
         self.changes.push((head.group, change));

@@ -1,27 +1,27 @@
-//! The block-file seam: what the store asks of the files of one directory, and what comes back.
+//! The file interface: the store's requests to the files of one directory, and their results.
 //!
-//! The store does not touch a file. It hands out [`FileRequest`]s; whoever drives it (a thread
-//! with real files, [`crate::MemoryFiles`], the simulator's disk) carries them out and gives each
-//! result back under the request's id. So the record format and recovery run unchanged on every
-//! disk, the simulated one included, and a crash can be placed between any two requests.
+//! The store does no I/O. It emits [`FileRequest`]s, and a driver (a thread with real files,
+//! [`crate::MemoryFiles`] or the simulator's disk) executes them and returns each result with the
+//! request's id. The record format and recovery therefore run unchanged on real and simulated
+//! disks, and a test can crash between any two requests.
 //!
-//! What a driver owes:
+//! A driver must follow these rules:
 //!
-//! * It carries requests out one after another, in the order in which they were handed out. (The
-//!   store hands out a write and its sync together; a sync that overtook its write would be a lie.)
-//!   Results may be given back in any order, each exactly once.
-//! * A failed request does not stop the ones behind it. The store takes no good news after the
-//!   first bad one.
-//! * `Sync` returns when content and length of the file survive a power loss, `SyncDirectory` when
-//!   the names do. Nothing else promises anything.
+//! * It executes requests one at a time, in the order in which they were emitted. The store emits a
+//!   write together with its sync, and a sync that overtook the write would not cover it. Results
+//!   may be returned in any order, each exactly once.
+//! * A failed request does not cancel later ones. The store ignores all results after the first
+//!   fatal error.
+//! * `Sync` returns once the file's content and length are durable, and `SyncDirectory` once the
+//!   file names are. No other operation guarantees durability.
 //!
-//! A file is opened under a number that the *store* chooses, so that requests which use it need
-//! not wait for the open. The rejected alternative, a trait with async methods, would have put a
-//! runtime below the store and hidden the moments at which a crash matters.
+//! The store chooses the id of each file that it opens, so requests that use the file need not wait
+//! for the open. A trait with async methods was rejected: it would make the store depend on a
+//! runtime, and would hide the points at which a crash matters.
 
 use bytes::Bytes;
 
-/// Names a request in its result; never re-used by one store.
+/// Matches a result to its request. A store never reuses an id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct FileOpId(pub u64);
@@ -35,96 +35,95 @@ pub struct FileId(pub u64);
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct FileRequest {
-    /// Names it in its result.
+    /// The id to return with the result.
     pub id: FileOpId,
-    /// What to do.
+    /// The operation.
     pub op: FileOp,
 }
 
-/// What to do with the files of the store's directory.
+/// An operation on the files of the store's directory.
 ///
-/// Names are plain: ASCII letters, digits and `-`, no separators.
+/// File names contain only ASCII letters, digits and `-`, and no path separators.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum FileOp {
     /// Open a file for reading and writing. Ends in [`FileDone::Done`].
     Open {
-        /// The number by which later operations call it.
+        /// The id by which later operations refer to the file.
         file: FileId,
-        /// Its name.
+        /// The file's name.
         name: String,
-        /// Whether to create it, empty, if there is none; else that is [`FileError::NotFound`].
+        /// Whether to create a missing file. Otherwise a missing file is [`FileError::NotFound`].
         create: bool,
     },
-    /// Forget an open file. Ends in [`FileDone::Done`].
+    /// Close an open file. Ends in [`FileDone::Done`].
     Close {
-        /// Which.
+        /// The file to close.
         file: FileId,
     },
-    /// Read; less comes back where the file ends. Ends in [`FileDone::Read`].
+    /// Read a range. The result is shorter if the file ends first. Ends in [`FileDone::Read`].
     Read {
-        /// From which file.
+        /// The file to read.
         file: FileId,
-        /// From which byte on.
+        /// The offset of the first byte.
         offset: u64,
-        /// At most how many bytes.
+        /// The maximum number of bytes.
         length: u64,
     },
     /// Write all of `bytes`, extending the file where needed. Ends in [`FileDone::Done`].
     Write {
-        /// To which file.
+        /// The file to write.
         file: FileId,
-        /// From which byte on; never beyond the end of the file.
+        /// The offset of the first byte; never beyond the end of the file.
         offset: u64,
-        /// What.
+        /// The data.
         bytes: Bytes,
     },
-    /// Make content and length of a file survive a power loss. Ends in [`FileDone::Done`].
+    /// Make a file's content and length durable (fsync). Ends in [`FileDone::Done`].
     Sync {
-        /// Which file.
+        /// The file to sync.
         file: FileId,
     },
-    /// Give a file room: let it go on in zeros up to `length`, if it is shorter. Ends in
-    /// [`FileDone::Done`].
+    /// Preallocate: extend a shorter file with zeros to `length`. Ends in [`FileDone::Done`].
     ///
-    /// What is then written there need not change the file's length, which makes its sync cheaper.
-    /// Where the space is there and the file system can, it is taken now.
+    /// Later writes to that range do not change the file's length, which makes their fsync cheaper.
+    /// The blocks are allocated now if there is space and the file system supports it.
     Reserve {
-        /// Which file.
+        /// The file to extend.
         file: FileId,
-        /// Where it is to end.
+        /// The minimum length, in bytes.
         length: u64,
     },
-    /// Cut a file to `length`. Ends in [`FileDone::Done`].
+    /// Truncate a file to `length`. Ends in [`FileDone::Done`].
     Truncate {
-        /// Which file.
+        /// The file to truncate.
         file: FileId,
-        /// What is left of it, never more than it has; of what was reserved, nothing is.
+        /// The new length, at most the current one. All preallocated space is released.
         length: u64,
     },
-    /// Give a file another name, replacing what had it, atomically. Ends in [`FileDone::Done`].
+    /// Rename a file atomically, replacing any file named `to`. Ends in [`FileDone::Done`].
     Rename {
-        /// The name it has.
+        /// The current name.
         from: String,
-        /// The name it gets.
+        /// The new name.
         to: String,
     },
-    /// Remove a name. Ends in [`FileDone::Done`].
+    /// Remove a file. Ends in [`FileDone::Done`].
     Remove {
-        /// Which.
+        /// The file's name.
         name: String,
     },
-    /// Make all names survive a power loss. Ends in [`FileDone::Done`].
+    /// Make all file names durable (fsync the directory). Ends in [`FileDone::Done`].
     SyncDirectory,
-    /// Name all files. Ends in [`FileDone::Listed`].
+    /// List all files. Ends in [`FileDone::Listed`].
     List,
 }
 
-/// What an operation that succeeded brought.
+/// The output of a successful operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum FileDone {
-    /// It is done.
+    /// The operation has no output.
     Done,
     /// The bytes read.
     Read(Bytes),
@@ -157,17 +156,17 @@ pub enum FileError {
     NotFound,
 }
 
-/// What comes back for one request.
+/// The result of one request.
 pub type FileResult = Result<FileDone, FileError>;
 
-/// Numbers requests and puts them where they go out.
+/// Assigns consecutive ids to requests.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     next: u64,
 }
 
 impl Requests {
-    /// Hands out `op` and returns its id.
+    /// Appends a request for `op` to `out` and returns its id.
     pub(crate) fn push(&mut self, out: &mut Vec<FileRequest>, op: FileOp) -> FileOpId {
         let id = FileOpId(self.next);
         self.next += 1;
@@ -175,13 +174,13 @@ impl Requests {
         id
     }
 
-    /// Returns the number that the next request will have.
+    /// Returns the id that the next request will have.
     pub(crate) fn next(&self) -> u64 {
         self.next
     }
 }
 
-/// Requests handed out together, of which each result is awaited.
+/// A run of consecutive requests whose results are all awaited.
 #[derive(Debug)]
 pub(crate) struct Awaited {
     from: u64,
@@ -190,7 +189,7 @@ pub(crate) struct Awaited {
 }
 
 impl Awaited {
-    /// Awaits the requests handed out since `from`.
+    /// Awaits the requests emitted since id `from`.
     pub(crate) fn since(from: u64, requests: &Requests) -> Self {
         Self {
             from,
@@ -199,12 +198,12 @@ impl Awaited {
         }
     }
 
-    /// Tells whether every result has come.
+    /// Returns true once every result has arrived.
     pub(crate) fn is_over(&self) -> bool {
         self.missing == 0
     }
 
-    /// Notes one result; `None` if it is not one of these, else whether it was the last.
+    /// Counts one result. Returns whether it was the last, or `None` if `id` is not awaited here.
     pub(crate) fn note(&mut self, id: FileOpId) -> Option<bool> {
         if !(self.from..self.to).contains(&id.0) {
             return None;

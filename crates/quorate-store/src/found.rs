@@ -1,4 +1,4 @@
-//! What recovery has read of a directory, and what it makes of it.
+//! Recovery's view of a directory: the segments read so far, their diagnosis and their repair.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,34 +20,34 @@ use crate::{
     superblock::Superblock,
 };
 
-/// What has been read, once there is a superblock.
+/// The state that recovery builds after it has chosen a superblock.
 #[derive(Debug)]
 pub(crate) struct Found {
     pub(crate) superblock: Superblock,
-    /// As read: records up to its sequence number are among its facts.
+    /// The superblock's sequence number as read. Its facts reflect all batches up to this one.
     pub(crate) known: u64,
     pub(crate) mirror: Mirror,
     pub(crate) scan: Scan,
     replay: Replay,
     pub(crate) segments: Segments,
-    /// The last record of each group, once everything is judged.
+    /// The link to each group's last record. Set by `judge`.
     pub(crate) links: Links,
-    /// Segments with batches that may be behind a torn tail, and those batches.
+    /// Segments whose batches may lie after a torn tail. `judge` replays them.
     unjudged: Vec<(u64, Batches)>,
-    /// Segments of a log that is not this one any more.
+    /// Leftover segments of another log, such as one that a rewrite has replaced.
     pub(crate) left_over: Vec<u64>,
-    /// Files with the names of segments that are none.
+    /// Files that are named like segments but are not segments.
     pub(crate) foreign: Vec<u64>,
-    /// The bytes of the last two segments: what may have to be written again.
+    /// The bytes of the last two segments, which `write_again` may need.
     tails: Vec<(u64, Bytes)>,
     pub(crate) recovered: Vec<RecoveredGroup>,
 }
 
-/// Good batches of a segment: where each begins, its number, and what is in it.
+/// The valid batches of a segment: position, sequence number and records.
 type Batches = Vec<(Position, u64, Records)>;
 
 impl Found {
-    /// Starts with a superblock, and how it is written.
+    /// Starts from a superblock and the writer of its two copies.
     pub(crate) fn new(superblock: Superblock, mirror: Mirror, planted: Planted) -> Self {
         Self {
             known: superblock.sequence,
@@ -70,7 +70,7 @@ impl Found {
         }
     }
 
-    /// Takes in the next segment.
+    /// Scans the next segment, and replays it if no bad bytes have been found so far.
     pub(crate) fn read(&mut self, number: u64, mut bytes: Bytes) {
         if self.scan.is_foreign(&bytes) {
             self.foreign.push(number);
@@ -111,7 +111,8 @@ impl Found {
                 let change = Change::of(&record);
                 self.segments
                     .apply(group, change, self.replay.end(group).index);
-                // Those up to the known one are among the facts, with what came after them.
+                // The facts already reflect the batches up to `known`. Applying one of those again
+                // could undo a later change.
                 if sequence > self.known {
                     change.note(sequence, facts);
                 }
@@ -120,8 +121,9 @@ impl Found {
         }
     }
 
-    /// Replays what could not be before, and names all damage; where the log was hurt, notes how
-    /// far it had gone. A gap that a checkpoint closes is named too, but costs no entry after it.
+    /// Replays the deferred segments and lists all damage. Sets a floor for each damaged log.
+    ///
+    /// A gap that a checkpoint closes is listed too, but the entries after it are kept.
     pub(crate) fn judge(
         &mut self,
         planted: Planted,
@@ -135,7 +137,7 @@ impl Found {
         let astray = verdict.damage.iter().filter(|bad| bad.astray);
         let astray: BTreeSet<GroupId> = astray.filter_map(|bad| bad.group).collect();
         for group in &astray {
-            self.replay.doubt(*group);
+            self.replay.discard_entries(*group);
         }
         let mut holes: BTreeMap<GroupId, Index> = BTreeMap::new();
         for (group, facts) in &mut self.superblock.groups {
@@ -146,18 +148,18 @@ impl Found {
             }
             let whole = self.replay.whole(*group);
             let hole = self.replay.hole(*group, self.known, facts);
-            let doubtful = verdict.damaged_upto > self.known
+            let end_unknown = verdict.damaged_upto > self.known
                 && self.replay.touched(*group) <= verdict.damaged_upto;
             let mut floor = facts.floor.max(hole.map(|_| self.replay.end(*group)));
             if hole.is_some() {
                 floor = floor.max(Some(facts.sealed));
             }
-            if doubtful {
+            if end_unknown {
                 let term = facts.ballot.term.max(facts.sealed.term);
                 floor = Some(Cursor::new(term, Index(u64::MAX)));
             }
             facts.floor = floor.filter(|_| !planted.has(Canary::DamageIsTornTail));
-            if first_missing.is_some() || doubtful {
+            if first_missing.is_some() || end_unknown {
                 holes.insert(*group, first_missing.unwrap_or(whole.index.next()));
             }
         }
@@ -176,30 +178,31 @@ impl Found {
         (verdict, damage)
     }
 
-    /// Takes what was recovered of each group.
+    /// Moves each group's replayed log into `recovered`.
     pub(crate) fn take(&mut self) {
         for (group, facts) in &mut self.superblock.groups {
             self.recovered.push(self.replay.take(*group, facts));
         }
     }
 
-    /// Tells whether some group's log is nowhere else, for all that is known: its peer votes alone.
+    /// Returns true if this peer may be a group's only voter, so no other copy of its log exists.
     pub(crate) fn has_the_only_copy(&self) -> bool {
         self.recovered.iter().any(|group| {
             let latest = group.latest_configuration();
             match group.genesis {
-                // Without any voter, what the log says of them is what was damaged.
+                // A configuration without voters means that the damage hit the configuration.
                 Some(_) => latest.voters.len().max(latest.outgoing.len()) <= 1,
-                // Without a history that ended, how one began is what was damaged.
+                // No genesis and no tombstone means that the damage hit the genesis.
                 None => group.tombstones.is_empty(),
             }
         })
     }
 
-    /// Removes what earlier starts have written anew behind the log, and not finished: each try
-    /// would take more space than the one before.
+    /// Removes the segments of unfinished rewrites by earlier starts. Otherwise each attempt would
+    /// use more space than the last.
     ///
-    /// Only if both copies of the superblock are good. Else the one that is not may have named it.
+    /// Call this only if both superblock copies are valid, because a bad copy may have referred to
+    /// those segments.
     pub(crate) fn remove_drafts(&mut self, requests: &mut Requests, out: &mut Vec<FileRequest>) {
         let Some(end) = self.scan.segments().max() else {
             return;
@@ -214,7 +217,7 @@ impl Found {
         });
     }
 
-    /// Writes what is left of the log anew, behind it.
+    /// Rewrites the recovered logs into new segments after the existing ones.
     pub(crate) fn rewrite(
         &mut self,
         options: StoreOptions,
@@ -230,7 +233,7 @@ impl Found {
         let taken = self.left_over.iter().chain(&self.foreign);
         let newest = taken.max().copied().unwrap_or(0);
         let superblock = &mut self.superblock;
-        // Never the one that the old log has.
+        // The new marker must differ from the old log's.
         superblock.marker = if superblock.marker == options.marker {
             !options.marker
         } else {
@@ -248,7 +251,7 @@ impl Found {
         superblock.sequence = last.unwrap_or(superblock.sequence);
     }
 
-    /// Cuts the torn tail off, with the segments that have nothing before it.
+    /// Truncates the log at the torn tail, and removes all later segments.
     pub(crate) fn cut(
         &mut self,
         at: Position,
@@ -274,8 +277,8 @@ impl Found {
         Torn { at, bytes }
     }
 
-    /// Writes what is above the seal once more and syncs it, the newest segment in any case: a
-    /// start that was interrupted may have cut it without a sync.
+    /// Rewrites and syncs the bytes after the seal. The newest segment is always synced, because an
+    /// interrupted start may have truncated it without a sync.
     pub(crate) fn write_again(&self, requests: &mut Requests, out: &mut Vec<FileRequest>) {
         let seal = self.scan.seal();
         for (number, tail) in self

@@ -1,8 +1,8 @@
-//! Looks at what a directory holds and changes nothing.
+//! Read-only inspection of a data directory.
 //!
-//! The same judgement as at a start (see [`crate::recovery`]): what would be cut as a torn tail,
-//! what is damage and whose it is, where each group's log begins and ends. Only the mending is
-//! left out. So it needs no requests: the caller reads the files and hands the bytes in.
+//! Inspection makes the same diagnosis as [`crate::recovery`]: where the torn tail is, which bytes
+//! and groups are damaged, and where each group's log begins and ends. It repairs nothing, so it
+//! needs no file requests: the caller reads the files and passes in their bytes.
 
 use bytes::Bytes;
 use quorate_core::{Cursor, GenesisId, GroupId, HardState, Incarnation, Planted, RecoveredGroup};
@@ -17,28 +17,27 @@ use crate::{
     superblock::{BadCopy, Superblock},
 };
 
-/// What a directory holds.
+/// The contents and the health of a data directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Inspection {
-    /// Which life of the directory it is; nothing if both copies of the superblock are bad, or if
-    /// there is none yet.
+    /// The directory's incarnation. `None` if both superblock copies are bad or not yet written.
     pub incarnation: Option<Incarnation>,
-    /// Whether the log has not begun: the next start begins a new peer.
+    /// Whether the directory has never been used, so the next start creates a new peer.
     pub unborn: bool,
-    /// The latest start of this life, counting those that a member has talked to.
+    /// The latest boot number of this incarnation. Only starts that a member has talked to count.
     pub boot: u64,
-    /// Whether this life is over: the next start begins another one.
+    /// Whether this incarnation has ended, so the next start begins a new one.
     pub ended: bool,
-    /// Copies of the superblock that are bad or missing.
+    /// The number of superblock copies that are bad or missing.
     pub bad_copies: usize,
     /// The segments of the log, in order.
     pub segments: Vec<SegmentFound>,
     /// The groups, in order of their ids.
     pub groups: Vec<GroupFound>,
-    /// What the next start would cut: nobody was told that it is durable.
+    /// The torn tail that the next start would truncate. It was never reported durable.
     pub torn: Option<Torn>,
-    /// Bytes that had been synced and are bad or gone.
+    /// Synced bytes that are now corrupt or missing.
     pub damage: Vec<Damage>,
 }
 
@@ -48,57 +47,58 @@ pub struct Inspection {
 pub struct SegmentFound {
     /// Its number.
     pub number: u64,
-    /// Its length in bytes, without the room that is kept for more.
+    /// Its length in bytes, without preallocated space.
     pub bytes: u64,
-    /// Whether it is left over from a log that was written anew: the next start removes it.
+    /// Whether it is left over from a log rewrite. The next start removes it.
     pub left_over: bool,
-    /// Whether it is no segment but for its name: the next start sets it aside.
+    /// Whether the file is only named like a segment. The next start renames it.
     pub foreign: bool,
 }
 
-/// What the log holds of a group.
+/// A summary of one group's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct GroupFound {
     /// The group.
     pub group: GroupId,
-    /// The history it takes part in.
+    /// The history that the log belongs to.
     pub genesis: Option<GenesisId>,
-    /// Its ballot.
+    /// The hard state: the current term and vote.
     pub ballot: HardState,
     /// The cursor before the first entry.
     pub base: Cursor,
     /// The cursor of the last entry.
     pub last: Cursor,
-    /// Where the log once ended, if damage has taken the end of it and it does not end there again.
+    /// The log's former end, if damage has shortened the log and it has not grown back yet.
     pub floor: Option<Cursor>,
 }
 
 impl Inspection {
-    /// Tells whether something that had been promised is bad or gone, or was and is not there again
-    /// yet. (One bad copy of the superblock loses nothing: the other one has it all.)
+    /// Returns true if durable data is corrupt or missing, or was lost earlier and has not been
+    /// replicated again. One bad superblock copy does not count, because the other is complete.
     pub fn is_damaged(&self) -> bool {
         let lacks_its_end = |group: &GroupFound| group.floor.is_some();
         !self.damage.is_empty() || self.is_forgotten() || self.groups.iter().any(lacks_its_end)
     }
 
-    /// Tells whether what the superblock held is gone: the next start begins another life.
+    /// Returns true if the superblock is lost, so the next start begins a new incarnation.
     pub fn is_forgotten(&self) -> bool {
         self.incarnation.is_none() && !self.unborn
     }
 }
 
-/// Returns the number of the segment that a file is by its name, if it is one.
+/// Parses the segment number from a file name. Returns `None` for any other name.
 pub fn segment_number(name: &str) -> Option<u64> {
     segment::number(name)
 }
 
-/// Looks at a directory: at the copies of its superblock (nothing where there is no such file), and
-/// at its segments in the order of their numbers. `lived_in` is as in
+/// Inspects a directory, given its two superblock copies (`None` for a missing file) and its
+/// segments in ascending order. `lived_in` is as in
 /// [`StoreOptions`](crate::StoreOptions::lived_in).
 ///
 /// # Errors
-/// [`RecoveryError::Format`] for a newer version's; whatever reading a segment ended in.
+/// [`RecoveryError::Format`] if a newer version wrote the directory, or the first error that
+/// `segments` yields.
 pub fn inspect<E: From<RecoveryError>>(
     copies: [Option<Bytes>; 2],
     segments: impl IntoIterator<Item = Result<(u64, Bytes), E>>,
@@ -118,7 +118,7 @@ pub fn read_logs<E: From<RecoveryError>>(
     lived_in: bool,
     find: &mut FindCheckpoint<'_>,
 ) -> Result<(Inspection, Vec<RecoveredGroup>), E> {
-    // As at a start: a peer that has only just been set up has written the first copy at most.
+    // As in recovery: an interrupted first start has written at most the first copy.
     let begun = lived_in || copies[1].as_ref().is_some_and(|bytes| !bytes.is_empty());
     let copies = copies.map(|bytes| match bytes {
         Some(bytes) => Superblock::decode(&bytes),

@@ -1,14 +1,14 @@
-//! The durable log of a Quorate peer: block-file seam, record format, recovery, memory twin.
+//! The write-ahead log (WAL) of a Quorate peer: file interface, record format and recovery.
 //!
-//! One log per peer serves all its groups. [`Store`] turns the core's logical
-//! [`quorate_core::DiskOp`]s into requests to files and the results of those into completions;
-//! [`Recovery`] starts it from what a directory holds. Neither touches a file: whoever drives them
-//! carries the requests out. So the same code, down to the bytes, runs on a disk and on the
-//! simulator's, in memory, where power fails between any two requests.
+//! One log per peer serves all its groups. [`Store`] turns the core's [`quorate_core::DiskOp`]s
+//! into file requests, and their results into completions. [`Recovery`] opens a store from the
+//! contents of a directory. Neither does I/O: a driver executes the requests. The same code
+//! therefore writes the same bytes to a real disk and to the simulator's in-memory disk, which can
+//! lose power between any two requests.
 //!
-//! Read in this order: [`mod@file`] (the seam), [`record`] and [`superblock`] (the formats),
-//! [`store`] (writing), [`recovery`] (reading), [`inspection`] (looking), [`memory`] (the twin),
-//! [`limits`].
+//! Read in this order: [`mod@file`] (the interface), [`record`] and [`superblock`] (the formats),
+//! [`store`] (writing), [`recovery`] (reading), [`inspection`] (read-only diagnosis), [`memory`]
+//! (in-memory files), [`limits`].
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Every limit of the store, with the reason for its number.
+//! The store's limits, each with the reason for its value.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use quorate_core::limits::COPIED_LOG;
 
 /// Bytes of one segment file before the next one begins.
 ///
-/// A segment is removed whole, so this is the grain in which a pruned log gives its space back;
-/// smaller ones cost a file creation and a directory sync more often.
+/// A segment is removed whole, so compaction frees space in units of this size. Smaller segments
+/// would need more file creations and directory syncs.
 pub const SEGMENT_BYTES: u64 = 4 << 20;
 
 /// Bytes of a segment on a volume that is almost full: a few file system blocks.
@@ -20,59 +20,57 @@ pub fn segment_bytes(free: u64) -> u64 {
     (free / 16).clamp(MIN_SEGMENT_BYTES, SEGMENT_BYTES)
 }
 
-/// Bytes of the longest segment there can be: one that was not full took a last batch, and that a
-/// last operation, of the largest entry. A file with more is none of ours.
+/// The maximum size of a segment: an almost full segment, plus a last batch whose last operation
+/// holds the largest entry. The store cannot have written a longer file.
 pub const LONGEST_SEGMENT: u64 =
     SEGMENT_BYTES + (BATCH_BYTES + RECORD_BYTES + ENTRY_BYTES) as u64 + COPIED_LOG + (1 << 20);
 
 /// Bytes of records after which a batch takes no further operation.
 ///
-/// One batch is one write and one sync: large enough that the sync is the smaller part, small
-/// enough that an operation behind it does not wait long.
+/// A batch costs one write and one fsync. The limit is large enough to amortize the fsync, and
+/// small enough that the next operation does not wait long.
 pub const BATCH_BYTES: usize = 8 << 20;
 
 /// Bytes of entries after which a record is closed and the next one begins.
 ///
-/// A record is what damage is named by, and what recovery checks at once.
+/// A record is the unit in which recovery verifies checksums and reports damage.
 pub const RECORD_BYTES: usize = 1 << 20;
 
-/// The largest entry the store writes: four times the largest command a group may be set to.
+/// The largest entry that the store writes: four times the highest configurable command size.
 pub const ENTRY_BYTES: usize = 64 << 20;
 
-/// Refused histories remembered per group, the oldest forgotten first: those that the core does.
+/// Refused histories remembered per group, as many as in the core. The oldest is dropped first.
 pub const REFUSED: usize = quorate_core::limits::REFUSED;
 
 /// Dissolved histories remembered per group, the oldest forgotten first.
 ///
-/// A peer's history dissolves once, where two founded apart; a second time only if the one it went
-/// to dissolves too.
+/// A history dissolves once after a split brain. A peer needs a second tombstone only if the
+/// history that it joined dissolves too.
 pub const TOMBSTONES: usize = 64;
 
-/// Bytes that a group's base and configuration count for where its log is copied forward.
+/// The estimated size of a group's base record, with its configuration, in a copy-forward.
 pub const COPIED_BASE: u64 = 1 << 10;
 
-/// Segments held by cold groups alone before their logs are copied forward.
+/// How many segments only cold groups may pin before their logs are copied forward.
 pub const COLD_SEGMENTS: u64 = 4;
 
-/// The largest superblock: every group a peer may have, each with every refusal.
+/// The largest superblock: the maximum number of groups, each with the maximum of refusals.
 pub const SUPERBLOCK_BYTES: u64 = 32 << 20;
 
 /// How long a driver lets a store be idle before it calls [`crate::Store::seal`].
 ///
-/// Until then a crash together with rot in the last batch looks like a torn tail.
+/// Until the seal is written, a crash plus corruption of the last batch looks like a torn tail.
 pub const SEAL_IDLE: Duration = Duration::from_millis(10);
 
-/// How long a driver lets a store that is never idle go on before it calls
-/// [`crate::Store::seal`].
+/// The interval at which a driver calls [`crate::Store::seal`] on a store that is never idle.
 ///
-/// Until then a crash together with the loss of the log's end looks like a torn tail. It costs two
-/// syncs: a hundredth of the time on a disk that takes 2 ms for one.
+/// Until the seal is written, a crash plus the loss of the log's end looks like a torn tail. A seal
+/// costs two fsyncs, which is 1% of the time on a disk that takes 2 ms for each.
 pub const SEAL_BUSY: Duration = Duration::from_millis(400);
 
-/// How long a driver waits before it tries again to write what there was no space for.
+/// How long a driver waits before it retries a write that failed for lack of space.
 ///
-/// Space comes back when somebody frees it, which is not a matter of milliseconds; a try costs a
-/// write that fails.
+/// Space is rarely freed within milliseconds, and each retry costs a failed write.
 pub const SPACE_RETRY: Duration = Duration::from_millis(100);
 
 const _: () = assert!(RECORD_BYTES <= BATCH_BYTES);

@@ -1,20 +1,20 @@
-//! Links the records of a group to a chain.
+//! A hash chain over each group's records.
 //!
-//! Checksums, the marker and the sequence number tell that a record is whole and that a batch lies
-//! where it was meant to. They do not tell whose past it continues: a directory that was copied and
-//! written to on both sides has two logs of one marker and one numbering, and a segment that
-//! somebody brings back from such a copy fits in everywhere. So each record states a hash of the
-//! group's record before it, which stated that of the one before: the last one vouches for all.
+//! Checksums, the marker and the sequence number show that a record is intact and that its batch is
+//! in the right place. They do not show which earlier records it follows. If a directory is copied
+//! and both copies are written to, their logs share a marker and a numbering, and a segment from
+//! one copy would pass all those checks in the other. Each record therefore holds the hash of the
+//! group's previous record, so the last record verifies all earlier ones.
 //!
-//! Rejected: one chain for all groups, by which a bad record of one would put those of all others
-//! in doubt; and a hash of each entry, equal at all peers, which costs the ordering of a small
-//! write more than all the rest of it.
+//! Two alternatives were rejected. With one chain for all groups, a bad record of one group would
+//! invalidate the records of all others. A hash per entry, equal on all peers, would more than
+//! double the cost of ordering a small write.
 
 use std::collections::BTreeMap;
 
 use quorate_core::GroupId;
 
-/// Stands for a record and all those of its group before it: 16 bytes of the record's BLAKE3.
+/// Identifies a record and all earlier records of its group: 16 bytes of the record's BLAKE3 hash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Link(pub [u8; 16]);
@@ -39,12 +39,12 @@ impl Links {
         self.0.get(&group).copied()
     }
 
-    /// Takes note of a group's next record.
+    /// Sets the link to a group's last record.
     pub(crate) fn note(&mut self, group: GroupId, link: Link) {
         self.0.insert(group, link);
     }
 
-    /// Takes over what is newer.
+    /// Merges in `newer`, whose links replace the existing ones.
     pub(crate) fn extend(&mut self, newer: Self) {
         self.0.extend(newer.0);
     }

@@ -1,9 +1,9 @@
-//! The memory twin of a directory of files.
+//! An in-memory directory of files, with simulated power loss.
 //!
-//! It carries requests out at once. A simulated peer's log lives in one, so that it runs the code
-//! that a disk runs, and there it can also lose what a power loss would:
-//! [`MemoryFiles::crash`] asks the caller, for every write and every name that was not synced,
-//! whether it survived, so that the randomness is the caller's and a run can be repeated.
+//! [`MemoryFiles`] executes requests immediately. A simulated peer keeps its log here, so it runs
+//! the same store code as a peer with a disk. [`MemoryFiles::crash`] asks the caller whether each
+//! unsynced write and name change survives. The caller thus supplies all randomness, and a run is
+//! reproducible.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +17,7 @@ use crate::file::{FileDone, FileError, FileId, FileOp, FileOpId, FileRequest, Fi
 /// Files in memory.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryFiles {
-    /// Whether to tell what is synced from what is not.
+    /// Whether unsynced changes are tracked, so that a crash can lose them.
     crashes: bool,
     capacity: Option<u64>,
     names: BTreeMap<String, u64>,
@@ -32,20 +32,20 @@ pub struct MemoryFiles {
 struct Content {
     synced: Stored,
     unsynced: Vec<Change>,
-    /// How many of the unsynced changes no sync covers any more: one failed on them.
+    /// How many of the first `unsynced` changes had a failed sync. No later sync covers them.
     adrift: usize,
     length: u64,
-    /// Up to where it goes on in zeros. That survives every crash: one that takes it back leaves
-    /// what there was before there was room.
+    /// The preallocated length. It survives every crash, because losing it would only give the same
+    /// file as without preallocation.
     reserved: u64,
 }
 
-/// The bytes of a file: what was put at the end stays as it was written, until something changes
-/// the middle. A log is written at its end, and hardly ever read.
+/// The bytes of a file. Appends stay separate buffers until a write changes the middle, because a
+/// log is mostly appended to and rarely read.
 #[derive(Clone, Debug, Default)]
 struct Stored {
     flat: Vec<u8>,
-    /// What follows.
+    /// The buffers appended after `flat`.
     tail: Vec<Bytes>,
     length: usize,
 }
@@ -63,64 +63,64 @@ enum NameChange {
     Removed { name: String },
 }
 
-/// Something that no sync has covered when a crash comes.
+/// A change that is not synced at the time of a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Unsynced<'a> {
     /// A write.
     Write {
-        /// To which file.
+        /// The file's name.
         name: &'a str,
-        /// From which byte on.
+        /// The offset of the first byte.
         offset: u64,
-        /// How many bytes.
+        /// The number of bytes.
         length: usize,
     },
-    /// The cutting of a file.
+    /// A truncation.
     Truncate {
-        /// Which file.
+        /// The file's name.
         name: &'a str,
-        /// To what length.
+        /// The new length.
         length: u64,
     },
-    /// A new name.
+    /// The creation of a file.
     Created {
-        /// Which.
+        /// The file's name.
         name: &'a str,
     },
-    /// A changed name.
+    /// A rename.
     Renamed {
-        /// From which.
+        /// The old name.
         from: &'a str,
-        /// To which.
+        /// The new name.
         to: &'a str,
     },
-    /// A removed name.
+    /// The removal of a file.
     Removed {
-        /// Which.
+        /// The file's name.
         name: &'a str,
     },
 }
 
-/// What a crash makes of something unsynced.
+/// The effect of a crash on an unsynced change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Fate {
-    /// It reached the disk.
+    /// The change reached the disk.
     Kept,
-    /// It never happened.
+    /// The change did not reach the disk.
     Lost,
-    /// Of a write, only this range of its bytes reached the disk; else as lost.
+    /// Only this range of a write's bytes reached the disk. Other changes treat this as `Lost`.
     Torn(Range<usize>),
 }
 
 impl MemoryFiles {
-    /// Makes an empty directory that never crashes: every write is one copy, and there for good.
+    /// Creates an empty directory in which every change is durable at once.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Makes an empty directory that remembers what was not synced, to lose it in a crash.
+    /// Creates an empty directory that tracks unsynced changes, so that a crash can lose them.
     pub fn crashing() -> Self {
         Self {
             crashes: true,
@@ -128,12 +128,12 @@ impl MemoryFiles {
         }
     }
 
-    /// Lets writes fail with [`FileError::NoSpace`] that would take the files beyond `bytes`.
+    /// Sets the capacity. A write that would exceed it fails with [`FileError::NoSpace`].
     pub fn set_capacity(&mut self, bytes: Option<u64>) {
         self.capacity = bytes;
     }
 
-    /// Carries one request out and returns its result under its id.
+    /// Executes one request and returns its id and result.
     pub fn execute(&mut self, request: FileRequest) -> (FileOpId, FileResult) {
         (request.id, self.carry_out(request.op))
     }
@@ -145,7 +145,7 @@ impl MemoryFiles {
         named.map(|content| content.length).sum()
     }
 
-    /// Returns how many bytes the files hold, those without a name but open included.
+    /// Returns the total size of the files, including removed files that are still open.
     pub fn bytes(&self) -> u64 {
         self.contents.values().map(|content| content.length).sum()
     }
@@ -161,7 +161,7 @@ impl MemoryFiles {
         Some(content.current())
     }
 
-    /// Puts `bytes` in the place of a file's content, synced: rot, or a file from elsewhere.
+    /// Replaces a file's content durably, to simulate bit rot or a file copied from elsewhere.
     pub fn replace(&mut self, name: &str, bytes: Vec<u8>) {
         let number = self.create(name);
         let length = bytes.len() as u64;
@@ -174,33 +174,33 @@ impl MemoryFiles {
         self.synced_names.insert(name.to_owned(), number);
     }
 
-    /// Takes a file away, synced: a file that somebody deleted.
+    /// Removes a file durably, to simulate a deletion from outside the store.
     pub fn remove(&mut self, name: &str) {
         self.names.remove(name);
         self.synced_names.remove(name);
         self.collect();
     }
 
-    /// Has a sync of an open file fail as it fails on Linux: what it should have covered stays
-    /// readable, but counts as clean, so that a later sync does not cover it either.
+    /// Simulates a failed fsync as on Linux: the dirty data stays readable but is marked clean, so
+    /// no later sync writes it.
     pub fn fail_sync(&mut self, file: FileId) {
         if let Ok(content) = self.opened(file) {
             content.adrift = content.unsynced.len();
         }
     }
 
-    /// Returns how many writes and names a crash may lose or keep.
+    /// Returns how many writes and name changes a crash may lose or keep.
     pub fn unsynced(&self) -> usize {
         let contents = self.contents.values();
         let writes = contents.map(|content| content.unsynced.len() - content.adrift);
         self.unsynced_names.len() + writes.sum::<usize>()
     }
 
-    /// Loses power: of what was not synced, `fate` tells what survived.
+    /// Simulates a power loss. `fate` decides which unsynced changes survive.
     ///
-    /// It is asked about names first and then about each file's writes, in the order in which they
-    /// were made. What survives is applied in that order, so that a later write that is kept shows
-    /// zeros where an earlier one that is lost would have extended the file. All files are closed.
+    /// `fate` is called first for the name changes and then for each file's writes, in their
+    /// original order. Surviving changes are applied in that order, so a lost append followed by a
+    /// kept one leaves zeros in the file. All files are closed.
     pub fn crash(&mut self, mut fate: impl FnMut(Unsynced<'_>) -> Fate) {
         for change in std::mem::take(&mut self.unsynced_names) {
             if fate(change.as_unsynced()) == Fate::Kept {
@@ -331,7 +331,7 @@ impl MemoryFiles {
         }
     }
 
-    /// Has the names survive a crash as they are.
+    /// Makes the current names durable.
     fn sync_names(&mut self) {
         let changes = std::mem::take(&mut self.unsynced_names);
         if changes.is_empty() {
@@ -341,7 +341,7 @@ impl MemoryFiles {
             change.apply(&mut self.synced_names);
         }
         if self.synced_names.len() != self.names.len() {
-            // A name was taken away since, which a change brought back.
+            // The replayed changes restored a name that `remove` has deleted since.
             self.synced_names.clone_from(&self.names);
         }
         debug_assert_eq!(self.synced_names, self.names);
@@ -351,7 +351,7 @@ impl MemoryFiles {
     /// Frees contents that have no name and are not open.
     fn collect(&mut self) {
         if self.contents.len() == self.names.len() {
-            // No two names share a content: each content has one.
+            // No two names share a content, so equal counts mean that every content has a name.
             return;
         }
         let unsynced = self
@@ -450,7 +450,6 @@ impl Content {
 }
 
 impl Stored {
-    /// Makes a change.
     fn apply(&mut self, change: Change) {
         match change {
             Change::Write { offset, bytes } if offset == self.length as u64 => {
@@ -475,7 +474,7 @@ impl Stored {
         }
     }
 
-    /// Puts all of it in one piece.
+    /// Merges `tail` into `flat`.
     fn flatten(&mut self) {
         self.flat.reserve(self.length - self.flat.len());
         for piece in self.tail.drain(..) {
@@ -483,7 +482,7 @@ impl Stored {
         }
     }
 
-    /// Copies a part of it; nothing if it does not go so far.
+    /// Copies a range. Returns no bytes if the range extends past the end.
     fn read(&self, range: Range<usize>) -> Bytes {
         if range.end > self.length {
             return Bytes::new();
@@ -510,7 +509,7 @@ impl From<Vec<u8>> for Stored {
 }
 
 impl Change {
-    /// Returns what is left of this change where a later one has not replaced it.
+    /// Returns the parts of this write that `later` does not overwrite or truncate.
     fn outside(&self, later: &Self) -> Vec<Self> {
         let Self::Write { offset, bytes } = self else {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! A store over files in memory: operations finish while they are submitted.
+//! A store over in-memory files, whose operations complete synchronously.
 
 use quorate_core::{Boot, DiskOp, GenesisId, GroupId, Member, Recovered};
 
@@ -10,8 +10,8 @@ use crate::{
 
 /// A store and its files in memory.
 ///
-/// For tests and for measuring the store by itself. The log takes the same path as on a disk, and
-/// as little of it stays in memory as would stay on the disk: a base frees the segments below it.
+/// For tests, and for benchmarks of the store alone. It runs the same code as on a disk and retains
+/// the same bytes: a base record frees the segments below it.
 #[derive(Debug)]
 pub struct MemoryStore {
     store: Store,
@@ -44,14 +44,14 @@ impl MemoryStore {
         Ok((store, opened.recovered))
     }
 
-    /// Carries one operation out.
+    /// Executes one operation and returns the completions.
     pub fn submit(&mut self, op: DiskOp) -> Vec<DiskCompletion> {
         let mut done = Vec::new();
         self.submit_all([op], &mut done);
         done
     }
 
-    /// Carries operations out together and adds their completions to `done`.
+    /// Executes operations together and appends their completions to `done`.
     pub fn submit_all(
         &mut self,
         ops: impl IntoIterator<Item = DiskOp>,
@@ -62,7 +62,7 @@ impl MemoryStore {
         done.append(&mut self.effects.done);
     }
 
-    /// Remembers the latest boots of others; see [`Store::remember`].
+    /// Stores the latest boots of other members; see [`Store::remember`].
     pub fn remember(&mut self, boots: Vec<(Member, Boot)>) {
         self.store.remember(boots, &mut self.effects);
         self.settle();
@@ -95,7 +95,7 @@ impl MemoryStore {
         &self.files
     }
 
-    /// Stops, leaving the files.
+    /// Drops the store and returns its files.
     pub fn into_files(self) -> MemoryFiles {
         self.files
     }

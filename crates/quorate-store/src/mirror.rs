@@ -1,12 +1,16 @@
 //! Writes the superblock's two copies, one after the other.
 //!
-//! At any moment at least one copy on the disk is whole and synced: the second is not touched
-//! before the first is synced. That has to hold across a crash too, where a copy may read well and
-//! yet not be on the disk (it is still in the operating system's cache). So [`first_to_write`]
-//! keeps the copy that is surely synced: of two versions the older one, since the newer was only
-//! begun when the older was in both; of two equal ones that which was written first, which is why
-//! the superblock says so. Losing the newer of two versions is no loss: it was in one copy only, so
-//! nobody was told of it.
+//! At least one copy on the disk is always intact and synced, because the second copy is not
+//! written until the first is synced. This must also hold after a process crash, when a copy may be
+//! readable from the page cache without being on the disk. [`first_to_write`] therefore preserves
+//! the copy that is certainly synced:
+//!
+//! * If the versions differ, it is the older one, because the newer version was only started once
+//!   both copies held the older.
+//! * If they are equal, it is the copy that was written first, which the superblock records.
+//!
+//! Losing the newer of two versions is harmless: it was in only one copy, so it was never reported
+//! durable.
 
 use std::cmp::Ordering;
 
@@ -21,14 +25,14 @@ use crate::{
 /// The files of the two copies, by the order of [`crate::superblock::NAMES`].
 pub(crate) const FILES: [FileId; 2] = [FileId(0), FileId(1)];
 
-/// The two copies and the rewrite under way.
+/// The writer of the two copies.
 #[derive(Debug)]
 pub(crate) struct Mirror {
-    /// The version last handed out to be written.
+    /// The latest version whose write has started.
     version: u64,
     /// Which copy is written first.
     first: usize,
-    /// The segment of the seal in the version last handed out.
+    /// The seal's segment in that version.
     sealed_segment: u64,
     rewrite: Option<Rewrite>,
     planted: Planted,
@@ -39,13 +43,14 @@ struct Rewrite {
     bytes: Bytes,
     second: bool,
     awaited: Awaited,
-    /// Which request is the sync.
+    /// The id of the sync request.
     sync: FileOpId,
     /// Whether there was no space for the copy that is being written.
     short: bool,
 }
 
-/// Chooses between two copies read at a start: the one that counts, and which to overwrite first.
+/// Compares the two copies read at a start. Returns the index of the copy to use, and the index of
+/// the copy to overwrite first.
 pub(crate) fn first_to_write(copies: [Option<&Superblock>; 2]) -> Option<(usize, usize)> {
     match copies {
         [None, None] => None,
@@ -59,16 +64,16 @@ pub(crate) fn first_to_write(copies: [Option<&Superblock>; 2]) -> Option<(usize,
     }
 }
 
-/// What a result meant for the superblock.
+/// The effect of a file result on the superblock write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Progress {
-    /// It was not one of the superblock's.
+    /// The result belongs to another request.
     Foreign,
-    /// The rewrite goes on.
+    /// The rewrite is still in progress.
     Writing,
     /// Both copies hold the version last started.
     Durable,
-    /// A copy could not be written, or not be synced.
+    /// Writing or syncing a copy failed.
     Failed,
 }
 
@@ -109,7 +114,7 @@ impl Mirror {
         self.sealed_segment
     }
 
-    /// Tells whether there was no space for a copy.
+    /// Returns true if writing a copy failed for lack of space.
     pub(crate) fn is_short_of_space(&self) -> bool {
         self.rewrite.as_ref().is_some_and(|rewrite| rewrite.short)
     }
@@ -126,7 +131,7 @@ impl Mirror {
         self.rewrite = Some(self.write(superblock.encode(), false, requests, out));
     }
 
-    /// Takes the result of a request.
+    /// Handles the result of a file request.
     pub(crate) fn completed(
         &mut self,
         id: FileOpId,
@@ -157,7 +162,7 @@ impl Mirror {
         Progress::Writing
     }
 
-    /// Writes the copy again that there was no space for.
+    /// Retries the write of a copy that failed for lack of space.
     pub(crate) fn retry(&mut self, requests: &mut Requests, out: &mut Vec<FileRequest>) {
         if let Some(rewrite) = &self.rewrite
             && rewrite.short

@@ -13,45 +13,45 @@ use crate::{
     segment::{self, Change},
 };
 
-/// What is written, and what it changes once it is durable.
+/// The bytes of a batch, and the changes that take effect once it is durable.
 #[derive(Debug)]
 pub(crate) struct WrittenBatch {
-    /// Where it goes; at the beginning of a segment, the segment's header comes with it.
+    /// Where the bytes go. At offset 0, `bytes` starts with the segment header.
     pub(crate) at: Position,
     pub(crate) bytes: Bytes,
-    /// The room that is made for the segment, if that begins with it.
+    /// The length to preallocate, if this batch starts a new segment.
     pub(crate) rolled: Option<u64>,
-    /// Whether it is reported without a sync: a planted bug.
+    /// Planted bug: the batch is reported durable without a sync.
     pub(crate) lazy: bool,
-    /// Whether a sync that fails passes for one that does not: a planted bug.
+    /// Planted bug: a failed sync counts as a success.
     pub(crate) swallows: bool,
-    /// Whether the name of a new segment is never synced: a planted bug.
+    /// Planted bug: the directory entry of a new segment is never synced.
     pub(crate) unnamed: bool,
     pub(crate) sequence: u64,
     pub(crate) changes: Vec<(GroupId, Change)>,
 }
 
-/// A batch under way.
+/// A batch whose file requests are in flight.
 #[derive(Debug)]
 pub(crate) struct PendingBatch {
     pub(crate) batch: WrittenBatch,
     awaited: Awaited,
-    /// Which request is its sync.
+    /// The id of the sync request.
     sync: FileOpId,
-    /// Whether there was no space for it.
+    /// Whether the write failed for lack of space.
     short: bool,
 }
 
-/// What a result meant for the batch.
+/// The effect of a file result on the batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CompletedBatch {
-    /// It was not one of the batch's.
+    /// The result belongs to another request.
     Foreign,
-    /// Others are missing, or there was no space.
+    /// The batch is not durable yet: results are outstanding, or there was no space.
     Not,
     /// The batch is durable.
     Durable,
-    /// The batch is in doubt.
+    /// A request failed, so it is unknown whether the batch is on the disk.
     Failed,
 }
 
@@ -66,7 +66,7 @@ impl WrittenBatch {
 }
 
 impl PendingBatch {
-    /// Asks for everything that makes a batch durable.
+    /// Emits the requests that make `batch` durable.
     pub(crate) fn start(
         batch: WrittenBatch,
         requests: &mut Requests,
@@ -82,7 +82,7 @@ impl PendingBatch {
         pending_batch
     }
 
-    /// Takes a result.
+    /// Handles the result of a file request.
     pub(crate) fn note(&mut self, id: FileOpId, result: &FileResult) -> CompletedBatch {
         let Some(last) = self.awaited.note(id) else {
             return CompletedBatch::Foreign;
@@ -90,7 +90,7 @@ impl PendingBatch {
         match result {
             Ok(_) => {}
             Err(FileError::NoSpace) if id < self.sync => self.short = true,
-            // What could not be created for lack of space is not found afterwards.
+            // If creating the file failed for lack of space, later requests do not find it.
             Err(FileError::NotFound) if self.short => {}
             Err(_) if self.batch.swallows && id == self.sync => {}
             Err(_) => return CompletedBatch::Failed,
@@ -102,12 +102,12 @@ impl PendingBatch {
         }
     }
 
-    /// Tells whether there was no space for it.
+    /// Returns true if the write failed for lack of space.
     pub(crate) fn is_short_of_space(&self) -> bool {
         self.short
     }
 
-    /// Asks again, if there was no space and nothing is under way.
+    /// Emits the requests again if there was no space and none is in flight.
     pub(crate) fn retry(&mut self, requests: &mut Requests, out: &mut Vec<FileRequest>) {
         if self.short && self.awaited.is_over() {
             self.send(requests, out);

@@ -1,14 +1,15 @@
-//! Reads a file of which the device may not give every part.
+//! Reads a file that may have unreadable sectors.
 //!
-//! A bad sector fails each read that touches it, for good. Taken for an error of the whole file, it
-//! would keep a peer down that has lost no more than flipped bits cost. So what cannot be read at
-//! once is read in smaller parts, the smallest several times, and where that fails too there are
-//! *blots* instead: bytes that cannot be what was written. From there on they are bad bytes like
-//! any others: below the seal damage, which is named and comes again from the other peers, and
-//! above it a torn tail, for a sector may look like that whose power went while it was written.
+//! A bad sector permanently fails every read that touches it. Treating that as an error of the
+//! whole file would keep a peer down, although it has lost no more than with flipped bits. So a
+//! failed read is split into smaller reads, and the smallest are retried. A part that still fails
+//! is filled with *blots*: filler bytes that cannot pass for the written data. Recovery treats them
+//! like any other bad bytes. Before the seal they are damage, which is reported and fetched again
+//! from other peers. After the seal they are a torn tail, because a power loss during a write can
+//! leave a sector unreadable.
 //!
-//! A file of which no part at all can be read is another matter. That is a device which is gone, or
-//! not there yet, and its bytes may be as good as before: it stays an error.
+//! If no part of a file can be read, the read fails. The device is then probably missing or not
+//! ready, and the data may be intact.
 
 use std::collections::VecDeque;
 
@@ -16,34 +17,33 @@ use bytes::Bytes;
 
 use crate::{file::FileError, limits};
 
-/// How long the parts are: one that fails is read in those of the next length.
+/// The sizes into which a failed read is split, first the larger and then the smaller.
 ///
-/// Sectors have 512 or 4096 bytes. Each read that fails may take the device seconds, so there are
-/// few of them on the way to one.
+/// Sectors have 512 or 4096 bytes. A failing read can take seconds, so there are few steps.
 const PARTS: [u64; 2] = [64 << 10, 4 << 10];
 
-/// How often a part that has no smaller ones is read before it counts as lost.
+/// How many times a part of the smallest size is read before it counts as lost.
 const TRIES: u32 = 3;
 
-/// How many parts may fail, and none be read, before the rest is not tried any more.
+/// After this many failed reads without any success, the file counts as unreadable.
 const HOPELESS: u32 = 32;
 
-/// What stands where nothing could be read: no zeros, which would pass for room.
+/// The filler for unreadable parts. It is not zero, because zeros look like preallocated space.
 const BLOT: u8 = 0xff;
 
-/// A file that is being read, as much of it as the device gives.
+/// A read of one file that salvages as much as the device returns.
 #[derive(Debug)]
 pub struct Reading {
     length: u64,
-    /// What is still to be read, in this order: smaller parts behind all larger ones.
+    /// The parts still to read, in order. Smaller parts come after all larger ones.
     left: VecDeque<Part>,
-    /// The file, if it could be read at once.
+    /// The file's content, if a single read succeeded.
     whole: Option<Bytes>,
-    /// Else what there is of it, once a part could be read.
+    /// Otherwise, the content assembled from parts. Empty until one part has been read.
     patched: Vec<u8>,
-    /// How many parts could not be read, each time.
+    /// The number of failed reads, including retries.
     failures: u32,
-    /// Whether one was given up.
+    /// Whether any part was given up as unreadable.
     blots: bool,
 }
 
@@ -52,9 +52,9 @@ pub struct Reading {
 struct Part {
     offset: u64,
     length: u64,
-    /// Whether it is not the whole file.
+    /// Whether this is a piece of a split read, and not the whole file.
     in_parts: bool,
-    /// How often it could not be read.
+    /// How many reads of this part have failed.
     failed: u32,
 }
 
@@ -77,15 +77,16 @@ impl Reading {
         }
     }
 
-    /// Returns offset and length of what is to be read next; nothing once all has been.
+    /// Returns the offset and length of the next read, or `None` when the file is done.
     pub fn wanted(&self) -> Option<(u64, u64)> {
         self.left.front().map(|part| (part.offset, part.length))
     }
 
-    /// Takes what reading that came to. Cost: copies what is read in parts.
+    /// Handles the result of the read that [`Self::wanted`] named. Cost: copies a partial read.
     ///
     /// # Errors
-    /// What is no matter of single sectors: no part of the file can be read, or none just now.
+    /// Fails if the error is not confined to single sectors: no part of the file can be read, at
+    /// least for now.
     pub fn take(&mut self, read: Result<Bytes, FileError>) -> Result<(), FileError> {
         let Some(part) = self.left.pop_front() else {
             return Ok(());
@@ -97,19 +98,20 @@ impl Reading {
             Err(error) => return Err(error),
         }
         let over = self.left.is_empty() || self.failures >= HOPELESS;
-        // A file of one sector may have lost just that.
+        // A file of one sector is never split. It may have lost just that sector, so it is no
+        // error.
         if part.in_parts && over && self.patched.is_empty() {
             return Err(FileError::Device);
         }
         Ok(())
     }
 
-    /// Tells whether there are blots: the device may give those parts again another time.
+    /// Returns true if some parts were unreadable. The device may return them on a later attempt.
     pub fn has_blots(&self) -> bool {
         self.blots
     }
 
-    /// Returns what was read, with blots where nothing could be.
+    /// Returns the content, with filler bytes in place of unreadable parts.
     pub fn finish(mut self) -> Bytes {
         self.whole.take().unwrap_or_else(|| {
             self.put(0, &[]);
@@ -118,7 +120,7 @@ impl Reading {
     }
 
     fn put(&mut self, offset: u64, bytes: &[u8]) {
-        // No longer than a segment, so it fits.
+        // The cast is safe, because only files up to `LONGEST_SEGMENT` are read in parts.
         self.patched.resize(self.length as usize, BLOT);
         let from = offset as usize;
         if let Some(place) = self.patched.get_mut(from..from + bytes.len()) {
@@ -126,7 +128,7 @@ impl Reading {
         }
     }
 
-    /// Reads a part again later: in smaller ones, or the same if there are none.
+    /// Queues a failed part again: split into smaller parts, or as a retry if it is the smallest.
     fn failed(&mut self, part: Part) {
         self.failures += 1;
         let Some(length) = PARTS.into_iter().find(|length| *length < part.length) else {

@@ -1,12 +1,13 @@
 //! The record format: what a segment of the log looks like, byte by byte.
 //!
 //! All integers are little-endian. `crc32c` is the Castagnoli CRC. The *marker* is eight random
-//! bytes minted with the data directory and kept in the superblock: recovery looks for it after
-//! bad bytes, and a client that does not know it cannot plant a batch inside a command.
+//! bytes, generated with the data directory and stored in the superblock. Recovery searches for it
+//! to find the next batch after bad bytes. A client does not know the marker, so it cannot forge a
+//! batch inside a command.
 //!
-//! A segment file `log-N` (N in decimal, at least ten digits) is a header and then batches without
-//! gaps. The last segment may go on in zeros: that is room for more, so that a sync need not change
-//! the length of the file.
+//! A segment file `log-N` (N in decimal, at least ten digits) is a header followed by batches
+//! without gaps. The last segment may end in preallocated zeros, so that a sync need not change the
+//! length of the file.
 //!
 //! ```text
 //! segment header, 40 bytes
@@ -36,8 +37,8 @@
 //! 41     body
 //! ```
 //!
-//! In format 1 records had no link, and their kind was stated without the 128. They are read still:
-//! a log goes on in the segment that an older version has begun.
+//! In format 1, records have no link, and their kind lacks the 128. They are still read, because
+//! the log continues in the segment that an older version started.
 //!
 //! Bodies (`varint` and entries as in `quorate_core::wire`; a member is 32 bytes of peer and
 //! 8 of incarnation; a list is a varint count and that many members; a cursor is 8 bytes of term
@@ -54,14 +55,15 @@
 //!             history is no more; drop as in refuse
 //! ```
 //!
-//! A batch is there whole or not at all: one write, one sync, and recovery takes it only if all
-//! its records check out. Records have checksums of their own nevertheless, because damage has to
-//! be named by group and index. They start from the batch's identity, so that a sector of an older
-//! batch in the place of a newer one is seen.
+//! A batch is atomic: it is one write and one sync, and recovery accepts it only if all its records
+//! are valid. Each record still has its own checksum, so that damage can be reported by group and
+//! index. The checksums are seeded with the batch's marker and sequence number, which detects a
+//! stale sector of an older batch inside a newer one.
 //!
-//! `base` repeats where the log ended, and `keep` is 1 only if that is above the base. What said so
-//! before may be gone with its segment, while an older segment is still there for another group:
-//! without that, entries that had been overwritten would rise from it.
+//! A `base` record repeats the log's end, and `keep` is 1 only if that end is above the base. The
+//! record that last set the end may have been removed with its segment, while another group still
+//! pins an older segment. Without the end, replay would resurrect overwritten entries from that
+//! older segment.
 
 use bytes::Bytes;
 use quorate_core::{
@@ -105,7 +107,7 @@ pub struct Position {
     pub offset: u64,
 }
 
-/// What a segment begins with.
+/// The header of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct SegmentHeader {
@@ -117,13 +119,13 @@ pub struct SegmentHeader {
     pub first: u64,
 }
 
-/// What a batch begins with.
+/// The header of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct BatchHeader {
-    /// The batch's number.
+    /// The batch's sequence number.
     pub sequence: u64,
-    /// What had been synced before it was written.
+    /// The log was synced up to this position when the batch was written.
     pub seal: Position,
     /// Bytes of its records.
     pub length: u32,
@@ -139,16 +141,16 @@ pub enum Record {
     Genesis(Genesis),
     /// A history is refused for ever.
     Refuse {
-        /// Which.
+        /// The refused history.
         genesis: GenesisId,
         /// Whether the log belongs to it and is dropped.
         drop: bool,
     },
     /// A history has dissolved into another one.
     Dissolve {
-        /// Which.
+        /// The dissolved history.
         genesis: GenesisId,
-        /// Into which.
+        /// The history that it dissolved into.
         into: GenesisId,
         /// Whether the log belongs to it and is dropped.
         drop: bool,
@@ -157,14 +159,14 @@ pub enum Record {
     Append {
         /// The cursor before the first entry.
         previous: Cursor,
-        /// The entries; none, if the log was only cut.
+        /// The entries. Empty if the log was only truncated.
         entries: Vec<Entry>,
     },
     /// The log starts after `base`.
     Base(Base),
 }
 
-/// Where a log starts, and where it ended when that was written.
+/// A base record: where a log starts, and where it ended when the record was written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Base {
@@ -194,14 +196,14 @@ impl SegmentHeader {
         bytes
     }
 
-    /// Tells whether `bytes` begin neither as a segment does nor as one whose beginning was never
-    /// written, in whole or in part.
+    /// Returns true if `bytes` start neither with the segment magic nor with a partly or wholly
+    /// unwritten (zeroed) magic.
     pub(crate) fn is_foreign(bytes: &[u8]) -> bool {
         let mut both = bytes.iter().zip(MAGIC);
         both.any(|(byte, magic)| *byte != 0 && *byte != magic)
     }
 
-    /// Reads a header from the front of `bytes`; a header of a newer format is not one.
+    /// Decodes a header from the front of `bytes`. A header of a newer format is malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let header: &[u8; SEGMENT_HEADER] = front(bytes)?;
         if header[..8] != MAGIC
@@ -253,7 +255,7 @@ impl BatchHeader {
     }
 }
 
-/// Returns the checksum from which those of a batch's records start.
+/// Returns the initial CRC value for the records of a batch.
 pub fn seed(marker: u64, sequence: u64) -> u32 {
     crc32c::crc32c_append(
         crc32c::crc32c(&marker.to_le_bytes()),
@@ -261,15 +263,15 @@ pub fn seed(marker: u64, sequence: u64) -> u32 {
     )
 }
 
-/// What a record says of its place, beside its kind.
+/// The inputs to a record's header, other than its kind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Head {
-    /// From which its checksum starts: [`seed`].
+    /// The initial value of the checksum; see [`seed`].
     pub seed: u32,
-    /// Whose log it changes.
+    /// The group whose log the record changes.
     pub group: GroupId,
-    /// The record of the group before it.
+    /// The link to the group's previous record.
     pub link: Link,
 }
 
@@ -303,9 +305,9 @@ pub fn put_dissolve(
     finish(out, start, head.seed);
 }
 
-/// Appends an append record with as many of `entries` as go into one; returns how many.
+/// Appends an append record with as many of `entries` as fit, and returns their number.
 ///
-/// At least one goes, unless there is none.
+/// The record takes at least one entry, unless `entries` is empty.
 pub fn put_append(out: &mut Vec<u8>, head: Head, previous: Cursor, entries: &[Entry]) -> usize {
     let start = begin(out, APPEND, head);
     put_cursor(out, previous);
@@ -338,17 +340,17 @@ pub fn put_base(out: &mut Vec<u8>, head: Head, base: &Base) {
     finish(out, start, head.seed);
 }
 
-/// A record as it was read.
+/// A decoded record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Taken {
-    /// Whose log it changes.
+    /// The group whose log the record changes.
     pub group: GroupId,
     /// The change.
     pub record: Record,
-    /// The record of the group before it, as it says; format 1 did not.
+    /// The stored link to the group's previous record. `None` in format 1.
     pub before: Option<Link>,
-    /// What the group's next record has to say.
+    /// The link that the group's next record must hold.
     pub link: Link,
 }
 
@@ -356,9 +358,9 @@ pub struct Taken {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct BadRecord {
-    /// The group it names, if there were bytes enough; not to be trusted.
+    /// The group in the header, if the header is complete. The value may be corrupt.
     pub group: Option<GroupId>,
-    /// How many bytes it would have taken, if that much of it is there.
+    /// The record's length according to its header, if that many bytes are present.
     pub length: Option<usize>,
 }
 
@@ -396,8 +398,8 @@ pub fn take_record(records: &mut Bytes, seed: u32) -> Result<Taken, BadRecord> {
     })
 }
 
-/// Writes the checksum that a record has not: a planted bug believes what it reads.
-pub(crate) fn believe(records: &mut Bytes, seed: u32) {
+/// Planted bug: overwrites the first record's checksum with a matching one, which hides corruption.
+pub(crate) fn forge_checksum(records: &mut Bytes, seed: u32) {
     let length = front(records).map(|header: &[u8; RECORD_HEADER]| u32_at(header, 4));
     let end = RECORD_HEADER.saturating_add(length.unwrap_or(u32::MAX) as usize);
     let mut bytes = records.to_vec();

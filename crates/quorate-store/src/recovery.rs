@@ -1,36 +1,37 @@
-//! Starts a store: reads what the directory holds, mends it, counts the start.
+//! Recovery: reads a directory, repairs the log, increments the boot number and opens a store.
 //!
-//! The order matters. Nothing is written before everything has been read and judged: a disk that
-//! cannot be read just now ([`RecoveryError::File`]) is left as it is, and tried again later. But
-//! single sectors that cannot be read count as bad bytes (see `reading`). Then:
+//! Nothing is written until everything has been read and diagnosed. A disk that cannot be read at
+//! the moment ([`RecoveryError::File`]) is thus left unchanged, and can be tried again later.
+//! Single unreadable sectors count as bad bytes instead (see `reading`). Recovery handles three
+//! cases:
 //!
-//! * A **torn tail**, bad bytes above the seal, is cut. What lies above the seal is written once
-//!   more and synced: it may have been read from the operating system's cache without being on the
-//!   disk, and a page whose write once failed is marked clean, so that a sync alone would prove
-//!   nothing.
-//! * **Damage**, bad or missing bytes below the seal, is named in the report. What is left of each
-//!   group's log, up to its first hole, is written anew (`rewrite`). Where that ends before the
-//!   place where the log once ended, the group gets a *floor*: the later of the seal and its last
-//!   good record. Until its log ends there again, its peer votes as if it did and never campaigns
-//!   (see [`floor`](quorate_core::RecoveredGroup::floor)). The floor is a fact of the superblock;
-//!   it goes when the log that is synced has got there. The damaged log is removed, but set aside
-//!   if it is that of a voter that is alone, which has no others to get anything from, or may be:
-//!   what the log says of its voters is damaged. So it is if parts could not be read: another time
-//!   the device may give them. If the caller has a checkpoint that covers the hole, the log starts
-//!   after that checkpoint instead and keeps its end (see [`LogGap`](crate::LogGap)).
-//! * **Both copies of the superblock bad or gone**: the ballot is forgotten, so this life of the
-//!   directory is over, and another incarnation begins, which nobody has a promise of. The log is
-//!   set aside under other names, for a peer that was alone has no other copy.
+//! * A **torn tail** (bad bytes after the seal) is truncated. The valid bytes after the seal are
+//!   written again and synced, because they may have been read from the page cache without being on
+//!   the disk. A sync alone would prove nothing: a page whose write failed is marked clean.
+//! * **Damage** (bad or missing bytes before the seal) is listed in the report. Each group's log is
+//!   rewritten up to its first hole (`rewrite`). If that shortens the log, the group gets a
+//!   *floor*: the later of its sealed end and its last valid record. Until the log reaches the
+//!   floor again, the peer votes as if its log ended there, and never campaigns (see
+//!   [`floor`](quorate_core::RecoveredGroup::floor)). The superblock stores the floor until the
+//!   synced log has reached it. If the caller has a checkpoint that covers the hole, the log starts
+//!   after that checkpoint instead and keeps its end (see [`LogGap`](crate::LogGap)). The damaged
+//!   segments are removed, except in two cases, in which they are renamed. First, the peer is or
+//!   may be a group's only voter (the configuration itself may be damaged), so no other copy
+//!   exists. Second, some sectors were unreadable, and the device may return them later.
+//! * If **both superblock copies are bad or missing**, the hard state is lost. The incarnation
+//!   therefore ends, and a new one begins, which has promised nothing. The segments are renamed and
+//!   kept, because a peer that was alone has no other copy.
 //!
-//! Last, both copies of the superblock get the next boot number; before that is durable the caller
-//! has no store and can promise nothing.
+//! Finally, the next boot number is written to both superblock copies. The caller gets no store,
+//! and so can promise nothing, until that is durable.
 //!
-//! Where a floor is not known: damage in batches that the superblock does not reflect may have
-//! taken the last record of a group that no later batch mentions. Then the floor lies above
-//! everything of the terms that the peer has voted in: whatever it acknowledged is below that. The
-//! log gets there with the first entry of a later term, whose leader was elected without this peer.
+//! The exact floor can be unknown. Damage in batches that the superblock does not reflect may have
+//! destroyed the last record of a group that no later batch mentions. The floor is then set above
+//! every index of the peer's current term, and so above everything that it has acked. The log
+//! reaches that floor with the first entry of a later term, whose leader was elected without this
+//! peer.
 //!
-//! A crash at any point of this leaves a directory that recovers to the same.
+//! After a crash at any point of recovery, the next recovery gives the same result.
 
 mod segments;
 
@@ -59,19 +60,18 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct StoreOptions {
-    /// The incarnation of the directory, if it is new; at random.
+    /// A random incarnation, used if the directory is new.
     pub incarnation: Incarnation,
-    /// What the batches of the directory begin with, if it is new or its log is written anew; at
-    /// random, told to nobody.
+    /// A random, secret batch marker, used if the directory is new or its log is rewritten.
     pub marker: u64,
-    /// Tells this start from one of a copy of the directory; at random, at each start.
+    /// A random number for each start. It distinguishes this start from that of a copied directory.
     pub nonce: u64,
     /// Bytes of one segment file before the next one begins.
     pub segment_bytes: u64,
-    /// Whether it is known that a peer has lived in the directory: then a log that is not there is
-    /// lost, and none that has yet to begin.
+    /// Whether a peer is known to have used the directory. If so, a missing log counts as lost and
+    /// not as new.
     pub lived_in: bool,
-    /// The bug that a simulation planted; nothing else.
+    /// The planted bug, in simulations only.
     pub planted: Planted,
 }
 
@@ -95,9 +95,9 @@ impl StoreOptions {
 pub struct Opened {
     /// The store.
     pub store: Store,
-    /// What it held.
+    /// The recovered state.
     pub recovered: Recovered,
-    /// What was found on the way.
+    /// The problems that recovery found and repaired.
     pub report: Report,
 }
 
@@ -105,13 +105,13 @@ pub struct Opened {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoveryError {
-    /// A file could not be read or written; the directory may be as good as before.
+    /// A file could not be read or written. The directory may still be intact.
     #[error("cannot access the log files: {0}")]
     File(#[from] FileError),
     /// The directory was written in a format that this version does not know.
     #[error("the data directory has format {0}, which this version cannot read")]
     Format(u32),
-    /// The driver gave back a result that does not fit its request.
+    /// The driver returned a result that does not match its request.
     #[error("a result does not fit its request")]
     Driver,
 }
@@ -159,17 +159,17 @@ pub struct Recovery {
     awaited: Awaited,
     answers: BTreeMap<FileOpId, FileResult>,
     phase: Phase,
-    /// Segments to read, the next one first, with their lengths.
+    /// The number and length of each unread segment, in descending order: the next one is last.
     unread: Vec<(u64, u64)>,
-    /// The next one, as far as it has been read.
+    /// The read of the current segment.
     reading: Reading,
-    /// Whether there are parts that could not be read, so that good bytes may count as bad.
+    /// Whether some parts were unreadable, so that intact bytes may have been counted as bad.
     unreadable: bool,
     report: Report,
-    /// Whether the life that starts was started before.
+    /// Whether this incarnation has been started before.
     restarted: bool,
     found: Option<Found>,
-    /// A superblock that says that its incarnation has ended, and in which copy.
+    /// A superblock whose incarnation has ended, and the index of its copy.
     ended: Option<(Superblock, usize)>,
 }
 
@@ -179,9 +179,9 @@ enum Phase {
     Superblocks,
     Ending,
     Segment,
-    /// All segments are read and have yet to be judged.
+    /// All segments are read, but not yet diagnosed.
     Read,
-    Mending,
+    Repairing,
     Booting,
     Clearing,
     Over,
@@ -208,9 +208,9 @@ impl Recovery {
         }
     }
 
-    /// Takes the result of a request; returns the store once it has started, or why it cannot.
+    /// Handles the result of a request. Returns the opened store or the error once recovery ends.
     ///
-    /// Cost: reads the log once. After it has returned something it does nothing any more.
+    /// Cost: reads the log once. Calls after recovery has ended do nothing.
     pub fn completed(
         &mut self,
         id: FileOpId,
@@ -266,18 +266,18 @@ impl Recovery {
                 self.succeed(out)?;
             }
             Phase::Segment => self.segment(answers, out)?,
-            Phase::Mending => {
+            Phase::Repairing => {
                 for answer in answers {
                     answer?;
                 }
                 self.boot(out);
             }
-            // What is in the way still is removed at the next start.
+            // Errors are ignored: the next start clears the remaining files.
             Phase::Clearing => return Ok(self.opened()),
             Phase::Read | Phase::Booting | Phase::Over => {}
         }
         if self.phase == Phase::Read {
-            self.mend(out, find)?;
+            self.repair(out, find)?;
         }
         self.awaited = Awaited::since(from, &self.requests);
         Ok(None)
@@ -301,7 +301,7 @@ impl Recovery {
             file.map_or(0, |file| file.length)
                 .min(limits::SUPERBLOCK_BYTES)
         };
-        // A peer that has only just been set up has written the first copy at most.
+        // An interrupted first start has written at most the first copy.
         let begun = self.options.lived_in || length(NAMES[1]) > 0;
         self.report.fresh = self.unread.is_empty() && !begun;
         for (file, name) in mirror::FILES.into_iter().zip(NAMES) {
@@ -347,7 +347,7 @@ impl Recovery {
         let [a, b] = &copies;
         let chosen = mirror::first_to_write([a.as_ref().ok(), b.as_ref().ok()]);
         if chosen.is_none() {
-            // What cannot be read now may be good: that is no reason to forget it.
+            // A copy that cannot be read now may be intact, so fail instead of discarding it.
             for read in [read_a, read_b] {
                 read.clone()?;
             }
@@ -379,10 +379,10 @@ impl Recovery {
         self.begin(superblock, first, out)
     }
 
-    /// Writes a superblock that says that the incarnation has ended once more, and syncs it.
+    /// Rewrites and syncs the superblock copy that marks the incarnation as ended.
     ///
-    /// One copy alone may say so, and only the system may have it: a sync has failed. The log must
-    /// not go before the disk knows.
+    /// After a failed sync, the mark may be in only one copy, and only in the page cache. The log
+    /// must not be removed before the mark is durable.
     fn write_end_again(
         &mut self,
         ended: Superblock,
@@ -403,14 +403,15 @@ impl Recovery {
         self.phase = Phase::Ending;
     }
 
-    /// The disk knows that the incarnation has ended: begins another one, in the other copy first.
+    /// Begins a new incarnation once the end of the old one is durable. The other copy is
+    /// overwritten first.
     fn succeed(&mut self, out: &mut Vec<FileRequest>) -> Result<(), RecoveryError> {
         let (ended, counts) = self.ended.take().ok_or(RecoveryError::Driver)?;
         let superblock = self.begin_another(Some(ended), out);
         self.begin(superblock, 1 - counts, out)
     }
 
-    /// Goes on to read the log of a superblock, whose copy `first` is overwritten first.
+    /// Starts reading the log of `superblock`. Copy `first` will be overwritten first.
     fn begin(
         &mut self,
         superblock: Superblock,
@@ -438,8 +439,11 @@ impl Recovery {
         }
     }
 
-    /// Begins another incarnation in a directory whose own has ended; what it knows of others
-    /// stays, if it knows anything. One that was ended on purpose leaves no log.
+    /// Returns the superblock of a new incarnation. `ended` is the old superblock, unless it is
+    /// lost.
+    ///
+    /// If the old incarnation was ended on purpose, its segments are removed and the boots of other
+    /// members are kept. If the superblock is lost, the segments are renamed.
     fn begin_another(
         &mut self,
         ended: Option<Superblock>,
@@ -470,8 +474,8 @@ impl Recovery {
         }
     }
 
-    /// Everything has been read: judge it, and put the log in order.
-    fn mend(
+    /// Diagnoses the log once all segments are read, and emits the requests that repair it.
+    fn repair(
         &mut self,
         out: &mut Vec<FileRequest>,
         find: &mut FindCheckpoint<'_>,
@@ -503,11 +507,11 @@ impl Recovery {
             found.rewrite(self.options, &mut self.requests, out);
         }
         self.requests.push(out, FileOp::SyncDirectory);
-        self.phase = Phase::Mending;
+        self.phase = Phase::Repairing;
         Ok(())
     }
 
-    /// The log is in order: count the start.
+    /// Writes the next boot number to the superblock, once the log is repaired.
     fn boot(&mut self, out: &mut Vec<FileRequest>) {
         let Some(found) = self.found.as_mut() else {
             return;
@@ -540,7 +544,7 @@ impl Recovery {
             return Ok(None);
         }
         let from = self.requests.next();
-        // Also what a start has left over that did not come to its end.
+        // This also clears the leftovers of earlier, interrupted starts.
         let stays = self.unreadable || found.has_the_only_copy();
         let left_over = std::mem::take(&mut found.left_over);
         let left_over = left_over.into_iter().map(|number| (number, stays));
@@ -568,7 +572,7 @@ impl Recovery {
         Ok(None)
     }
 
-    /// Hands over to the store.
+    /// Builds the store from the recovered state.
     fn opened(&mut self) -> Option<Opened> {
         let found = self.found.take()?;
         let recovered = Recovered {

@@ -1,20 +1,21 @@
-//! Rebuilds the groups' logs from the records that are left.
+//! Rebuilds the groups' logs from the remaining records.
 //!
-//! Records are replayed in the order in which they were written, but not all of them are there: a
-//! segment whose records were all superseded is gone, while an older one may still be there because
-//! another group needs it (or because a crash took its removal back). So a record may follow on
-//! something that is not there, or on entries that had been overwritten by records that are gone.
+//! Records are replayed in write order, but some are missing. A segment is removed once all its
+//! records are superseded, while an older one may remain because another group needs it or because
+//! a crash undid its removal. A record may therefore follow a missing entry, or entries that a
+//! removed record had overwritten.
 //!
-//! What makes this sound: whatever wrote or cut the log above a group's last base is in a segment
-//! that is left, and an append drops whatever it finds above the entry it follows. So of stale
-//! entries only those above the end of the log at the time of the last base could survive, and the
-//! base record carries that end. In between, a log may have a *hole*: it is known up to some cursor
-//! and again from a later one on. A later base closes the hole; if none does, records are missing
-//! that should be there, and that is damage. Then the part before the hole is the log, and the part
-//! behind it only tells how far the log once went.
+//! Replay is still sound. Every record that wrote or truncated the log above a group's last base is
+//! in a remaining segment, and an append drops everything after the entry that it follows. So the
+//! only stale entries that could survive are those after the log's end at the time of the last
+//! base, and the base record stores that end.
 //!
-//! A cursor names an entry and all before it, so an append that follows a known cursor is known to
-//! fit, whatever was lost between the two records.
+//! During replay a log may have a *hole*: it is known up to one cursor, and again from a later one.
+//! A later base record closes the hole. If none does, records are missing, which is damage. The
+//! part before the hole is then the log, and the part after it only shows where the log once ended.
+//!
+//! A cursor identifies an entry and all earlier ones (log matching). An append that follows a known
+//! cursor therefore fits, whichever records were lost in between.
 
 use std::collections::BTreeMap;
 
@@ -42,15 +43,15 @@ struct Log {
     configuration: Configuration,
     /// The entries after `base`, without a gap.
     entries: Vec<Entry>,
-    /// What is known of the log behind a hole.
+    /// The known entries after a hole.
     beyond: Option<Run>,
-    /// The genesis with which the log begins, if it begins there.
-    founding: Option<Genesis>,
+    /// The genesis record, if one was replayed.
+    genesis: Option<Genesis>,
     /// The last batch with a record of the group.
     sequence: u64,
 }
 
-/// Entries in a row.
+/// Consecutive entries.
 #[derive(Clone, Debug)]
 struct Run {
     /// The cursor before the first one.
@@ -58,7 +59,7 @@ struct Run {
     entries: Vec<Entry>,
 }
 
-/// Returns the entry that a genesis puts at its cursor.
+/// Returns the first log entry of the history that `genesis` starts.
 pub fn genesis_entry(genesis: &Genesis) -> Entry {
     Entry {
         term: Genesis::CURSOR.term,
@@ -75,7 +76,7 @@ impl Replay {
             Record::Genesis(genesis) => {
                 *log = Log {
                     entries: vec![genesis_entry(&genesis)],
-                    founding: Some(genesis),
+                    genesis: Some(genesis),
                     sequence,
                     ..Log::default()
                 }
@@ -92,8 +93,8 @@ impl Replay {
         }
     }
 
-    /// Gives up a group's entries: some are of another log, and nothing tells which.
-    pub(crate) fn doubt(&mut self, group: GroupId) {
+    /// Discards a group's entries, because an unknown subset of them comes from another log.
+    pub(crate) fn discard_entries(&mut self, group: GroupId) {
         if let Some(log) = self.logs.get_mut(&group) {
             log.beyond = Some(Run::after(log.end()));
             log.entries.clear();
@@ -142,31 +143,30 @@ impl Replay {
         self.logs.get(&group).map_or(0, |log| log.sequence)
     }
 
-    /// Returns the end of the part of the group's log that has no hole below it.
+    /// Returns the end of the group's log before any hole.
     pub(crate) fn whole(&self, group: GroupId) -> Cursor {
         self.logs.get(&group).map(Log::whole).unwrap_or_default()
     }
 
-    /// Returns the index of the first entry of a group that should be there and is not.
+    /// Returns the index of the group's first missing entry, if any.
     ///
-    /// `sequence` is the last batch that `facts` know of.
+    /// `sequence` is the last batch that `facts` reflect.
     pub(crate) fn hole(&self, group: GroupId, sequence: u64, facts: &Facts) -> Option<Index> {
         let log = self.logs.get(&group);
         let whole = self.whole(group);
         if let Some(beyond) = log.and_then(|log| log.beyond.as_ref()) {
             return Some(whole.index.min(beyond.start.index).next());
         }
-        // If no record came after what the facts know of, the log ends where they say.
+        // Without records newer than the facts, the log must end at `facts.sealed`.
         let untouched = self.touched(group) <= sequence;
         (untouched && whole != facts.sealed).then(|| whole.index.min(facts.sealed.index).next())
     }
 
-    /// Takes what was recovered of a group, with its facts: what lies behind a hole is no part of
-    /// it.
+    /// Removes and returns a group's recovered log, without any entries after a hole.
     ///
-    /// A log that ends, or once ended, in a term above the ballot's raises the ballot: the ballot
-    /// was on its way to the disk when the entries came there first, and whoever has entries of a
-    /// term has heard of the term.
+    /// If the log's end or its floor has a higher term than the hard state, the hard state's term
+    /// is raised. The entries reached the disk before the hard state did, and a peer that holds
+    /// entries of a term has seen that term.
     pub(crate) fn take(&mut self, group: GroupId, facts: &mut Facts) -> RecoveredGroup {
         let log = self.logs.remove(&group).unwrap_or_default();
         let end = log.whole();
@@ -184,7 +184,7 @@ impl Replay {
         RecoveredGroup {
             group,
             genesis: facts.genesis,
-            founding: log.founding.filter(|_| bare),
+            founding: log.genesis.filter(|_| bare),
             refused: facts.refused.clone(),
             tombstones: facts.tombstones.clone(),
             ballot: facts.ballot,
@@ -197,7 +197,7 @@ impl Replay {
 }
 
 impl Log {
-    /// Returns the end of the log, whether there is a hole below it or not.
+    /// Returns the end of the log, including the entries after a hole.
     fn end(&self) -> Cursor {
         match &self.beyond {
             Some(beyond) => end_of(beyond.start, &beyond.entries),
@@ -205,7 +205,7 @@ impl Log {
         }
     }
 
-    /// Returns the end of the part without a hole.
+    /// Returns the end of the log before any hole.
     fn whole(&self) -> Cursor {
         end_of(self.base, &self.entries)
     }
@@ -225,8 +225,8 @@ impl Log {
         beyond.entries.extend(entries);
     }
 
-    /// Puts the base in place. Of the entries behind it, those in a row with the end that it tells
-    /// are surely the log's; of those before a hole, any that follow the base.
+    /// Applies a base record. Keeps the entries after the base that are contiguous with the
+    /// record's end, and any entries before a hole that directly follow the base.
     fn rebase(&mut self, base: Base) {
         let (at, end) = (base.base, base.end);
         let mut before = Run {
@@ -272,8 +272,8 @@ impl Run {
     }
 }
 
-/// Returns how many of `entries`, which follow `start`, lie at or below `cursor`, if that is one
-/// of them.
+/// Returns how many of `entries`, which follow `start`, lie at or before `cursor`. Returns `None`
+/// if `cursor` is neither `start` nor the cursor of one of the entries.
 pub(crate) fn position(start: Cursor, entries: &[Entry], cursor: Cursor) -> Option<usize> {
     if cursor == start {
         return Some(0);

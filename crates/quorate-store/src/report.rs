@@ -1,46 +1,46 @@
-//! What a start of the store found, for people.
+//! The report of a recovery, for operators.
 
 use quorate_core::{GroupId, Index};
 
 use crate::record::Position;
 
-/// What recovery found, for people.
+/// The problems that recovery found and repaired, for operators.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Report {
     /// Whether the directory was new.
     pub fresh: bool,
-    /// Whether the incarnation that it held had ended, so that another one began.
+    /// Whether the previous incarnation had ended, so that a new one began.
     pub ended: bool,
-    /// The torn tail that was cut.
+    /// The torn tail that was truncated.
     pub torn: Option<Torn>,
-    /// What was damaged and has been left out of the log.
+    /// The damage that was dropped from the log.
     pub damage: Vec<Damage>,
-    /// Files with the names of segments that are none of the store's, and were set aside.
+    /// The number of files that were only named like segments. They were renamed.
     pub foreign: usize,
-    /// Copies of the superblock that could not be read and were written anew.
+    /// The number of superblock copies that were unreadable and have been rewritten.
     pub bad_copies: usize,
-    /// Bytes of the log, without the room that is kept for more.
+    /// Bytes of the log, without preallocated space.
     pub read: u64,
 }
 
-/// The end of a log that a crash left in pieces; nobody was told that it is durable.
+/// A torn tail: a write at the log's end that a crash interrupted. It was never reported durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Torn {
     /// Where it began.
     pub at: Position,
-    /// How many bytes were cut.
+    /// How many bytes were truncated.
     pub bytes: u64,
 }
 
-/// Bytes that had been synced and are bad or gone.
+/// Synced bytes that are now corrupt or missing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Damage {
-    /// Where, if a place can be named.
+    /// The position, if known.
     pub at: Option<Position>,
-    /// Whose log it is, if that can be told.
+    /// The affected group, if known.
     pub group: Option<GroupId>,
     /// The first index that is missing from that log.
     pub index: Option<Index>,

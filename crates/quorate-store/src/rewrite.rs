@@ -1,15 +1,15 @@
-//! Writes a damaged log anew, with what is left of it.
+//! Rewrites the intact part of a damaged log into new segments.
 //!
-//! Bad bytes in the middle of the log cannot stay: every start would find them again, and whatever
-//! is written after them would look like damage, too. Cutting the log there would throw away what
-//! lies behind them, of all groups. So what is left of each group is written once more, in segments
-//! behind the old ones and under another *marker*; the superblock that then counts the start names
-//! that marker, and with it, at once, the new log is the log and the old one is left over. A crash
-//! before that leaves the old log as it was found (segments of another marker are not even read);
-//! after that the old segments are removed, now or at a later start.
+//! Bad bytes cannot stay in the middle of the log: every start would find them again, and later
+//! writes would look like damage too. Truncating there would lose the later records of all groups.
+//! So each group's remaining log is written to new segments, after the old ones and with a new
+//! *marker*. The superblock write that increments the boot number also stores the new marker, which
+//! switches to the new log atomically. A crash before that write leaves the old log unchanged,
+//! because segments with another marker are ignored. After it, this start or a later one removes
+//! the old segments.
 //!
-//! Cost: one write of what is left. Rejected: mending in place, which needs a mark in the log for
-//! every hole, and a reader that believes it.
+//! The cost is one write of the remaining log. Repair in place was rejected, because it needs a
+//! mark in the log for every hole, and a reader that trusts those marks.
 
 use bytes::Bytes;
 use quorate_core::{Cursor, RecoveredGroup};
@@ -26,18 +26,18 @@ use crate::{
 /// Where the new log begins.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Beginning {
-    /// What its batches begin with.
+    /// The marker of the new log.
     pub(crate) marker: u64,
     /// The number of its first segment.
     pub(crate) segment: u64,
-    /// The number of its first batch.
+    /// The sequence number of its first batch.
     pub(crate) sequence: u64,
     /// Bytes of a segment before the next one begins.
     pub(crate) segment_bytes: u64,
 }
 
-/// Writes the logs of `groups` and syncs them; returns the segments, the number of the last batch,
-/// if there is one, and the links to the last records.
+/// Writes and syncs the logs of `groups`. Returns the segments, the sequence number of the last
+/// batch, if any, and the links to the last records.
 pub(crate) fn rewrite(
     groups: &[RecoveredGroup],
     beginning: Beginning,
@@ -71,15 +71,15 @@ struct Writer<'a> {
 impl Writer<'_> {
     fn group(&mut self, group: &RecoveredGroup) {
         let Some(genesis) = group.genesis else {
-            // Its facts are all that there is of it.
+            // A group without a genesis has no log, only facts in the superblock.
             return;
         };
         let mut batch = self.begin();
         let mut previous = group.base;
         let mut entries = group.entries.as_slice();
         match &group.founding {
-            Some(founding) => {
-                batch.put_genesis(&mut self.links, founding);
+            Some(record) => {
+                batch.put_genesis(&mut self.links, record);
                 entries = &[];
             }
             None => {
@@ -112,7 +112,7 @@ impl Writer<'_> {
         Batch::new(self.next.marker, self.next.sequence)
     }
 
-    /// Writes a batch, the first record of which finds its group's log to end at `end`.
+    /// Writes a batch. `end` is the end of the group's log before the batch's first record.
     fn write(&mut self, batch: Batch, end: Cursor) {
         let sequence = batch.sequence();
         let at = self.place_for(&batch);
@@ -143,7 +143,7 @@ impl Writer<'_> {
             create: true,
         };
         self.requests.push(self.out, open);
-        // A rewrite that a crash ended may have left something of that name.
+        // An interrupted rewrite may have left a file with this name.
         self.requests
             .push(self.out, FileOp::Truncate { file, length: 0 });
         let header = SegmentHeader {

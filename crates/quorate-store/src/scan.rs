@@ -1,23 +1,23 @@
-//! Takes segments apart and tells a torn tail from damage.
+//! Parses segments, and distinguishes a torn tail from damage.
 //!
-//! A crash leaves at most the last batch in pieces, and nothing was ever promised about a batch
-//! that was not synced: it is a *torn tail* and is cut. Bytes that had been synced and are bad now
-//! are *damage*: somebody was told that they are durable. Nothing in the bad bytes themselves tells
-//! which of the two they are. The *seal* does: every batch header (and the superblock) states up to
-//! where the log had been synced when it was written, so bad bytes before the greatest seal found
-//! anywhere are damage. To find seals behind bad bytes, the scan looks on for the store's marker.
+//! A crash can tear only the last batch, which was not synced and so was never reported durable.
+//! That is a *torn tail*, and it is truncated. Synced bytes that are now bad are *damage*, because
+//! they were reported durable. The bad bytes look the same in both cases, so the *seal* decides.
+//! Every batch header, and the superblock, records how far the log was synced when it was written.
+//! Bad bytes before the highest seal found anywhere are damage. To find the seals after bad bytes,
+//! the scan searches for the store's marker.
 //!
-//! Batches are numbered without a gap, and each is synced before the next is written. So a number
-//! that is left out is damage too: a batch that lies in the place of another, or a segment that is
-//! gone or was cut short, unless the superblock reflects what is missing: only segments up to there
-//! are ever removed.
+//! Batches have consecutive sequence numbers, and each is synced before the next is written. A
+//! skipped number is therefore damage too: a misdirected write, or a missing or truncated segment.
+//! The exception is missing batches that the superblock reflects, because the store removes only
+//! segments up to that point.
 //!
-//! A record that does not continue the group's record before it (see `link`) is bad, whole as it
-//! may be: one of the two is of another log, and with it whatever it continues, or what continues
-//! it. It shows only where the batch before is there.
+//! A record whose link does not match the group's previous record (see `link`) is bad, even if its
+//! checksum is valid. One of the two records comes from another log, as do the records chained to
+//! it. The scan can detect this only if the previous batch is present.
 //!
-//! A segment that is well headed by *another* marker is left over from a log that was written anew
-//! (see `rewrite`): it says nothing.
+//! A segment with a valid header but a different marker is left over from a log rewrite (see
+//! `rewrite`), and is ignored.
 
 use std::collections::BTreeMap;
 
@@ -29,67 +29,67 @@ use crate::{
     record::{self, BATCH_HEADER, BatchHeader, Position, Record, SEGMENT_HEADER, SegmentHeader},
 };
 
-/// Bytes that are not what the format says.
+/// A place where the log violates the format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Bad {
-    /// Where the batch begins whose bytes they are.
+    /// The start of the batch that contains the bad bytes.
     pub(crate) batch: Position,
-    /// Where they begin.
+    /// The start of the bad bytes.
     pub(crate) at: Position,
-    /// The group that they name, if they name one.
+    /// The group in the record's header, if any.
     pub(crate) group: Option<GroupId>,
-    /// Whether that is for sure: the bytes are whole, and do not continue the group's log.
+    /// Whether the record is intact but has the wrong link. Only then is `group` reliable.
     pub(crate) astray: bool,
 }
 
-/// What the segments read so far have told.
+/// The findings from the segments read so far.
 #[derive(Debug)]
 pub(crate) struct Scan {
     marker: u64,
-    /// For a planted bug.
-    believes: bool,
+    /// Planted bug: checksums and links are ignored.
+    ignores_checksums: bool,
     /// The last batch that the superblock reflects.
     known: u64,
-    /// The last good batch.
+    /// The sequence number of the last valid batch.
     sequence: u64,
-    /// The last records of the groups up to there, as far as batches lie in a row.
+    /// The links to each group's last record, within the current run of consecutive batches.
     links: Links,
-    /// The same before the first bad byte, once there is something behind it.
+    /// `links` as of the first bad byte. Set once the scan has found a batch after that byte.
     before_bad: Option<Links>,
-    /// Per segment, up to where some header says that it was synced.
+    /// For each segment, the highest offset that any seal states as synced.
     seals: BTreeMap<u64, u64>,
-    /// Per segment, how long it is.
+    /// The length of each segment, without preallocated space.
     lengths: BTreeMap<u64, u64>,
     bad: Vec<Bad>,
     /// Where batches are missing.
     gaps: Vec<Bad>,
-    /// Where each good batch behind the first bad byte or gap begins, and its number.
+    /// The position and sequence number of each valid batch after the first bad byte or gap.
     behind: Vec<(Position, u64)>,
 }
 
-/// What the bad bytes of a log are.
+/// The classification of a log's bad bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Verdict {
     /// Where the torn tail begins, if there is one.
     pub(crate) torn: Option<Position>,
-    /// What had been synced and is bad or gone.
+    /// Synced bytes that are now corrupt or missing.
     pub(crate) damage: Vec<Bad>,
-    /// The damaged batches have at most this number.
+    /// An upper bound on the sequence numbers of the damaged batches.
     pub(crate) damaged_upto: u64,
 }
 
 /// The records of one good batch.
 pub(crate) type Records = Vec<(GroupId, Record)>;
 
-/// The bad places of a batch, the group that each names, and whether it is astray.
+/// The bad places in a batch: the offset, and `Bad::group` and `Bad::astray`.
 type BadPlaces = Vec<(usize, Option<GroupId>, bool)>;
 
 impl Scan {
-    /// Starts with what the superblock says.
+    /// Starts a scan from the superblock's marker, seal and sequence number.
     pub(crate) fn new(marker: u64, seal: Position, known: u64, planted: Planted) -> Self {
         let mut scan = Self {
             marker,
-            believes: planted.has(Canary::ChecksumIgnored),
+            ignores_checksums: planted.has(Canary::ChecksumIgnored),
             known,
             sequence: 0,
             links: Links::default(),
@@ -125,8 +125,8 @@ impl Scan {
             .unwrap_or_default()
     }
 
-    /// Takes the last record of each group before the first bad byte: where that is a torn tail,
-    /// the log goes on from there.
+    /// Takes the links to each group's last record before the first bad byte. After a torn tail is
+    /// truncated, the log continues from those records.
     pub(crate) fn take_links(&mut self) -> Links {
         let links = std::mem::take(&mut self.links);
         self.before_bad.take().unwrap_or(links)
@@ -142,21 +142,20 @@ impl Scan {
         self.lengths.get(&number).copied().unwrap_or(0)
     }
 
-    /// Tells whether a segment is left over from a log that was written anew.
+    /// Returns true if a segment is left over from a log rewrite.
     pub(crate) fn is_left_over(&self, number: u64, bytes: &[u8]) -> bool {
         SegmentHeader::decode(bytes)
             .is_ok_and(|header| header.number == number && header.marker != self.marker)
     }
 
-    /// Tells whether a file is none of the store's: it begins otherwise, and holds nothing of this
-    /// log.
+    /// Returns true if a file is not a segment: it has the wrong magic and no batch of this log.
     pub(crate) fn is_foreign(&self, bytes: &[u8]) -> bool {
         SegmentHeader::is_foreign(bytes) && self.find(bytes, 0) == bytes.len()
     }
 
-    /// Reads the next segment and hands out its good batches, each with where it begins.
+    /// Scans the next segment, and calls `visit` with each valid batch and its position.
     ///
-    /// Those behind the torn tail, if the log has one, do not count.
+    /// The caller must ignore the batches after a torn tail.
     pub(crate) fn segment(
         &mut self,
         number: u64,
@@ -164,7 +163,7 @@ impl Scan {
         mut visit: impl FnMut(Position, u64, Records),
     ) {
         let last = self.lengths.last_key_value().map_or(0, |(last, _)| *last);
-        // What follows in zeros is room for more, except where a good batch ends in them.
+        // Trailing zeros are preallocated space, unless they are the end of a valid batch.
         let written = written(bytes);
         let at = |offset: usize| Position {
             segment: number,
@@ -193,8 +192,8 @@ impl Scan {
                 Ok((header, records)) => {
                     offset = start + BATCH_HEADER + header.length as usize;
                     if expected.is_some_and(|expected| expected != header.sequence) {
-                        // Those left out were synced before this one was written: what lies here
-                        // in their place was meant for another.
+                        // The skipped batches were synced before this one was written, so this one
+                        // is a misdirected write that has overwritten them.
                         self.gaps.push(Bad::at(at(start)));
                     }
                     expected = header.sequence.checked_add(1);
@@ -221,7 +220,7 @@ impl Scan {
         self.lengths.insert(number, offset as u64);
     }
 
-    /// Tells the torn tail from damage; `told` is the superblock's seal.
+    /// Classifies the bad bytes as a torn tail or as damage. `told` is the superblock's seal.
     pub(crate) fn verdict(&self, told: Position) -> Verdict {
         let seal = self.seal();
         let torn = self.bad.iter().find(|bad| bad.at >= seal);
@@ -230,8 +229,8 @@ impl Scan {
         let mut cut_short = Vec::new();
         for (segment, sealed) in &self.seals {
             let length = self.lengths.get(segment).copied();
-            // One that is not there was removed for good reason, or it leaves a gap; but never the
-            // one in which the superblock's seal is, or a later one.
+            // A missing segment was either removed on purpose or shows up as a gap. But the store
+            // never removes the segment of the superblock's seal, or a later one.
             let needed = *sealed > 0 && *segment >= told.segment;
             let short = length.map_or(needed, |length| length < *sealed);
             if short {
@@ -247,7 +246,7 @@ impl Scan {
             let next = self.behind.iter().find(|(at, _)| *at >= last.at);
             match next {
                 Some((_, sequence)) => sequence.saturating_sub(1),
-                // What a file lost with its end may be more than what was sealed.
+                // A truncated file may have lost more than the sealed bytes.
                 None if last.at < told && !cut_short.contains(last) => self.known,
                 None => u64::MAX,
             }
@@ -266,7 +265,7 @@ impl Scan {
         good.then_some(header.first)
     }
 
-    /// Reads the batch at `start`; `Err` tells each bad place in it.
+    /// Parses the batch at `start`. The error lists each bad place in it.
     fn batch(&mut self, bytes: &Bytes, start: usize) -> Result<(BatchHeader, Records), BadPlaces> {
         let header = BatchHeader::decode(self.marker, &bytes[start..])
             .map_err(|_| vec![(start, None, false)])?;
@@ -284,15 +283,15 @@ impl Scan {
         let mut links = Links::default();
         while !rest.is_empty() {
             let place = end - rest.len();
-            if self.believes {
-                record::believe(&mut rest, seed);
+            if self.ignores_checksums {
+                record::forge_checksum(&mut rest, seed);
             }
             match record::take_record(&mut rest, seed) {
                 Ok(taken) => {
                     let group = taken.group;
                     let last = links.last(group).or_else(|| self.links.last(group));
                     let astray = taken.before.zip(last).is_some_and(|(says, is)| says != is);
-                    if astray && !self.believes {
+                    if astray && !self.ignores_checksums {
                         bad.push((place, Some(group), true));
                     }
                     links.note(group, taken.link);
@@ -317,7 +316,7 @@ impl Scan {
         }
     }
 
-    /// The batch before the next one is not there: nothing is known of what its records continue.
+    /// Resets the links after a missing batch, because the next records' predecessors are unknown.
     fn lose_track(&mut self) {
         let links = std::mem::take(&mut self.links);
         if !self.is_sound() {
@@ -343,7 +342,7 @@ impl Scan {
     }
 }
 
-/// Returns how much of a segment there is before it goes on in zeros to its end.
+/// Returns the length of a segment without its trailing zeros.
 fn written(bytes: &[u8]) -> usize {
     const STEP: usize = 4 << 10;
     let blank = |part: &&[u8]| part.iter().fold(0, |all, byte| all | byte) == 0;
@@ -355,7 +354,7 @@ fn written(bytes: &[u8]) -> usize {
 }
 
 impl Bad {
-    /// Bad from here on, whoever's it was.
+    /// Returns bad bytes at `at` whose group is unknown.
     fn at(at: Position) -> Self {
         Self {
             batch: at,

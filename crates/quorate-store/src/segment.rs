@@ -1,28 +1,26 @@
-//! Which segments there are, what each still holds, and which may go.
+//! The list of segments: which groups need each one, and which can be removed.
 //!
-//! A segment is removed whole, when nothing in it is needed: for each group with records in it,
-//! every entry lies at or below the group's base, or was overwritten from there on, and the group's
-//! last base record is in another segment. To decide that, a segment keeps one number per group
-//! (the highest index in it that counts: an append behind entry `p` lowers it to `p` everywhere)
-//! and a group keeps two (its base, and where its base record is). All of this follows what is
-//! *synced*, never what is merely submitted: a base that a crash may still take back frees nothing.
+//! A segment is removed whole, once no group needs it. A group needs a segment that holds its last
+//! base record, or a live entry above its base. To decide this, each segment tracks the highest
+//! live index of each group; an append after entry `p` lowers that index to `p` in all segments.
+//! Each group tracks its base and the segment of its base record. These numbers reflect only
+//! *synced* records, because a base that a crash can still undo must not free anything.
 //!
-//! Entries that were overwritten above the base stay for the while until the base gets there:
-//! records behind them, overwritten too, can be replayed only if they are there.
+//! Overwritten entries above the base are kept until the base passes them, because replay needs
+//! them to apply the later records, even those that are overwritten too.
 //!
-//! **Copying forward.** A group that hardly writes anything holds a segment with a few records, for
-//! as long as nobody prunes its log. So where old segments are held by such *cold* groups alone,
-//! and their logs are at most half of what that frees, they are written once more, behind it all:
-//! the core has the entries, the store asks for them ([`StoreEffects::cold`]). The cost is at most
-//! half a byte for each that was written, and what cold groups hold beside their own logs has a
-//! bound. *Rejected:* reading the records back from the old segments; the thread that reads is the
-//! one that syncs.
+//! **Copying forward.** A group that rarely writes pins a segment with a few records until its log
+//! is compacted. If only such *cold* groups pin old segments, and their logs are at most half the
+//! size of those segments, the logs are appended again. The core holds the entries, so the store
+//! asks it for them ([`StoreEffects::cold`]). This adds at most half a byte per byte written, and
+//! bounds the space that cold groups pin beyond their own logs. Reading the records back from the
+//! old segments was rejected, because the reads would block the thread that syncs.
 //!
 //! [`StoreEffects::cold`]: crate::StoreEffects::cold
 //!
-//! Removal is not synced. A segment whose removal a crash takes back is replayed once more, with
-//! the same result (see `replay`), and removed once more. The segment in which the synced
-//! part of the log ends always stays: a log whose last segment is missing is a damaged one.
+//! Removals are not synced. If a crash undoes one, the segment is replayed again with the same
+//! result (see `replay`), and is removed again. The segment with the end of the synced log is never
+//! removed, because a missing last segment counts as damage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,9 +41,9 @@ use crate::{
 pub(crate) enum Change {
     /// The log restarted with its genesis entry.
     Genesis { genesis: GenesisId, end: Cursor },
-    /// A history is refused for ever, and with `drop` the log, which was part of it, dropped.
+    /// A history is refused permanently. With `drop`, the log belonged to it and is dropped.
     Refused { genesis: GenesisId, drop: bool },
-    /// A history has dissolved, and with `drop` the log, which was part of it, dropped.
+    /// A history has dissolved. With `drop`, the log belonged to it and is dropped.
     Dissolved {
         genesis: GenesisId,
         into: GenesisId,
@@ -55,7 +53,7 @@ pub(crate) enum Change {
     Appended {
         previous: Index,
         end: Cursor,
-        /// About how many bytes they take.
+        /// The approximate size of the entries.
         bytes: u64,
     },
     /// The log starts after `base` and ends at `end`.
@@ -79,20 +77,20 @@ struct Segment {
     number: u64,
     /// Where the next batch goes, if this is the newest.
     end: u64,
-    /// What there is of each group.
+    /// The entries that the segment holds, per group.
     held: BTreeMap<GroupId, Held>,
 }
 
-/// What a segment has of a group.
+/// A summary of one group's entries in a segment.
 #[derive(Clone, Copy, Debug, Default)]
 struct Held {
-    /// The highest index that still counts.
+    /// The highest index that has not been overwritten.
     highest: Index,
-    /// Bytes of entries, those that count no more included.
+    /// Bytes of entries, including superseded ones.
     bytes: u64,
 }
 
-/// Where a group's log starts and which segment says so.
+/// A group's base, and the segment that holds its base record.
 #[derive(Clone, Copy, Debug, Default)]
 struct BaseAt {
     base: Index,
@@ -104,8 +102,8 @@ pub(crate) fn name(number: u64) -> String {
     format!("log-{number:010}")
 }
 
-/// Returns the name that segment `number` gets when it is set aside; `time` tells it from one of
-/// another time.
+/// Returns the name under which segment `number` is set aside. `time` is a unique value that keeps
+/// the names from different recoveries apart.
 pub(crate) fn name_aside(time: u64, number: u64) -> String {
     format!("lost-{time:016x}-{number:010}")
 }
@@ -116,13 +114,13 @@ pub(crate) fn number(name: &str) -> Option<u64> {
     (self::name(number) == name).then_some(number)
 }
 
-/// Returns the number under which segment `number` is opened; 0 and 1 are the superblock's.
+/// Returns the file id of segment `number`. Ids 0 and 1 are the superblock copies.
 pub(crate) fn file(number: u64) -> FileId {
     FileId(number.saturating_add(2))
 }
 
 impl Change {
-    /// Returns what a record of `group` changes.
+    /// Returns the change that `record` makes.
     pub(crate) fn of(record: &Record) -> Self {
         match record {
             Record::Genesis(genesis) => Self::Genesis {
@@ -161,7 +159,7 @@ impl Change {
         }
     }
 
-    /// Applies the change to the facts of its group; returns whether the superblock has to tell it.
+    /// Applies the change to its group's facts. Returns true if the superblock must be rewritten.
     pub(crate) fn note(self, sequence: u64, facts: &mut Facts) -> bool {
         match self {
             Self::Appended { end, .. } => facts.reach(end),
@@ -216,7 +214,7 @@ pub(crate) fn end_of(previous: Cursor, entries: &[Entry]) -> Cursor {
 }
 
 impl Segments {
-    /// Adds a segment behind all others.
+    /// Adds a segment as the newest.
     pub(crate) fn push(&mut self, number: u64, end: u64) {
         self.list.push(Segment {
             number,
@@ -256,8 +254,8 @@ impl Segments {
         self.list.len()
     }
 
-    /// Applies the change that a record of a synced batch in the newest segment made to a log that
-    /// ended at `end`; returns whether a segment may have become free.
+    /// Applies a synced record in the newest segment to a log that ended at `end`. Returns true if
+    /// a segment may have become removable.
     ///
     /// Cost: O(log groups) for an append that follows the log's end, else O(segments).
     pub(crate) fn apply(&mut self, group: GroupId, change: Change, end: Index) -> bool {
@@ -271,8 +269,8 @@ impl Segments {
                 if cuts {
                     self.cut(group, previous);
                 }
-                // An append without entries counts as one entry: while the base is at or below its
-                // place, only this record says that nothing follows.
+                // An empty append pins its segment like one entry. Until the base passes that
+                // index, only this record shows that the log was truncated.
                 self.hold(group, last.index.max(previous.next()), bytes);
                 cuts
             }
@@ -322,8 +320,8 @@ impl Segments {
         free
     }
 
-    /// Returns cold groups whose logs, written once more, free segments before `sealed`; as many as
-    /// may be written together.
+    /// Returns cold groups whose logs should be copied forward to free segments before `sealed`, up
+    /// to `COPIED_LOG` bytes in total. If copying is not worthwhile, returns the `slow` groups.
     ///
     /// Cost: O(segments * groups in them).
     pub(crate) fn cold(&self, sealed: u64, segment_bytes: u64) -> Vec<GroupId> {
@@ -339,7 +337,7 @@ impl Segments {
             }
         }
         let is_cold = |group: &GroupId| {
-            // The genesis of a group that has nothing else is a record of its own.
+            // A log with only its genesis is not copied, because the genesis is a special record.
             let begun = |log: &Held| log.highest > Genesis::CURSOR.index;
             let log = logs.get(group).filter(|log| begun(log));
             log.is_some_and(|log| log.bytes <= COPIED_LOG)
@@ -364,8 +362,8 @@ impl Segments {
         cold.into_iter().take_while(fits).collect()
     }
 
-    /// Returns groups whose logs are too long to be written once more, and yet thinly spread: a few
-    /// records in each of many segments. Only a checkpoint makes such a log shorter.
+    /// Returns the groups whose logs are too long to copy forward, but pin many segments with a few
+    /// records each. Only a checkpoint can shorten such a log.
     fn slow(
         &self,
         logs: &BTreeMap<GroupId, Held>,
@@ -412,7 +410,7 @@ impl Segments {
         }
     }
 
-    /// Everything above `index` has been overwritten.
+    /// Marks the group's entries above `index` as overwritten.
     fn cut(&mut self, group: GroupId, index: Index) {
         for segment in &mut self.list {
             if let Some(held) = segment.held.get_mut(&group) {
@@ -421,7 +419,7 @@ impl Segments {
         }
     }
 
-    /// Nothing written so far counts.
+    /// Marks all of the group's records so far as superseded.
     fn forget(&mut self, group: GroupId) {
         self.bases.remove(&group);
         for segment in &mut self.list {

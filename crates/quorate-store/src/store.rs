@@ -1,34 +1,34 @@
 //! The durable log of one peer, for all its groups.
 //!
-//! Logical operations come in, requests to files go out, results of files come in, completions go
-//! out. Two pipelines run side by side:
+//! The store turns operations into file requests, and file results into completions. Two pipelines
+//! run concurrently:
 //!
-//! * **The log.** Operations become records; records gather in a batch; a batch is one write and
-//!   one sync. While a batch is under way further operations gather in the next, so that under load
-//!   one sync serves every group that waits, and at rest an operation waits for nothing.
-//! * **The superblock** (`mirror`): hard states, and whatever must outlive the segment that
-//!   says it. A rewrite carries all facts that are due, and the seal. Under load the seal also
-//!   travels in the header of each batch, so that it costs the path of an operation no sync. Where
-//!   there is always another batch, the superblock is told once in a while, too
-//!   ([`limits::SEAL_BUSY`]): what follows may wait for its two syncs.
+//! * **The log.** Operations become records, which are collected into a batch: one write and one
+//!   fsync. While a batch is in flight, new operations join the next one (group commit). Under
+//!   load, one fsync thus serves all waiting groups, and an idle store adds no delay.
+//! * **The superblock** (`mirror`) holds the hard states, and the facts that must outlive their
+//!   segment. Each rewrite includes all pending facts and the seal. Each batch header also carries
+//!   the seal, so sealing adds no fsync to an operation. A store that is never idle still writes
+//!   the seal to the superblock periodically ([`limits::SEAL_BUSY`]), and later operations may wait
+//!   for those two fsyncs.
 //!
-//! Completions of one group come in the order of its operations, whichever pipeline they took: an
-//! append that is reported durable never rests on a vote that a crash could take back.
+//! A group's operations complete in submission order, across both pipelines. An append that is
+//! reported durable therefore never depends on a vote that a crash could undo.
 //!
-//! An operation is reported durable only after the sync that covers it (and, for a ballot or a
-//! change of genesis, after both copies of the superblock). The first failed request ends the store
-//! for good: what was written since the last sync is in doubt, and asking the device again would
-//! get an answer about something else (a page that could not be written is often marked clean). So
-//! every operation under way and every later one fails.
+//! An operation is reported durable only after the fsync that covers it. A hard state or a change
+//! of genesis also waits for both superblock copies. The first failed request fails the store
+//! permanently, with all pending and later operations. The state of the unsynced data is then
+//! unknown, and a retried fsync would prove nothing, because a page whose write failed is often
+//! marked clean.
 //!
-//! **No space** is another matter: what could not be written was not written, and nothing is in
-//! doubt. The write stays, as do all behind it; the driver tries again ([`Store::retry`]) at the
-//! same place with the same bytes until there is space, and tells the core meanwhile, which then
-//! takes on nothing new. A sync that finds no space has failed like any other.
+//! **A full disk** is not fatal, because a write that found no space leaves nothing unknown. That
+//! write and all later ones stay queued. The driver retries ([`Store::retry`]) with the same bytes
+//! at the same offset until there is space. Meanwhile it informs the core, which accepts no new
+//! work. An fsync that fails for lack of space is fatal like any other.
 //!
-//! The store keeps no entries; the core has them. It keeps, per group, where the log starts and
-//! ends, and refuses what does not fit: that is a bug above, and acknowledging it would promise
-//! what no recovery can keep.
+//! The store keeps no entries in memory; the core does. The store tracks where each group's log
+//! starts and ends, and fails on an operation that does not fit. Such an operation is a bug in the
+//! caller, and recovery could not restore it if it were acknowledged.
 
 mod copying;
 mod incarnation;
@@ -55,7 +55,7 @@ use crate::{
 };
 use removal::Removals;
 
-/// What the store wants done and has done.
+/// The store's output: file requests and completions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct StoreEffects {
@@ -63,18 +63,18 @@ pub struct StoreEffects {
     pub files: Vec<FileRequest>,
     /// Operations that are finished.
     pub done: Vec<DiskCompletion>,
-    /// Groups whose logs are wanted once more ([`DiskWrite::CopyForward`]), so that old segments
-    /// can go. Nothing waits for them.
+    /// Groups that should submit a [`DiskWrite::CopyForward`], so that old segments can be removed.
+    /// No operation waits for them.
     pub cold: Vec<GroupId>,
 }
 
-/// The end of one operation.
+/// The completion of one operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct DiskCompletion {
-    /// Which operation.
+    /// The operation's id.
     pub id: DiskId,
-    /// Whether what it wrote is durable.
+    /// `Ok` if the operation is durable.
     pub result: Result<(), DiskError>,
 }
 
@@ -84,10 +84,10 @@ pub struct Store {
     segment_bytes: u64,
     planted: Planted,
     requests: Requests,
-    /// What is synced, and the ballots as submitted.
+    /// The facts of all synced batches, and the hard states as submitted.
     superblock: Superblock,
     mirror: Mirror,
-    /// Whether the superblock tells less than it should.
+    /// Whether the superblock on the disk needs a rewrite.
     due: bool,
     segments: Segments,
     groups: BTreeMap<GroupId, Group>,
@@ -97,14 +97,14 @@ pub struct Store {
     links: Links,
     gathered: VecDeque<Batch>,
     pending_batch: Option<PendingBatch>,
-    /// Whether a segment may be free.
+    /// Whether a segment may have become removable.
     freed: bool,
-    /// How many segments there are when it is seen next who holds the old ones.
+    /// The segment count at which to check for cold groups next.
     look_at: usize,
-    /// Whether records are synced that the superblock does not seal.
+    /// Whether some synced records lie after the seal in the superblock on the disk.
     unsealed: bool,
-    /// The segment that the log's seal is in, as both copies of the superblock tell.
-    told_segment: u64,
+    /// The segment of the seal that is durable in both superblock copies.
+    durable_seal_segment: u64,
     failed: Option<DiskError>,
     removals: Removals,
 }
@@ -131,7 +131,7 @@ enum Needs {
     Batch(u64),
     /// The superblock of this version.
     Superblock(u64),
-    /// The batch, and then the superblock that tells what it changed.
+    /// The batch, and then a superblock that reflects its changes.
     Both(u64),
 }
 
@@ -161,7 +161,7 @@ impl Store {
             requests,
             groups: groups.collect(),
             awaiting_superblock: BTreeSet::new(),
-            told_segment: superblock.seal.segment,
+            durable_seal_segment: superblock.seal.segment,
             next_sequence: superblock.sequence.saturating_add(1),
             superblock,
             mirror,
@@ -178,14 +178,14 @@ impl Store {
         }
     }
 
-    /// Takes one operation. Cost: encoding it once.
+    /// Submits one operation. Cost: encoding it once.
     ///
-    /// After a failure it is answered at once with the error that ended the store.
+    /// After a failure, the operation completes at once with the store's error.
     pub fn submit(&mut self, op: DiskOp, effects: &mut StoreEffects) {
         self.submit_all([op], effects);
     }
 
-    /// Takes operations that come together, so that they go out together.
+    /// Submits several operations, so that they can share a batch.
     pub fn submit_all(
         &mut self,
         ops: impl IntoIterator<Item = DiskOp>,
@@ -203,7 +203,7 @@ impl Store {
         self.pump(effects);
     }
 
-    /// Takes the result of a request.
+    /// Handles the result of a file request.
     pub fn completed(&mut self, id: FileOpId, result: &FileResult, effects: &mut StoreEffects) {
         if self.failed.is_some() {
             return;
@@ -227,8 +227,8 @@ impl Store {
                     .completed(id, result, &mut self.requests, &mut effects.files);
             match progress {
                 Progress::Durable => {
-                    self.freed |= self.told_segment < self.mirror.sealed_segment();
-                    self.told_segment = self.mirror.sealed_segment();
+                    self.freed |= self.durable_seal_segment < self.mirror.sealed_segment();
+                    self.durable_seal_segment = self.mirror.sealed_segment();
                     for group in std::mem::take(&mut self.awaiting_superblock) {
                         self.release(group, effects);
                     }
@@ -243,7 +243,7 @@ impl Store {
         self.pump(effects);
     }
 
-    /// Tells whether there was no space for a write, which waits to be tried again.
+    /// Returns true if a write failed for lack of space and awaits [`Store::retry`].
     pub fn is_short_of_space(&self) -> bool {
         let pending_batch = self.pending_batch.as_ref();
         self.failed.is_none()
@@ -251,26 +251,26 @@ impl Store {
                 || self.mirror.is_short_of_space())
     }
 
-    /// Tells whether records are synced that the superblock does not seal yet, and nothing is under
-    /// way.
+    /// Returns true if the store is idle and [`Store::is_unsealed`].
     ///
-    /// A driver calls [`Store::seal`] when that has been so for [`limits::SEAL_IDLE`].
+    /// A driver calls [`Store::seal`] once this has been true for [`limits::SEAL_IDLE`].
     pub fn needs_seal(&self) -> bool {
         self.is_unsealed() && self.is_idle()
     }
 
-    /// Tells whether records are synced that the superblock does not seal yet.
+    /// Returns true if some synced records lie after the superblock's seal.
     ///
-    /// A driver calls [`Store::seal`] when that has been so for [`limits::SEAL_BUSY`], whatever is
-    /// under way: the seals that batches carry go with the end of the log if that is lost.
+    /// A driver calls [`Store::seal`] once this has been true for [`limits::SEAL_BUSY`], even if
+    /// the store is busy. The seals in batch headers do not suffice, because they are lost together
+    /// with the end of the log.
     pub fn is_unsealed(&self) -> bool {
         self.unsealed && self.failed.is_none()
     }
 
     /// Writes the seal to the superblock.
     ///
-    /// Nothing waits for it; from then on bad bytes in those records are damage, not a torn tail,
-    /// and so is their absence. Cost: a rewrite of the superblock; nothing if none is needed.
+    /// No operation waits for the seal. Once it is durable, bad or missing bytes in the sealed
+    /// records count as damage and not as a torn tail. Cost: one superblock rewrite, if needed.
     pub fn seal(&mut self, effects: &mut StoreEffects) {
         if self.is_unsealed() {
             self.due = true;
@@ -284,12 +284,12 @@ impl Store {
         self.segment_bytes = bytes.min(limits::SEGMENT_BYTES);
     }
 
-    /// Tells why the store accepts nothing any more, if it does not.
+    /// Returns the error that has failed the store, if any.
     pub fn failure(&self) -> Option<DiskError> {
         self.failed
     }
 
-    /// Tells whether every operation taken is finished.
+    /// Returns true if all submitted operations have completed.
     pub fn is_idle(&self) -> bool {
         self.pending_batch.is_none()
             && self.gathered.is_empty()
@@ -297,7 +297,7 @@ impl Store {
             && !self.due
     }
 
-    /// Returns how many bytes of records wait for the batch under way; for flow control.
+    /// Returns the bytes of records queued after the batch in flight, for flow control.
     pub fn gathered_bytes(&self) -> usize {
         self.gathered.iter().map(Batch::len).sum()
     }
@@ -307,12 +307,12 @@ impl Store {
         self.segments.len()
     }
 
-    /// Makes records of an operation; `false` if it does not fit its group's log.
+    /// Queues an operation. Returns false if it does not fit its group's log.
     fn take(&mut self, op: &DiskOp) -> bool {
         let group = op.group;
         let needs = match &op.write {
-            DiskWrite::Ballot(ballot) => {
-                self.superblock.groups.entry(group).or_default().ballot = *ballot;
+            DiskWrite::Ballot(hard_state) => {
+                self.superblock.groups.entry(group).or_default().ballot = *hard_state;
                 Some(self.write_superblock(group))
             }
             DiskWrite::Whole => {
@@ -355,7 +355,7 @@ impl Store {
         needs.is_some()
     }
 
-    /// Has the superblock written, which an operation of the group waits for.
+    /// Schedules a superblock rewrite for an operation of `group` to wait for.
     fn write_superblock(&mut self, group: GroupId) -> Needs {
         self.due = true;
         self.awaiting_superblock.insert(group);
@@ -374,14 +374,14 @@ impl Store {
         Some(Needs::Both(sequence))
     }
 
-    /// Refuses a history; the log goes with it only if it is the history of the log.
+    /// Queues a refuse record. The log is dropped only if it belongs to that history.
     fn take_refuse(&mut self, group: GroupId, genesis: GenesisId) -> Needs {
         let drop = self.drop_log(group, genesis);
         let (batch, links) = self.open_batch();
         Needs::Both(batch.put_refuse(links, group, genesis, drop))
     }
 
-    /// Buries a history; the log goes with it only if it is the history of the log.
+    /// Queues a dissolve record. The log is dropped only if it belongs to that history.
     fn take_dissolve(&mut self, group: GroupId, genesis: GenesisId, into: GenesisId) -> Needs {
         let drop = self.drop_log(group, genesis);
         let (batch, links) = self.open_batch();
@@ -446,7 +446,7 @@ impl Store {
         })
     }
 
-    /// Returns the batch that takes the next record, and what to link that to.
+    /// Returns the batch for the next record, and the links to each group's last record.
     fn open_batch(&mut self) -> (&mut Batch, &mut Links) {
         if self
             .gathered
@@ -464,7 +464,7 @@ impl Store {
         )
     }
 
-    /// Starts whatever can start.
+    /// Starts the next batch, superblock rewrite and segment removals, where possible.
     fn pump(&mut self, effects: &mut StoreEffects) {
         if self.failed.is_some() {
             return;
@@ -474,8 +474,8 @@ impl Store {
         {
             self.submit_batch(batch, effects);
         }
-        // Only segments before the sealed end of the log that both copies tell ever go: so a batch
-        // that is missing and that they do not reflect is surely lost.
+        // Only segments before the seal in both superblock copies are removed. Recovery can thus be
+        // sure that a missing batch is lost if the superblock does not reflect it.
         let newer = self.mirror.sealed_segment() < self.superblock.seal.segment;
         self.due |= self.freed && newer && self.segments.len() > 1;
         if self.due && !self.mirror.is_busy() {
@@ -486,7 +486,7 @@ impl Store {
             self.mirror
                 .start(&self.superblock, &mut self.requests, &mut effects.files);
         }
-        // What a removed segment said of its groups must be in the superblock first.
+        // The superblock must hold a segment's facts before the segment is removed.
         if self.freed && !self.mirror.is_busy() {
             self.freed = false;
             self.remove_segments(effects);
@@ -494,13 +494,13 @@ impl Store {
         self.look_for_cold_groups(effects);
     }
 
-    /// Hands a batch out to be written behind all others.
+    /// Starts writing a batch at the end of the log.
     fn submit_batch(&mut self, batch: Batch, effects: &mut StoreEffects) {
         let (at, rolled) = self.place_for(&batch, &mut effects.files);
         let sequence = batch.sequence();
         let (records, changes) = batch.finish(self.superblock.seal);
         let bytes = if at.offset == 0 {
-            // In one write with the header, so that a batch is there whole or not at all.
+            // The segment header shares the batch's write, so that the batch stays atomic.
             let header = SegmentHeader {
                 number: at.segment,
                 marker: self.superblock.marker,
@@ -532,8 +532,8 @@ impl Store {
             && at.offset.saturating_add(batch.len() as u64) > self.segment_bytes;
         let rolls = full || self.segments.len() == 0;
         if full {
-            // Only the last segment may go on in zeros, and the next one is not begun before this
-            // one's end is on the disk.
+            // Only the last segment may end in zeros, so the truncation must be durable before the
+            // next segment is created.
             let (file, length) = (segment::file(at.segment), at.offset);
             self.requests.push(out, FileOp::Truncate { file, length });
             self.requests.push(out, FileOp::Sync { file });
@@ -547,7 +547,7 @@ impl Store {
         (at, rolls)
     }
 
-    /// A batch is synced.
+    /// Applies the changes of a synced batch, and completes the operations that waited for it.
     fn complete_batch(&mut self, pending_batch: WrittenBatch, effects: &mut StoreEffects) {
         self.superblock.seal = pending_batch.end();
         self.superblock.sequence = pending_batch.sequence;
@@ -562,7 +562,7 @@ impl Store {
         }
     }
 
-    /// Reports what has become durable of a group, in order.
+    /// Completes a group's durable operations, in submission order.
     fn release(&mut self, group: GroupId, effects: &mut StoreEffects) {
         let Some(log) = self.groups.get_mut(&group) else {
             return;
@@ -574,7 +574,7 @@ impl Store {
                 Needs::Batch(batch) => batch <= sequence,
                 Needs::Superblock(version) => version <= self.mirror.durable_version(),
                 Needs::Both(batch) if batch <= sequence => {
-                    // What the batch changed is among the facts now: the next rewrite tells it.
+                    // The facts now include the batch's changes, so the next rewrite stores them.
                     first.needs = Needs::Superblock(next);
                     self.due = true;
                     false
@@ -594,7 +594,7 @@ impl Store {
         }
     }
 
-    /// Ends the store: whatever was under way has failed.
+    /// Fails the store permanently, with all pending operations.
     fn fail(&mut self, error: DiskError, effects: &mut StoreEffects) {
         self.failed = Some(error);
         self.pending_batch = None;

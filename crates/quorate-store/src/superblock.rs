@@ -1,15 +1,15 @@
 //! The superblock: the few facts that must outlive every segment and any one bad block.
 //!
-//! A ballot that goes back lets a peer vote twice; a boot number that goes back hides a copied
-//! directory; a refusal that is forgotten lets two histories mix. They change rarely and are
-//! small, so they are not in the log (where keeping them would pin its oldest segments) but in
-//! two equal files, `superblock-a` and `superblock-b`, each rewritten in place as a whole: one
-//! written and synced, then the other. Whatever is reported durable is in both, so that one bad
-//! copy never brings back an older fact. `mirror` does the writing.
+//! A hard state that is rolled back lets a peer vote twice. A boot number that is rolled back hides
+//! a copied directory. A forgotten refusal lets two histories mix. These facts are small and rarely
+//! change, and in the log they would pin the oldest segments. They are therefore stored in two
+//! identical files, `superblock-a` and `superblock-b`. The `mirror` module rewrites each file whole
+//! and in place, and syncs the first before it writes the second. A fact is reported durable only
+//! once it is in both, so one bad copy never brings back an older value.
 //!
-//! Genesis, refusals and `since` also have records in the log, which come first; the superblock
-//! tells the sequence number of the last synced batch whose records it reflects, and recovery adds
-//! those of later ones.
+//! The genesis, refusals and `since` are first written as log records. The superblock stores the
+//! sequence number of the last synced batch that it reflects, and recovery applies the records of
+//! later batches.
 //!
 //! ```text
 //! superblock (little-endian)
@@ -34,7 +34,7 @@
 //!
 //! group
 //!  0 16  group
-//! 16  8  term of the ballot
+//! 16  8  term of the hard state
 //! 24 16  sealed cursor, term then index: the end of the group's log as last synced
 //! 40  8  since: records of the group in batches before this sequence number are void
 //! 48  1  bit 0: a vote follows; bit 1: a genesis follows; bit 2: tombstones follow; bit 3: a
@@ -69,69 +69,69 @@ const MAGIC: [u8; 8] = *b"quorsupr";
 const HEADER: usize = 24;
 const VOTED: u8 = 1;
 const BEGUN: u8 = 2;
-const BURIED: u8 = 4;
+const TOMBSTONES: u8 = 4;
 const FLOOR: u8 = 8;
 const FIRST: u8 = 1;
 const ENDED: u8 = 2;
 const SUCCEEDS: u8 = 4;
 const UNTAKEN: u8 = 8;
 
-/// What a data directory knows besides its log.
+/// The durable state of a data directory, other than its log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Superblock {
     /// Grows at each rewrite.
     pub version: u64,
-    /// Which life of the data directory this is.
+    /// The incarnation of the data directory.
     pub incarnation: Incarnation,
-    /// What the log's batches begin with.
+    /// The marker at the start of each batch in the log.
     pub marker: u64,
-    /// The starts of this life.
+    /// The boots of this incarnation.
     pub lineage: Lineage,
-    /// Whether this life is over: the next start begins another one, with an empty log.
+    /// Whether this incarnation has ended. The next start then begins a new one, with an empty log.
     pub ended: bool,
-    /// Whether an earlier life of the directory ended.
+    /// Whether an earlier incarnation of the directory has ended.
     pub succeeds: bool,
-    /// The latest boots of others.
+    /// The latest boots of other members.
     pub remembered: Vec<(Member, Boot)>,
     /// Every byte of the log before it is synced.
     pub seal: Position,
-    /// The last synced batch.
+    /// The sequence number of the last synced batch.
     pub sequence: u64,
-    /// Which copy was written, and synced, before the other was touched.
+    /// The index of the copy that was written and synced first for this version.
     pub first: usize,
     /// The facts of each group.
     pub groups: BTreeMap<GroupId, Facts>,
 }
 
-/// What must be known of a group whatever segments are left.
+/// The state of a group that must survive the removal of any segment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Facts {
-    /// Its ballot.
+    /// The hard state: the current term and vote.
     pub ballot: HardState,
-    /// The history it takes part in.
+    /// The history that the group's log belongs to.
     pub genesis: Option<GenesisId>,
     /// Histories never to accept, oldest first.
     pub refused: Vec<GenesisId>,
-    /// Histories that are no more, each with the one it dissolved into, oldest first.
+    /// Dissolved histories, each with the history that it dissolved into, oldest first.
     pub tombstones: Vec<(GenesisId, GenesisId)>,
     /// The end of its log as last synced.
     pub sealed: Cursor,
     /// Its records in batches before this one are void.
     pub since: u64,
-    /// Where its log once ended, or later, if damage has taken part of it: until it ends there
-    /// again, its peer votes as if it did.
+    /// Set if damage has shortened the log: a cursor at or after its former end. Until the log
+    /// reaches the floor again, the peer votes as if its log ended there.
     pub floor: Option<Cursor>,
 }
 
-/// Why a copy of the superblock does not count.
+/// Why a copy of the superblock is unusable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum BadCopy {
-    /// It is torn, rotten or missing.
+    /// The copy is torn, corrupt or missing.
     Unreadable,
-    /// It is whole, but of a format that this version does not know.
+    /// The copy is intact, but this version does not know its format.
     Format(u32),
 }
 
@@ -173,7 +173,7 @@ impl Facts {
         self.floor = None;
     }
 
-    /// Takes note of where the log ends, synced; returns whether that ends a limit on votes.
+    /// Records the synced end of the log. Returns true if that reaches and clears the floor.
     pub(crate) fn reach(&mut self, end: Cursor) -> bool {
         self.sealed = end;
         let reached = self.floor.is_some_and(|floor| end >= floor);
@@ -231,7 +231,7 @@ impl Superblock {
         out.into()
     }
 
-    /// Reads one copy; bytes behind its stated length are ignored.
+    /// Decodes one copy. Bytes after its stated length are ignored.
     pub fn decode(bytes: &Bytes) -> Result<Self, BadCopy> {
         let mut reader = Reader::new(bytes.slice(..bytes.len().min(HEADER)));
         let header = (|| {
@@ -265,11 +265,11 @@ fn put_facts(out: &mut Vec<u8>, group: GroupId, facts: &Facts) {
     put_cursor(out, facts.sealed);
     out.extend_from_slice(&facts.since.to_le_bytes());
     let flag = |set: bool, bit: u8| if set { bit } else { 0 };
-    let buried = !facts.tombstones.is_empty();
+    let has_tombstones = !facts.tombstones.is_empty();
     out.push(
         flag(facts.ballot.voted_for.is_some(), VOTED)
             | flag(facts.genesis.is_some(), BEGUN)
-            | flag(buried, BURIED)
+            | flag(has_tombstones, TOMBSTONES)
             | flag(facts.floor.is_some(), FLOOR),
     );
     out.extend_from_slice(&(facts.refused.len() as u32).to_le_bytes());
@@ -279,7 +279,7 @@ fn put_facts(out: &mut Vec<u8>, group: GroupId, facts: &Facts) {
     for genesis in facts.genesis.iter().chain(&facts.refused) {
         out.extend_from_slice(&genesis.0);
     }
-    if buried {
+    if has_tombstones {
         out.extend_from_slice(&(facts.tombstones.len() as u32).to_le_bytes());
         for (genesis, into) in &facts.tombstones {
             out.extend_from_slice(&genesis.0);
@@ -353,12 +353,12 @@ fn take_facts(reader: &mut Reader) -> Result<Facts, Malformed> {
     let refused = (0..refused)
         .map(|_| reader.array().map(GenesisId))
         .collect::<Result<_, _>>()?;
-    let buried = if flags & BURIED != 0 {
+    let tombstone_count = if flags & TOMBSTONES != 0 {
         u32::from_le_bytes(reader.array()?)
     } else {
         0
     };
-    let tombstones = (0..buried)
+    let tombstones = (0..tombstone_count)
         .map(|_| Ok((GenesisId(reader.array()?), GenesisId(reader.array()?))))
         .collect::<Result<_, Malformed>>()?;
     let floor = if flags & FLOOR != 0 {

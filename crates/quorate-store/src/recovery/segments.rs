@@ -27,7 +27,7 @@ impl Recovery {
         self.read_on(number, out)
     }
 
-    /// Takes what reading the segment, or a part of it, came to.
+    /// Handles the result of reading the segment or a part of it.
     pub(super) fn segment(
         &mut self,
         mut answers: Vec<FileResult>,
@@ -47,7 +47,7 @@ impl Recovery {
         self.read_on(number, out)
     }
 
-    /// Reads what is still wanted of a segment, or takes it in.
+    /// Requests the next part of the segment, or scans the segment once it is complete.
     fn read_on(&mut self, number: u64, out: &mut Vec<FileRequest>) -> Result<(), RecoveryError> {
         if let Some((offset, length)) = self.reading.wanted() {
             let file = segment::file(number);

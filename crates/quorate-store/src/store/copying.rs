@@ -1,8 +1,8 @@
-//! Copying forward: what cold groups hold of old segments is written once more, behind everything.
+//! Copying forward: appends the logs of cold groups again, so that old segments can be removed.
 //!
-//! Which groups those are the segments tell (`segment`). The copy is one batch, so that a crash
-//! leaves the old log or the new one; old segments go as they always do, once both copies of the
-//! superblock seal what came after them.
+//! The `segment` module picks the groups. A copy is a single batch, so a crash leaves either the
+//! old log or the new one. The old segments are removed as usual, once the seal in both superblock
+//! copies has passed them.
 
 use quorate_core::{Cursor, Entry, GroupId, LogBase};
 
@@ -10,9 +10,9 @@ use super::{Needs, Store, StoreEffects};
 use crate::{record::Base, segment::end_of};
 
 impl Store {
-    /// Asks for the logs of cold groups, each time that there are an eighth more segments.
+    /// Asks for the logs of cold groups, whenever the segment count has grown by an eighth.
     ///
-    /// That takes time for each segment: with each that begins it would be quadratic, where nothing
+    /// A check visits every segment. Checking at each new segment would take quadratic time if none
     /// can be removed.
     pub(super) fn look_for_cold_groups(&mut self, effects: &mut StoreEffects) {
         let segments = self.segments.len();
@@ -25,7 +25,7 @@ impl Store {
         self.look_at = self.look_at.min(next);
     }
 
-    /// Takes the whole log of a group once more; nothing if it is not the log that is here.
+    /// Queues a copy of a group's whole log. Returns `None` if it does not match the stored log.
     pub(super) fn take_copy(
         &mut self,
         group: GroupId,

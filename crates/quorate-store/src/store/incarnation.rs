@@ -5,9 +5,9 @@ use quorate_core::{Boot, GenesisId, GroupId, Member, fate::STEPPED_ASIDE};
 use super::{Store, StoreEffects};
 
 impl Store {
-    /// Remembers the latest boots of others, and no others. Cost: a rewrite of the superblock.
+    /// Replaces the stored list of other members' latest boots. Cost: one superblock rewrite.
     ///
-    /// Nothing waits for it.
+    /// No operation waits for the rewrite.
     pub fn remember(&mut self, boots: Vec<(Member, Boot)>, effects: &mut StoreEffects) {
         self.superblock.remembered = boots;
         self.due = true;

@@ -1,8 +1,8 @@
-//! Removing segments that nobody needs any more.
+//! Removal of unneeded segments, and retries after a full disk.
 //!
-//! Whatever was removed from may be there again after a crash, so a file that could not be removed
-//! is nothing new to recovery. It takes space and does no harm: it is tried again with the next
-//! ones, and no reason to end the store. Some file systems need space even to remove a file.
+//! A crash can undo any removal, so recovery already copes with a segment that could not be
+//! removed. Such a segment only wastes space. A failed removal is therefore not fatal, and is
+//! retried with the next removals. Some file systems need free space even to remove a file.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::{
     segment,
 };
 
-/// Segments that the log has no more, and the directory still has.
+/// Segments that have left the log but whose files still exist.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     under_way: BTreeMap<FileOpId, u64>,
@@ -20,7 +20,7 @@ pub(super) struct Removals {
 }
 
 impl Store {
-    /// Tries again what there was no space for; nothing if that is under way already.
+    /// Retries the writes that failed for lack of space, unless a retry is already in flight.
     ///
     /// A driver calls it every [`SPACE_RETRY`](crate::limits::SPACE_RETRY) while
     /// [`Store::is_short_of_space`].
@@ -32,16 +32,16 @@ impl Store {
             pending_batch.retry(&mut self.requests, &mut effects.files);
         }
         if self.freed && self.mirror.is_short_of_space() {
-            // What both copies tell of already need not wait for them: it may be the space.
+            // Segments before the durable seal need not wait for the stalled superblock write.
+            // Removing them may free the space that it needs.
             self.remove_segments(effects);
         }
         self.mirror.retry(&mut self.requests, &mut effects.files);
     }
 
-    /// Removes the segments that are free; both copies of the superblock have to tell what they
-    /// said.
+    /// Removes the unneeded segments before the seal that is durable in both superblock copies.
     pub(super) fn remove_segments(&mut self, effects: &mut StoreEffects) {
-        let free = self.segments.sweep(self.told_segment, self.planted);
+        let free = self.segments.sweep(self.durable_seal_segment, self.planted);
         for number in std::mem::take(&mut self.removals.failed)
             .into_iter()
             .chain(free)
@@ -54,7 +54,7 @@ impl Store {
         }
     }
 
-    /// Takes the result of a request, if it was a removal.
+    /// Handles the result of a removal. Returns false if `id` is not a removal.
     pub(super) fn is_removal(&mut self, id: FileOpId, failed: bool) -> bool {
         let removal = self.removals.under_way.remove(&id);
         self.removals.failed.extend(removal.filter(|_| failed));
