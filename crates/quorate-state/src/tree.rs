@@ -1,25 +1,27 @@
 //! The canonical tree: persistent, history-independent, Merkle-hashed, ordered, with counts.
 //!
-//! Peers that hold the same items must be able to say so in 32 bytes, hand each other any range of
-//! them with a proof, and go on writing meanwhile. A tree balanced by rotations or page splits has
-//! a shape that remembers the order of its writes, so equal peers differ; a hash table of items has
-//! no ranges. Here the shape follows from the keys alone (see [`Salt`]): equal content, one shape,
-//! one digest.
+//! Peers must be able to compare their states by a 32-byte digest, and to send each other any range
+//! with a proof, while writes continue. In a tree that is balanced by rotations or page splits, the
+//! shape depends on the order of writes, so equal states would hash differently. A hash table has
+//! no ranges. This tree's shape depends only on its keys (see [`Salt`]), so equal content has one
+//! shape and one digest.
 //!
-//! - *Persistent*: nodes are shared, a clone is O(1) and stays as it is. A change copies the nodes
-//!   on its way that another tree shares, and works in place on those that none does.
-//! - *Counts*: every node knows the items and bytes below it, so ranks cost O(log n).
-//! - *Hashes* are computed when asked for and remembered: a digest costs what changed since the
-//!   last one. [`Digesting`] computes it in slices, [`DropQueue`] frees a dropped tree in slices.
+//! - *Persistent*: nodes are shared, so a clone is O(1) and never changes. A write copies the
+//!   shared nodes on its path, and modifies unshared nodes in place.
+//! - *Counts*: every node stores the number of items and bytes below it, so finding an item's
+//!   *rank* (its position in key order) costs O(log n).
+//! - *Hashes* are computed on demand and cached, so a digest only hashes what has changed since the
+//!   last one. [`Digesting`] computes it incrementally, and [`DropQueue`] frees a tree
+//!   incrementally.
 //! - *Compact*: a leaf is one buffer, its canonical encoding. An item's lengths and its share of
 //!   the nodes take about 10 bytes, and its offset usually 0 or 2. A buffer that has grown also
 //!   has spare capacity (`bench/components/examples/tree_figures.rs` measures the total).
-//! - *Large values* (over 32 KiB) lie beside the leaf in pieces of at most 256 KiB; the leaf's
-//!   encoding holds their hashes. They are hashed when they are written: a value is hashed once in
-//!   its life, and the leaf's encoding never has holes.
+//! - *Large values* (over 32 KiB) are stored outside the leaf, in pieces of at most 256 KiB. The
+//!   leaf's encoding holds their hashes. They are hashed on insertion, so each value is hashed only
+//!   once and the leaf's encoding is always complete.
 //!
-//! Nodes have no minimum and no maximum size: bending the shape for size would make it depend on
-//! neighbours. Transfer adapts instead: see [`chunk`].
+//! Nodes have no minimum or maximum size, because a size limit would make a boundary depend on
+//! neighbouring keys. The transfer format copes with any node size instead: see [`chunk`].
 
 pub mod assembly;
 pub mod build;
@@ -81,11 +83,11 @@ pub use crate::compat::tree::*;
 pub struct Tree {
     salt: Salt,
     root: Child,
-    /// What a machine keeps beside the items, while it is not written.
+    /// The machine's opaque state in its in-memory form. `None` if absent or serialized as items.
     opaque: Option<Opaque>,
 }
 
-/// Why an item was not put in; the tree is as it was.
+/// Why an insert was refused. The tree is unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum InsertError {
@@ -113,7 +115,7 @@ impl Tree {
         }
     }
 
-    /// Returns the key of the hash that makes the boundaries.
+    /// Returns the salt, which determines the node boundaries.
     pub fn salt(&self) -> Salt {
         self.salt
     }
@@ -169,7 +171,7 @@ impl Tree {
         }
     }
 
-    /// Puts `value` in the place of `key`'s; returns what was there.
+    /// Sets the value of `key`, and returns the previous value.
     ///
     /// Costs O(log n) and a copy of the item; a value over 32 KiB is hashed here.
     ///
@@ -182,7 +184,7 @@ impl Tree {
         Ok(before)
     }
 
-    /// Puts `value` in the place of `key`'s, which is shown to `last` and not copied.
+    /// Sets the value of `key`. Passes the previous value to `last` without copying it.
     pub(crate) fn put(
         &mut self,
         key: &[u8],
@@ -197,8 +199,8 @@ impl Tree {
         Ok(())
     }
 
-    /// Puts what `change` makes of `key`'s value in its place, on one way down the tree, and
-    /// returns it; changes nothing if it makes nothing.
+    /// Replaces the value of `key` with the result of `change`, in one descent, and returns the new
+    /// value. Changes nothing if `change` returns `None`.
     pub(crate) fn update<'v>(
         &mut self,
         key: &[u8],
@@ -221,7 +223,7 @@ impl Tree {
         before
     }
 
-    /// Removes the item with `key`, if there is one; its value is shown to `last` and not copied.
+    /// Removes the item with `key`, if any. Passes its value to `last` without copying it.
     pub(crate) fn take_out(&mut self, key: &[u8], last: &mut dyn FnMut(ValueRef<'_>)) {
         // Looked up first: an absent key must not copy shared nodes.
         if self.contains(key) {
@@ -241,7 +243,7 @@ impl Tree {
                 }
             }
         };
-        // At the end of a leaf the next one has it.
+        // If the search ended past the last key of a leaf, the item is in the next leaf.
         let found = found.or_else(|| self.from_key(prefix).next());
         found.filter(|(key, _)| key.starts_with(prefix))
     }

@@ -1,4 +1,4 @@
-//! A state being received, and what is found again of others.
+//! Restoring a snapshot: verifies received chunks, and indexes local nodes for reuse.
 
 use quorate_core::{Canary, Cursor, Part, SessionId, StateDone, Verdict};
 
@@ -9,7 +9,7 @@ use crate::{
     verdict,
 };
 
-/// A state being received.
+/// A snapshot that is being received.
 #[derive(Clone, Debug)]
 pub(super) struct Restore {
     pub(super) session: SessionId,
@@ -18,7 +18,7 @@ pub(super) struct Restore {
 }
 
 impl Replica {
-    /// Makes a slice of the state ready to be found again.
+    /// Runs one slice of building the local node index.
     pub(super) fn gather(&mut self, session: SessionId) -> StateDone {
         let mut local_index = self.take_local_index(session);
         let more = local_index.advance(limits::HASH_SLICE);
@@ -39,7 +39,7 @@ impl Replica {
             assembly.mix_in(&before.assembly);
         }
         if self.planted.has(Canary::ChunkUnchecked) {
-            assembly.believe();
+            assembly.skip_verification();
         }
         self.remember(session);
         self.restore = Some(Restore {
@@ -49,7 +49,8 @@ impl Replica {
         });
     }
 
-    /// Keeps what has come of a snapshot that nobody has any more, to be found again in the next.
+    /// Moves the parts of an abandoned snapshot into the local node index, so that the same session
+    /// can reuse them for its next snapshot.
     pub(super) fn remember(&mut self, session: SessionId) {
         let Some(before) = self.restore.take() else {
             return;
@@ -64,19 +65,19 @@ impl Replica {
 
     /// Takes the chunks of a catch-up that a restart interrupted. The next catch-up reuses them.
     ///
-    /// To be called right after the history has begun here.
+    /// Call this right after the state has begun.
     pub fn stage(&mut self, begun: Assembly) {
         self.staged.push(begun);
     }
 
-    /// Lets go of what is staged: the log has brought the state to where it is.
+    /// Drops the staged chunks, because the peer has caught up.
     pub fn unstage(&mut self) {
         for staged in std::mem::take(&mut self.staged) {
             self.drop_queue.defer_drop_assembly(staged);
         }
     }
 
-    /// Takes out what a session finds again; at first the state, and what is staged.
+    /// Takes the session's local node index, or creates one from the state and the staged chunks.
     fn take_local_index(&mut self, session: SessionId) -> LocalNodeIndex {
         if let Some((of, local_index)) = self.local_index.take() {
             if of == session {
@@ -88,7 +89,7 @@ impl Replica {
         self.new_local_index(&tree)
     }
 
-    /// Starts with the state, and with what is staged.
+    /// Creates a local node index from `state` and the staged chunks.
     pub(super) fn new_local_index(&mut self, state: &Tree) -> LocalNodeIndex {
         let mut local_index = LocalNodeIndex::new(state);
         let staged = std::mem::take(&mut self.staged);

@@ -1,9 +1,9 @@
-//! The receiving side of a transfer: parts in any order, from anybody, until the tree is whole.
+//! The receiving side of a transfer: assembles a tree from chunks, in any order and from any peer.
 //!
-//! What is kept was verified against the digest first, so it never matters who sent it, in which
-//! order, how often, or how the ranges were cut. Leaves become nodes as they come, and what another
-//! tree has is taken over as it is, with all below it; only the inner nodes above are made at the
-//! end, and the digest of the whole is compared once more before anybody sees the tree.
+//! Every chunk is verified against the digest before it is kept, so its sender, the order,
+//! duplicates and the range boundaries do not matter. Received leaves become nodes at once, and
+//! subtrees that exist locally are reused whole. The inner nodes above them are built at the end,
+//! and the digest is checked again before the tree is returned.
 
 mod gaps;
 mod relay;
@@ -41,26 +41,26 @@ pub struct Assembly {
     digest: Digest,
     salt: Salt,
     len: u64,
-    /// Leaves that have come, and nodes that another tree had, by the rank of their first item.
+    /// Received leaves and reused local nodes, by the rank of their first item.
     nodes: BTreeMap<u64, Child>,
     /// Leaves over 256 KiB of which pieces are missing, by the rank of their first item.
     oversize: BTreeMap<u64, Oversize>,
-    /// Large values by rank, whole or not.
+    /// Large values, complete or not, by rank.
     values: BTreeMap<u64, Pieces>,
-    /// Proven nodes that are not here, by their ranges.
+    /// Nodes whose hashes are proven but whose content is missing, by their ranges.
     told: BTreeMap<(u64, u64), Sealed>,
-    /// What proves the leaves that came in chunks, by the first rank of each chunk.
+    /// The proofs of the received chunks, by each chunk's first rank. Used for relaying.
     skeletons: BTreeMap<u64, Skeleton>,
     /// Items in `nodes`.
     items: u64,
     /// Bytes kept: encoded leaves and pieces.
     bytes: u64,
-    /// Values of which pieces are missing.
+    /// The number of values that lack pieces.
     unfinished_values: u64,
-    /// For planted bugs: whether a tree may come of it that is not the one of the digest, and
-    /// whether chunks may.
+    /// Planted bugs: `mixed` skips the final digest check, and `skips_verification` also accepts
+    /// chunks of any digest.
     mixed: bool,
-    believes: bool,
+    skips_verification: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -71,17 +71,17 @@ struct Oversize {
     pieces: Pieces,
 }
 
-/// What an accepted chunk brought that was not known.
+/// The new content of an accepted chunk.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Accepted {
-    /// The ranks that the chunk covers with whole leaves; empty for a piece, or for a part of a
-    /// leaf that is not whole yet.
+    /// The ranks that the chunk covers with complete leaves. Empty for a piece of a value, or for a
+    /// part of a leaf that is still incomplete.
     pub ranks: Range<u64>,
-    /// Whether anything of it was new.
+    /// Whether the chunk had any new content.
     pub new: bool,
-    /// If it was a part of a leaf that is not whole yet: the leaf's first rank and the offset of
-    /// its first missing piece.
+    /// For a part of a leaf that is still incomplete: the leaf's first rank and the offset of its
+    /// first missing piece.
     pub unfinished: Option<(u64, u64)>,
     /// The large values that its new leaves need: (rank, length in bytes). Pieces are of
     /// [`limits::PIECE`] bytes, the last one shorter.
@@ -90,37 +90,38 @@ pub struct Accepted {
     pub bytes: u64,
 }
 
-/// Returns the rank and the number of the piece that a chunk says it is; nothing if it is none.
+/// Returns the rank and the piece number in a chunk's header, unverified. Returns `None` if the
+/// chunk is not a piece of a value.
 pub fn piece_of(chunk: &[u8]) -> Option<(u64, u64)> {
     let mut reader = Reader::new(chunk);
     let piece = reader.byte()? == VERSION && reader.byte()? == VALUE;
     piece.then(|| Some((reader.varint()?, reader.varint()?)))?
 }
 
-/// Returns the digest and the length of the tree that a chunk says it is a part of, whatever that
-/// is; nothing if it is no range.
+/// Returns the digest and the length of the tree that a chunk claims to belong to. Returns `None`
+/// if the chunk is not a range.
 ///
-/// No reason to believe it: it is what whoever made the chunk up would have others restore.
+/// The result proves nothing, because anyone can forge a chunk for some digest.
 pub fn claimed(chunk: &[u8], salt: &Salt) -> Option<(Digest, u64)> {
     let range = chunk.strip_prefix(&[VERSION, RANGE])?;
     summary_of(range, salt)
 }
 
-/// Why there is no tree yet.
+/// Why [`Assembly::finish`] returned no tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unfinished {
-    /// Items or pieces are missing; nothing has changed.
+    /// Items or pieces are missing. The assembly is unchanged.
     #[error("parts of the tree are missing")]
     Missing,
-    /// Every part is there but they make another tree: the digest stands for nothing that could
-    /// have been built. What was kept is gone.
+    /// All parts are present but form a different tree, so the digest is not that of any canonical
+    /// tree. The assembly has been emptied.
     #[error("the assembled tree does not match its digest")]
     Mismatch,
 }
 
 impl Assembly {
-    /// Starts to gather the tree with this digest, length and salt; allocates nothing.
+    /// Starts to assemble the tree with this digest, length and salt. Allocates nothing.
     pub fn new(digest: Digest, len: u64, salt: Salt) -> Self {
         Self {
             digest,
@@ -135,11 +136,11 @@ impl Assembly {
             bytes: 0,
             unfinished_values: 0,
             mixed: false,
-            believes: false,
+            skips_verification: false,
         }
     }
 
-    /// Takes over the leaves of another assembly by their ranks: a planted bug.
+    /// Planted bug: copies the leaves of another assembly by rank.
     pub(crate) fn mix_in(&mut self, other: &Self) {
         self.mixed = true;
         let small = |child: &Child| {
@@ -153,17 +154,17 @@ impl Assembly {
         }
     }
 
-    /// Keeps what comes, whether it belongs to the digest or not: a planted bug.
-    pub(crate) fn believe(&mut self) {
-        (self.mixed, self.believes) = (true, true);
+    /// Planted bug: accepts chunks whether or not they belong to the digest.
+    pub(crate) fn skip_verification(&mut self) {
+        (self.mixed, self.skips_verification) = (true, true);
     }
 
-    /// Returns the digest of the tree being gathered.
+    /// Returns the digest of the tree being assembled.
     pub fn digest(&self) -> Digest {
         self.digest
     }
 
-    /// Returns how many items are kept, of how many.
+    /// Returns the number of items kept, and the total number.
     pub fn items(&self) -> (u64, u64) {
         (self.items, self.len)
     }
@@ -178,15 +179,15 @@ impl Assembly {
         self.items == self.len && self.unfinished_values == 0
     }
 
-    /// Verifies an encoded chunk, a range or a piece, and keeps what is new of it.
+    /// Verifies an encoded chunk (a range or a piece) and keeps its new content.
     ///
     /// Costs a hash of the chunk, and for new leaves one short hash per item.
     ///
     /// # Errors
     ///
-    /// Whatever does not prove to be a part of the tree is refused and changes nothing;
-    /// [`Rejected::NotCanonical`] says that the digest itself is worth nothing, and with it what is
-    /// kept, which may be a part of the chunk.
+    /// A chunk that is not proven to belong to the tree is refused and changes nothing.
+    /// [`Rejected::NotCanonical`] means that the digest itself is invalid. Everything kept is then
+    /// useless, and may include a part of this chunk.
     pub fn offer(&mut self, chunk: &[u8]) -> Result<Accepted, Rejected> {
         let mut reader = Reader::new(chunk);
         let (Some(version), Some(kind)) = (reader.byte(), reader.byte()) else {
@@ -209,11 +210,11 @@ impl Assembly {
 
     /// Verifies the outline or sketch of `start..end`, and reuses the local nodes that it names.
     ///
-    /// Costs a hash of the outline, and a step for each node that is taken over: none is copied.
+    /// Costs a hash of the outline and one step per reused node. No node is copied.
     ///
     /// # Errors
     ///
-    /// As [`Self::offer`]; a chunk of items is no outline.
+    /// As [`Self::offer`]. A chunk of items is refused as malformed.
     pub fn offer_outline(
         &mut self,
         (start, end): (u64, u64),
@@ -240,14 +241,14 @@ impl Assembly {
         Ok(self.reuse(nodes, 1, local_index))
     }
 
-    /// Reuses the proven `nodes` that the local index has. Of the others, those of height `lowest`
-    /// or more are to be looked into, and the rest are to be fetched.
+    /// Reuses the proven `nodes` that the local index has. Missing nodes of height `lowest` or more
+    /// are listed for a further outline, and lower ones for a fetch of their items.
     fn reuse(&mut self, nodes: Vec<Sealed>, lowest: u8, local_index: &LocalNodeIndex) -> Outlined {
         let mut outlined = Outlined::default();
         for node in nodes {
             let next = node.rank + node.count;
             let known = local_index.find(&self.salt, &node.hash);
-            // A digest that somebody made up may name a node of another size.
+            // Under a forged digest, a known hash may come with a different item count.
             if let Some(child) = known.filter(|child| child.count == node.count) {
                 self.take_over(node.rank, child);
                 Outlined::push(&mut outlined.here, node.rank, next);
@@ -261,7 +262,7 @@ impl Assembly {
         outlined
     }
 
-    /// Takes a node that another tree has, but for what has come of it already.
+    /// Reuses a local node, except for the parts that have been received already.
     fn take_over(&mut self, rank: u64, child: &Child) {
         let next = rank + child.count;
         if self.has(rank) && next <= self.end_of(rank) {
@@ -285,12 +286,12 @@ impl Assembly {
         self.nodes.insert(rank, child.clone());
     }
 
-    /// Tells whether the item at `rank` is there.
+    /// Returns true if the item at `rank` is present.
     fn has(&self, rank: u64) -> bool {
         rank < self.end_of(rank)
     }
 
-    /// Returns where the last node ends that begins at `rank` or before it.
+    /// Returns the end rank of the last node that starts at or before `rank`.
     fn end_of(&self, rank: u64) -> u64 {
         let last = self.nodes.range(..=rank).next_back();
         last.map_or(0, |(first, child)| first + child.count)
@@ -300,7 +301,7 @@ impl Assembly {
     ///
     /// # Errors
     ///
-    /// Refuses pieces of values whose leaf is not there, and bytes with another hash.
+    /// Refuses a piece whose leaf has not been received, or whose hash does not match.
     pub fn offer_piece(
         &mut self,
         rank: u64,
@@ -335,7 +336,7 @@ impl Assembly {
 
     fn offer_range(&mut self, input: &[u8]) -> Result<Accepted, Rejected> {
         let own = self
-            .believes
+            .skips_verification
             .then(|| summary_of(input, &self.salt))
             .flatten();
         let digest = own.map_or(self.digest, |(digest, _)| digest);
@@ -409,7 +410,7 @@ impl Assembly {
         }
     }
 
-    /// Makes a leaf of an oversize one once all its pieces are there.
+    /// Decodes and keeps an oversize leaf once all its pieces have arrived.
     fn close_oversize(&mut self, rank: u64, accepted: &mut Accepted) -> Result<(), Rejected> {
         if let Some(offset) = self
             .oversize
@@ -441,8 +442,8 @@ impl Assembly {
         accepted: &mut Accepted,
     ) -> Result<(), Rejected> {
         let leaf = Leaf::decode(encoded).ok_or(Rejected::NotCanonical)?;
-        // The first key of each leaf is a boundary (of the tree's first one it need not be), the
-        // others are not: otherwise the next insert would meet a shape that cannot be.
+        // A leaf's first key must be a boundary (except in the tree's first leaf), and no other key
+        // may be. Later inserts rely on this shape.
         let mut large = Vec::new();
         let misplaced = leaf.entries().enumerate().any(|(at, entry)| {
             if entry.large {
@@ -468,14 +469,14 @@ impl Assembly {
         Ok(())
     }
 
-    /// Makes the tree.
+    /// Builds the tree.
     ///
     /// Costs O(nodes kept), hashing only the inner nodes above them.
     ///
     /// # Errors
     ///
-    /// [`Unfinished::Missing`] leaves everything as it is; after [`Unfinished::Mismatch`] the
-    /// assembly is empty.
+    /// [`Unfinished::Missing`] leaves the assembly unchanged. After [`Unfinished::Mismatch`] it is
+    /// empty.
     pub fn finish(&mut self) -> Result<Tree, Unfinished> {
         if !self.is_complete() {
             return Err(Unfinished::Missing);
@@ -489,7 +490,7 @@ impl Assembly {
             let child = with_values(rank, child, &mut values);
             let first: Box<[u8]> = child.edge(false).key(0).into();
             let (level, height) = (self.salt.level(&first), child.node.height());
-            // Where a node begins another one of its height ends, and one of the last one's.
+            // A node's first key must be a boundary at its own height and at the previous node's.
             let begins = level > height.max(before) || self.mixed;
             if last.is_some_and(|last| *last >= *first || !begins) {
                 return Err(Unfinished::Mismatch);
@@ -507,7 +508,7 @@ impl Assembly {
     }
 }
 
-/// Returns the leaf that a node is.
+/// Returns the node's leaf, or `None` for an inner node.
 fn leaf_of(child: &Child) -> Option<&Leaf> {
     match &child.node.kind {
         Kind::Leaf(leaf) => Some(leaf),
@@ -515,7 +516,7 @@ fn leaf_of(child: &Child) -> Option<&Leaf> {
     }
 }
 
-/// Puts the large values that came for a leaf beside it; one that was here has its own.
+/// Attaches the received large values to their leaf. A reused node already has its values.
 fn with_values(rank: u64, child: Child, values: &mut BTreeMap<u64, Pieces>) -> Child {
     let next = rank + child.count;
     if values.range(rank..next).next().is_none() {
@@ -533,8 +534,8 @@ fn with_values(rank: u64, child: Child, values: &mut BTreeMap<u64, Pieces>) -> C
 }
 
 impl Assembly {
-    /// Takes out a node that is here with all its values, and where it begins; those that lack
-    /// something on the way are let go.
+    /// Removes and returns the next node that has all its values, with its rank. Incomplete nodes
+    /// before it are dropped.
     pub(super) fn take_whole(&mut self) -> Option<(u64, Child)> {
         loop {
             let (rank, child) = self.nodes.pop_first()?;
@@ -545,7 +546,7 @@ impl Assembly {
         }
     }
 
-    /// Hands over everything kept, to be freed bit by bit.
+    /// Returns everything kept, so that it can be freed incrementally.
     pub(super) fn into_remains(self) -> Remains {
         Remains {
             nodes: self.nodes.into_values(),
@@ -555,7 +556,7 @@ impl Assembly {
     }
 }
 
-/// What is left of an assembly that nobody needs.
+/// The contents of an abandoned assembly, waiting to be freed.
 #[derive(Debug)]
 pub(super) struct Remains {
     nodes: IntoValues<u64, Child>,
@@ -569,7 +570,7 @@ impl Remains {
         self.nodes.next()
     }
 
-    /// Frees one value, or leaf that is not whole; tells whether there was one.
+    /// Frees one value or incomplete leaf. Returns false if none is left.
     pub(super) fn free_one(&mut self) -> bool {
         self.oversize.next().is_some() || self.values.next().is_some()
     }

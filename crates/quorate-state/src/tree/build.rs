@@ -19,7 +19,7 @@ pub struct Builder {
     spine: Spine,
 }
 
-/// Why an item was not taken; the builder is as it was.
+/// Why an item was refused. The builder is unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BuildError {
@@ -88,7 +88,8 @@ struct Open {
 }
 
 impl Spine {
-    /// Adds the next leaf; `level` is the level of its first key (of no account for the first).
+    /// Adds the next leaf. `level` is the level of its first key, and is irrelevant for the first
+    /// leaf.
     pub(super) fn push(&mut self, leaf: Leaf, level: u8) {
         let first: Box<[u8]> = if leaf.is_empty() {
             Box::default()
@@ -98,7 +99,7 @@ impl Spine {
         self.push_child(first, level, Child::leaf(leaf));
     }
 
-    /// Adds the next node, of any height, with all below it.
+    /// Adds the next subtree, of any height.
     pub(super) fn push_child(&mut self, first: Box<[u8]>, level: u8, child: Child) {
         for height in 1..level {
             self.close(height);
@@ -116,7 +117,7 @@ impl Spine {
             Some(top) => top.into_child(height),
             None => Child::leaf(Leaf::default()),
         };
-        // A node above a single one says nothing: the root is the lowest that holds everything.
+        // The canonical root is the lowest node that holds all items.
         while let Kind::Inner(Inner { children, .. }) = &root.node.kind
             && children.len() == 1
         {
@@ -129,7 +130,7 @@ impl Spine {
         }
     }
 
-    /// Ends the open node of `height` and hands it to the one above.
+    /// Closes the open node of `height` and adds it to its parent.
     fn close(&mut self, height: u8) {
         let Some(open) = self.open.get_mut(usize::from(height) - 1) else {
             return;

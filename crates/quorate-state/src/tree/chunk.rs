@@ -1,10 +1,10 @@
-//! Chunks: a range of a tree that proves itself.
+//! Chunks: a range of a tree with its Merkle proof.
 //!
-//! A chunk is the tree cut down to whole adjacent leaves: whatever lies beside the range is reduced
-//! to a count, a byte count and a hash. Whoever knows the root digest can compute it again from the
-//! chunk alone, so every chunk is verified before it is kept, whoever sent it and whatever else is
-//! missing, and its ranks follow from the counts on its left. The alternative, a list of leaf
-//! hashes sent ahead, costs megabytes before the first item and must itself be proven.
+//! A chunk is the tree pruned to a run of whole leaves. Each subtree outside the range is *sealed*:
+//! replaced by its item count, byte count and hash. The root digest can be recomputed from the
+//! chunk alone, so a receiver verifies each chunk independently of its sender and of other chunks.
+//! The counts to the left of the range give its ranks. The alternative, sending a list of leaf
+//! hashes first, costs megabytes before the first item, and the list would need its own proof.
 //!
 //! ```text
 //! chunk  = 1 0 height node | 1 1 rank piece-number bytes        (a range; a piece of a value)
@@ -39,10 +39,10 @@ pub(super) const PIECES: u8 = 2;
 pub(super) const INNER: u8 = 3;
 pub(super) const PAIR: u8 = 4;
 
-/// What a leaf costs in a chunk beside its encoding: its head and its share of the tags above it.
+/// A leaf's overhead in a chunk: its header and its share of the tags above it.
 const LEAF_HEAD: usize = 32;
 
-/// What to read of a tree.
+/// The range to read, and the limits on the chunk's size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Want {
@@ -50,7 +50,8 @@ pub struct Want {
     pub start: u64,
     /// The rank after the last item.
     pub end: u64,
-    /// Where to go on within the leaf at `start` if it is over 256 KiB; a multiple of that. Else 0.
+    /// For a leaf over 256 KiB at `start`, the offset to resume at: a multiple of 256 KiB.
+    /// Otherwise 0.
     pub offset: u64,
     /// At most this many items, rounded up to whole leaves.
     pub max_items: u64,
@@ -66,7 +67,7 @@ pub struct Chunk {
     pub encoded: Bytes,
     /// The ranks of its items.
     pub ranks: Range<u64>,
-    /// If it is a part of a leaf over 256 KiB, the offset after it; nothing once the leaf is done.
+    /// For a part of a leaf over 256 KiB, the offset of the next part. `None` after the last part.
     pub next_offset: Option<u64>,
 }
 
@@ -77,13 +78,13 @@ pub enum ReadError {
     /// The range ends at or before its start.
     #[error("the range is empty or reversed")]
     Reversed,
-    /// The range starts at or behind the last item's end.
+    /// The range starts after the last item.
     #[error("the range starts after the last item")]
     OutOfRange,
     /// The offset is not the start of a piece of the leaf at the start of the range.
     #[error("the offset is not within an oversize leaf")]
     Offset,
-    /// The item's value is not in pieces, or has fewer.
+    /// The value is not stored in pieces, or has no piece with that number.
     #[error("the value has no such piece")]
     Piece,
 }
@@ -91,11 +92,12 @@ pub enum ReadError {
 impl Tree {
     /// Reads a range with its proof.
     ///
-    /// The end is `min(end, start + max_items, len)`; both ends are rounded outwards to whole
-    /// leaves, then the end inwards until the encoded leaves fit `max_bytes`, but never below one
-    /// leaf. A leaf over 256 KiB comes alone, in as many of its pieces as fit, at least one.
+    /// The end is `min(end, start + max_items, len)`. Both ends are rounded outwards to whole
+    /// leaves. Leaves are then dropped from the end until the rest fit `max_bytes`, but one always
+    /// remains. A leaf over 256 KiB is sent alone, with as many of its pieces as fit and at least
+    /// one.
     ///
-    /// Costs O(log n + range) and hashes whatever is not remembered.
+    /// Costs O(log n + range), plus the hashes that are not cached.
     ///
     /// # Errors
     ///
@@ -117,7 +119,7 @@ impl Tree {
     ///
     /// # Errors
     ///
-    /// Refuses ranks beyond the end, values that are not large and pieces they do not have.
+    /// Refuses a rank beyond the end, a value that is not large, and a piece that does not exist.
     pub fn read_piece(&self, rank: u64, piece: u64) -> Result<Bytes, ReadError> {
         let end = rank.checked_add(1).ok_or(ReadError::OutOfRange)?;
         let (_, value) = self.range(rank..end).next().ok_or(ReadError::OutOfRange)?;
@@ -139,10 +141,10 @@ pub(super) fn piece_chunk(rank: u64, piece: u64, bytes: &[u8]) -> Bytes {
     out.into()
 }
 
-/// Which leaves a chunk brings.
+/// The leaves that a chunk will contain.
 pub(super) struct Plan {
     ranks: Range<u64>,
-    /// The encoded bytes it brings.
+    /// Their encoded size.
     bytes: usize,
     /// The pieces, if it is one oversize leaf.
     pieces: Option<Range<usize>>,
@@ -150,7 +152,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Takes as many of the leaves from the start of the range on as are wanted.
+    /// Selects the leading `leaves` that fit the limits of `want`.
     pub(super) fn new<'a>(
         mut leaves: impl Iterator<Item = (u64, &'a Child, &'a Leaf)>,
         want: &Want,
@@ -185,7 +187,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Takes only the pieces from `offset` on of the oversize leaf that is planned.
+    /// Restricts the plan's oversize leaf to the pieces from `offset` that fit `max_bytes`.
     fn cut(&mut self, offset: u64, max_bytes: usize) -> Result<(), ReadError> {
         let offset = usize::try_from(offset).map_err(|_| ReadError::Offset)?;
         if !offset.is_multiple_of(limits::PIECE) || offset >= self.bytes {
@@ -256,7 +258,7 @@ impl<'a> Iterator for Leaves<'a> {
     }
 }
 
-/// Writes what stands for a part of a tree that is not in a chunk.
+/// Writes the summary that replaces a subtree outside the chunk's range.
 pub(super) fn put_sealed(out: &mut Vec<u8>, summary: &Summary) {
     out.push(SEALED);
     put_varint(out, summary.count);

@@ -1,7 +1,7 @@
-//! Varints, and a reader of bytes that somebody else wrote.
+//! Varints, and a reader for untrusted bytes.
 //!
-//! Numbers are LEB128 in their shortest form; any other form is refused, so that a value has one
-//! encoding. The reader hands out slices of its input and allocates nothing.
+//! Numbers are LEB128 in their shortest form. Any other form is refused, so each value has exactly
+//! one encoding. The reader returns slices of its input and allocates nothing.
 
 /// The longest varint: 64 bits in groups of seven.
 pub(super) const MAX_VARINT: usize = 10;
@@ -25,7 +25,7 @@ pub(super) fn write_varint(out: &mut [u8], mut value: u64) -> usize {
     at + 1
 }
 
-/// Reads bytes that may be anything: each method returns nothing once the input does not fit.
+/// A reader for untrusted bytes. Each method returns `None` on malformed or short input.
 #[derive(Clone, Debug)]
 pub(super) struct Reader<'a> {
     rest: &'a [u8],
@@ -53,7 +53,7 @@ impl<'a> Reader<'a> {
 
     #[inline]
     pub(super) fn varint(&mut self) -> Option<u64> {
-        // Almost all are lengths below 128.
+        // Fast path: almost all varints are lengths below 128.
         if let Some((&short, rest)) = self.rest.split_first()
             && short < 0x80
         {
@@ -73,14 +73,14 @@ impl<'a> Reader<'a> {
             }
             value |= group << (7 * at);
             if byte & 0x80 == 0 {
-                // A last group of zero would be a longer form of a shorter number.
+                // A final zero byte means that the encoding is not the shortest.
                 return (at == 0 || byte != 0).then_some(value);
             }
         }
         None
     }
 
-    /// Passes over a number that was read, or written, before: only where it ends is looked for.
+    /// Skips a varint that is known to be valid, without decoding it.
     #[inline]
     pub(super) fn pass_varint(&mut self) -> Option<()> {
         let last = self.rest.iter().position(|byte| *byte < 0x80)?;

@@ -1,8 +1,8 @@
-//! What differs between two trees, without looking at what they share.
+//! Computes the difference between two trees, skipping the nodes that they share.
 //!
-//! Equal content has one shape, so two trees of one salt that differ in a few items have all other
-//! nodes in common, and equal hashes (or one address) prove it. Whoever followed the changes of a
-//! state that was replaced by a snapshot is told this difference instead of everything.
+//! Equal content has one shape, so two trees with the same salt that differ in a few items have all
+//! other nodes in common. Equal hashes or equal addresses identify those nodes. When a snapshot
+//! replaces the state, watchers receive this difference instead of the whole state.
 
 use std::sync::Arc;
 
@@ -35,8 +35,8 @@ pub struct Differences<'a> {
 impl Tree {
     /// Iterates over the items in which `newer` differs from this tree.
     ///
-    /// Costs O(differences * log n) if one was made from the other or the digests of both are
-    /// known, and O(n) otherwise.
+    /// Costs O(differences * log n) if one tree was derived from the other or both have been
+    /// hashed, and O(n) otherwise.
     pub fn differences<'a>(&'a self, newer: &'a Self) -> Differences<'a> {
         Differences {
             old: Walk::new(&self.root),
@@ -44,8 +44,8 @@ impl Tree {
         }
     }
 
-    /// As [`Self::differences`], from the first key on that is `from` or greater: for whoever
-    /// takes them in slices.
+    /// Like [`Self::differences`], but starts at the first key at or after `from`, so that a caller
+    /// can resume an iteration.
     pub fn differences_from<'a>(&'a self, newer: &'a Self, from: &[u8]) -> Differences<'a> {
         Differences {
             old: Walk::starting(&self.root, from),
@@ -54,14 +54,14 @@ impl Tree {
     }
 }
 
-/// A walk through a tree in key order that can pass over whole nodes.
+/// An in-order traversal that can skip whole nodes.
 #[derive(Clone, Debug)]
 struct Walk<'a> {
-    /// Nodes not entered yet, the next one last in the last list.
+    /// The nodes not yet entered, per level. The next one is the first of the last slice.
     nodes: Vec<&'a [Child]>,
-    /// The leaf that was entered, and where in it the walk is.
+    /// The current leaf, and the position in it.
     leaf: Option<(&'a Leaf, usize)>,
-    /// Large values in that leaf before the walk: counted anew each time, a wide one would be slow.
+    /// The number of large values before that position. Recounting would be slow in a wide leaf.
     large: usize,
     #[cfg(test)]
     entered: usize,
@@ -82,7 +82,7 @@ impl<'a> Walk<'a> {
         walk
     }
 
-    /// A walk that begins with the first key that is `from` or greater.
+    /// Starts at the first key at or after `from`.
     fn starting(root: &'a Child, from: &[u8]) -> Self {
         let mut walk = Self::new(root);
         while let Some(child) = walk.node() {
@@ -100,7 +100,7 @@ impl<'a> Walk<'a> {
         walk
     }
 
-    /// The node that begins where the walk is; nothing within a leaf and at the end.
+    /// Returns the node that starts at the current position. `None` within a leaf and at the end.
     fn node(&self) -> Option<&'a Child> {
         match self.leaf {
             Some(_) => None,
@@ -108,7 +108,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// The key where the walk is; nothing at the end. O(height).
+    /// Returns the current key, or `None` at the end. O(height).
     fn key(&self) -> Option<&'a [u8]> {
         if let Some((leaf, at)) = self.leaf {
             return Some(leaf.key(at));
@@ -122,7 +122,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Passes over the node where the walk is.
+    /// Skips the current node.
     fn skip(&mut self) {
         if let Some(list) = self.nodes.last_mut() {
             *list = &list[1..];
@@ -132,7 +132,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Goes into the node where the walk is.
+    /// Descends into the current node.
     fn enter(&mut self, child: &'a Child) {
         #[cfg(test)]
         {
@@ -145,7 +145,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Takes the item where the walk is, entering what lies above it.
+    /// Returns the current item and advances, descending to its leaf if necessary.
     fn item(&mut self) -> Option<(&'a [u8], ValueRef<'a>)> {
         while let Some(child) = self.node() {
             self.enter(child);
@@ -160,9 +160,9 @@ impl<'a> Walk<'a> {
 }
 
 impl<'a> Differences<'a> {
-    /// Passes over nodes that both have at this place; enters one that differs.
+    /// Skips the current nodes if they are equal, and otherwise descends into the higher one.
     ///
-    /// Returns false once no further node can be passed over here.
+    /// Returns false once the walks must compare items.
     fn pass_over(&mut self) -> bool {
         match (self.old.node(), self.new.node()) {
             (Some(old), Some(new)) => {
@@ -184,8 +184,8 @@ impl<'a> Differences<'a> {
     }
 }
 
-/// Tells whether two nodes are known to hold the same, or are leaves that do: hashing them to find
-/// out would cost more than looking.
+/// Returns true if two nodes are known to be equal. Unhashed leaves are compared byte by byte,
+/// which is cheaper than hashing them.
 fn same(old: &Child, new: &Child) -> bool {
     let known = |child: &Child| child.node.hash.get().map(|hashed| hashed.node);
     if Arc::ptr_eq(&old.node, &new.node) {
@@ -193,7 +193,7 @@ fn same(old: &Child, new: &Child) -> bool {
     }
     match (known(old), known(new), &old.node.kind, &new.node.kind) {
         (Some(old), Some(new), ..) => old == new,
-        // Hashes of what lies beside a leaf are in its encoding.
+        // A leaf's encoding includes the hashes of its large values.
         (.., Kind::Leaf(old), Kind::Leaf(new)) => old.encoded() == new.encoded(),
         _ => false,
     }
@@ -210,7 +210,7 @@ impl<'a> Iterator for Differences<'a> {
                 (None, Some(_)) => std::cmp::Ordering::Greater,
                 (Some(old), Some(new)) => old.cmp(new),
             };
-            // Only nodes that begin with one key can be one node.
+            // Two nodes can only be equal if they start with the same key.
             if order.is_eq() && self.pass_over() {
                 continue;
             }
@@ -248,7 +248,7 @@ mod tests {
         for other in [&new, &rebuilt] {
             let mut differences = old.differences(other);
             assert_eq!(differences.by_ref().count(), 1);
-            // The way to the one leaf that differs, or two of them, of some 840.
+            // Only the path to the one or two differing leaves is entered, out of about 840.
             let entered = differences.old.entered + differences.new.entered;
             assert!(entered < 20, "{entered} nodes entered");
         }

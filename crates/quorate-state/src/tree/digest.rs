@@ -1,7 +1,6 @@
-//! Hashes: what makes two trees comparable, and a part of one provable.
+//! The Merkle hashes of a tree, for digests and range proofs.
 //!
-//! Every hash is BLAKE3 keyed with the name of what is hashed, so that the bytes of one kind can
-//! never pass for another.
+//! Every hash is BLAKE3, keyed with the name of its kind for domain separation. The kinds are:
 //!
 //! - piece: a stretch of at most 256 KiB of a leaf's encoding, or of a large value (two kinds);
 //! - leaf: items, bytes, length of the encoding, and the hashes of its pieces (usually one);
@@ -9,9 +8,9 @@
 //! - inner: height, number of children, items, bytes, and the pair tree over its children;
 //! - root: version, salt, items, bytes and the top node.
 //!
-//! Inside an inner node the children are hashed as a binary tree (split at the largest power of two
-//! below their number, as in RFC 6962) rather than as one list: a proof then has a number of hashes
-//! logarithmic in the children, however wide a hostile writer made the node.
+//! An inner node hashes its children as a binary tree, split at the largest power of two below
+//! their number (as in RFC 6962), and not as one list. A proof then needs only a logarithmic number
+//! of hashes, even if a hostile writer has made the node very wide.
 
 use quorate_core::Digest;
 
@@ -25,7 +24,7 @@ use crate::limits;
 pub(super) type Hash = [u8; 32];
 pub(super) const HASH_LEN: usize = 32;
 
-/// The version of everything in this file: part of the root.
+/// The version of the hashing scheme. The root hash includes it.
 const FORMAT: u8 = 1;
 
 const LEAF_PIECE: Hash = domain(b"quorate tree leaf piece");
@@ -46,7 +45,7 @@ const fn domain(name: &[u8]) -> Hash {
     key
 }
 
-/// A part of a tree in a few bytes: what it holds, and the hash that stands for it.
+/// The item count, byte count and hash of a node, or of a run of sibling nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Summary {
     pub(super) count: u64,
@@ -57,7 +56,7 @@ pub(super) struct Summary {
 impl Summary {
     const LEN: usize = 48;
 
-    /// Joins two neighbours; nothing if their numbers are too great to be true.
+    /// Combines two adjacent summaries. Returns `None` if a count overflows.
     pub(super) fn pair(left: &Self, right: &Self) -> Option<Self> {
         let mut input = [0; 2 * Self::LEN];
         left.write(&mut input[..Self::LEN]);
@@ -102,7 +101,7 @@ pub(super) fn leaf_piece_hash(piece: &[u8]) -> Hash {
     keyed(&LEAF_PIECE, piece)
 }
 
-/// The key of a part of neighbouring nodes with this summary; another format has other keys.
+/// Returns the key of part `number` of the section with this summary. It depends on `FORMAT`.
 pub(super) fn section_key(part: &Summary, number: u64) -> Hash {
     let mut input = [0; 9 + Summary::LEN];
     input[0] = FORMAT;
@@ -152,12 +151,12 @@ fn keyed(domain: &Hash, input: &[u8]) -> Hash {
     *blake3::keyed_hash(domain, input).as_bytes()
 }
 
-/// Where the binary tree over `parts` (two or more) divides: after this many.
+/// Returns the size of the left half of the binary tree over `parts`, which is at least 2.
 pub(super) fn divide(parts: u64) -> u64 {
     1 << (parts - 1).ilog2()
 }
 
-/// The summary of neighbouring children of one inner node, of which there is at least one.
+/// Returns the summary of a non-empty run of sibling nodes.
 pub(super) fn fold(children: &[Child]) -> Summary {
     if let [child] = children {
         return child.summary();
@@ -167,7 +166,7 @@ pub(super) fn fold(children: &[Child]) -> Summary {
 }
 
 impl Child {
-    /// What stands for the node; hashes what is below and not remembered.
+    /// Returns the node's summary, computing any hashes that are not cached.
     pub(super) fn summary(&self) -> Summary {
         Summary {
             count: self.count,
@@ -178,7 +177,7 @@ impl Child {
 }
 
 impl Node {
-    /// The node's hash; hashes what is below and not remembered. Recursion is bounded by height.
+    /// Returns the node's hash, computing any that are not cached. The height bounds the recursion.
     pub(super) fn hash(&self) -> &Hash {
         &self.hashed().node
     }
@@ -213,8 +212,8 @@ impl Inner {
 impl Tree {
     /// Returns the digest: equal for equal salt and content, whatever the history.
     ///
-    /// Costs a hash of whatever changed since the last digest of this tree or of any tree that
-    /// shares its nodes, without bound; [`Tree::digesting`] does the same in slices.
+    /// Hashes everything that has changed since the last digest of this tree, or of any tree that
+    /// shares its nodes. That work is unbounded; [`Tree::digesting`] does it incrementally.
     pub fn digest(&self) -> Digest {
         debug_assert!(!self.is_awake(), "a digest is of all there is");
         self.root.summary().root_digest(&self.salt)

@@ -1,4 +1,4 @@
-//! A digest in slices of bounded work, between which the caller does other things.
+//! Computes a digest incrementally, in steps of bounded work.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ const VISIT: usize = 128;
 
 /// A digest being computed.
 ///
-/// It works on a snapshot of its own, so the tree may change meanwhile; the hashes it finds are
-/// remembered in the nodes, for every tree that shares them.
+/// It works on its own clone, so the tree may change meanwhile. The hashes are cached in the nodes,
+/// which benefits every tree that shares them.
 #[derive(Clone, Debug)]
 pub struct Digesting {
     tree: Tree,
-    /// The way from the top to where the work is: nodes and the child to look at next.
+    /// The path from the root to the current node, with the next child to visit in each node.
     path: Vec<(Arc<Node>, usize)>,
     /// The hashes of an oversize leaf's pieces so far.
     pieces: Vec<u8>,
@@ -41,15 +41,15 @@ impl Tree {
 impl Digesting {
     /// Works for about as long as hashing `budget` bytes takes; returns the digest once it is done.
     ///
-    /// The budget is overrun by one piece (256 KiB) at most, whatever the sizes of nodes; only
-    /// the children of one inner node are looked at in one go.
+    /// The budget is exceeded by at most one piece (256 KiB), whatever the size of a leaf. The
+    /// exception is an inner node, whose children are always processed in one step.
     pub fn advance(&mut self, budget: usize) -> Option<Digest> {
         let mut left = budget.max(1);
         while let Some((node, next)) = self.path.pop() {
             if node.hash.get().is_none() {
                 left = left.saturating_sub(self.visit(node, next));
             } else {
-                // Somebody else, who shares the leaf, has hashed it meanwhile.
+                // Another tree that shares the leaf has hashed it meanwhile.
                 self.pieces.clear();
             }
             if left == 0 && !self.path.is_empty() {
@@ -59,7 +59,7 @@ impl Digesting {
         Some(self.tree.digest())
     }
 
-    /// Works on one node; returns what it cost. Puts the node back if there is more to do.
+    /// Works on one node and returns the cost. Pushes the node back if it is not finished.
     fn visit(&mut self, node: Arc<Node>, next: usize) -> usize {
         match &node.kind {
             Kind::Leaf(leaf) if leaf.encoded().len() > limits::PIECE => {

@@ -11,8 +11,7 @@ use super::{
 
 /// Trees to be freed, a bounded number of nodes at a time.
 ///
-/// Nodes that a living tree shares are only let go. Dropping the queue frees all the rest at
-/// once.
+/// Nodes that a live tree shares are not freed. Dropping the queue frees the rest at once.
 #[derive(Default, Debug)]
 pub struct DropQueue {
     trees: Vec<Arc<Node>>,
@@ -22,21 +21,21 @@ pub struct DropQueue {
     open: Vec<vec::IntoIter<Child>>,
 }
 
-/// Bytes that count for one node when they are freed.
+/// Freeing this many bytes of a leaf counts as freeing one more node.
 const NODE_BYTES: usize = 16 << 10;
 
 impl DropQueue {
-    /// Takes over a tree nobody needs; O(1).
+    /// Queues a tree to be freed; O(1).
     pub fn defer_drop(&mut self, tree: Tree) {
         self.trees.push(tree.root.node);
     }
 
-    /// Takes over what a transfer had gathered; O(1).
+    /// Queues an abandoned assembly to be freed; O(1).
     pub fn defer_drop_assembly(&mut self, assembly: Assembly) {
         self.assemblies.push(assembly.into_remains());
     }
 
-    /// Takes over what was gathered to be found again; a step for each few hundred items.
+    /// Queues a local node index to be freed; one step per few hundred items.
     pub fn defer_drop_index(&mut self, local_index: LocalNodeIndex) {
         let (nodes, begun) = local_index.into_parts();
         self.local_index.push(nodes);
@@ -51,7 +50,7 @@ impl DropQueue {
         self.trees.is_empty() && self.open.is_empty() && gathered
     }
 
-    /// Frees up to `nodes` nodes, or fewer that hold much; tells whether there is more.
+    /// Frees up to `nodes` nodes, or fewer if they are large. Returns true if more remain.
     pub fn sweep(&mut self, nodes: usize) -> bool {
         let mut freed = 0;
         while freed < nodes {
@@ -63,8 +62,8 @@ impl DropQueue {
         !self.is_empty()
     }
 
-    /// Frees one node, or finds that there is none to be freed where it looked; returns for how
-    /// many it counts, and nothing if nothing is left.
+    /// Frees one node or discards an exhausted list. Returns the cost in nodes, or `None` if the
+    /// queue is empty.
     fn free_one(&mut self) -> Option<usize> {
         if let Some(children) = self.open.last_mut() {
             let Some(child) = children.next() else {
@@ -93,8 +92,8 @@ impl DropQueue {
         Some(1)
     }
 
-    /// Lets go of a node; the last owner keeps its children until their turn. Returns for how many
-    /// nodes it counts: a leaf frees its large values, too.
+    /// Drops a reference to a node. If it was the last, the node's children are queued. Returns the
+    /// cost in nodes, which is higher for a leaf with large values.
     fn take_apart(&mut self, node: Arc<Node>) -> usize {
         match Arc::into_inner(node).map(|node| node.kind) {
             Some(Kind::Inner(inner)) => self.open.push(inner.children.into_iter()),

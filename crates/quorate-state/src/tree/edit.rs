@@ -1,8 +1,8 @@
 //! Insert and remove, in place where nothing is shared.
 //!
-//! An insert of a boundary key splits every node below its level that it falls into; its removal
-//! joins what it separated. The one exception is the first key of all: it starts the first node of
-//! every height whatever its level is, so its level counts only once a smaller key comes before it.
+//! Inserting a boundary key splits each node on its path whose height is below the key's level.
+//! Removing it joins those nodes again. The tree's first key is the exception: it starts the first
+//! node at every height, so its level only matters once a smaller key is inserted.
 
 use std::sync::Arc;
 
@@ -16,9 +16,10 @@ use super::{
 
 /// What an insert did to a node.
 enum Put {
-    /// The key was there, or the item went in.
+    /// The node did not split.
     Done,
-    /// The node now ends before `key`; `right` begins with it and belongs behind the node.
+    /// The node now ends before `key`. `right` starts with `key` and is the node's new right
+    /// sibling.
     Split {
         key: Box<[u8]>,
         level: u8,
@@ -26,13 +27,13 @@ enum Put {
     },
 }
 
-/// Is shown the value that is removed, before it is.
+/// Receives a value just before it is removed.
 pub(super) type Last<'a> = &'a mut dyn FnMut(ValueRef<'_>);
 
 /// Receives the value of a key, if there is one, and returns the new value. `None` changes nothing.
 pub(super) type Make<'a, 'value> = &'a mut dyn FnMut(Option<ValueRef<'_>>) -> Option<&'value [u8]>;
 
-/// Puts what `make` makes into the tree under `root`.
+/// Sets `key` to the value that `make` returns, in the tree under `root`.
 pub(super) fn insert(root: &mut Child, salt: &Salt, key: &[u8], make: Make<'_, '_>) {
     if let Put::Split { key, level, right } = put(root, salt, key, make) {
         grow(root, &key, level, right);
@@ -63,7 +64,7 @@ fn put(child: &mut Child, salt: &Salt, key: &[u8], make: Make<'_, '_>) -> Put {
             Put::Done
         }
         Put::Done => {
-            // Only what is below this one child has changed: no need to look at the others.
+            // Only this child has changed, so a full recount is unnecessary.
             child.count = child.count - count + below.count;
             child.bytes = child.bytes - bytes + below.bytes;
             return Put::Done;
@@ -92,8 +93,8 @@ fn put_in_leaf(leaf: &mut Leaf, salt: &Salt, key: &[u8], make: Make<'_, '_>) -> 
 }
 
 fn insert_in_leaf(leaf: &mut Leaf, salt: &Salt, at: usize, draft: Draft<'_>) -> Put {
-    // Only the first leaf can be asked for a place before its first key: every other leaf is
-    // reached by keys at or behind its first one.
+    // Position 0 occurs only in the tree's first leaf, because any other leaf is reached only by
+    // keys at or after its first key.
     if at == 0 && !leaf.is_empty() {
         return put_first(leaf, salt, draft);
     }
@@ -116,7 +117,7 @@ fn insert_in_leaf(leaf: &mut Leaf, salt: &Salt, at: usize, draft: Draft<'_>) -> 
     }
 }
 
-/// Inserts a key before all others: the one that was first must now show its level.
+/// Inserts a new first key. The former first key now splits the leaf if it is a boundary.
 fn put_first(leaf: &mut Leaf, salt: &Salt, draft: Draft<'_>) -> Put {
     let level = salt.level(leaf.key(0));
     if level == 0 {
@@ -132,7 +133,7 @@ fn put_first(leaf: &mut Leaf, salt: &Salt, draft: Draft<'_>) -> Put {
     }
 }
 
-/// Raises the root so that `right`, which begins with a key of `level`, stands beside it.
+/// Adds a new root at height `level` above `root` and `right`, which starts with `key`.
 pub(super) fn grow(root: &mut Child, key: &[u8], level: u8, mut right: Child) {
     let mut left = root.clone();
     for height in root.node.height() + 1..level {
@@ -144,7 +145,7 @@ pub(super) fn grow(root: &mut Child, key: &[u8], level: u8, mut right: Child) {
     *root = Child::inner(level, keys, vec![left, right]);
 }
 
-/// Removes `key`, which must be in the tree under `root`; shows its value to `last`.
+/// Removes `key`, which must be in the tree under `root`, and passes its value to `last`.
 pub(super) fn remove(root: &mut Child, key: &[u8], last: Last<'_>) {
     take_out(root, key, last);
     shrink(root);
@@ -173,7 +174,7 @@ fn take_out(from: &mut Child, key: &[u8], last: Last<'_>) {
     let at = inner.covering(key);
     inner.hint.record(at);
     if at > 0 && inner.keys.get(at - 1) == key {
-        // The key is what separates this child from the one before: join them without it.
+        // The key separates this child from the previous one, so its removal joins them.
         let right = inner.remove(at);
         let left = &mut inner.children[at - 1];
         join(&mut left.node, right.node, last);
@@ -183,7 +184,7 @@ fn take_out(from: &mut Child, key: &[u8], last: Last<'_>) {
     let child = &mut inner.children[at];
     let (count, bytes) = (child.count, child.bytes);
     take_out(child, key, last);
-    // Only what is below this one child has changed, as with an insert.
+    // Only this child has changed, so a full recount is unnecessary.
     from.count = from.count - count + child.count;
     from.bytes = from.bytes - bytes + child.bytes;
     if child.count == 0 {

@@ -1,7 +1,7 @@
 //! Items in key order, by rank, from a key, or under a prefix.
 //!
-//! All are ranges of ranks: counts make finding a rank as cheap as finding a key, and then nothing
-//! has to be compared along the way.
+//! Every iterator covers a range of ranks. The nodes' counts make finding a rank as cheap as
+//! finding a key, and the iteration then needs no key comparisons.
 
 use std::{iter::FusedIterator, ops::Range, slice};
 
@@ -15,7 +15,7 @@ use super::{
 /// Items in key order; see [`Tree::range`].
 #[derive(Debug, Clone)]
 pub struct Iter<'a> {
-    /// What comes after the current leaf, at each height above it.
+    /// The remaining siblings at each height above the current leaf.
     path: Vec<slice::Iter<'a, Child>>,
     leaf: Option<&'a Leaf>,
     at: usize,
@@ -48,7 +48,7 @@ impl Tree {
         })
     }
 
-    /// Iterates over the items with these ranks, clamped to what there is.
+    /// Iterates over the items with these ranks, clamped to the tree's length.
     ///
     /// Costs O(log n) to begin and O(1) per item.
     pub fn range(&self, ranks: Range<u64>) -> Iter<'_> {

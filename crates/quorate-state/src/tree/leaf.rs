@@ -20,7 +20,7 @@ pub(super) struct Leaf {
     pub(super) hint: Hint,
 }
 
-/// One item as its encoding says it.
+/// A decoded view of one item.
 #[derive(Clone, Copy)]
 pub(super) struct Entry<'a> {
     pub(super) key: &'a [u8],
@@ -32,7 +32,7 @@ pub(super) struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    /// Reads one item from the front of `reader`, refusing whatever we would not have written.
+    /// Reads one item from the front of `reader`. Refuses any encoding that is not canonical.
     #[inline]
     pub(super) fn read(reader: &mut Reader<'a>) -> Option<Self> {
         let key_len = reader.varint()?;
@@ -63,7 +63,7 @@ impl<'a> Entry<'a> {
         Self::read(&mut Reader::new(encoded)).expect("a leaf holds only items that it encoded")
     }
 
-    /// Reads only the key: what a search looks at.
+    /// Reads only the key, for searches.
     #[inline(always)]
     fn key_of(encoded: &'a [u8]) -> &'a [u8] {
         match encoded {
@@ -89,17 +89,16 @@ impl<'a> Entry<'a> {
         self.key.len() as u64 + self.len
     }
 
-    /// The hash of piece `number` of the value, if it is large and has so many.
+    /// Returns the hash of piece `number` of the value, if the value is large and has that piece.
     pub(super) fn piece_hash(&self, number: u64) -> Option<Hash> {
         self.large.then(|| nth_hash(self.body, number))?
     }
 }
 
 impl Leaf {
-    /// Makes a leaf of items whose large values, if any, are still to come.
+    /// Decodes a leaf. The caller attaches any large values later, with `set_large`.
     ///
-    /// Refuses bytes that are not the encoding of a leaf: keys out of order, forms that are not
-    /// the shortest, anything left over. Costs one pass.
+    /// Refuses unordered keys, non-canonical encodings and trailing bytes. Costs one pass.
     pub(super) fn decode(encoded: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(encoded);
         let mut lengths = Vec::with_capacity(4 * super::MEAN_FANOUT as usize);
@@ -168,7 +167,7 @@ impl Leaf {
         Entry::key_of(self.items.get(at))
     }
 
-    /// Where `key` is, or where it belongs.
+    /// Returns the position of `key`, or else the position at which to insert it.
     pub(super) fn search(&self, key: &[u8]) -> Result<usize, usize> {
         let next = self.hint.get().map(|at| at + 1);
         self.items.search(next, key, |item| Entry::key_of(item))
@@ -203,7 +202,7 @@ impl Leaf {
         self.value_of(entry, before)
     }
 
-    /// The value of `entry`, before which lie `before` large ones.
+    /// Returns the value of `entry`. `before` is the number of large values that precede it.
     pub(super) fn value_of<'a>(&'a self, entry: Entry<'a>, before: usize) -> ValueRef<'a> {
         if entry.large {
             ValueRef::large(entry.len, &self.large[before])
@@ -244,7 +243,7 @@ impl Leaf {
         }
     }
 
-    /// Removes the item at `at`; shows its value to `last` before.
+    /// Removes the item at `at`, after passing its value to `last`.
     pub(super) fn remove(&mut self, at: usize, last: Last<'_>) {
         let entry = self.entry(at);
         let (large, bytes) = (entry.large, entry.bytes());

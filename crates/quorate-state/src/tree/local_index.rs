@@ -4,8 +4,8 @@
 //! that a restore replaces, and those received for snapshots that are no longer available. When an
 //! outline names an indexed node, the restore reuses that node and its subtree.
 //!
-//! Invariant: a hash finds a node only if the node has that content, wherever it came from. Nodes
-//! that were verified against a digest that turned out to be wrong therefore do no harm.
+//! Invariant: a hash maps only to a node with that content, wherever the node came from. Nodes that
+//! were verified against a digest that turned out to be wrong therefore do no harm.
 
 use std::{
     collections::{BTreeMap, btree_map},
@@ -23,35 +23,35 @@ use super::{
 };
 use crate::limits;
 
-/// Nodes by their hashes, to be found again in another tree.
+/// An index of local nodes by hash, for reuse in a restored tree.
 ///
-/// They are gathered in slices, after those that no digest has hashed yet, and leaves of a tree
-/// only where the other one has nodes above them that this one has not: there are dozens for each
-/// such node.
+/// The index is built incrementally: it first hashes the tree, and then indexes the inner nodes.
+/// Leaves are dozens of times more numerous, so they are indexed only near the places where the
+/// restored tree differs.
 #[derive(Clone, Debug)]
 pub struct LocalNodeIndex {
     /// The state that the restore replaces.
     tree: Tree,
-    /// What is still to be hashed.
+    /// The hashing of `tree`, until it is complete.
     digesting: Option<Digesting>,
-    /// Nodes still to be gathered, with all below them, and the ranks at which they begin.
+    /// The subtrees still to be indexed, with their first ranks.
     left: Vec<(u64, Child)>,
     nodes: BTreeMap<Hash, Child>,
-    /// Nodes whose leaves are not gathered, by the ranks at which they begin.
+    /// The nodes of height 1 whose leaves are not indexed yet, by first rank.
     closed: BTreeMap<u64, Child>,
-    /// What came of other snapshots, still to be gathered.
+    /// Partial assemblies of other snapshots, still to be indexed.
     begun: Vec<Assembly>,
 }
 
-/// What gathering one node costs, in bytes hashed.
+/// The cost of indexing one node, in bytes hashed.
 const GATHER: usize = 64;
 
-/// How far from its rank in the one tree a leaf is looked for in the other, in items, beyond what
-/// the lengths differ by; and at most.
+/// How many items before and after its rank a leaf is searched for: `AROUND` plus the difference in
+/// tree lengths, but at most `FAR_AROUND`.
 const AROUND: u64 = 1 << 10;
 const FAR_AROUND: u64 = 1 << 16;
 
-/// Nodes whose leaves are gathered at once, whatever an outline says it is of.
+/// The most nodes whose leaves one call indexes, whatever range an outline claims.
 const LOOKED_INTO: usize = 1_024;
 
 impl LocalNodeIndex {
@@ -71,9 +71,10 @@ impl LocalNodeIndex {
         }
     }
 
-    /// Adds what has come of another snapshot: most of the next one is the same. O(1).
+    /// Adds the partial assembly of another snapshot, because successive snapshots share most
+    /// nodes. O(1).
     ///
-    /// What of it is not whole, as a large value without some of its pieces, is not found again.
+    /// Incomplete nodes, such as a leaf whose large value lacks pieces, are not indexed.
     pub fn add(&mut self, begun: Assembly) {
         self.begun.push(begun);
     }
@@ -91,7 +92,7 @@ impl LocalNodeIndex {
                 return false;
             };
             let hash = *child.node.hash();
-            // What a snapshot had in common with the tree is here with all below it.
+            // A subtree that a snapshot shares with the local tree is indexed only once.
             if self.nodes.contains_key(&hash) {
                 continue;
             }
@@ -112,7 +113,7 @@ impl LocalNodeIndex {
         !self.left.is_empty() || !self.begun.is_empty()
     }
 
-    /// Returns the next node to be gathered, and where it begins.
+    /// Returns the next node to index, with its first rank.
     fn next(&mut self) -> Option<(u64, Child)> {
         loop {
             if let Some(next) = self.left.pop() {
@@ -125,12 +126,12 @@ impl LocalNodeIndex {
         }
     }
 
-    /// Tells whether there is nothing worth finding: one leaf at most.
+    /// Returns true if the index holds at most one leaf, and so is not worth using.
     pub fn is_empty(&self) -> bool {
         self.closed.is_empty() && self.nodes.len() < 2
     }
 
-    /// Gathers the leaves that may be those of a range of another tree, which has `len` items.
+    /// Indexes the local leaves that may match `range` of the restored tree, which has `len` items.
     pub(super) fn look_around(&mut self, range: Range<u64>, len: u64) {
         let around = FAR_AROUND.min(AROUND.saturating_add(self.tree.len().abs_diff(len)));
         let start = range.start.saturating_sub(around);
@@ -148,12 +149,12 @@ impl LocalNodeIndex {
         }
     }
 
-    /// Hands over what it has, to be freed bit by bit.
+    /// Returns the contents, so that they can be freed incrementally.
     pub(super) fn into_parts(self) -> (btree_map::IntoValues<Hash, Child>, Vec<Assembly>) {
         (self.nodes.into_values(), self.begun)
     }
 
-    /// Returns the node with this hash, if its tree could share it with one of `salt`.
+    /// Returns the node with this hash, provided that the local tree has the same `salt`.
     pub(super) fn find(&self, salt: &Salt, hash: &Hash) -> Option<&Child> {
         self.nodes.get(hash).filter(|_| self.tree.salt() == *salt)
     }

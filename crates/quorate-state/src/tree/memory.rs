@@ -1,7 +1,7 @@
-//! What a tree occupies, and how much of it is its own: for measurements.
+//! Measures a tree's memory, and how much of it no other tree shares.
 //!
-//! Nodes are asked, not the operating system, which cannot tell one tree from another and counts
-//! what was freed long ago. So what the allocator adds is left out.
+//! The figures are summed over the nodes, so they exclude allocator overhead. RSS would not do: it
+//! cannot separate two trees, and includes memory that was freed long ago.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ impl Tree {
 
     /// Returns how many nodes no other tree shares, and their bytes without large values.
     ///
-    /// Of a snapshot, that is what it costs to keep it. Costs a look at each of these nodes.
+    /// For a snapshot, this is the cost of keeping it. Visits each unshared node once.
     pub fn unshared(&self) -> (u64, u64) {
         let (mut nodes, mut bytes, mut open) = (0, 0, vec![&self.root]);
         while let Some(child) = open.pop() {
@@ -45,7 +45,7 @@ fn overhead(child: &Child) -> u64 {
     }
 }
 
-/// Returns the bytes of one node, without its large values and what is below it.
+/// Returns the bytes of one node, without its large values and its children.
 pub(super) fn size(node: &Node) -> u64 {
     let lists = match &node.kind {
         Kind::Leaf(leaf) => leaf.overhead() + leaf.encoded().len(),

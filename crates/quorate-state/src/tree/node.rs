@@ -1,4 +1,4 @@
-//! Nodes: what a tree is made of, shared between all trees that have them.
+//! Tree nodes, which trees share by reference counting.
 
 use std::sync::{Arc, OnceLock};
 
@@ -9,19 +9,19 @@ use super::{
     search::Hint,
 };
 
-/// A node and its remembered hash.
+/// A node and its cached hash.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) hash: OnceLock<Hashed>,
     pub(super) kind: Kind,
 }
 
-/// What hashing a node found.
+/// The cached hashes of a node.
 #[derive(Clone, Debug)]
 pub(super) struct Hashed {
     pub(super) node: Hash,
-    /// The hashes of the pieces of a leaf that has several, concatenated: a provider needs them
-    /// for every part it sends, and they cost a pass over the whole leaf.
+    /// The concatenated piece hashes of a leaf that has several pieces. They are cached because a
+    /// provider sends them with every part, and computing them takes a pass over the whole leaf.
     pub(super) pieces: Box<[u8]>,
 }
 
@@ -31,18 +31,18 @@ pub(super) enum Kind {
     Inner(Inner),
 }
 
-/// A node that holds nodes, all one height below it.
+/// An inner node. All its children are exactly one level lower.
 #[derive(Clone, Debug)]
 pub(super) struct Inner {
     /// Leaves are at height 0.
     pub(super) height: u8,
-    /// The first key of every child but the first: one less than children.
+    /// The separators: the first key of every child except the first.
     pub(super) keys: Packed,
     pub(super) children: Vec<Child>,
     pub(super) hint: Hint,
 }
 
-/// A node with what its parent must know without touching it.
+/// A reference to a node, with the counts that its parent needs without dereferencing it.
 #[derive(Clone, Debug)]
 pub(super) struct Child {
     pub(super) node: Arc<Node>,
@@ -52,7 +52,7 @@ pub(super) struct Child {
     pub(super) bytes: u64,
 }
 
-/// A copy is made to be changed: it does not remember the hash.
+/// A node is only cloned to be modified, so the clone has no cached hash.
 impl Clone for Node {
     fn clone(&self) -> Self {
         Self {
@@ -85,7 +85,7 @@ impl Child {
     }
 }
 
-/// Makes a node writable: copies it if another tree shares it, forgets its hash.
+/// Makes a node writable: copies it if it is shared, and clears its cached hash.
 #[inline]
 pub(super) fn edit(node: &mut Arc<Node>) -> &mut Kind {
     let node = Arc::make_mut(node);
@@ -132,7 +132,7 @@ impl Child {
         }))
     }
 
-    /// Looks again what the node holds, after it was changed.
+    /// Recomputes `count` and `bytes` after the node has changed.
     pub(super) fn recount(&mut self) {
         (self.count, self.bytes) = match &self.node.kind {
             Kind::Leaf(leaf) => (leaf.len() as u64, leaf.bytes()),
@@ -159,7 +159,7 @@ impl Inner {
         self.children.insert(at + 1, child);
     }
 
-    /// Cuts the node after the child at `at`; what follows goes behind `child`, in a new node.
+    /// Splits the node after position `at`. Returns a new node with `child` and the later children.
     pub(super) fn split_after(&mut self, at: usize, child: Child) -> Child {
         let keys = self.keys.split_off(at);
         let mut children = Vec::with_capacity(self.children.len() - at);
@@ -179,7 +179,7 @@ impl Inner {
     }
 }
 
-/// Children are pointers and two numbers: grown by an eighth, like the packed lists.
+/// Makes room for one child. The capacity grows by an eighth, as in the packed lists.
 fn reserve_one(children: &mut Vec<Child>) {
     if children.len() == children.capacity() {
         children.reserve_exact(1 + children.len() / 8);

@@ -1,33 +1,33 @@
-//! Opaque states: what a machine keeps in a structure of its own, beside a tree or in it as bytes.
+//! Opaque state: a machine's own data structure, held beside a tree or serialized into it.
 //!
-//! A machine that is no set of items still has to be hashed, handed over in parts, kept and found
-//! again, and the tree does all of that for bytes. So a tree has an opaque state in one of two
-//! forms, never in both: *awake*, as the structure that commands change and queries read, or
-//! *written*, as items. The state that goes on is awake and costs its memory once; it is written
-//! for a snapshot, which is why that takes as long as the state is large.
+//! A state that is not a set of items must still be hashed, transferred in parts, checkpointed and
+//! reloaded, and the tree does all of that for bytes. A tree therefore holds an opaque state in
+//! exactly one of two forms. The *awake* form is the in-memory structure that commands change and
+//! queries read. The *written* form is its serialization, stored as items. The live state is awake,
+//! so it occupies memory only once. It is serialized for each snapshot, which takes O(state size).
 //!
 //! ```text
 //! 0 10 number    a block of the bytes: 256 KiB, the last one shorter; the first is always there
 //! ```
 //!
-//! A block is a large value of one piece, so fetching by rank and piece is fetching by offset, and
-//! a change in place costs a late peer the blocks around it, not all of them. What is inserted
-//! moves all that follows: a machine that wants small differences writes records of one length, or
-//! in the order in which they came.
+//! A block is a large value of one piece, so fetching by rank and piece is fetching by offset.
+//! After an in-place change, a lagging peer fetches only the affected blocks. An insertion shifts
+//! all later bytes, so a machine that wants small deltas should write fixed-length records, or
+//! write them in insertion order.
 //!
-//! *Alternative, rejected:* one value for all bytes. Values have a limit, a list of hashes as long
-//! as the state would have to come before its first byte, and any change would change all of it.
+//! Rejected alternative: one value for all bytes. Values have a size limit, the list of all piece
+//! hashes would have to arrive before the first byte, and any change would change the whole value.
 
 use std::{any::Any, fmt, io, sync::Arc};
 
 use super::{Tree, ValueRef};
 use crate::{limits::OPAQUE_BLOCK, space::OPAQUE};
 
-/// A state whose type is forgotten; a clone is the same state until one of the two changes.
+/// A type-erased state. Clones share it, with copy-on-write.
 #[derive(Clone)]
 pub(crate) struct Opaque(Arc<dyn Held>);
 
-/// What can be done with a state of a type that is not known.
+/// The operations on a type-erased state.
 trait Held: Any + Send + Sync {
     fn fork(&self) -> Arc<dyn Held>;
     fn write(&self, to: &mut dyn io::Write) -> io::Result<()>;
@@ -50,7 +50,7 @@ impl<S: Clone + Send + Sync + 'static> Held for Typed<S> {
 }
 
 impl Opaque {
-    /// Takes a state, and how it is written.
+    /// Wraps a state and the function that serializes it.
     pub(crate) fn new<S: Clone + Send + Sync + 'static>(
         state: S,
         write: fn(&S, &mut dyn io::Write) -> io::Result<()>,
@@ -64,7 +64,7 @@ impl Opaque {
         held.downcast_ref().map(|held: &Typed<S>| &held.state)
     }
 
-    /// As [`Self::get`], to change it; clones it first if somebody else has it too.
+    /// Like [`Self::get`], but mutable. Clones the state first if it is shared.
     pub(crate) fn get_mut<S: 'static>(&mut self) -> Option<&mut S> {
         if Arc::get_mut(&mut self.0).is_none() {
             self.0 = self.0.fork();
@@ -81,7 +81,7 @@ impl fmt::Debug for Opaque {
     }
 }
 
-/// How the opaque state of a machine begins and is read; [`crate::OpaqueMachine`] makes it.
+/// How to create and deserialize a machine's opaque state. [`crate::OpaqueMachine`] provides it.
 #[derive(Clone, Copy, Debug)]
 pub struct OpaqueKind {
     pub(crate) begin: fn() -> Opaque,
@@ -95,18 +95,19 @@ impl OpaqueKind {
         self.canonical
     }
 
-    /// Puts the state that a machine begins with beside a tree.
+    /// Attaches the machine's initial state to `tree`.
     pub(crate) fn begin(&self, mut tree: Tree) -> Tree {
         tree.opaque = Some((self.begin)());
         tree
     }
 
-    /// Wakes the state of a tree that has it written; costs what reading it costs.
+    /// Deserializes the opaque state in `tree`, and returns a tree with the awake form. Costs the
+    /// machine's deserialization.
     ///
     /// # Errors
     ///
-    /// There is none, its blocks are not as they are written, or the machine cannot read it or does
-    /// not read all of it.
+    /// Fails if the tree has no serialized state, if its blocks are malformed, or if the machine
+    /// cannot read it or leaves bytes unread.
     pub fn wake(&self, tree: &Tree) -> io::Result<Tree> {
         let mut bytes = Bytes::of(tree)?;
         let opaque = (self.read)(&mut bytes)?;
@@ -124,7 +125,7 @@ impl OpaqueKind {
 }
 
 impl Tree {
-    /// Returns the tree as it is now; an opaque state is cloned at once and not at the next change.
+    /// Clones the tree. An opaque state is cloned now, instead of at its next change.
     #[must_use]
     pub(crate) fn fork(&self) -> Self {
         let mut fork = self.clone();
@@ -134,34 +135,35 @@ impl Tree {
         fork
     }
 
-    /// Returns the opaque state, if there is one that is not written.
+    /// Returns the opaque state, if it is in its in-memory form.
     pub(crate) fn opaque(&self) -> Option<&Opaque> {
         self.opaque.as_ref()
     }
 
-    /// Puts an opaque state in the place of the one that is there, which is returned.
+    /// Replaces the in-memory opaque state, and returns the previous one.
     pub(crate) fn set_opaque(&mut self, opaque: Option<Opaque>) -> Option<Opaque> {
         std::mem::replace(&mut self.opaque, opaque)
     }
 
-    /// Tells whether there is an opaque state that is not written.
+    /// Returns true if the tree has an opaque state in its in-memory form.
     pub fn is_awake(&self) -> bool {
         self.opaque.is_some()
     }
 
-    /// Tells whether there is an opaque state that is written.
+    /// Returns true if the tree has an opaque state in its serialized form.
     pub(crate) fn has_opaque(&self) -> bool {
         self.contains(&key(0))
     }
 
-    /// Returns the tree with its opaque state as items; O(1) if there is none to write.
+    /// Returns the tree with its opaque state serialized as items; O(1) if there is none to
+    /// serialize.
     ///
-    /// Whoever wants a digest, a section or a range needs this first. Costs what the machine takes
-    /// to write its state, and a hash of all of it.
+    /// Call this before computing a digest, a section or a range. Costs the machine's
+    /// serialization, and a hash of the result.
     ///
     /// # Errors
     ///
-    /// The machine cannot write its state.
+    /// The machine fails to serialize its state.
     pub fn written(&self) -> io::Result<Self> {
         let mut tree = self.clone();
         let Some(opaque) = tree.opaque.take() else {
@@ -177,7 +179,7 @@ impl Tree {
         Ok(blocks.tree)
     }
 
-    /// Returns a tree that has nothing but this one's opaque state, if that is awake.
+    /// Returns a tree without items that has this tree's in-memory opaque state, if any.
     #[must_use]
     pub fn only_opaque(&self) -> Self {
         let mut tree = Self::new(self.salt());
@@ -185,7 +187,7 @@ impl Tree {
         tree
     }
 
-    /// Returns the tree without its opaque state, whatever form that has.
+    /// Returns the tree without its opaque state, in either form.
     #[must_use]
     pub fn without_opaque(&self) -> Self {
         let mut tree = self.clone();
@@ -197,7 +199,7 @@ impl Tree {
     }
 }
 
-/// Makes blocks of bytes as they come.
+/// A writer that splits its input into blocks and inserts them into a tree.
 struct Blocks {
     tree: Tree,
     number: u32,
@@ -214,7 +216,8 @@ impl Blocks {
 
 impl io::Write for Blocks {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        // Not as soon as it is full: there must be no empty block behind the last one.
+        // A full block is stored only when more bytes follow, so that the last block is never
+        // empty.
         if self.block.len() == OPAQUE_BLOCK && !bytes.is_empty() {
             self.put()?;
             let next = self.number.checked_add(1);
@@ -237,7 +240,7 @@ struct Bytes<'a> {
 }
 
 impl<'a> Bytes<'a> {
-    /// Looks at the blocks of a tree, which must be as [`Blocks`] makes them.
+    /// Opens the blocks of a tree, after checking that [`Blocks`] could have written them.
     fn of(tree: &'a Tree) -> io::Result<Self> {
         let blocks = tree.prefix(&OPAQUE);
         let last = blocks.len().checked_sub(1);
@@ -261,7 +264,7 @@ impl<'a> Bytes<'a> {
         })
     }
 
-    /// Returns how many bytes nobody has read.
+    /// Returns the number of unread bytes.
     fn left(self) -> usize {
         self.rest.len() + self.blocks.map(<[u8]>::len).sum::<usize>()
     }

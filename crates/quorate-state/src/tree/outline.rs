@@ -1,20 +1,22 @@
-//! Outlines: the shape of a range, without its items.
+//! Outlines: the node hashes of a range, without its items, for delta transfer.
 //!
-//! A peer that lags has most of what it restores: its own state differs from the snapshot in what
-//! was written since. Equal content has one shape and one hash, so it needs to hear only the hashes
-//! of the nodes, level by level, to know which of them it has. Nodes that it does not have it looks
-//! into, and of the leaves that it does not have it asks for the items.
+//! A lagging peer already has most of the snapshot that it restores, because the two differ only in
+//! recent writes. Equal content has one shape and one hash, so the peer can tell from the node
+//! hashes, level by level, which nodes it has. It requests the outline of each missing inner node,
+//! and the items of each missing leaf.
 //!
 //! ```text
 //! chunk = 1 2 height part     (parts as in a chunk of items, without a leaf: each node of the last
 //!                             level that fits is sealed by itself)
-//!       | 1 3 height part     (the same of a node that was told of before)
+//!       | 1 3 height part     (the same, for a node that an earlier outline has proven)
 //! ```
 //!
-//! An outline proves itself as every chunk does, but for one of a node that another outline has
-//! told of: the hash of that one is known, so it begins there, with kind 3 and the node's height.
-//! *Alternative, rejected:* the peer that lags says what it has, and is sent the rest. It would say
-//! so to each provider, and none of them could tell the others' share.
+//! An outline carries a proof up to the root, like any chunk. The exception is the outline of a
+//! node whose hash an earlier outline has proven: it starts at that node, with kind 3 and the
+//! node's height.
+//!
+//! Rejected alternative: the lagging peer lists what it has, and is sent the rest. It would have to
+//! send the list to every provider, and no provider would know which share the others send.
 
 use bytes::Bytes;
 
@@ -26,7 +28,7 @@ use super::{
     node::{Child, Kind},
 };
 
-/// What kind of chunk an outline is, and one that begins with a node that is known.
+/// The chunk kinds of an outline from the root, and of one from an already proven node.
 pub(super) const OUTLINE: u8 = 2;
 pub(super) const OUTLINE_OF_NODE: u8 = 3;
 
@@ -42,12 +44,13 @@ pub(super) struct Sealed {
 }
 
 impl Tree {
-    /// Reads the outline of a range with its proof: `nodes` nodes at most, all of one level, but at
-    /// least those just below the one node that holds the range.
+    /// Reads the outline of a range with its proof. The outline lists at most `nodes` nodes of one
+    /// level, which is no higher than the children of the single node that holds the range.
     ///
-    /// Of a node that is `told`, its place in the tree is not proven again.
+    /// If `told` is true, the receiver already has the hash of the node with exactly this range, so
+    /// the proof starts at that node.
     ///
-    /// Costs O(log n + nodes) and hashes whatever is not remembered.
+    /// Costs O(log n + nodes), plus the hashes that are not cached.
     ///
     /// # Errors
     ///
@@ -107,8 +110,9 @@ impl Tree {
         Some(node)
     }
 
-    /// Returns the lowest level at which `nodes` nodes or fewer hold the range, and where that ends
-    /// if even the highest one that divides it has more.
+    /// Returns the lowest level at which at most `nodes` nodes cover the range, and the outline's
+    /// end. If even the highest level that divides the range has more nodes, the range is shortened
+    /// to fit.
     fn level_of(&self, start: u64, end: u64, nodes: usize) -> (u8, u64) {
         let mut height = self.root.node.height();
         let mut level: Vec<(u64, &Child)> = vec![(0, &self.root)];
@@ -125,7 +129,7 @@ impl Tree {
                     }
                     rank += child.count;
                 }
-                // What is beyond is looked at only to know that it is too much.
+                // Stop as soon as the level below is known to have too many nodes.
                 if below.len() > nodes && level.len() > 1 {
                     return (height, end);
                 }
@@ -142,7 +146,7 @@ impl Tree {
 
 struct Writer {
     out: Vec<u8>,
-    /// The height of the nodes that are told.
+    /// The height of the nodes that the outline lists.
     level: u8,
     start: u64,
     end: u64,
@@ -173,20 +177,20 @@ impl Writer {
     }
 }
 
-/// What an outline says to whoever has some of it.
+/// The result of comparing an outline with the local nodes, as ranges of ranks.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Outlined {
-    /// Ranks that are here: start included, end excluded.
+    /// The ranges that are available locally: start included, end excluded.
     pub here: Vec<(u64, u64)>,
-    /// Nodes that are not here, and may hold other nodes or items that are.
+    /// Missing nodes, some of whose descendants or items may be available locally.
     pub nodes: Vec<(u64, u64)>,
-    /// Leaves that are not here.
+    /// Missing leaves.
     pub leaves: Vec<(u64, u64)>,
 }
 
 impl Outlined {
-    /// Adds a range behind all others, and to the last one if it goes on there.
+    /// Appends a range to `list`, merging it with the last one if they are adjacent.
     pub(super) fn push(list: &mut Vec<(u64, u64)>, start: u64, end: u64) {
         match list.last_mut() {
             Some((_, last)) if *last == start => *last = end,

@@ -1,9 +1,9 @@
 //! A list of byte strings in one buffer: how nodes hold their items and separators.
 //!
-//! One allocation for a whole node's bytes instead of one per item: at most 2 bytes of overhead per
-//! usual item instead of 60, one `memcpy` to copy a node, and the buffer of a leaf is also its
-//! canonical encoding, so hashing and sending it need no encoding step. The price is that an insert
-//! moves the bytes behind it: about a kilobyte in a usual leaf.
+//! A node uses one allocation for all its bytes instead of one per item. A typical item thus has at
+//! most 2 bytes of overhead instead of 60, and one `memcpy` copies a node. A leaf's buffer is also
+//! its canonical encoding, so hashing and sending it need no encoding step. The price is that an
+//! insert moves the bytes after it, about a kilobyte in a typical leaf.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ pub(super) struct Packed {
     offsets: Offsets,
 }
 
-/// A node is copied to be changed: without room in the copy, the change would copy it once more.
+/// A node is only cloned to be modified, so the clone has spare capacity to avoid a second copy.
 impl Clone for Packed {
     fn clone(&self) -> Self {
         Self {
@@ -87,7 +87,7 @@ impl Packed {
         self.offsets.splice(at..at, Some(added));
     }
 
-    /// Puts the string made of `parts` in the place of the one at position `at`.
+    /// Replaces the string at position `at` with the concatenation of `parts`.
     pub(super) fn replace(&mut self, at: usize, parts: &[&[u8]]) {
         let added = self.write(self.offsets.span(at), parts);
         self.offsets.splice(at..at + 1, Some(added));
@@ -145,23 +145,23 @@ impl Packed {
     }
 }
 
-/// Gives back memory when less than half of it is in use: else what is left of a node that somebody
-/// made wide would keep the room of all of it.
+/// Shrinks a list that uses less than half of its capacity. Otherwise a node that was once very
+/// wide would keep all that memory.
 pub(super) fn trim<T>(list: &mut Vec<T>) {
     if list.capacity() > 2 * list.len() {
         list.shrink_to(list.len() + list.len() / 8);
     }
 }
 
-/// Copies a list, with room for a little more.
+/// Copies a list, with an eighth of spare capacity.
 pub(super) fn with_room<T: Copy>(list: &[T]) -> Vec<T> {
     let mut copy = Vec::with_capacity(list.len() + list.len() / 8 + 1);
     copy.extend_from_slice(list);
     copy
 }
 
-/// Makes room for `more`, by an eighth or a few at a time: a vector's own doubling would leave a
-/// third of all memory unused.
+/// Makes room for `more` elements, growing by an eighth and at least four. `Vec`'s own doubling
+/// would leave a third of all memory unused.
 pub(super) fn reserve<T>(list: &mut Vec<T>, more: usize) {
     if list.capacity() - list.len() < more {
         list.reserve_exact(more.max(list.len() / 8).max(4));

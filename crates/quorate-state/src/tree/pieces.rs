@@ -1,4 +1,4 @@
-//! The pieces of a large value or an oversize leaf, as they come.
+//! Collects the pieces of a large value or an oversize leaf as they arrive.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::limits;
 
-/// The pieces of something that has several.
+/// The pieces of one value or leaf that have been received so far.
 #[derive(Clone, Debug)]
 pub(super) struct Pieces {
     len: u64,
@@ -19,7 +19,7 @@ pub(super) struct Pieces {
 }
 
 impl Pieces {
-    /// `len` must be proven: it decides how much is allocated.
+    /// `len` must be verified, because it determines the size of the allocation.
     pub(super) fn new(len: u64) -> Self {
         let count = piece_count(len) as usize;
         Self {
@@ -29,9 +29,9 @@ impl Pieces {
         }
     }
 
-    /// Keeps a copy of the piece, so that it does not hold the frame it came in.
+    /// Stores a copy of the piece, so that the frame it arrived in can be freed.
     ///
-    /// Tells whether it is new.
+    /// Returns true if the piece is new.
     pub(super) fn keep(&mut self, number: u64, piece: &[u8]) -> bool {
         debug_assert_eq!(piece.len() as u64, piece_len(self.len, number));
         match self.kept.get_mut(number as usize) {
@@ -69,6 +69,7 @@ impl Pieces {
     }
 }
 
-// What a large value's hashes cost in its leaf pays for the list of its pieces here.
+// A slot is no larger than the piece's hash in the leaf, so the list allocates no more than the
+// bytes that were received.
 const _: () = assert!(size_of::<Option<Bytes>>() <= HASH_LEN);
 const _: () = assert!(size_of::<Hash>() == HASH_LEN);

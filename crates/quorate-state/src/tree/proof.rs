@@ -1,9 +1,8 @@
-//! Reading a chunk that somebody sent: what it holds, and whether it belongs to the digest.
+//! Parses untrusted chunks and verifies them against a digest.
 //!
-//! The bytes are walked twice. The first walk only hashes, keeps nothing but a bounded list of leaf
-//! hashes, and compares the result with the digest; the second runs over bytes that are then known
-//! to be what the providers hashed, and hands out the leaves. So bytes that prove nothing never
-//! make us allocate more than a fraction of what they brought.
+//! A chunk is walked twice. The first pass only hashes, keeps a bounded list of leaf hashes, and
+//! compares the result with the digest. The second pass runs over verified bytes and returns the
+//! leaves. An invalid chunk therefore causes allocations of only a fraction of its size.
 
 use std::ops::Range;
 
@@ -21,23 +20,22 @@ use super::{
 };
 use crate::limits;
 
-/// Why a chunk was not kept; nothing has changed, but see [`Rejected::NotCanonical`].
+/// Why a chunk was refused. Nothing has changed, except after [`Rejected::NotCanonical`].
 ///
-/// All but [`Rejected::NotWanted`] say that the sender is wrong or lies.
+/// Every variant except [`Rejected::NotWanted`] means that the sender is faulty or malicious.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Rejected {
     /// The bytes are not an encoded chunk.
     #[error("the chunk is malformed")]
     Malformed,
-    /// The bytes are a chunk of a version that we do not know.
+    /// The chunk has an unknown format version.
     #[error("the chunk has an unknown version")]
     Version,
     /// The chunk is well formed but not a part of the tree that is wanted.
     #[error("the chunk does not belong to the digest")]
     Digest,
-    /// What the digest stands for is not a tree that we could have built. Leaves of the chunk that
-    /// could be of one may have been kept.
+    /// The digest is not that of a canonical tree. Valid leaves of the chunk may have been kept.
     #[error("the tree with this digest is not canonical")]
     NotCanonical,
     /// The piece belongs to no value known so far.
@@ -46,7 +44,7 @@ pub enum Rejected {
 }
 
 impl Rejected {
-    /// Returns the reason as a text that lives for ever.
+    /// Returns the reason as a static string.
     pub fn reason(self) -> &'static str {
         match self {
             Self::Malformed => "the chunk is malformed",
@@ -58,7 +56,7 @@ impl Rejected {
     }
 }
 
-/// A leaf, or pieces of one, that a verified chunk brings.
+/// A leaf, or pieces of one, in a verified chunk.
 pub(super) struct Found<'a> {
     /// The rank of the leaf's first item.
     pub(super) rank: u64,
@@ -66,7 +64,7 @@ pub(super) struct Found<'a> {
     /// Bytes of keys and values.
     pub(super) bytes: u64,
     pub(super) hash: Hash,
-    /// Where it stands in the range, from its tag on.
+    /// The leaf's bytes within the input, including its tag.
     pub(super) span: Range<usize>,
     pub(super) body: FoundBody<'a>,
 }
@@ -80,14 +78,14 @@ pub(super) enum FoundBody<'a> {
         len: u64,
         /// The hashes of all its pieces.
         hashes: &'a [u8],
-        /// The number of the first piece brought.
+        /// The number of the first piece in the chunk.
         first: u64,
-        /// The pieces brought, one after the other.
+        /// The chunk's pieces, concatenated.
         data: &'a [u8],
     },
 }
 
-/// Verifies the range in `input` (without the two bytes that say so) and hands out its leaves.
+/// Verifies a range chunk and returns its leaves. `input` excludes the version and kind bytes.
 pub(super) fn verify<'a>(
     input: &'a [u8],
     digest: &Digest,
@@ -116,8 +114,8 @@ pub(super) fn verify<'a>(
     }
 }
 
-/// Verifies the outline in `input` (without the two bytes that say so), which begins at `rank` and
-/// `belongs` where its top says so, and hands out its nodes.
+/// Verifies an outline that starts at `rank`, and returns its nodes. `input` excludes the version
+/// and kind bytes. `belongs` checks the summary of the outline's top node.
 pub(super) fn verify_outline(
     input: &[u8],
     rank: u64,
@@ -136,7 +134,7 @@ pub(super) fn verify_outline(
     }
 }
 
-/// Returns digest and length of the tree that the range in `input` is a part of, whatever that is.
+/// Returns the digest and the length of the tree that the range in `input` claims to belong to.
 pub(super) fn summary_of(input: &[u8], salt: &Salt) -> Option<(Digest, u64)> {
     let mut walk = Walk::new(input, Pass::Hash(Vec::new()));
     let summary = walk.tree().ok()?;
@@ -144,18 +142,19 @@ pub(super) fn summary_of(input: &[u8], salt: &Salt) -> Option<(Digest, u64)> {
 }
 
 enum Pass<'a> {
-    /// Computes all hashes; those of the first leaves, as many as there is room for, are kept.
+    /// Computes all hashes, and caches as many leaf hashes as the vector's capacity allows.
     Hash(Vec<Hash>),
-    /// Takes the nodes that are sealed one by one.
+    /// Collects the nodes that are sealed individually.
     Outline(Vec<Sealed>),
-    /// Takes the leaves.
+    /// Collects the leaves.
     Collect {
         hashes: std::vec::IntoIter<Hash>,
         found: Vec<Found<'a>>,
     },
 }
 
-/// Leaves are adjacent: sealed parts lie before the first and after the last.
+/// The position relative to the chunk's leaves. The leaves must be adjacent, so sealed parts may
+/// only come before the first or after the last.
 #[derive(PartialEq)]
 enum Place {
     Before,
@@ -165,7 +164,7 @@ enum Place {
 
 struct Walk<'a> {
     reader: Reader<'a>,
-    /// How many bytes there are in all.
+    /// The length of the input.
     len: usize,
     /// Items passed so far.
     rank: u64,
@@ -228,8 +227,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Reads what stands for `count` children at `height`. The recursion is bounded: the height
-    /// falls or the count halves.
+    /// Reads the encoding of `count` children at `height`. The recursion is bounded, because each
+    /// step lowers the height or halves the count.
     fn parts(&mut self, count: u64, height: u8) -> Result<Summary, Rejected> {
         match self.reader.byte().ok_or(Rejected::Malformed)? {
             _ if count == 0 => Err(Rejected::Malformed),
@@ -352,7 +351,7 @@ impl<'a> Walk<'a> {
         Ok(Summary { count, bytes, hash })
     }
 
-    /// Reads what stands before a leaf's items: their number, their bytes, the encoding's length.
+    /// Reads a leaf's header: the item count, the byte count and the length of the encoding.
     fn leaf_head(&mut self) -> Result<(u64, u64, u64), Rejected> {
         if self.place == Place::After {
             return Err(Rejected::Malformed);

@@ -1,24 +1,26 @@
-//! Where nodes begin: the level of a key, from a keyed hash of the key alone.
+//! Node boundaries: a keyed hash of each key gives its level.
 //!
-//! A key of level `l` starts a new node at every height below `l`; the first key of the tree starts
-//! one everywhere, whatever its level. Nothing else decides a boundary: no neighbour, no size, no
-//! history. So equal content has one shape, and a change moves only the boundaries of its own key.
+//! A key of level `l` starts a new node at every height below `l`. The tree's first key starts a
+//! node at every height, whatever its level. Boundaries never depend on neighbours, sizes or the
+//! order of writes. Equal content therefore has one shape, and a write changes only the boundaries
+//! of its own key.
 //!
-//! The hash is keyed by a salt that a history fixes at its genesis, so that nobody can prepare keys
-//! that bend the trees of histories yet to come. Whoever writes to a running history can still look
-//! for keys of one level and make wide nodes; no key can make the tree deeper than [`MAX_HEIGHT`],
-//! which bounds every recursion.
+//! The hash is keyed with a salt that is fixed at a history's genesis, so nobody can precompute
+//! keys that unbalance the trees of future histories. A writer to a running history can still
+//! search for keys of one level and create wide nodes. But no key can make the tree deeper than
+//! [`MAX_HEIGHT`], which bounds every recursion.
 
-/// Items in a leaf, and children of an inner node, on average: one key in so many is a boundary.
+/// The mean number of items in a leaf, and of children in an inner node. One key in this many is a
+/// boundary.
 ///
-/// With items of some 100 bytes that makes leaves of 2 to 4 KiB: small enough to copy for one
-/// change after a snapshot, large enough that a node's own cost is small beside its items.
+/// Items of about 100 bytes give leaves of 2 to 4 KiB. That is small enough to copy for one write
+/// after a snapshot, and large enough to amortize a node's overhead.
 pub const MEAN_FANOUT: u64 = 24;
 
-/// The greatest height of a node, leaves being at height 0: what 64 bits of hash can express.
+/// The maximum height of a node, where leaves have height 0. A 64-bit hash gives no more levels.
 pub const MAX_HEIGHT: u8 = 13;
 
-/// A hash below the threshold `l - 1` has level `l` or more: each is a 24th of the one before.
+/// A hash below `THRESHOLDS[l - 1]` has level `l` or more. Each is a 24th of the previous one.
 const THRESHOLDS: [u64; MAX_HEIGHT as usize] = {
     let mut thresholds = [0; MAX_HEIGHT as usize];
     let mut threshold = u64::MAX;
@@ -33,9 +35,9 @@ const THRESHOLDS: [u64; MAX_HEIGHT as usize] = {
 
 const _: () = assert!(THRESHOLDS[MAX_HEIGHT as usize - 1] > 0);
 
-/// The key of the hash that makes a tree's boundaries; fixed for a whole history.
+/// The hash key that determines a tree's node boundaries. It is fixed for a whole history.
 ///
-/// It is no secret among peers: it is part of snapshots and covered by their digest.
+/// The salt is not secret among peers: snapshots include it, and their digest covers it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Salt(pub [u8; 32]);

@@ -1,21 +1,21 @@
-//! A tree cut into parts for a place that keeps them: each is known by its content alone.
+//! Splits a tree into content-addressed parts for storage, and rebuilds it from them.
 //!
-//! What peers hand each other proves that it belongs to a tree (see [`super::chunk`]), so it looks
-//! different as soon as anything else of the tree does. What is kept for long should not: a tree
-//! that has changed a little is to share almost all of it with the one before. So a tree is cut
-//! into *sections*, runs of neighbouring nodes of about a megabyte, and each has a key that follows
-//! from the hashes of its nodes. Those are remembered: whether a place has a section already is
-//! known without encoding it.
+//! A chunk (see [`super::chunk`]) includes a proof, so its bytes change whenever any other part of
+//! the tree does. That is unsuitable for storage, where a slightly changed tree should share almost
+//! all its parts with the previous one. So a tree is split into *sections*: runs of sibling nodes
+//! of about a megabyte. A section's key is derived from the cached hashes of its nodes, so a store
+//! can check whether it already has the section without encoding it.
 //!
-//! Boundaries follow the nodes', so a change moves at most those within the node above it.
+//! Section boundaries are node boundaries, so a write moves at most the boundaries within the
+//! parent node.
 //!
-//! All sections in order make one row of leaves: `varint(length) leaf`, and behind each leaf the
-//! pieces of its large values. A section that is longer than a part, for the sake of a large value
-//! or of a leaf that somebody made wide, is cut into several; whoever reads them need not know.
+//! The concatenated sections are a sequence of leaves, each encoded as `varint(length) leaf` and
+//! followed by the pieces of its large values. A large value or a very wide leaf can make a section
+//! longer than one part. Such a section is split into several parts, which a reader simply
+//! concatenates.
 //!
-//! *Alternative, rejected:* cutting the bytes where their own content says so, as backup tools do
-//! that know nothing of what they keep. Everything would have to be encoded to find out that
-//! nothing has changed.
+//! Rejected alternative: content-defined chunking of the bytes, as in generic backup tools. The
+//! whole tree would have to be encoded just to find that nothing has changed.
 
 use bytes::Bytes;
 use quorate_core::Digest;
@@ -33,36 +33,36 @@ use super::{
 };
 use crate::limits;
 
-/// What the parts are: whoever keeps them says so, and reads nothing else.
+/// The name of the parts' format. A store records it, and refuses to read any other format.
 pub const FORMAT: &str = "tree 1";
 
-/// A part of a tree, to be kept somewhere.
+/// One stored part of a tree.
 #[derive(Clone, Copy, Debug)]
 pub struct Section<'a> {
-    /// Neighbours of one height.
+    /// The section's sibling nodes.
     nodes: &'a [Child],
-    /// Which part of them it is.
+    /// The index of this part within the section.
     number: u64,
-    /// Bytes of a part, unless it is the last one.
+    /// The size of every part except the last.
     part: usize,
 }
 
 /// The parts of a tree, in order.
 #[derive(Clone, Debug)]
 pub struct Sections<'a> {
-    /// What is still to come, by height.
+    /// The remaining nodes at each height.
     path: Vec<&'a [Child]>,
-    /// The last part, of a section that is cut, and how many there are.
+    /// While a section is being split: the part returned last, and the number of parts.
     cut: Option<(Section<'a>, u64)>,
-    /// Bytes of keys and values in a section, unless it is a single leaf.
+    /// The most bytes of keys and values in a section, unless it is a single leaf.
     most: u64,
     part: usize,
 }
 
 impl Tree {
-    /// Cuts the tree into parts that can be kept apart; see [`mod@super::section`].
+    /// Splits the tree into parts that can be stored separately; see [`mod@super::section`].
     ///
-    /// Hashes what is not hashed yet, bit by bit.
+    /// Hashes that are not cached are computed lazily, one section at a time.
     pub fn sections(&self) -> Sections<'_> {
         self.sections_within(limits::SECTION_BYTES, limits::SECTION_PART)
     }
@@ -116,7 +116,7 @@ impl<'a> Iterator for Sections<'a> {
     }
 }
 
-/// How many of the next nodes go together; nothing if there is none.
+/// Returns how many of the leading `nodes` form the next section, or `None` if there are none.
 fn run(nodes: &[Child], most: u64) -> Option<usize> {
     let mut bytes = 0_u64;
     let fits = |child: &&Child| {
@@ -128,9 +128,9 @@ fn run(nodes: &[Child], most: u64) -> Option<usize> {
 }
 
 impl Section<'_> {
-    /// Returns what stands for the part: equal for equal content, in whatever tree.
+    /// Returns the part's key, which is equal for equal content in any tree.
     ///
-    /// Costs a hash of what was not hashed yet.
+    /// Costs the hashes that are not cached.
     pub fn key(&self) -> Hash {
         section_key(&fold(self.nodes), self.number)
     }
@@ -150,7 +150,7 @@ impl Section<'_> {
         out.into()
     }
 
-    /// The bytes of all parts that the nodes are cut into.
+    /// Returns the total size of all parts of the section.
     fn len_of_all(&self) -> u64 {
         let mut len = 0;
         self.each_slice(&mut |slice| {
@@ -160,7 +160,7 @@ impl Section<'_> {
         len
     }
 
-    /// Shows what the nodes are encoded as, in order, until that is enough.
+    /// Passes the section's encoding to `show`, slice by slice, until `show` returns false.
     fn each_slice(&self, show: &mut dyn FnMut(&[u8]) -> bool) {
         let mut path = vec![self.nodes];
         while let Some(nodes) = path.last_mut() {
@@ -185,28 +185,28 @@ fn show_leaf(leaf: &Leaf, show: &mut dyn FnMut(&[u8]) -> bool) -> bool {
     show(&head[..len]) && show(leaf.encoded()) && pieces.all(|piece| show(piece))
 }
 
-/// The parts do not make the tree that was meant.
+/// The parts do not form the expected tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the parts do not form a valid tree")]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct NotTheTree;
 
-/// Puts a tree together again from its parts.
+/// Rebuilds a tree from its parts.
 #[derive(Debug)]
 pub struct Rebuild {
     salt: Salt,
     spine: Spine,
-    /// What is left of the last part: the beginning of something.
+    /// The unparsed end of the last part: an incomplete leaf or piece.
     rest: Vec<u8>,
     open: Option<Open>,
     empty: bool,
 }
 
-/// A leaf of which large values are to come.
+/// A leaf that is waiting for its large values.
 #[derive(Debug)]
 struct Open {
     leaf: Leaf,
-    /// Which item's value comes next, and the pieces of it that are here.
+    /// The position of the item whose value is being read into `pieces`.
     at: usize,
     pieces: Vec<Bytes>,
     values: Vec<super::value::Pieces>,
@@ -224,12 +224,12 @@ impl Rebuild {
         }
     }
 
-    /// Takes the next part.
+    /// Adds the next part.
     ///
     /// # Errors
     ///
-    /// Refuses what cannot be a part of a tree; nothing can be made of the others then. What can be
-    /// but is not of the one that is meant shows at the end.
+    /// Refuses malformed input, after which the rebuild is unusable. A well-formed part of another
+    /// tree is only detected by [`Self::finish`].
     pub fn push(&mut self, part: &[u8]) -> Result<(), NotTheTree> {
         if self.rest.is_empty() {
             let taken = self.take(part)?;
@@ -244,11 +244,11 @@ impl Rebuild {
         Ok(())
     }
 
-    /// Returns the tree, if it has this digest. Costs a hash of all of it.
+    /// Returns the tree, if it has this digest. Costs a hash of the whole tree.
     ///
     /// # Errors
     ///
-    /// Refuses another tree, and one of which parts are missing.
+    /// Fails if the digest differs or parts are missing.
     pub fn finish(self, digest: Digest) -> Result<Tree, NotTheTree> {
         let whole = self.rest.is_empty() && self.open.is_none();
         let tree = if self.empty {
@@ -260,7 +260,7 @@ impl Rebuild {
         same.then_some(tree).ok_or(NotTheTree)
     }
 
-    /// Takes whatever is whole; returns how many bytes that was.
+    /// Parses all complete leaves and pieces in `input`. Returns the number of bytes consumed.
     fn take(&mut self, input: &[u8]) -> Result<usize, NotTheTree> {
         let mut reader = Reader::new(input);
         loop {
@@ -282,7 +282,7 @@ impl Rebuild {
         }
     }
 
-    /// Takes a leaf, if the input has all of it.
+    /// Parses a leaf. Returns false if the input ends first.
     fn take_leaf(&mut self, reader: &mut Reader<'_>) -> Result<bool, NotTheTree> {
         let Some(encoded) = reader.varint().and_then(|len| reader.take(len)) else {
             return Ok(false);
@@ -326,7 +326,7 @@ impl Open {
         }
     }
 
-    /// Takes the next piece, if the input has all of it.
+    /// Parses the next piece. Returns false if the input ends first.
     fn take_piece(&mut self, reader: &mut Reader<'_>) -> Result<bool, NotTheTree> {
         let entry = self.leaf.entry(self.at);
         let number = self.pieces.len() as u64;

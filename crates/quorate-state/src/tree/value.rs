@@ -13,7 +13,7 @@ use crate::limits;
 /// The pieces of a large value, shared by every tree that holds it.
 pub(super) type Pieces = Arc<[Bytes]>;
 
-/// A value that is no longer in the tree, or not yet.
+/// An owned value, independent of any tree.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Value(Owned);
 
@@ -28,7 +28,7 @@ impl Value {
         Self(Owned::Large(pieces))
     }
 
-    /// Returns the value's bytes; O(1) unless it was large, then it is put together.
+    /// Returns the value's bytes. O(1) for a small value; a large value's pieces are concatenated.
     pub fn into_bytes(self) -> Bytes {
         match self.0 {
             Owned::Inline(bytes) => bytes,
@@ -103,7 +103,7 @@ impl<'a> ValueRef<'a> {
         }
     }
 
-    /// Returns the value so that it outlives the tree; copies it unless it is large.
+    /// Returns an owned value. A small value is copied, and a large value's pieces are shared.
     pub fn to_value(&self) -> Value {
         match self.0 {
             Borrowed::Inline(bytes) => Value(Owned::Inline(Bytes::copy_from_slice(bytes))),
@@ -153,7 +153,7 @@ impl fmt::Debug for ValueRef<'_> {
     }
 }
 
-/// An item on its way into a leaf, in the three parts of its encoding.
+/// An item prepared for insertion into a leaf, as the three parts of its encoding.
 ///
 /// An item is `varint(key length) varint(value length * 2 + large) key body`, where the body is
 /// the value or, for a large one, the hashes of its pieces.
@@ -225,7 +225,7 @@ pub(super) fn piece_len(len: u64, number: u64) -> u64 {
     len.saturating_sub(start).min(limits::PIECE as u64)
 }
 
-/// The hash at position `number` of a list of hashes, if it has so many.
+/// Returns hash `number` of a concatenated list of hashes, if it exists.
 pub(super) fn nth_hash(hashes: &[u8], number: u64) -> Option<Hash> {
     let start = usize::try_from(number).ok()?.checked_mul(HASH_LEN)?;
     hashes

@@ -1,8 +1,8 @@
-//! What a tree keeps in memory that a newer one does not, counted in slices.
+//! Incrementally measures the memory that a tree does not share with a newer tree.
 //!
-//! A node is shared if the newer tree has the very same one where its first key leads; then so is
-//! all below it. *Alternative, rejected:* reference counts. They also count readers and digests
-//! under way, which are gone in a moment.
+//! A node and its subtree are shared if a lookup of its first key in the newer tree passes through
+//! the same allocation. Reference counts were rejected, because they also count short-lived readers
+//! and running digests.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::{
     node::{Child, Kind},
 };
 
-/// How far a tree is weighed.
+/// A measurement in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Weighing {
     left: Vec<Child>,
@@ -28,8 +28,8 @@ impl Weighing {
         }
     }
 
-    /// Looks for so many nodes in `newer`; once all are looked for, returns about how many bytes
-    /// those take that it does not have. Costs O(log n) for each node.
+    /// Looks up at most `nodes` nodes in `newer`, at O(log n) each. After the last node, returns
+    /// the approximate size of the nodes that `newer` does not share.
     pub(crate) fn advance(&mut self, newer: &Tree, nodes: usize) -> Option<u64> {
         for _ in 0..nodes {
             let Some(child) = self.left.pop() else { break };
@@ -42,7 +42,8 @@ impl Weighing {
                     self.left.extend(inner.children.iter().cloned());
                 }
                 Kind::Leaf(leaf) => {
-                    // A large value lies beside its leaf, and stays shared when that is copied.
+                    // A large value is stored outside its leaf, and stays shared when the leaf is
+                    // copied.
                     for (at, entry) in leaf.entries().enumerate().filter(|(_, it)| it.large) {
                         let here = leaf.value(at).pieces().map(|it| it.as_ptr());
                         let there = newer.get(entry.key);
@@ -56,7 +57,7 @@ impl Weighing {
     }
 }
 
-/// Tells whether a tree has this very node.
+/// Returns true if `tree` contains the same allocation as `child`.
 fn has(tree: &Tree, child: &Child) -> bool {
     let (key, mut node) = (child.edge(false).key(0), &tree.root.node);
     while !Arc::ptr_eq(node, &child.node) {

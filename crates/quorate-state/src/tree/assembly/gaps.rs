@@ -1,4 +1,4 @@
-//! What an assembly lacks, as parts to ask for.
+//! Lists the missing parts of an assembly, for fetch requests.
 
 use std::ops::Range;
 
@@ -37,7 +37,7 @@ impl Assembly {
         missing
     }
 
-    /// Splits a gap at the oversize leaves in it that are partly there.
+    /// Lists the parts of a gap, which is split at partly received oversize leaves.
     fn missing_items(&self, gap: Range<u64>, max: usize, missing: &mut Vec<Part>) {
         let mut next = gap.start;
         for (rank, oversize) in self.oversize.range(gap.clone()) {

@@ -1,12 +1,13 @@
-//! Serving a tree that is not whole yet.
+//! Relaying: serves ranges of a tree that is still being received.
 //!
-//! A chunk proves itself by the hashes of what lies beside it, and most of that is not here. So of
-//! each chunk that came its *skeleton* is kept: the chunk with one byte in the place of each leaf,
-//! about a kilobyte. A range within it is the skeleton with some leaves put back and all else
-//! sealed: byte for byte what the whole tree would have given.
+//! A chunk's proof consists of the hashes of the subtrees beside its range, most of which the
+//! assembly does not have. So the assembly keeps a *skeleton* of each received chunk: the chunk
+//! with each leaf replaced by one byte, about a kilobyte in all. To serve a range within that
+//! chunk, it puts the requested leaves back and seals the rest. The result is byte-identical to
+//! what the complete tree would return.
 //!
-//! *Alternative, rejected:* to keep the chunks and pass them on as they came. That takes twice the
-//! memory, and ignores how much was asked for.
+//! Rejected alternative: keeping the chunks and forwarding them unchanged. That doubles the memory,
+//! and ignores the requested size.
 
 use std::{ops::Range, sync::Arc};
 
@@ -32,7 +33,7 @@ pub(super) struct Skeleton {
 }
 
 impl Skeleton {
-    /// Takes the leaves that were `found` out of a range.
+    /// Builds the skeleton of the chunk `input`, whose leaves are `found`.
     pub(super) fn of(input: &[u8], found: &[Found<'_>], ranks: Range<u64>) -> Self {
         let (mut bytes, mut at) = (Vec::new(), 0);
         for Found { span, .. } in found {
@@ -47,8 +48,8 @@ impl Skeleton {
 }
 
 impl Assembly {
-    /// Reads a range as [`crate::tree::Tree::read_range`] does, up to the end of the chunk in which
-    /// its first item came; nothing if that came in none.
+    /// Reads a range like [`crate::tree::Tree::read_range`], up to the end of the received chunk
+    /// that holds its first item. Returns `None` if there is no such chunk.
     pub fn read_range(&self, want: &Want) -> Option<Chunk> {
         let skeleton = self.skeleton_at(want.start)?;
         let after = |(rank, _, leaf): &(u64, &Child, &Leaf)| self.leaf_at(rank + leaf.len() as u64);
@@ -66,7 +67,7 @@ impl Assembly {
         Some(relay.writer.finish())
     }
 
-    /// Reads a piece as [`crate::tree::Tree::read_piece`] does, if it has come.
+    /// Reads a piece like [`crate::tree::Tree::read_piece`], if it has been received.
     pub fn read_piece(&self, rank: u64, piece: u64) -> Option<Bytes> {
         Some(piece_chunk(
             rank,
@@ -75,7 +76,7 @@ impl Assembly {
         ))
     }
 
-    /// Keeps the skeleton of a chunk that brought something, in the place of those within it.
+    /// Stores the skeleton of a chunk with new content, and drops the skeletons that it covers.
     pub(super) fn keep_skeleton(&mut self, new: Skeleton) {
         while let Some((start, old)) = self.skeletons.range(new.ranks.clone()).next()
             && old.ranks.end <= new.ranks.end
@@ -86,13 +87,14 @@ impl Assembly {
         self.skeletons.insert(new.ranks.start, new);
     }
 
-    /// None lies within another, so the last one that begins before a rank reaches furthest.
+    /// Returns the skeleton that covers `rank`. No skeleton contains another, so the last one that
+    /// starts at or before `rank` reaches furthest.
     fn skeleton_at(&self, rank: u64) -> Option<&Skeleton> {
         let (_, skeleton) = self.skeletons.range(..=rank).next_back()?;
         skeleton.ranks.contains(&rank).then_some(skeleton)
     }
 
-    /// Returns the leaf that holds a rank, and where it begins.
+    /// Returns the leaf that holds `rank`, with the rank of its first item.
     fn leaf_at(&self, rank: u64) -> Option<(u64, &Child, &Leaf)> {
         let (first, node) = self.nodes.range(..=rank).next_back()?;
         let (within, child, leaf) = Leaves::at(node, rank - first).next()?;
@@ -100,7 +102,7 @@ impl Assembly {
     }
 }
 
-/// Makes a chunk of a skeleton.
+/// Builds a chunk from a skeleton.
 struct Relay<'a> {
     assembly: &'a Assembly,
     reader: Reader<'a>,
@@ -108,8 +110,8 @@ struct Relay<'a> {
 }
 
 impl Relay<'_> {
-    /// Copies what stands for `count` children at `height` from `rank` on, or seals it. The
-    /// recursion is that of the walk which has verified it.
+    /// Copies or seals the encoding of `count` children at `height`, starting at `rank`. The
+    /// recursion is bounded, because it repeats the walk that verified the chunk.
     fn parts(&mut self, count: u64, height: u8, rank: u64) -> Option<Summary> {
         let begin = self.writer.out.len();
         let summary = match self.reader.byte()? {

@@ -1,4 +1,4 @@
-//! Who chooses keys by their levels, or makes all values equal, bends neither content nor memory.
+//! Adversarial key levels and all-equal values neither corrupt a tree nor inflate its memory.
 
 use quorate_core::{Cursor, Index, Term};
 
@@ -40,8 +40,8 @@ fn keys_of_one_level_make_a_tree_that_can_be_fetched() {
     }
 }
 
-/// What stayed of a wide node that was cut near its front kept the room of all of it, and so with
-/// each further cut: memory grew with the square of the items.
+/// A wide node that is split near its front must release its spare capacity. Otherwise
+/// repeated splits make memory quadratic in the number of items.
 #[test]
 fn a_wide_node_that_is_cut_again_and_again_gives_its_room_back() {
     let large = vec![0; limits::INLINE_VALUE as usize + 1];

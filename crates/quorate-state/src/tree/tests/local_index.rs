@@ -1,4 +1,4 @@
-//! What is here of a snapshot is not fetched, wherever it came from.
+//! A restore does not fetch nodes that exist locally, wherever they came from.
 
 use proptest::{prelude::*, sample::Index};
 use quorate_core::Part;
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::tree::{Assembly, LocalNodeIndex};
 
-/// Looks into a tree as far as it differs from the local nodes; returns the bytes that took.
+/// Descends by outlines into the nodes that differ. Returns the bytes that were read.
 fn look(
     assembly: &mut Assembly,
     tree: &Tree,
@@ -74,7 +74,7 @@ fn what_came_of_a_snapshot_need_not_be_fetched_for_the_next() {
             .offer(&read(&old, &part, 40, 10_000).unwrap())
             .unwrap();
     }
-    // The next large value is there but for its last piece.
+    // The next large value lacks only its last piece.
     let values = |begun: &Assembly| begun.missing(usize::MAX).into_iter();
     let pieces: Vec<Part> = values(&begun)
         .filter(|part| matches!(part, Part::Piece { .. }))

@@ -1,4 +1,4 @@
-//! Whatever happens to a tree, it is the tree of what it holds.
+//! After any sequence of operations, a tree equals the canonical tree of its content.
 
 use proptest::{prelude::*, sample::Index};
 
@@ -66,7 +66,7 @@ proptest! {
                 }
                 Op::RemoveAt(_) => {}
                 Op::Clone => {
-                    // Digests of some in between: remembered hashes must not outlive a change.
+                    // Hash some intermediate trees: a change must invalidate cached hashes.
                     if kept.len().is_multiple_of(2) {
                         tree.digest();
                     }
@@ -165,14 +165,14 @@ proptest! {
         before.digest();
         let mut after = before.clone();
         after.insert(key.get(keys()).as_slice(), &[value]).unwrap();
-        // At most the way to the leaf, and on a split as many nodes again.
+        // A write copies at most the path to the leaf, and a split as many nodes again.
         let height = before.root.node.height().max(after.root.node.height());
         let fresh = nodes(&after).difference(&nodes(&before)).count();
         prop_assert!(fresh <= 2 * (usize::from(height) + 1), "{fresh} at height {height}");
         prop_assert_eq!(after.unshared().0, fresh as u64);
         // The next digest hashes these nodes and no others.
         prop_assert_eq!(unhashed(&after.root), fresh);
-        // Nothing to remove touches nothing.
+        // Removing an absent key copies no node.
         let mut same = before.clone();
         prop_assert!(same.remove(b"absent").is_none());
         prop_assert_eq!(nodes(&same), nodes(&before));
@@ -287,7 +287,7 @@ fn large_values_come_back_and_leave() {
     };
     let mut model = Model::new();
     for round in 0..3_u8 {
-        // In an order that puts new large values before, between and behind those that are there.
+        // This order inserts large values before, between and after existing ones.
         let mut keys = inner_keys(30);
         keys.sort_by_key(|key| key[3] % 7);
         for (at, key) in keys.into_iter().enumerate() {

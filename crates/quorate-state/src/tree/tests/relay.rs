@@ -1,4 +1,4 @@
-//! What has come of a tree is served as the whole tree serves it.
+//! A partial assembly serves the same chunks as the complete tree.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The shape and the digest once more, from the definition and as plainly as possible.
+//! A naive reference implementation of the tree's shape and digest.
 
 use super::*;
 use crate::tree::{

@@ -1,4 +1,4 @@
-//! Moving a tree in parts: any parts, any order, nothing that does not belong.
+//! Transfer of a tree in arbitrary parts and order, and refusal of foreign chunks.
 
 use bytes::Bytes;
 use proptest::{prelude::*, sample::Index};
@@ -30,7 +30,7 @@ pub(super) fn mixed() -> Model {
     for (at, key) in values.into_iter().enumerate() {
         model.insert(key, pattern(40_000 + at * 150_000));
     }
-    // Behind everything else, one leaf of some 900 KiB with a large value in it.
+    // The last leaf has about 900 KiB and includes a large value.
     for (at, key) in inner_keys(40).into_iter().enumerate() {
         let key = [&[0xff, 0xff, 0xff, 0xff][..], &key].concat();
         if SALT.level(&key) == 0 {
@@ -431,7 +431,7 @@ fn leaves_that_no_tree_would_have_are_refused() {
 #[test]
 fn a_chunk_with_a_gap_is_refused() {
     // Three leaves under one node: the middle one sealed, its neighbours whole. The digest is
-    // right, but whoever reads the ranks would believe that all three came.
+    // correct, but the chunk's ranks would suggest that all three were sent.
     let boundaries = keys().iter().filter(|key| SALT.level(key) == 1).take(3);
     let model: Model = boundaries.map(|key| (key.clone(), vec![7])).collect();
     let tree = build(&model);
@@ -471,7 +471,7 @@ fn a_chunk_with_a_gap_is_refused() {
 
 #[test]
 fn the_deepest_nesting_that_can_be_said_is_refused_in_peace() {
-    // Every node claims as many children as a number can say, so that each halving nests once more.
+    // Every node claims the maximum number of children, so that each halving nests once more.
     let mut deep = vec![1, 0, 13];
     for _ in 0..13 {
         deep.push(3);
