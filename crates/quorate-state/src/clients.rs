@@ -1,50 +1,50 @@
-//! The client table: which named commands were applied, and what they answered.
+//! The client table: deduplicates commands that have an idempotency key, and stores their outcomes.
 //!
-//! A client that hears nothing of a write must be able to send it again, through any peer, without
-//! having it applied twice. So a client registers by an entry of the log, whose index is its id,
-//! and gives its commands numbers; the table remembers, in the tree and so in every snapshot, which
-//! numbers were applied and what each answered. It decides where entries are applied, and nowhere
-//! else: every peer refuses and repeats the same, at the same index.
+//! A client that gets no reply to a write must be able to resend it, through any peer, without it
+//! being applied twice. A client therefore registers with a log entry, whose index becomes its id,
+//! and gives each command a sequence number. The table records which numbers were applied, and
+//! their outcomes. It is part of the tree, and so of every snapshot. Duplicates are detected only
+//! when an entry is applied, so every peer makes the same decision at the same index.
 //!
-//! What an entry of a named command comes to, by the first line that fits:
+//! The first matching row decides the result of a command with an idempotency key:
 //!
-//! | the client ... | outcome |
+//! | Case | Result |
 //! |---|---|
-//! | is not in the table, or was idle for too long | expired |
-//! | has said that it would not repeat this number (it is below the lowest open one) | dropped |
-//! | had this number applied, its outcome is remembered | repeated: cursor and outcome of then |
-//! | had this number applied, its outcome is remembered no more | dropped |
-//! | uses a number too far above its lowest open one, or the table is full | full |
-//! | none of these | the command is applied; its number and outcome are remembered |
+//! | The client is not in the table, or has been idle for too long. | expired |
+//! | The number is below the client's lowest open number. | dropped |
+//! | The number was applied, and its outcome is stored. | repeated: the first cursor and outcome |
+//! | The number was applied, but its outcome is not stored. | dropped |
+//! | The number is too far above the lowest open one, or the table is full. | full |
+//! | Otherwise | applied; the number and the outcome are stored |
 //!
-//! *Open numbers.* Each command says which is the lowest number that its client may still repeat.
-//! All below is forgotten at once; it only ever grows. Numbers come in any order above it, so a
-//! client may have many commands under way. A number that was applied is remembered as long as it
-//! is open, even if its outcome had to be dropped: "applied, answer gone" must never look like "not
-//! seen". That is why numbers are limited by refusing new ones, and outcomes by dropping the oldest
-//! by position in the log: of the client that goes beyond its own share, or of all.
+//! *Open numbers.* Each command carries the lowest number that its client may still retry. That
+//! bound only grows, and everything below it is forgotten at once. Numbers above it may arrive in
+//! any order, so a client can have many commands in flight. An applied number is remembered while
+//! it is open, even if its outcome was evicted, because it must never look like a new number. The
+//! two limits are therefore enforced differently. Too many numbers cause new commands to be
+//! refused. Too many outcome bytes cause the oldest outcomes in log order to be evicted: the
+//! client's own if it exceeds its share, and otherwise those of any client.
 //!
-//! *Time.* A client expires when it was not used for a number of entries and for a time, both:
-//! entries alone pass within a second on a busy group, time alone passes on one that stands still.
-//! The time is the leader's, or peers would disagree; the leader stamps registrations and named
-//! commands. But clocks differ and jump, and two leaders' clocks have nothing to do with each
-//! other. So the table has a clock of its own, which only adds up what passes *between two stamps
-//! of one term*, that is of one leader's clock, and never more than [`ClientLimits::step`] for one
-//! entry. It never goes back; a leader whose clock is a year ahead adds nothing by that, nor does
-//! one a year behind stop it; a clock that jumps adds one step. Whoever was used lately therefore
-//! never expires by a wrong clock. The price: a clock that stands while nobody is stamped makes
-//! clients live longer. The alternative, the highest stamp seen, expires everybody at once behind a
-//! clock that is ahead, and nobody for as long as the next one is behind.
+//! *Time.* A client expires once it has been idle for both a number of entries and a duration.
+//! Neither suffices alone: a busy group applies those entries within a second, and time also passes
+//! while a group is stalled. All peers must use the same time, so the leader timestamps
+//! registrations and keyed commands. But clocks jump, and two leaders' clocks are unrelated. The
+//! table therefore has its own monotonic clock. It adds up only the time *between two timestamps of
+//! one term*, which come from one leader, and at most [`ClientLimits::step`] per entry. A leader
+//! whose clock is a year ahead or behind has no effect, and a jump adds only one step. So a wrong
+//! clock never expires a recently used client. The price is that clients live longer when no
+//! timestamped entries advance the clock. The alternative was to use the highest timestamp seen. A
+//! fast clock would then expire all clients at once, and none would expire until later leaders'
+//! clocks had caught up.
 //!
-//! *Expired* is a matter of numbers, not of when somebody looks: an idle client is refused though
-//! its items are still there. They are removed a few at a time by the entries that follow.
+//! *Expiry* depends only on the index and the clock, and not on when cleanup runs. An expired
+//! client is refused even while its items still exist. Later entries remove them, a few at a time.
 //!
-//! A full table refuses registrations rather than forgetting who is idle least long: what a client
-//! is promised (to be known as long as it is not idle) must not depend on how many others there
-//! are.
+//! A full table refuses registrations instead of evicting a live client. The guarantee that a
+//! client stays registered while it is active must not depend on the number of other clients.
 //!
-//! A command costs a few changes of small items, O(log n) each; nothing that grows with the number
-//! of commands of its client is ever encoded again.
+//! A command changes a few small items, at O(log n) each. It never re-encodes anything that grows
+//! with the number of its client's commands.
 
 pub(crate) mod items;
 #[cfg(test)]
@@ -62,21 +62,21 @@ use crate::{limits, tree::Tree};
 
 /// The limits of the client table.
 ///
-/// They decide what is applied: all peers of a group must have the same. Applications do not
-/// choose them; simulations make them small.
+/// The limits affect apply results, so all peers of a group must use the same values. Applications
+/// do not choose them; only simulations lower them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct ClientLimits {
-    /// Clients in the table; beyond, registrations are refused.
+    /// The most clients in the table. Further registrations are refused.
     pub clients: u64,
-    /// How many numbers from its lowest open one on a client may use.
+    /// How many numbers a client may use, counted from its lowest open number.
     pub window: u64,
-    /// Applied numbers that are remembered, of all clients; beyond, commands are refused.
+    /// The most applied numbers stored for all clients together. Further commands are refused.
     pub numbers: u64,
-    /// Bytes of remembered outcomes of all clients; beyond, the oldest are dropped.
+    /// The most bytes of outcomes stored for all clients together. The oldest are evicted first.
     pub bytes: u64,
-    /// Bytes of remembered outcomes of one client; beyond, its oldest are dropped.
+    /// The most bytes of outcomes stored for one client. Its oldest are evicted first.
     pub client_bytes: u64,
     /// A client expires when it was not used for this many entries ...
     pub idle_entries: u64,
@@ -84,7 +84,7 @@ pub struct ClientLimits {
     pub idle_time: u64,
     /// How far one entry moves the table's clock at most, in milliseconds.
     pub step: u64,
-    /// Numbers and clients that one entry removes at most, of those that have expired.
+    /// The most numbers and records of expired clients that one entry removes.
     pub sweep: u64,
 }
 
@@ -104,12 +104,12 @@ impl Default for ClientLimits {
     }
 }
 
-/// What a named command is to do.
+/// The table's decision about a command with an idempotency key.
 #[derive(Debug)]
 pub(crate) enum Admission {
-    /// It is to be applied, and its outcome to be remembered.
+    /// Apply the command, and store its outcome.
     Apply(Admitted),
-    /// It changes nothing.
+    /// Do not apply the command, and return this result.
     Refused(Applied),
 }
 
@@ -143,9 +143,9 @@ impl ClientLimits {
         }
     }
 
-    /// Says what the command `name` of the entry at `cursor` is to do.
+    /// Decides whether to apply the command with key `name`, in the entry at `cursor`.
     ///
-    /// If it is to be applied, [`ClientLimits::remember`] must follow.
+    /// If the command is applied, the caller must then call [`ClientLimits::remember`].
     pub(crate) fn admit(
         &self,
         table: &mut WriteBehind,
@@ -189,7 +189,7 @@ impl ClientLimits {
         }
     }
 
-    /// Remembers that the command `name` was applied at `cursor`, and what it answered.
+    /// Records that the command with key `name` was applied at `cursor`, with its outcome.
     pub(crate) fn remember(
         &self,
         table: &mut WriteBehind,
@@ -253,7 +253,7 @@ impl ClientLimits {
         }
     }
 
-    /// Says what is known of the command `name` as of `applied`, changing nothing.
+    /// Looks up the command with key `name` as of index `applied`, without changing the table.
     pub(crate) fn recall(
         &self,
         table: &WriteBehind,
@@ -261,7 +261,7 @@ impl ClientLimits {
         name: ClientSequence,
     ) -> Recalled {
         if name.client > applied {
-            // Registered after this state.
+            // The client's registration has not been applied here yet.
             return Recalled::NotSeen;
         }
         let clock = table.totals().clock;
@@ -271,12 +271,12 @@ impl ClientLimits {
         }
     }
 
-    /// Moves the clock and removes some of those that are idle for too long.
+    /// Advances the table's clock, and removes some items of expired clients.
     fn begin(&self, table: &mut WriteBehind, cursor: Cursor, at: Wall) -> Totals {
         table.write_if_many();
         let mut totals = table.totals();
         totals.tick(cursor.term, at, self.step);
-        // Before so many entries nobody can be idle for that many.
+        // No client can expire while the log is shorter than `idle_entries`.
         let old_enough = cursor.index.0 >= self.idle_entries;
         // A later use has a higher index and no lower clock, so its client cannot expire earlier.
         let is_idle = |record: Record| self.is_idle(&record, cursor.index, totals.clock);
@@ -313,7 +313,7 @@ impl ClientLimits {
     }
 }
 
-/// Says what is known of a command of a client that is in the table.
+/// Looks up a command of a registered client.
 fn find(table: &WriteBehind, record: &Record, name: ClientSequence) -> Recalled {
     if name.sequence < record.open {
         return Recalled::Dropped;

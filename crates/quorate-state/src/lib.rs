@@ -1,15 +1,15 @@
-//! State machines, the canonical tree and typed collections of Quorate.
+//! Quorate's state machines, canonical Merkle tree and typed collections.
 //!
-//! The core orders commands; what they do happens here. All state of a group is one [`tree::Tree`]:
-//! a snapshot is a clone, a digest is its root hash, and a peer that lags behind fetches ranges of
-//! it from whoever has them.
+//! The core orders commands, and this crate applies them. A group's whole state is one
+//! [`tree::Tree`]: a snapshot is a clone, a digest is the root hash, and a lagging peer fetches
+//! ranges from any peer that has them.
 //!
-//! Read in this order: [`tree`] (the structure under everything), [`tree::chunk`] and
-//! [`tree::assembly`] (moving it between peers), [`space`] (who owns which keys), [`machine`] (what
-//! commands may do, in bytes), [`typed`], [`table`] and [`sequence`] (machines as applications
-//! write them), [`opaque`] (those whose state is no set of items), [`collections`] (the machine
-//! most groups run), [`replica`] (executes the core's operations), [`host`] (queues them and asks
-//! for I/O), [`value`] (how values are encoded), [`new_history`] (disaster recovery).
+//! Read in this order: [`tree`] (the data structure), [`tree::chunk`] and [`tree::assembly`]
+//! (transfer between peers), [`space`] (the key layout), [`machine`] (the byte-level state
+//! machine), [`typed`], [`table`] and [`sequence`] (the typed API for applications), [`opaque`]
+//! (states outside the tree), [`collections`] (the machine that most groups run), [`replica`]
+//! (executes the core's operations), [`host`] (queues them and asks for I/O), [`value`] (how values
+//! are encoded), [`new_history`] (disaster recovery).
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Every limit of the state, with the reason for its number.
+//! The limits of this crate, each with the reason for its value.
 
 use std::time::Duration;
 
@@ -6,44 +6,45 @@ use std::time::Duration;
 /// cause is a full disk, which does not clear within milliseconds.
 pub const CHECKPOINT_RETRY: Duration = Duration::from_secs(1);
 
-/// Bytes of a key: longer ones belong into the value, since separators repeat them in inner nodes.
+/// Bytes of a key. Inner nodes repeat keys as separators, so longer data belongs in the value.
 pub const KEY: usize = 8 << 10;
 
-/// Bytes of a value: four times the largest command, so that no command meets it.
+/// Bytes of a value: four times the largest command, so that no command reaches the limit.
 pub const VALUE: u64 = 64 << 20;
 
-/// Bytes of a value kept inside its leaf. Larger ones are kept beside it in pieces, so that a leaf
-/// stays small enough to copy and to hash for one changed item.
+/// Bytes of a value that is stored inside its leaf. Larger values are stored outside it in pieces,
+/// so that a leaf stays cheap to copy and to hash when one item changes.
 pub const INLINE_VALUE: u64 = 32 << 10;
 
-/// Bytes of a piece, of a large value or of an oversize leaf: what one answer always has room for,
-/// and what takes well below a millisecond to hash.
+/// Bytes of a piece of a large value or an oversize leaf. A piece always fits into one reply, and
+/// takes well under a millisecond to hash.
 pub const PIECE: usize = quorate_core::limits::PIECE as usize;
 
-/// Bytes of a block of an opaque state: as many as one answer brings.
+/// Bytes of a block of an opaque state: one piece, so that it fits into one reply.
 pub const OPAQUE_BLOCK: usize = PIECE;
 
-/// Bytes of encoded items joined into one chunk at most, whatever a fetch asks for.
+/// The most bytes of encoded items in one chunk, whatever size a fetch asks for.
 pub const CHUNK_BYTES: u64 = quorate_core::limits::FETCH_BYTES;
 
 /// Items or children of a node that travels as a sketch. One node in a billion is wider by chance.
 pub(crate) const SKETCH_ELEMENTS: usize = 512;
 
-/// Bytes of a sketch: what its request allows.
+/// Bytes of a sketch: the limit that its request states.
 pub(crate) const SKETCH_BYTES: usize = quorate_core::limits::SKETCH_BYTES as usize;
 
-/// Bytes of keys and values in a section: what one changed item has written anew in a place that
-/// keeps the tree, against the number of files that a state has there.
+/// Bytes of keys and values in a section. It trades the bytes that a checkpoint rewrites for one
+/// changed item against the number of files per checkpoint.
 pub const SECTION_BYTES: u64 = 1 << 20;
 
-/// Bytes of one part of a section: more only if it is cut for the sake of a large value.
+/// Bytes of one part of a section. A section that is longer, usually because of a large value, is
+/// split into several parts.
 pub const SECTION_PART: usize = 4 << 20;
 
 /// Bytes of a collection's name: it is repeated in every key of the collection.
 pub const NAME: usize = 128;
 
-/// Operations in one transaction: decoded they are a list of a few hundred kilobytes, whatever a
-/// hostile command says.
+/// Operations in one transaction. This bounds the decoded list to a few hundred kilobytes, even for
+/// a hostile command.
 pub const TRANSACTION: usize = 4_096;
 
 // The next six limits decide what is applied, so changing one needs a new machine version.
@@ -88,13 +89,13 @@ pub const UNDO_ITEMS: usize = 128;
 /// stack. The limit decides which rows decode, so all peers must use the same.
 pub const CBOR_DEPTH: usize = 128;
 
-/// Bytes hashed in one slice of a snapshot's digest: some hundred microseconds.
+/// Bytes hashed in one slice of a snapshot's digest: a few hundred microseconds.
 pub const HASH_SLICE: usize = 256 << 10;
 
-/// Nodes freed in one slice: some hundred microseconds.
+/// Nodes freed in one slice: a few hundred microseconds.
 pub const SWEEP_SLICE: usize = 256;
 
-/// Nodes of a snapshot that are looked for in the state in one slice: some hundred microseconds.
+/// Nodes checked in one slice, when measuring a snapshot's memory: a few hundred microseconds.
 pub const WEIGH_SLICE: usize = 256;
 
 // The next four limits decide what is applied, so they change only with the machine's version.
@@ -127,55 +128,55 @@ pub const TICK_TOLERANCE: Duration = Duration::from_millis(100);
 /// The time after which the leader proposes an uncommitted tick again.
 pub const TICK_RESEND: Duration = Duration::from_millis(500);
 
-// The limits of a sequence's pages decide what is written: with others, digests would differ.
+// The page limits determine a sequence's stored bytes, so other values would change digests.
 
-/// Lines of a page at most: some 250 bytes to write anew, and four heights for a million items.
+/// The most entries in a page of a sequence. A page is then about 250 bytes to rewrite, and a
+/// million items need four levels.
 pub const SEQUENCE_PAGE: usize = 64;
 
-/// Lines of a page below the top at least: well below half, so that inserts and removals in turns
-/// do not divide and join it each time.
+/// The fewest entries in a page other than the root. It is well below half, so that alternating
+/// inserts and removals do not split and merge the page each time.
 pub const SEQUENCE_PAGE_LEAST: usize = SEQUENCE_PAGE / 4;
 
-/// The height of a page: below a higher one would be more items than can be counted.
+/// The maximum height of a page. A higher page would hold more items than a `u64` can count.
 pub const SEQUENCE_HEIGHT: u8 = 15;
 
-// The limits of the client table decide what is applied, on every peer alike: a peer with other
-// numbers would diverge. To change one is to change what the log means.
+// The limits of the client table decide what is applied, so a peer with other values would diverge.
+// Changing one changes the meaning of existing logs.
 
-/// Clients in the client table: some 8 MB of state if all are there, and more programs than talk to
-/// one group.
+/// Clients in the client table: about 8 MB of state when full, and more than one group should have.
 pub const CLIENTS: u64 = 65_536;
 
-/// How far above its lowest open number a client may go: what a client that sends without waiting
-/// has under way at a hundred thousand commands a second.
+/// How far above its lowest open number a client may go. This covers the commands that a pipelining
+/// client has in flight at 100,000 per second.
 pub const CLIENT_WINDOW: u64 = 4_096;
 
-/// Applied numbers remembered of all clients: 64 clients with their windows full, or all clients
-/// with four each; some 30 MB of state.
+/// Applied numbers stored for all clients: 64 clients with full windows, or all clients with four
+/// each. That is about 30 MB of state.
 pub const CLIENT_NUMBERS: u64 = 262_144;
 
-/// Bytes of remembered outcomes of all clients: those of 16 clients that take all of their share;
-/// not more, since every snapshot carries them.
+/// Bytes of stored outcomes of all clients: the full shares of 16 clients. The limit is low because
+/// every snapshot includes the outcomes.
 pub const OUTCOME_BYTES: u64 = 16 << 20;
 
-/// Bytes of remembered outcomes of one client: no less than a command's, so that what an exchange
-/// of a largest value found can be repeated.
+/// Bytes of stored outcomes of one client. This is at least the size of a command, so that a
+/// retried exchange of the largest value can still return the previous value.
 pub const CLIENT_OUTCOME_BYTES: u64 = 1 << 20;
 
-/// Entries for which a client must not have been used before it expires: on a busy group they pass
-/// within a second and time decides; on one that stands still, time alone expires nobody.
+/// Entries for which a client must be idle before it expires. A busy group applies them within a
+/// second, so [`CLIENT_IDLE_TIME`] decides there. In a stalled group, time alone expires no client.
 pub const CLIENT_IDLE_ENTRIES: u64 = 10_000;
 
-/// Milliseconds for which a client must not have been used before it expires: longer than any
-/// program tries one write again by itself.
+/// Milliseconds for which a client must be idle before it expires. This is longer than any program
+/// automatically retries one write.
 pub const CLIENT_IDLE_TIME: u64 = 15 * 60 * 1_000;
 
-/// Milliseconds by which one entry moves the clock of the client table at most: a clock that jumps
-/// costs nobody more than a fifteenth of its time.
+/// The most milliseconds by which one entry advances the client table's clock. A clock jump thus
+/// costs a client at most a fifteenth of its idle time.
 pub const CLIENT_CLOCK_STEP: u64 = 60 * 1_000;
 
-/// Numbers and clients, of those that have expired, that one entry removes at most: well below a
-/// millisecond, and more than one entry adds.
+/// The most numbers and records of expired clients that one entry removes. That takes well under a
+/// millisecond, and is more than one entry adds.
 pub const CLIENT_SWEEP: u64 = 64;
 
 /// Clients and commands in the client table's cache before it is flushed: one client with a full

@@ -1,16 +1,16 @@
-//! Machines whose state is no set of items: they keep a structure of their own, in memory.
+//! State machines whose state is their own in-memory structure instead of items in the tree.
 //!
-//! [`StateMachine`] has its state in the group's tree, and snapshots, digests and catch-up come
-//! with that. Some states do not fit in there: a graph, an index, an engine that somebody else
-//! wrote. [`OpaqueMachine`] keeps such a state as what it is, and says how it is written and read;
-//! it *is* a state machine then, and all that there is for those works. What it costs is that each
-//! snapshot writes the state out, where a tree shares what has not changed.
+//! A [`StateMachine`] keeps its state in the group's tree, which provides snapshots, digests and
+//! catch-up. Some states do not fit a tree: a graph, an index, or a third-party engine. An
+//! [`OpaqueMachine`] keeps such a state in its native form, and defines how to serialize it. Every
+//! `OpaqueMachine` is also a `StateMachine`, so all features work with it. The cost is that each
+//! snapshot serializes the whole state, whereas a tree shares its unchanged nodes.
 //!
-//! The state travels as bytes in blocks of the same tree (see `tree/opaque.rs`), so a late peer
-//! fetches them from several others at once and verifies each against the digest.
+//! The serialized state is stored as blocks in the same tree (see `tree/opaque.rs`), so a lagging
+//! peer fetches them from several peers at once and verifies each against the digest.
 //!
-//! *Alternative, rejected:* an own way for such snapshots, with offsets in the place of ranks.
-//! Offers, refusals, outlines, checkpoints and their tests would all be there twice.
+//! Rejected alternative: a separate transfer protocol for such snapshots, with offsets instead of
+//! ranks. It would duplicate offers, refusals, outlines, checkpoints and their tests.
 
 use std::{io, ops::RangeInclusive};
 
@@ -22,11 +22,11 @@ use crate::{
     typed::StateMachine,
 };
 
-/// An application's own state machine that keeps its state in a structure of its own.
+/// An application's state machine that keeps its state in its own data structure.
 ///
-/// As for [`StateMachine`], which it is: `apply` MUST be deterministic and MUST NOT panic, and
-/// `self` holds at most what is configured and equal on every peer. Everything a command has
-/// changed is in the state.
+/// The rules of [`StateMachine`] apply: `apply` MUST be deterministic and MUST NOT panic, and
+/// `self` holds only configuration that is equal on every peer. Everything that a command changes
+/// must be in the state.
 ///
 /// ```
 /// use std::{collections::BTreeSet, io};
@@ -66,26 +66,26 @@ use crate::{
 /// }
 /// ```
 pub trait OpaqueMachine: Send + Sync + 'static {
-    /// What can be done; see [`StateMachine::Command`].
+    /// A command that changes the state; see [`StateMachine::Command`].
     type Command: Serialize + DeserializeOwned + Send + 'static;
-    /// What came of it, on every peer alike.
+    /// The result of a command. It must be the same on every peer.
     type Outcome: Serialize + DeserializeOwned + Send + 'static;
-    /// What can be asked.
+    /// A read-only request.
     type Query: Send + 'static;
-    /// What is answered.
+    /// The result of a query.
     type Answer: Send + 'static;
-    /// What the machine remembers; a group begins with the default.
+    /// The machine's state. A new group starts with the default value.
     ///
-    /// A clone is made for each snapshot and each checkpoint, and for a change while a query or a
-    /// handle still has the state, and writes wait for it. So it should be cheap: persistent
-    /// structures, or parts behind an [`std::sync::Arc`] that is cloned when it is changed.
+    /// The state is cloned for each snapshot and checkpoint, and for a write while a query or a
+    /// handle still holds it. Writes wait for the clone, so it should be cheap. Use persistent data
+    /// structures, or put large parts behind an [`std::sync::Arc`] with copy-on-write.
     type State: Clone + Default + Send + Sync + 'static;
 
-    /// Whether equal states have equal bytes.
+    /// Whether equal states always serialize to equal bytes.
     ///
-    /// If they do not (a hash map in the order of its own), each peer's snapshot has a digest of
-    /// its own. Then a late peer restores from the leader alone, whose word is all it has, and
-    /// nobody can tell a state that has diverged.
+    /// If they do not (a hash map in iteration order, for example), each peer's snapshot has a
+    /// different digest. A lagging peer then restores from the leader alone and must trust it, and
+    /// divergence cannot be detected.
     const CANONICAL: bool = true;
 
     /// Returns the stable name that is part of the group's identity; see [`StateMachine::name`].
@@ -96,15 +96,15 @@ pub trait OpaqueMachine: Send + Sync + 'static {
         1..=1
     }
 
-    /// Returns the version that brought `command`; see [`StateMachine::since`].
+    /// Returns the version that introduced `command`; see [`StateMachine::since`].
     fn since(&self, command: &Self::Command) -> u32 {
         let _ = command;
         1
     }
 
-    /// Does what `command` says and returns its outcome.
+    /// Applies `command` and returns its outcome.
     ///
-    /// The context tells the command's place in the log and the version that is in effect.
+    /// The context gives the command's position in the log and the machine version in effect.
     fn apply(
         &self,
         state: &mut Self::State,
@@ -115,22 +115,22 @@ pub trait OpaqueMachine: Send + Sync + 'static {
     /// Answers `query` from `state`, changing nothing.
     fn query(&self, state: &Self::State, query: Self::Query) -> Self::Answer;
 
-    /// Writes all of `state`, of any length: to a snapshot or a checkpoint.
+    /// Serializes the whole `state` for a snapshot or a checkpoint. There is no size limit.
     ///
-    /// If the bytes are canonical, all programs that run side by side must write the same ones for
-    /// one state, or they count as diverged: let a new format begin with a command.
+    /// If the bytes are canonical, all program versions that run together must write the same bytes
+    /// for the same state, or they count as diverged. Switch to a new format with a command.
     ///
     /// # Errors
     ///
-    /// Those of `to`. A state that cannot be written is in no snapshot: nobody can restore it.
+    /// The errors of `to`. If the state cannot be serialized, there is no snapshot to restore from.
     fn write(state: &Self::State, to: &mut dyn io::Write) -> io::Result<()>;
 
-    /// Reads what [`Self::write`] has written, all of it, by whichever version.
+    /// Deserializes the output of [`Self::write`], from any version. It must consume all the bytes.
     ///
     /// # Errors
     ///
-    /// The bytes are no state. A checkpoint of which that is said is stepped over; a peer to which
-    /// it happens with what the others hold takes no part.
+    /// The bytes are not a valid state. A checkpoint that fails to deserialize is skipped. A peer
+    /// that cannot deserialize the other peers' snapshot cannot take part in the group.
     fn read(from: &mut dyn io::Read) -> io::Result<Self::State>;
 }
 

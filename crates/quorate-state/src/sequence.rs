@@ -1,10 +1,11 @@
-//! Typed items of a machine in an order of its choosing: lists and queues.
+//! Sequences: typed lists and queues in a machine's state.
 //!
-//! The tree orders by key, and a list has none: an item's rank changes with each insert before it,
-//! and its value may be everybody's. So each item gets an id, the index of the entry that made it
-//! and an ordinal, and that is its key for life. Ids make the boundaries of nodes, whatever the
-//! values are. Their order is kept beside them in *pages*, which are items of the same tree: so
-//! digests, snapshots and checkpoints cover a sequence without knowing of it.
+//! The tree orders items by key, but a list item has no natural key: its rank changes with each
+//! insert before it, and its value need not be unique. So each item gets a permanent id as its key:
+//! the index of the entry that created it, and an ordinal. Node boundaries thus depend on the ids
+//! and not on the values. The order of the ids is stored separately in *pages*, which are items of
+//! the same tree. Digests, snapshots and checkpoints therefore need no special support for
+//! sequences.
 //!
 //! ```text
 //! number 0                  the head: the last id, the last page's number, the top page
@@ -12,16 +13,17 @@
 //! number 2 index ordinal    a value
 //! ```
 //!
-//! Wherever it is made, a change writes one value and at most two pages of each height, never
-//! another value: O(log n) items of the tree in the worst case, five or so in a million. Each is a
-//! way down the tree, so strictly that is O(log^2 n) nodes. Ids and pages follow from the commands:
-//! peers agree, but equal values that came about otherwise have another digest.
+//! A change at any position writes one value and at most two pages per height, and never moves
+//! another value. That is O(log n) tree items in the worst case, or about five for a million items.
+//! Each takes one descent of the tree, so strictly the cost is O(log^2 n) nodes. Ids and pages
+//! depend on the command history. All peers therefore agree, but the same values built by other
+//! commands have a different digest.
 //!
-//! *Alternatives, rejected.* Nodes that are ordered by rank alone would save the pages, but proofs,
-//! chunks and outlines rest on the order of keys, and all would need a second form. Keys between
-//! those of the neighbours either grow with each insert at one spot, or must be spread out now and
-//! then: cheap on average, but then one command moves a good part of all values, on every peer at
-//! once, and each late peer fetches them again.
+//! Two alternatives were rejected. Tree nodes ordered by rank alone would need no pages, but
+//! proofs, chunks and outlines rely on key order, and each would need a second form. Fractional
+//! keys either grow with each insert at the same position, or must be respaced occasionally.
+//! Respacing is cheap on average, but one command then moves a large share of the values on every
+//! peer at once, and each lagging peer must fetch them again.
 
 mod order;
 #[cfg(test)]
@@ -43,10 +45,10 @@ use crate::{
 };
 use order::{Order, value_key};
 
-/// A list of `T` within a machine's items; an item's *rank* is how many stand before it.
+/// A list of `T` within a machine's items. An item's *rank* is its zero-based position.
 ///
-/// What is done by rank costs O(log n) looks into the tree, at the ends as in the middle. As in a
-/// [`crate::Table`], equal values need equal bytes, and an undecodable item is an error.
+/// An operation by rank costs O(log n) tree lookups, at any position. As in a [`crate::Table`],
+/// equal values must have equal bytes, and an undecodable item is an error.
 ///
 /// ```
 /// use quorate_state::{ApplyContext, Sequence, SequenceError};
@@ -64,26 +66,27 @@ pub struct Sequence<T> {
     types: PhantomData<fn() -> T>,
 }
 
-/// What an item is known by while its rank changes; no other of its sequence ever has the same.
+/// An item's stable id, which stays the same when its rank changes. A sequence never reuses an id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct ItemId {
-    /// The entry that made it; that of the item made before, if indexes began anew and are lower.
+    /// The index of the entry that created the item. If log indexes have restarted at a lower
+    /// value, this is the index in the previous id instead.
     pub index: Index,
-    /// How many items of the sequence were made with this index before it.
+    /// The number of earlier items of the sequence with the same `index`.
     pub ordinal: u64,
 }
 
-/// Why a sequence was not read or changed; every peer refuses the same, and would again.
+/// Why a sequence could not be read or changed. The error is deterministic on every peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum SequenceError {
     /// The sequence is too short.
     #[error("there is no rank {rank} among {len} items")]
     OutOfRange {
-        /// What was asked for.
+        /// The requested rank.
         rank: u64,
-        /// How many items there are.
+        /// The length of the sequence.
         len: u64,
     },
     /// The value cannot be stored.
@@ -95,7 +98,8 @@ pub enum SequenceError {
 }
 
 impl<T> Sequence<T> {
-    /// Names the sequence with this number, which no table or other sequence of the machine has.
+    /// Declares the sequence with this number, which must be unique among the machine's tables and
+    /// sequences.
     pub const fn new(number: u8) -> Self {
         Self {
             number,

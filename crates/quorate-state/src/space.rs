@@ -1,15 +1,15 @@
-//! Who owns which keys of a group's tree.
+//! The key layout of a group's tree.
 //!
-//! One tree holds everything a snapshot must carry, so that one digest covers it: what the runtime
-//! keeps about the group itself, and what the machine keeps. The first byte of a key says whose it
-//! is; a machine sees only its own keys, without that byte, so that no command can touch the rest.
+//! One tree holds both the runtime's metadata and the machine's items, so that one digest covers a
+//! whole snapshot. A key's first byte identifies its owner. A machine sees only its own keys,
+//! without that byte, so no command can touch the metadata.
 //!
 //! ```text
 //! 0 1            the configuration at the last applied configuration entry
 //! 0 2            the machine's version; absent means 1, which every history begins at
 //! 0 3 to 0 8     the client table (see [`crate::clients`])
-//! 0 9            what has become of the history; absent while no command was applied
-//! 0 10 number    the blocks of a machine's opaque state, where it is written
+//! 0 9            the history's status; absent until a command is applied
+//! 0 10 number    the blocks of a machine's opaque state, when it is serialized
 //! 0 11           the history's epoch; absent means 0
 //! 1 key          the machine's items
 //! 2 key          the bookkeeping of collections, which views and changes do not show
@@ -27,16 +27,16 @@ pub(crate) const INDEX: u8 = 2;
 
 const CONFIGURATION: [u8; 2] = [0, 1];
 const VERSION: [u8; 2] = [0, 2];
-const FATE: [u8; 2] = [0, 9];
+const HISTORY_STATUS: [u8; 2] = [0, 9];
 const EPOCH: [u8; 2] = [0, 11];
 
-/// How the keys of an opaque state's blocks begin.
+/// The key prefix of an opaque state's blocks.
 pub(crate) const OPAQUE: [u8; 2] = [0, 10];
 
-/// The format of the entries written here.
+/// The format version of the stored configuration.
 const FORMAT: u8 = 1;
 
-/// Keeps the configuration, as part of every snapshot from here on.
+/// Stores the configuration, so that every later snapshot includes it.
 pub(crate) fn set_configuration(tree: &mut Tree, configuration: &Configuration) {
     let encoded = postcard::to_extend(configuration, vec![FORMAT])
         .expect("a configuration is lists of numbers and ids");
@@ -44,7 +44,7 @@ pub(crate) fn set_configuration(tree: &mut Tree, configuration: &Configuration) 
         .expect("the limits of members keep a configuration far below a largest value");
 }
 
-/// Returns the configuration that the tree carries, if it carries one that can be.
+/// Returns the stored configuration, or `None` if it is missing or invalid.
 pub fn configuration(tree: &Tree) -> Option<Configuration> {
     let encoded = tree.get(&CONFIGURATION)?.to_bytes();
     let (&FORMAT, rest) = encoded.split_first()? else {
@@ -61,7 +61,7 @@ pub fn machine_version(tree: &Tree) -> u32 {
         .map_or(1, u32::from_be_bytes)
 }
 
-/// Keeps the version of the machine that is in effect.
+/// Stores the machine version in effect.
 pub(crate) fn set_machine_version(tree: &mut Tree, version: u32) {
     tree.insert(&VERSION, &version.to_be_bytes())
         .expect("four bytes are far below a largest value");
@@ -85,17 +85,17 @@ pub(crate) fn is_client_table(key: &[u8]) -> bool {
     matches!(key, [0, 3..=8, ..])
 }
 
-/// Keeps what has become of the history.
-pub(crate) fn set_fate(tree: &mut Tree, fate: HistoryStatus) {
-    let into = fate.dissolved_into();
+/// Stores the history's status.
+pub(crate) fn set_fate(tree: &mut Tree, status: HistoryStatus) {
+    let into = status.dissolved_into();
     let encoded = into.as_ref().map_or(&[][..], |into| &into.0[..]);
-    tree.insert(&FATE, encoded)
+    tree.insert(&HISTORY_STATUS, encoded)
         .expect("an id is far below a largest value");
 }
 
-/// Returns what has become of the history, if the tree says what can be.
+/// Returns the history's status, or `None` if the stored value is invalid.
 pub(crate) fn fate(tree: &Tree) -> Option<HistoryStatus> {
-    let Some(value) = tree.get(&FATE) else {
+    let Some(value) = tree.get(&HISTORY_STATUS) else {
         return Some(HistoryStatus::Empty);
     };
     let encoded = value.to_bytes();
@@ -122,7 +122,7 @@ mod tests {
             set_fate(&mut tree, one);
             assert_eq!(fate(&tree), Some(one));
         }
-        tree.insert(&FATE, &[1; 15]).unwrap();
+        tree.insert(&HISTORY_STATUS, &[1; 15]).unwrap();
         assert_eq!(fate(&tree), None);
     }
 

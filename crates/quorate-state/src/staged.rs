@@ -1,14 +1,14 @@
-//! What has come of a snapshot, as a file: who dies in the middle of a catch-up goes on with it.
+//! Staging files: the received chunks of a snapshot, so that a catch-up can resume after a crash.
 //!
 //! ```text
 //! file   = 1 items digest record*     numbers little-endian; items has 8 bytes, the digest 32
 //! record = length chunk               the length has 4 bytes; the chunk is as a provider sent it
 //! ```
 //!
-//! Each chunk proves itself against the digest, as it did when it came. So nothing here has a
-//! checksum, and nothing is synced: what a crash has torn or a disk has changed is left out, and
-//! fetched again. For the same reason it does not matter whether that snapshot can still be had:
-//! the next one has most of it, and finds it by its hashes.
+//! Each chunk is verified against the digest again when the file is read. The file therefore has no
+//! checksums and is never synced: torn or corrupt chunks are dropped and fetched again. It also
+//! does not matter whether the snapshot is still available, because the next snapshot shares most
+//! nodes with it and finds them by hash.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -18,23 +18,23 @@ use crate::{replica::salt, tree::Assembly};
 
 const FORMAT: u8 = 1;
 
-/// Returns what a file of chunks of a snapshot begins with.
+/// Returns the header of a staging file.
 pub fn header(items: u64, digest: Digest) -> Vec<u8> {
     [&[FORMAT][..], &items.to_le_bytes(), &digest.0].concat()
 }
 
-/// Returns what stands before a chunk.
+/// Returns the length prefix of a chunk's record.
 pub fn before(chunk: &[u8]) -> [u8; 4] {
     u32::try_from(chunk.len()).unwrap_or(u32::MAX).to_le_bytes()
 }
 
-/// Reads what a file of a history's snapshot has, up to the first chunk that is not whole.
+/// Reads a staging file of the history `genesis`, up to the first incomplete or invalid chunk.
 ///
-/// Costs what the chunks cost when they came. Allocates no more than what is there.
+/// Costs as much as verifying the chunks. Allocations are bounded by the file's actual size.
 ///
 /// # Errors
 ///
-/// Only those of `file`; one that is no such file has nothing.
+/// Only I/O errors of `file`. A file without a valid header gives `Ok(None)`.
 pub fn read(genesis: GenesisId, file: &mut dyn Read) -> io::Result<Option<Assembly>> {
     let mut header = [0; 41];
     if !fill(file, &mut header)? || header[0] != FORMAT {

@@ -1,7 +1,8 @@
 //! Typed items of a machine: tables of keys and values.
 //!
-//! A machine's memory is bytes by bytes; most machines want a few maps of their own types. A table
-//! is a number, which begins all its keys, and two types. It holds nothing: it can be a constant.
+//! A machine's state maps bytes to bytes, but most machines want a few typed maps. A table consists
+//! of a number, which prefixes all its keys, and a key and a value type. It holds no data, so it
+//! can be a constant.
 //!
 //! ```text
 //! number  key      (within the machine's own keys)
@@ -22,14 +23,14 @@ use crate::{
     value::{decode_value, encode_checked},
 };
 
-/// Bytes that most keys fit into with what stands before them: growing costs more than they do.
+/// The initial capacity of a key buffer. Most prefixed keys fit, which avoids a reallocation.
 const KEY_ROOM: usize = 32;
 
 /// A map from `K` to `V` within a machine's items.
 ///
-/// Each peer encodes the values by itself, so equal ones need equal bytes: in `V`, use `BTreeMap`
-/// and never `HashMap`. Values are postcard; wrap `V` in `Cbor` if it will gain fields or needs a
-/// self-describing format.
+/// Each peer encodes values independently, so equal values must have equal bytes: in `V`, use
+/// `BTreeMap` and never `HashMap`. Values are postcard; wrap `V` in `Cbor` if it will gain fields
+/// or needs a self-describing format.
 ///
 /// ```
 /// use quorate_state::{ApplyContext, ItemError, Table};
@@ -47,7 +48,7 @@ pub struct Table<K, V> {
     types: PhantomData<fn() -> (K, V)>,
 }
 
-/// An item cannot be stored or read; every peer refuses the same, and nothing was changed.
+/// An item cannot be stored or read. Every peer gets the same error, and nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum ItemError {
@@ -57,7 +58,7 @@ pub enum ItemError {
     /// The value is longer than [`crate::limits::VALUE`].
     #[error("the value is too long")]
     Value,
-    /// The value cannot be encoded: it does not know its length.
+    /// The value cannot be encoded, because it contains a collection of unknown length.
     #[error("the value cannot be encoded")]
     Encoding,
     /// The stored row does not decode as the table's types.
@@ -73,7 +74,7 @@ pub enum ItemError {
 }
 
 impl<K, V> Table<K, V> {
-    /// Names the table with this number; a machine gives each of its tables another.
+    /// Declares the table with this number, which must be unique within the machine.
     pub const fn new(number: u8) -> Self {
         Self {
             number,
@@ -97,7 +98,7 @@ impl<K, V> Table<K, V> {
         cx.remove_own(&self.own(key)).is_some()
     }
 
-    /// The tree's own key of an item.
+    /// Returns the full tree key of an item.
     pub(crate) fn own(&self, key: &(impl Lookup<K> + ?Sized)) -> Vec<u8> {
         let mut own = Vec::with_capacity(KEY_ROOM);
         own.extend_from_slice(&[MACHINE, self.number]);
@@ -285,7 +286,7 @@ mod tests {
                             COUNTS.try_insert(cx, &count, &name).unwrap();
                             counts.insert(count, name.clone());
                             names.insert(name.clone(), count);
-                            // On one way down, the same.
+                            // `try_update` gives the same result in one descent.
                             let seen = NAMES.try_update(cx, &name, |seen| seen.unwrap_or(0) ^ 1);
                             assert_eq!(seen, Ok(count ^ 1));
                             names.insert(name, count ^ 1);

@@ -1,18 +1,18 @@
-//! Machines as applications write them: typed commands in, typed outcomes out.
+//! Typed state machines, which is how applications write them.
 //!
-//! The log, the wire and the replica know commands and outcomes as bytes; an application should
-//! not. [`StateMachine`] is what it writes, [`Typed`] makes a [`Machine`] of it, and the handles
-//! encode and decode with the functions here, so that both ends of the bytes are in this file.
+//! The log, the wire and the replica treat commands and outcomes as bytes. An application
+//! implements [`StateMachine`] with its own types, and [`Typed`] adapts that to a [`Machine`]. The
+//! handles encode and decode with this module's functions, so one file defines both directions.
 //!
 //! ```text
 //! command   postcard
 //! outcome   0 postcard     the command was applied and this is its outcome
-//!           1              the bytes were no command: nothing was changed
+//!           1              the command did not decode; nothing was changed
 //!           2              the command was applied; its outcome cannot be encoded
 //! ```
 //!
-//! Queries are not in it: a query is answered from a snapshot in the task of whoever asks, and is
-//! never encoded. So a slow query does not hold up the group, and may answer with anything.
+//! Queries have no encoding. A query runs on a snapshot in the caller's task, so a slow query does
+//! not delay the group, and its answer can have any type.
 
 use std::{fmt, ops::RangeInclusive, sync::Arc};
 
@@ -25,15 +25,16 @@ use crate::{
     value::{ValueError, decode_value, encode_checked, encode_value, encode_value_after},
 };
 
-/// An application's own state machine: what its commands do and what its queries answer.
+/// An application's state machine, which applies commands and answers queries.
 ///
-/// It has no memory but the items of the group's tree, reached through the context of one command
-/// or the view of one query; `self` holds at most what is configured and equal on every peer. So
-/// snapshots, digests and catch-up come by themselves. [`crate::Table`] makes items typed.
+/// All its state is in the group's tree, which it accesses through a command's context or a query's
+/// view. `self` holds only configuration that is equal on every peer. Snapshots, digests and
+/// catch-up therefore need no code from the application. [`crate::Table`] gives typed access to the
+/// items.
 ///
-/// Implementations MUST be deterministic: outcome and changes follow from the context and the
-/// command alone, on every platform (no clock, no randomness, no iteration over hash maps). They
-/// MUST NOT panic, whatever the command: what cannot be done is an outcome.
+/// Implementations MUST be deterministic: the outcome and the changes depend only on the context
+/// and the command, on every platform (no clock, no randomness, no iteration over hash maps). They
+/// MUST NOT panic on any command. Report a failure as an outcome instead.
 ///
 /// ```
 /// use quorate_state::{ApplyContext, ItemError, StateMachine, Table, View};
@@ -79,43 +80,44 @@ use crate::{
 /// }
 /// ```
 pub trait StateMachine: Send + Sync + 'static {
-    /// What can be done.
+    /// A command that changes the state.
     ///
-    /// Members send commands to each other, and one that any of them has sent is decoded by all: a
-    /// type that holds itself could be nested deeper than a stack is.
+    /// Every member decodes the commands that any member sends. Avoid recursive types, because a
+    /// deeply nested command could overflow the stack.
     type Command: Serialize + DeserializeOwned + Send + 'static;
-    /// What came of it, on every peer alike: `BTreeMap` and never `HashMap`, of which equal ones
-    /// have different bytes.
+    /// The result of a command. It must have the same bytes on every peer, so use `BTreeMap` and
+    /// never `HashMap`.
     type Outcome: Serialize + DeserializeOwned + Send + 'static;
-    /// What can be asked.
+    /// A read-only request.
     type Query: Send + 'static;
-    /// What is answered.
+    /// The result of a query.
     type Answer: Send + 'static;
 
-    /// How the state is written that the machine keeps beside the items: [`crate::OpaqueMachine`]
-    /// says so, and no other machine has one.
+    /// How to create and deserialize the machine's opaque state. Only an [`crate::OpaqueMachine`]
+    /// sets this.
     const OPAQUE: Option<OpaqueKind> = None;
 
     /// Returns the stable name that is part of the group's identity.
     ///
-    /// Peers whose machines have other names are in other groups, whatever the key. Change it when
-    /// commands come to mean something else.
+    /// Peers whose machines have different names are in different groups, even with the same key.
+    /// Change the name if the meaning of commands changes.
     fn name(&self) -> &str;
 
     /// Returns the versions of the machine that this implementation can run.
     ///
-    /// A program whose commands do something else than its predecessor's adds a version, does by
-    /// [`ApplyContext::version`] what each version did, and reads what its predecessor left behind.
-    /// The group upgrades by itself, to the highest version that all of its members can run. Every
-    /// history begins at version 1.
+    /// To change what a command does, add a version. The new program must keep each earlier
+    /// version's behaviour, selected by [`ApplyContext::version`], and must read the state that
+    /// earlier versions wrote. The group upgrades automatically to the highest version that all its
+    /// members support. Every history begins at version 1.
     fn versions(&self) -> RangeInclusive<u32> {
         1..=1
     }
 
-    /// Returns the version that brought `command`; before the group is at it, nobody applies it.
+    /// Returns the version that introduced `command`. No peer applies the command until the group
+    /// has reached that version.
     ///
-    /// While a group is upgraded, some of its members cannot read a new command yet. If the others
-    /// applied it, their states would part. It is answered with [`TypedError::Malformed`].
+    /// During an upgrade, some members cannot decode a new command yet, and the states would
+    /// diverge if the others applied it. Such a command fails with [`TypedError::Malformed`].
     fn since(&self, command: &Self::Command) -> u32 {
         let _ = command;
         1
@@ -131,18 +133,18 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
-    /// Does what `command` says and returns its outcome.
+    /// Applies `command` and returns its outcome.
     fn apply(&self, cx: &mut ApplyContext<'_>, command: Self::Command) -> Self::Outcome;
 
     /// Answers `query` from `state`, changing nothing.
     fn query(&self, state: View<'_>, query: Self::Query) -> Self::Answer;
 }
 
-/// A typed machine, as one of bytes.
+/// Adapts a [`StateMachine`] to the byte-level [`Machine`] trait.
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Typed<M>(pub Arc<M>);
 
-/// Bytes that are no outcome of a command.
+/// Why a command has no outcome of the expected type.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TypedError {
@@ -164,12 +166,12 @@ const UNENCODABLE: u8 = 2;
 /// Encodes a command, without the check of [`encode_checked`].
 ///
 /// # Errors
-/// The command does not know its length.
+/// The command contains a collection of unknown length.
 pub fn encode_command(command: &impl Serialize) -> Result<Bytes, ValueError> {
     Ok(encode_value(command)?.into())
 }
 
-/// Decodes what a command answered.
+/// Decodes the outcome of a command.
 ///
 /// # Errors
 /// See [`TypedError`].

@@ -5,8 +5,8 @@
 //! as another value (`skip_serializing_if`). No trait bound excludes such types, so
 //! [`encode_checked`] decodes each value once and compares the result with the original.
 //!
-//! *Alternative, rejected:* to encode the decoded value again and compare the bytes. A skipped
-//! field shifts the following bytes into other fields, and that other value has the same bytes.
+//! Rejected alternative: encoding the decoded value again and comparing the bytes. A skipped field
+//! shifts the following bytes into other fields, and that other value has the same bytes.
 
 #[cfg(feature = "cbor")]
 mod cbor;
@@ -64,15 +64,15 @@ pub enum Comparison {
 ///
 /// # Errors
 ///
-/// Refuses what postcard refuses: values that do not know their length.
+/// Postcard refuses a value that contains a collection of unknown length.
 pub fn encode_value(value: &impl Serialize) -> Result<Vec<u8>, ValueError> {
     encode_value_after(&[], value)
 }
 
-/// As [`encode_value`], behind what is there `before`.
+/// Like [`encode_value`], with the prefix `before`.
 ///
-/// Goes through the value twice, for its size first: counting costs less than a buffer that grows,
-/// and the result has no room left over, which would cost its `Bytes` one allocation more.
+/// Serializes twice, first only to compute the size. That is cheaper than growing a buffer, and
+/// leaves no spare capacity, which would cost an extra allocation in the conversion to `Bytes`.
 pub(crate) fn encode_value_after(
     before: &[u8],
     value: &impl Serialize,

@@ -1,4 +1,4 @@
-//! What a chunk of a snapshot is worth to the session that asked for it.
+//! Converts the result of verifying a snapshot chunk into a [`Verdict`] for the sync session.
 
 use quorate_core::{Part, Verdict};
 
@@ -10,18 +10,18 @@ use crate::{
     },
 };
 
-/// The verdict on a chunk that is true, and does not answer what was asked.
+/// The verdict on a valid chunk that is not the requested part.
 pub(crate) const ANOTHER_PART: Verdict = Verdict::Wrong {
     reason: "the chunk is not the part that was asked for",
 };
 
-/// Says what came of a chunk that was to be `part`.
+/// Returns the verdict on a chunk that was sent in reply to a request for `part`.
 pub(crate) fn of(offered: Result<Accepted, Rejected>, part: Part) -> Verdict {
     match offered {
-        // What is new is true and kept, whoever asked for it, and the session must know of it: it
-        // would ask for it for ever otherwise, and always hear that it is known.
+        // New verified content is kept even if it was not requested, and the session must be told.
+        // Otherwise it would request that content for ever, and always get `Known`.
         Ok(accepted) if !accepted.new && !answers(&accepted, part) => ANOTHER_PART,
-        // A known part of a leaf that is not whole still says where to go on.
+        // A duplicate part of an incomplete leaf still gives the offset at which to resume.
         Ok(accepted) if !accepted.new && accepted.unfinished.is_none() => Verdict::Known,
         Ok(accepted) => kept(accepted),
         Err(rejected) => Verdict::Wrong {
@@ -30,7 +30,7 @@ pub(crate) fn of(offered: Result<Accepted, Rejected>, part: Part) -> Verdict {
     }
 }
 
-/// Says what came of an outline.
+/// Returns the verdict on an outline.
 pub(crate) fn of_outline(outlined: Result<Outlined, Rejected>) -> Verdict {
     match outlined {
         Ok(Outlined {
@@ -48,7 +48,7 @@ pub(crate) fn of_outline(outlined: Result<Outlined, Rejected>) -> Verdict {
     }
 }
 
-/// Tells whether what a chunk covers begins where it was asked to.
+/// Returns true if a chunk covers the start of the requested part.
 fn answers(accepted: &Accepted, part: Part) -> bool {
     match part {
         Part::Items { start, .. } => {

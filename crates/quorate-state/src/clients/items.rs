@@ -1,19 +1,20 @@
 //! The items of the client table in the tree, and their encodings.
 //!
-//! All integers are eight bytes, big-endian, so that items lie in the order of what they name:
+//! All integers are eight bytes, big-endian, so that the keys sort numerically:
 //!
 //! ```text
-//! 0 3                   the table's clock and what it holds in all
+//! 0 3                   the table's clock and totals
 //! 0 4 client            a client: last use, lowest open number, bytes of outcomes
 //! 0 5 client number     the index at which the number was applied
 //! 0 6 index             client, number, term and outcome of the command applied there
-//! 0 7 client index      the same indexes by client: which of its outcomes is the oldest
-//! 0 8 index             the client whose last use was there: who is idle longest
+//! 0 7 client index      the same indexes by client, to find its oldest outcome
+//! 0 8 index             the client last used at that index, to find the longest idle one
 //! ```
 //!
-//! An outcome is found by its number through the index at which it was applied, and is dropped by
-//! that index, so no item has to be searched for. A snapshot is believed by its digest alone, so
-//! an item that is missing or has another length reads as absent and never as anything else.
+//! A lookup goes from the number to the index at which it was applied, and from there to the
+//! outcome. Eviction also goes by index, so no operation scans the table. A snapshot is verified
+//! only against its digest, so an item may be missing or have the wrong length. Such an item reads
+//! as absent.
 
 use std::ops::Deref;
 
@@ -56,7 +57,7 @@ fn value<const N: usize>(words: [u64; N]) -> [[u8; 8]; N] {
     words.map(u64::to_be_bytes)
 }
 
-/// Returns the integers that `bytes` consists of, if there are as many.
+/// Decodes `bytes` as exactly `N` integers.
 fn words<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
     let (words, rest) = bytes.as_chunks::<8>();
     let words: &[[u8; 8]; N] = words.try_into().ok()?;
@@ -90,12 +91,12 @@ fn first<'a>(tree: &'a Tree, prefix: &Key) -> Option<(u64, ValueRef<'a>)> {
     Some((last, value))
 }
 
-/// What the table holds in all, and its clock.
+/// The table's totals and its clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Totals {
-    /// The term of the last stamp.
+    /// The term of the last timestamp.
     term: Term,
-    /// The last stamp.
+    /// The last timestamp of a leader.
     stamp: Wall,
     /// The table's clock, in milliseconds.
     pub(super) clock: u64,
@@ -132,7 +133,7 @@ impl Totals {
         put_words(tree, &Key::new(TOTALS, []), words);
     }
 
-    /// Moves the clock by what passed between two stamps of one leader, at most `step`.
+    /// Advances the clock by the time since the same leader's last timestamp, by at most `step`.
     pub(super) fn tick(&mut self, term: Term, at: Wall, step: u64) {
         if term == self.term {
             let passed = at.0.saturating_sub(self.stamp.0).min(step);
@@ -146,11 +147,11 @@ impl Totals {
 /// A client in the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Record {
-    /// The entry that used it last.
+    /// The index of the client's last entry.
     pub(super) used: Index,
-    /// What the table's clock showed then.
+    /// The table's clock at that entry.
     pub(super) clock: u64,
-    /// The lowest number that it may still repeat.
+    /// The lowest number that the client may still retry.
     pub(super) open: u64,
     /// Bytes of its remembered outcomes.
     pub(super) bytes: u64,
@@ -268,7 +269,7 @@ pub(super) fn remove_answer(tree: &mut Tree, client: Index, index: Index) -> u64
     len.map_or(0, |len| len.saturating_sub(BEFORE_OUTCOME))
 }
 
-/// Forgets every client and all that was applied: a planted bug.
+/// Planted bug: clears the whole client table.
 pub(crate) fn drop_all(tree: &mut Tree) {
     let start = tree.prefix_ranks(&Key::new(TOTALS, [])).start;
     let table = start..tree.prefix_ranks(&Key::new(LAST_USES, [])).end;
@@ -278,14 +279,14 @@ pub(crate) fn drop_all(tree: &mut Tree) {
     }
 }
 
-/// Returns where the oldest remembered outcome is, and whose it is.
+/// Returns the index and the client of the oldest stored outcome.
 pub(super) fn oldest(tree: &Tree) -> Option<(Index, Index)> {
     let (index, answer) = first(tree, &Key::new(ANSWERS, []))?;
     let [client] = words(answer.slices().next()?.get(..8)?)?;
     Some((Index(index), Index(client)))
 }
 
-/// Returns where the oldest remembered outcome of a client is.
+/// Returns the index of a client's oldest stored outcome.
 pub(super) fn oldest_of(tree: &Tree, client: Index) -> Option<Index> {
     let (index, _) = first(tree, &Key::new(ANSWERS_OF, [client.0]))?;
     Some(Index(index))

@@ -8,7 +8,7 @@ use quorate_core::{Remembered, Term};
 use super::*;
 use crate::tree::Salt;
 
-/// Small enough that everything is reached all the time.
+/// Limits so small that the tests reach all of them often.
 const LIMITS: ClientLimits = ClientLimits {
     clients: 5,
     window: 6,
@@ -30,7 +30,7 @@ struct Known {
     numbers: BTreeMap<u64, u64>,
 }
 
-/// The rules, said again with lists and searches.
+/// A reference implementation of the rules, with lists and searches.
 #[derive(Debug, Default)]
 struct Model {
     term: u64,
@@ -202,7 +202,7 @@ fn empty() -> WriteBehind {
     WriteBehind::new(Tree::new(Salt([7; 32])))
 }
 
-/// Checks that what the table says of itself is what is there.
+/// Checks that the table's totals match its items.
 fn audit(table: &WriteBehind, model: &Model) {
     let whole = table.clone().written().clone();
     assert_eq!((table.len(), table.bytes()), (whole.len(), whole.bytes()));
@@ -255,7 +255,7 @@ proptest! {
         acts in prop::collection::vec((act(), 0_u64..8, 0_u64..40), 1..160),
     ) {
         let mut table = empty();
-        // The same, written at once: when that is done must not show.
+        // A second table is flushed at once. The time of a flush must not change any result.
         let mut at_once = empty();
         let mut model = Model::default();
         let (mut term, mut at) = (1, 1_000_000_u64);
@@ -276,7 +276,7 @@ proptest! {
                     let done = LIMITS.register(&mut table, cursor, Wall(at));
                     prop_assert_eq!(&done, &model.register(cursor, at));
                     LIMITS.register(&mut at_once, cursor, Wall(at));
-                    // One that was refused is tried all the same.
+                    // The id of a refused registration is used too.
                     registered.push(index);
                 }
                 Act::Command { client, sequence, open, size } => {

@@ -71,7 +71,7 @@ impl Client {
 }
 
 impl WriteBehind {
-    /// Begins with a tree and no changes.
+    /// Wraps a tree, with an empty cache.
     pub(crate) fn new(tree: Tree) -> Self {
         Self {
             tree,
@@ -82,17 +82,18 @@ impl WriteBehind {
         }
     }
 
-    /// Returns the tree with all of the machine's items, and some of the client table's.
+    /// Returns the tree without a flush. The machine's items are current, but the client table's
+    /// may be stale.
     pub(crate) fn machines(&self) -> &Tree {
         &self.tree
     }
 
-    /// As [`Self::machines`], to change what is not the client table's.
+    /// Like [`Self::machines`], but mutable. The caller must not change the client table.
     pub(crate) fn machines_mut(&mut self) -> &mut Tree {
         &mut self.tree
     }
 
-    /// Returns the tree to be dropped, without what waits.
+    /// Discards the cache and returns the tree, so that it can be freed.
     pub(crate) fn into_machines(self) -> Tree {
         self.tree
     }
@@ -110,7 +111,7 @@ impl WriteBehind {
         &mut self.tree
     }
 
-    /// Returns what [`Self::written`] would, and leaves all as it is.
+    /// Returns the same tree as [`Self::written`], without flushing the cache.
     pub(crate) fn written_apart(&self) -> Tree {
         let mut tree = self.tree.clone();
         write(&mut tree, self.totals, &self.clients);
@@ -126,12 +127,12 @@ impl WriteBehind {
         }
     }
 
-    /// Returns how many items there are.
+    /// Returns the number of items, including cached ones.
     pub(crate) fn len(&self) -> u64 {
         self.tree.len() + self.pending.items
     }
 
-    /// Returns how many bytes keys and values have.
+    /// Returns the bytes of all keys and values, including cached ones.
     pub(crate) fn bytes(&self) -> u64 {
         self.tree.bytes() + self.pending.bytes
     }

@@ -25,14 +25,14 @@ use quorate_core::{Cursor, GenesisId, SessionId, StateDone, limits::FAILURE_TEXT
 use super::{Replica, Snapshot, salt};
 use crate::tree::{OpaqueKind, Tree};
 
-/// Work on an opaque state that is to be done beside whatever else a driver does.
+/// The serialization or deserialization of an opaque state, to be run off the driver's task.
 #[derive(Clone, Debug)]
 pub struct BlockingJob {
     number: u64,
     purpose: Purpose,
     kind: OpaqueKind,
     tree: Tree,
-    /// What came of it.
+    /// The result, once the job has run.
     done: Option<Result<Tree, String>>,
 }
 
@@ -46,36 +46,36 @@ enum Purpose {
 /// The jobs of one replica.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BlockingJobs {
-    /// Whether whoever drives the replica runs them.
+    /// Whether the caller runs the jobs, instead of the replica.
     external: bool,
-    /// What is to be run next.
+    /// The job that the last operation created, until it is taken.
     next: Option<BlockingJob>,
-    /// How many there were.
+    /// The number of jobs created so far, which numbers them.
     count: u64,
-    /// What is still wanted, by number.
+    /// The number and purpose of each job whose result is still needed.
     wanted: Vec<(u64, Purpose)>,
-    /// How many bytes the opaque state had when it was last written or read.
+    /// The serialized size of the opaque state when it was last written or read.
     bytes: u64,
 }
 
 impl BlockingJob {
-    /// Does the work; blocks for as long as the machine takes to write or read its state.
+    /// Runs the job. Blocks while the machine serializes or deserializes its state.
     pub fn run(&mut self) {
         let work = || match self.purpose {
             Purpose::Install { .. } => self.kind.wake(&self.tree),
             Purpose::Cut { .. } | Purpose::Gather { .. } => self.tree.written(),
         };
         self.done = Some(caught(work));
-        // It may be large, too, and was cloned for this alone.
+        // The job's clone of the state may be large, so free it here and not on the driver's task.
         self.tree.set_opaque(None);
     }
 
-    /// Tells whether nothing else may be done to the state before this is.
+    /// Returns true if no other operation may run until this job has finished.
     pub fn is_awaited(&self) -> bool {
         matches!(self.purpose, Purpose::Install { .. })
     }
 
-    /// Returns what the machine said that could not do it.
+    /// Returns the machine's error or panic message, if the job has failed.
     pub fn failure(&self) -> Option<&str> {
         let failed = self.done.as_ref()?.as_ref().err()?;
         Some(failed)
@@ -83,25 +83,25 @@ impl BlockingJob {
 }
 
 impl BlockingJobs {
-    /// Drops what is under way for a snapshot that is forgotten.
+    /// Discards the pending job of a snapshot that has been dropped.
     pub(super) fn forget(&mut self, forgotten: Cursor) {
         let is_of = |it: &Purpose| matches!(it, Purpose::Cut { anchor } if *anchor == forgotten);
         self.wanted.retain(|(_, purpose)| !is_of(purpose));
     }
 
-    /// Drops what is under way for a catch-up that is over.
+    /// Discards the pending job of a catch-up that has ended.
     pub(super) fn abandon(&mut self, over: SessionId) {
         let is_of = |it: &Purpose| matches!(it, Purpose::Gather { session } if *session == over);
         self.wanted.retain(|(_, purpose)| !is_of(purpose));
     }
 
-    /// Drops all that is under way: the state is of another history.
+    /// Discards all pending jobs, because another history begins.
     pub(super) fn begin(&mut self) {
         self.wanted.clear();
         (self.next, self.bytes) = (None, 0);
     }
 
-    /// Returns how many bytes the opaque state has, about.
+    /// Returns the approximate serialized size of the opaque state.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -117,7 +117,7 @@ impl Replica {
 
     /// Takes the job that the last operation created. Call this after every operation.
     ///
-    /// [`Replica::finish`] has the operation's answer once it was run.
+    /// Run the job, and pass it to [`Replica::finish`] to get the operation's reply.
     pub fn take_blocking_job(&mut self) -> Option<BlockingJob> {
         self.jobs.next.take()
     }
@@ -154,7 +154,7 @@ impl Replica {
             }
             Purpose::Install { session, anchor } => match done {
                 Ok(awake) => {
-                    let restored = self.stand_at(anchor, awake).map(Box::new);
+                    let restored = self.replace_state_at(anchor, awake).map(Box::new);
                     self.jobs.bytes = tree.bytes().saturating_sub(self.state.bytes());
                     StateDone::Installed { session, restored }
                 }
@@ -165,7 +165,7 @@ impl Replica {
         answer
     }
 
-    /// Runs what an operation has left, unless whoever drives this replica does.
+    /// Runs the job that the last operation created, unless the caller runs jobs.
     pub(super) fn run_job(&mut self, done: Option<StateDone>) -> Option<StateDone> {
         if self.jobs.external {
             return done;
@@ -179,7 +179,7 @@ impl Replica {
         }
     }
 
-    /// Keeps the present state to be served.
+    /// Takes a snapshot of the current state, to serve to other peers.
     pub(super) fn cut(&mut self, anchor: Cursor) -> Option<StateDone> {
         debug_assert_eq!(anchor, self.applied, "a snapshot is of the present state");
         let tree = self.tree().fork();
@@ -207,7 +207,7 @@ impl Replica {
         }
     }
 
-    /// Makes a slice of the state ready to be found again, or has it written first.
+    /// Runs one slice of building the local node index. An opaque state is serialized first.
     pub(super) fn gather_written(&mut self, session: SessionId) -> Option<StateDone> {
         let begun = self
             .local_index
@@ -219,21 +219,21 @@ impl Replica {
         };
         let purpose = Purpose::Gather { session };
         if self.jobs.wanted.iter().any(|(_, it)| *it == purpose) {
-            // Asked again, because it takes long.
+            // The core has repeated its request while the job is still running.
             return None;
         }
         let tree = self.tree().fork();
         self.queue_job(purpose, kind, tree)
     }
 
-    /// Puts the restored state in the place of this one, or has it read first.
+    /// Replaces the state with the restored one. An opaque state is deserialized first.
     pub(super) fn install_read(&mut self, session: SessionId) -> Option<StateDone> {
         let assembled = self.install(session);
         let restored = match (self.machine.opaque(), assembled) {
             (Some(kind), Some((anchor, tree))) if tree.has_opaque() => {
                 return self.queue_job(Purpose::Install { session, anchor }, kind, tree);
             }
-            (None, Some((anchor, tree))) => self.stand_at(anchor, tree),
+            (None, Some((anchor, tree))) => self.replace_state_at(anchor, tree),
             _ => None,
         };
         Some(StateDone::Installed {
@@ -242,7 +242,7 @@ impl Replica {
         })
     }
 
-    /// Returns a tree with its opaque state awake; nothing if that cannot be read.
+    /// Returns `tree` with its opaque state deserialized, or `None` if that fails.
     pub(super) fn awake(&mut self, tree: Tree) -> Option<Tree> {
         let Some(kind) = self.machine.opaque().filter(|_| !tree.is_awake()) else {
             return Some(tree);
@@ -254,7 +254,7 @@ impl Replica {
         awake
     }
 
-    /// Returns the state with which a history begins.
+    /// Returns the initial state of a history.
     pub(super) fn beginning(&self, genesis: GenesisId) -> Tree {
         let tree = Tree::new(salt(genesis));
         match self.machine.opaque() {
@@ -263,7 +263,8 @@ impl Replica {
         }
     }
 
-    /// Returns what of a tree is the same on every peer, without anything that is not written.
+    /// Returns the part of a state that is equal on every peer. An opaque state is serialized if
+    /// its bytes are canonical, and is dropped otherwise.
     pub(super) fn comparable(&self, tree: Tree) -> Tree {
         match self.machine.opaque() {
             Some(kind) if kind.is_canonical() => {
@@ -274,10 +275,10 @@ impl Replica {
         }
     }
 
-    /// Loses the state: the machine has failed with it.
+    /// Discards the state after the machine has failed.
     pub(super) fn fail(&mut self, text: String) -> StateDone {
         let at = self.applied;
-        // Half an entry must not be seen by anybody.
+        // No reader may see a partly applied entry.
         self.begin(GenesisId([0; 16]));
         self.take_changes();
         self.failed = true;
@@ -299,7 +300,7 @@ impl Replica {
     }
 }
 
-/// Has a machine write or read; returns what it said if it could not.
+/// Runs a machine's serialization code, and converts an error or a panic into its message.
 fn caught(work: impl FnOnce() -> io::Result<Tree>) -> Result<Tree, String> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(done) => done.map_err(|error| cut_text(&error.to_string())),
@@ -307,7 +308,7 @@ fn caught(work: impl FnOnce() -> io::Result<Tree>) -> Result<Tree, String> {
     }
 }
 
-/// Returns what a panic said, as far as it is text, cut to its limit.
+/// Returns a panic's message, truncated to `FAILURE_TEXT` bytes.
 pub(super) fn said(panic: &(dyn Any + Send)) -> String {
     let text = panic
         .downcast_ref::<String>()

@@ -1,4 +1,4 @@
-//! Checkpoints of a replica: a state that is to be kept elsewhere, and one that was.
+//! Checkpoints of a replica: forks the state to write one, and starts from a loaded one.
 
 use std::io;
 
@@ -7,18 +7,18 @@ use quorate_core::{Canary, Cursor, GenesisId, Index, Restored, StateDone};
 use super::Replica;
 use crate::{space, tree::Tree};
 
-/// A state at one cursor, to be kept as a checkpoint.
+/// The state at one cursor, for a checkpoint.
 #[derive(Clone, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Fork {
     /// The last entry that was applied.
     pub anchor: Cursor,
-    /// The state; it shares its nodes with the one that goes on.
+    /// The state. It shares its nodes with the live state.
     pub tree: Tree,
 }
 
 impl Fork {
-    /// Returns it with an opaque state as bytes, as it is kept; O(1) if there is none.
+    /// Serializes any opaque state into the tree, as a checkpoint stores it; O(1) if there is none.
     ///
     /// # Errors
     ///
@@ -30,11 +30,11 @@ impl Fork {
 }
 
 impl Replica {
-    /// Starts the state of a history from what a checkpoint held, or empty; answers as
-    /// [`quorate_core::StateOp::Begin`] is answered.
+    /// Starts a history's state from the checkpoint `kept`, or from the initial state. Returns the
+    /// reply to [`quorate_core::StateOp::Begin`].
     ///
-    /// A tree that is no state of a group counts as none. `newest` is where the newest checkpoint
-    /// was cut, whether it is the one taken or could not be; zero if there is none.
+    /// A checkpoint that is not a valid group state is ignored. `newest` is the index of the newest
+    /// checkpoint, even if that one is unusable, or zero if there is none.
     pub fn begin_from(
         &mut self,
         genesis: GenesisId,
@@ -44,7 +44,7 @@ impl Replica {
         self.begin(genesis);
         let restored = kept.and_then(|Fork { anchor, tree }| {
             let tree = self.awake(tree)?;
-            self.stand_at(anchor, tree)
+            self.replace_state_at(anchor, tree)
         });
         StateDone::Begun {
             genesis,
@@ -56,12 +56,12 @@ impl Replica {
         }
     }
 
-    /// Takes the state that [`quorate_core::StateOp::Checkpoint`] asked to keep, once.
+    /// Takes the fork that the last [`quorate_core::StateOp::Checkpoint`] made.
     pub fn take_fork(&mut self) -> Option<Fork> {
         self.fork.take()
     }
 
-    /// Forks the state as it is now; O(1). Whoever keeps it answers.
+    /// Forks the current state; O(1). The reply comes later, from the writer of the checkpoint.
     pub(super) fn fork(&mut self, anchor: Cursor) -> Option<StateDone> {
         debug_assert_eq!(anchor, self.applied, "a checkpoint is of the present state");
         let tree = self.tree().fork();
@@ -73,11 +73,13 @@ impl Replica {
         None
     }
 
-    /// Puts another state in the place of this one; nothing if it is no state of a group.
-    pub(super) fn stand_at(&mut self, anchor: Cursor, tree: Tree) -> Option<Restored> {
+    /// Replaces the state with `tree` at `anchor`. Returns `None` if `tree` is not a valid group
+    /// state.
+    pub(super) fn replace_state_at(&mut self, anchor: Cursor, tree: Tree) -> Option<Restored> {
         let (Some(configuration), Some(fate)) = (space::configuration(&tree), space::fate(&tree))
         else {
-            // Every history begins with a configuration: what was voted for is no state of ours.
+            // Every valid state has a configuration and a history status. This tree is invalid,
+            // even though its digest was accepted.
             self.drop_queue.defer_drop(tree);
             return None;
         };

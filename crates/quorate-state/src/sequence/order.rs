@@ -1,12 +1,12 @@
-//! Which id has which rank: a B-tree with counts, whose pages are items of the tree.
+//! The order of a sequence: a counted B-tree of ids, whose pages are items of the state's tree.
 //!
-//! A page at height 0 lists ids; one above lists pages, each with how many ids are below it. All
-//! but the top one have between [`SEQUENCE_PAGE_LEAST`] and [`SEQUENCE_PAGE`] lines. A machine can
-//! write anything under a sequence's number, so each page is checked against the one above it, and
-//! a change is worked out in full before any of it is written.
+//! A page at height 0 lists ids. A higher page lists child pages, each with the number of ids below
+//! it. Every page except the top one has between [`SEQUENCE_PAGE_LEAST`] and [`SEQUENCE_PAGE`]
+//! lines (entries). A machine can write arbitrary bytes under a sequence's number, so each page is
+//! validated against its parent, and a change is fully computed before any of it is written.
 //!
-//! *Alternative, rejected:* boundaries by the hash of ids, as the tree has them. Ids tell their
-//! history anyway, and whoever removes the right items could make a page of any width.
+//! Rejected alternative: page boundaries from the hash of the ids, as in the state's tree. Ids
+//! depend on the history anyway, and removing the right items could make a page arbitrarily wide.
 
 use quorate_core::Index;
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ const HEAD: u8 = 0;
 pub(super) const PAGE: u8 = 1;
 const VALUE: u8 = 2;
 
-/// The order of one sequence, to look into or to work out one change.
+/// A view of one sequence's order, for lookups or for computing one change.
 pub(super) struct Order<'a> {
     state: View<'a>,
     number: u8,
@@ -35,14 +35,14 @@ pub(super) struct Order<'a> {
     writes: Writes,
 }
 
-/// Keys of the tree and what they are to hold, if anything.
+/// Pending writes: each tree key with its new value, or `None` to remove it.
 #[must_use]
 pub(super) struct Writes(Vec<(Vec<u8>, Option<Vec<u8>>)>);
 
 /// At height 0 an id's index and ordinal; above, a page's number and how many ids are below it.
 pub(super) type Line = (u64, u64);
 
-/// Outlives the last item, so that no id comes twice.
+/// The id and page counters. They outlive the last item, so that no id is reused.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 struct Head {
     last_id: Option<Line>,
@@ -55,14 +55,14 @@ struct Page {
     lines: Vec<Line>,
 }
 
-/// The way to a rank: the pages from the top down, each with the line that was taken.
-struct Way {
+/// The path to a rank: the pages from the top down, each with the position of the chosen line.
+struct Path {
     above: Vec<(Page, usize)>,
     page: Page,
     at: usize,
 }
 
-/// The tree's own key of an item's value.
+/// Returns the full tree key of an item's value.
 pub(super) fn value_key(number: u8, id: ItemId) -> Vec<u8> {
     let (index, ordinal) = (id.index.0.to_be_bytes(), id.ordinal.to_be_bytes());
     [&[MACHINE, number, VALUE][..], &index, &ordinal].concat()
@@ -110,44 +110,45 @@ impl<'a> Order<'a> {
     }
 
     pub(super) fn id(&self, rank: u64) -> Result<ItemId, SequenceError> {
-        let way = self.find(rank, self.len())?;
-        Ok(id_of(way.page.lines[way.at]))
+        let path = self.find(rank, self.len())?;
+        Ok(id_of(path.page.lines[path.at]))
     }
 
-    /// The ids from `rank` on, with one way down for each page of them.
+    /// Iterates over the ids from `rank` on, with one descent per page.
     pub(super) fn ids_from(self, mut rank: u64) -> impl Iterator<Item = ItemId> + use<'a> {
         let pages = std::iter::from_fn(move || {
-            let Way { page, at, .. } = self.find(rank, self.len()).ok()?;
+            let Path { page, at, .. } = self.find(rank, self.len()).ok()?;
             rank += (page.lines.len() - at) as u64;
             Some(page.lines.into_iter().skip(at))
         });
         pages.flatten().map(id_of)
     }
 
-    /// Gives `rank` to a new id of the entry at `index`.
+    /// Inserts a new id at `rank`, for the log entry at `index`.
     pub(super) fn insert(
         mut self,
         rank: u64,
         index: Index,
     ) -> Result<(ItemId, Writes), SequenceError> {
-        let mut way = self.find(rank, self.len() + 1)?;
+        let mut path = self.find(rank, self.len() + 1)?;
         let id = match self.head.last_id {
             Some((last, ordinal)) if last >= index.0 => (last, ordinal.wrapping_add(1)),
             _ => (index.0, 0),
         };
         self.head.last_id = Some(id);
-        way.page.lines.insert(way.at, id);
-        Ok((id_of(id), self.settle(way)?))
+        path.page.lines.insert(path.at, id);
+        Ok((id_of(id), self.settle(path)?))
     }
 
     pub(super) fn remove(self, rank: u64) -> Result<(ItemId, Writes), SequenceError> {
-        let mut way = self.find(rank, self.len())?;
-        let id = way.page.lines.remove(way.at);
-        Ok((id_of(id), self.settle(way)?))
+        let mut path = self.find(rank, self.len())?;
+        let id = path.page.lines.remove(path.at);
+        Ok((id_of(id), self.settle(path)?))
     }
 
-    /// Goes down to `rank`, if it is below `end`; the rank behind all is in the last page.
-    fn find(&self, mut rank: u64, end: u64) -> Result<Way, SequenceError> {
+    /// Descends to `rank`, which must be below `end`. A rank equal to the length is in the last
+    /// page.
+    fn find(&self, mut rank: u64, end: u64) -> Result<Path, SequenceError> {
         if rank >= end {
             let len = self.len();
             return Err(OutOfRange { rank, len });
@@ -164,7 +165,7 @@ impl<'a> Order<'a> {
             page = below;
         }
         let at = rank as usize;
-        Ok(Way { above, page, at })
+        Ok(Path { above, page, at })
     }
 
     /// Reads the page that line `at` of `parent` names.
@@ -180,12 +181,12 @@ impl<'a> Order<'a> {
             .ok_or(Unreadable)
     }
 
-    /// Goes back up a way whose last page has a line more or less.
-    fn settle(mut self, way: Way) -> Result<Writes, SequenceError> {
-        let (mut above, mut page) = (way.above, way.page);
+    /// Rebalances the path from the bottom up, after its last page has gained or lost a line.
+    fn settle(mut self, path: Path) -> Result<Writes, SequenceError> {
+        let (mut above, mut page) = (path.above, path.page);
         while let Some((mut parent, mut at)) = above.pop() {
             if page.lines.len() < SEQUENCE_PAGE_LEAST {
-                // Joined with a neighbour, and divided again if that is too much.
+                // Merge with a neighbour, and split again if the result is too large.
                 if at == 0 {
                     page.lines.extend(self.below(&parent, 1)?.lines);
                 } else {
@@ -201,7 +202,7 @@ impl<'a> Order<'a> {
                 parent.lines.insert(at + 1, self.write_new(&page.halve()));
             }
             if let [only] = parent.lines[..] {
-                // Only the top can come down to one line: the page takes its place.
+                // Only the top page can shrink to one line. Its only child then replaces it.
                 self.forget(page.height, only);
             } else {
                 parent.lines[at] = self.write(parent.lines[at].0, &page);
@@ -218,7 +219,7 @@ impl<'a> Order<'a> {
         Ok(self.writes)
     }
 
-    /// Returns the line that stands for the page in its parent.
+    /// Queues the write of a page, and returns its line for the parent.
     fn write(&mut self, number: u64, page: &Page) -> Line {
         self.writes.put(self.key(page.height, number), &page.lines);
         (number, page.count())
@@ -240,7 +241,7 @@ impl<'a> Order<'a> {
 }
 
 impl Page {
-    /// How many ids are in it or below.
+    /// Returns the number of ids in or below the page.
     fn count(&self) -> u64 {
         if self.height == 0 {
             return self.lines.len() as u64;

@@ -1,4 +1,4 @@
-//! A sequence is a `Vec`, whatever is done to it, and no change of it is a large one.
+//! A sequence behaves like a `Vec`, and every change writes only a few items.
 
 use proptest::{prelude::*, sample};
 use quorate_core::{Cursor, Term};
@@ -17,7 +17,7 @@ use crate::{
 const SALT: Salt = Salt([3; 32]);
 const LIST: Sequence<u64> = Sequence::new(1);
 
-/// Ranks among so many: the front, the back, one spot, the middle, anywhere.
+/// Ranks for a given length: the front, the back, a fixed rank, the middle, anywhere.
 const SPOTS: [fn(u64) -> u64; 5] = [
     |_| 0,
     |ranks| ranks - 1,
