@@ -4,36 +4,36 @@ use quorate_core::{GroupProfile, GroupView, Role, Term, limits};
 
 use crate::util::violation::Found;
 
-/// What one start of a peer began to lead with.
+/// The state of this checker for one run of a peer's process.
 #[derive(Debug, Default)]
 pub(crate) struct Bounds {
-    /// The term that it leads in, and the bytes of entries without a commit that it began with.
+    /// While the peer leads: its term, and the bytes of uncommitted entries when it became leader.
     led: Option<(Term, usize)>,
 }
 
 impl Bounds {
-    /// Looks at one peer.
+    /// Checks one peer.
     pub(crate) fn observe(&mut self, view: &GroupView<'_>) -> Result<(), Found> {
         let term = view.ballot.term;
         self.led = (view.role == Role::Leader).then(|| {
             let begun = self.led.filter(|(led, _)| *led == term);
             begun.unwrap_or((term, view.uncommitted_bytes))
         });
-        // How far a log is committed is not in it: a leader that has not heard of a commit since
-        // it was started counts all that its log held.
+        // The commit index is not stored. Until a restarted leader learns of a commit, its whole
+        // recovered log counts as uncommitted.
         let has_heard = view.commit > view.base.index;
         let recovered = self.led.map_or(0, |(_, bytes)| bytes);
         judge(view, if has_heard { 0 } else { recovered })
     }
 }
 
-/// Looks at one peer that began to lead with so many bytes of which it knows no commit.
+/// Checks one peer. `recovered` is the size of the uncommitted log that it may have inherited.
 pub(crate) fn judge(view: &GroupView<'_>, recovered: usize) -> Result<(), Found> {
     let configuration = view.configuration;
     let half = configuration.voters.len().max(configuration.outgoing.len());
     // The entry that reaches the limit may be the largest one.
     let uncommitted = limits::UNCOMMITTED_BYTES.max(recovered) + limits::COMMAND + 64;
-    // A leader has those of the others, too, and everybody reads.
+    // A leader also holds the other peers' proposals, and every peer has pending reads.
     let waiting = match view.role {
         Role::Leader => limits::ORDERED + limits::WAITING,
         _ => limits::WAITING * 2,
@@ -43,7 +43,7 @@ pub(crate) fn judge(view: &GroupView<'_>, recovered: usize) -> Result<(), Found>
         Role::Leader => view.in_flight(),
         _ => (0, 0),
     };
-    // The last append may be one that is larger than what is left.
+    // The last append may exceed the rest of the window.
     let window = limits::INFLIGHT_BYTES + limits::APPEND_BYTES + limits::COMMAND;
     let sound = view.uncommitted_bytes <= uncommitted
         && view.staged_bytes <= limits::STAGED_BYTES
@@ -88,10 +88,10 @@ pub(crate) fn judge(view: &GroupView<'_>, recovered: usize) -> Result<(), Found>
     Err(Found::new("bounded", detail))
 }
 
-/// Looks at one peer that has had nothing to do for longer than any snapshot lives.
+/// Checks a peer that has been idle for longer than a snapshot's lifetime.
 pub(crate) fn observe_idle(view: &GroupView<'_>, profile: &GroupProfile) -> Result<(), Found> {
     let applied = view.applied.index.since(view.base.index);
-    // Pruning in strides is fine; keeping a whole reserve too much is not.
+    // Compaction runs in steps, so the log may exceed its retention, but not by a factor of two.
     let most = profile.reserve_entries.saturating_mul(2) + 64;
     if !profile.keep_log && applied > most {
         return Err(Found::new(

@@ -1,13 +1,13 @@
 //! A change detector that lets the checkers skip steps that changed nothing.
 //!
-//! Half of all steps change nothing that a checker looks at: an answer that completes nothing, a
-//! settling with nothing to settle. Comparing a few numbers tells them apart. A log's content
-//! follows from its cursors, and a configuration from its place in the log, as long as the rules
-//! hold; where they do not, the next step that changes a number shows it.
+//! Half of all steps change nothing that a checker reads, such as a reply that completes nothing or
+//! an empty `settle`. Comparing a few numbers detects those steps. While the invariants hold, the
+//! cursors determine the log's content, and the index determines the configuration. If an invariant
+//! is broken, the next step that changes a number reveals it.
 
 use quorate_core::{Cursor, GenesisId, GroupView, HardState, Index, Role};
 
-/// The numbers of a view.
+/// The fields of a view whose change triggers the checkers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ChangeDetector {
     base: Cursor,
@@ -22,7 +22,7 @@ pub(super) struct ChangeDetector {
     waiting: usize,
     snapshots: usize,
     role: Role,
-    ballot: HardState,
+    hard_state: HardState,
     genesis: Option<GenesisId>,
     state_lost: Option<Cursor>,
     poisoned: bool,
@@ -44,7 +44,7 @@ impl ChangeDetector {
             waiting: view.waiting,
             snapshots: view.snapshots().len(),
             role: view.role,
-            ballot: view.ballot,
+            hard_state: view.ballot,
             genesis: view.genesis,
             state_lost: view.state_lost,
             poisoned: view.poisoned.is_some(),

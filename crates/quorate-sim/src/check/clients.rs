@@ -1,19 +1,18 @@
 //! Checks client results against the committed log: exactly-once, durability, linearizability.
 //!
-//! The committed log gives every write a place, so linearizability needs no search. Each write has
-//! a value of its own; a read names the write it saw. An operation notes, when it begins, the
-//! highest index that any finished operation has shown (the *floor*). A write must then get a place
-//! above the floor, and a linearizable read must see the state at the floor or later. That is real
-//! time order for the whole log, not only per key. Expected answers come from a plain map folded
-//! here, not from the state under test.
+//! The committed log orders all writes, so checking linearizability needs no search. Each write has
+//! a unique value, so a read identifies the write that it saw. When an operation begins, it records
+//! the highest index that any finished operation has revealed (the *floor*). A write must then
+//! commit above the floor, and a linearizable read must see the state at the floor or later. This
+//! checks real-time order across the whole log, not only per key. Expected answers come from a
+//! plain map that is built here, not from the state under test.
 //!
-//! Only removals of one key are not told apart by their bytes. Which of several equal commands a
-//! place in the log belongs to is left open until a client is told. A named command belongs to the
-//! operation that has its name; what it comes to is the matter of
-//! [`super::sessions::SessionChecker`].
+//! Only removals of the same key have identical bytes. Which of those operations owns a log entry
+//! stays undecided until a client gets its reply. A command with an idempotency key belongs to the
+//! operation with that key, and [`super::sessions::SessionChecker`] checks its result.
 //!
-//! A group may have a split brain. Each history has a [`Ledger`] of its own; an operation
-//! takes effect in one of them at most, and is judged by that of the peer that answers it.
+//! A group may have a split brain, so each history has its own [`Ledger`]. An operation takes
+//! effect in at most one history, and is checked against the history of the peer that answers it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,25 +58,25 @@ pub enum ClientResult {
     Lost,
 }
 
-/// All operations of a run, and the maps they should have made.
+/// All client operations of a run, and the expected map of each history.
 #[derive(Debug)]
 pub(crate) struct Clients {
     limits: ClientLimits,
-    /// Whether the state is the clients' map; else it is a user's, of which no read is known.
+    /// Whether the group runs the built-in map. With a user's machine, read values are not checked.
     pub(crate) has_map: bool,
     pub(super) ledgers: BTreeMap<GenesisId, Ledger>,
     pub(super) records: Vec<Record>,
     commands: BTreeMap<u128, Vec<usize>>,
     outstanding: BTreeSet<usize>,
-    /// Commands and registrations behind the end of their history.
+    /// The number of commands and registrations committed after their history was dissolved.
     superseded: u64,
-    /// What is told to other checkers, if it was asked for.
+    /// The operation history for external checkers, if it was requested.
     pub(super) history: Option<History>,
-    /// The present time.
+    /// The current simulated time.
     pub(crate) at: u64,
 }
 
-/// What a client asks its peer for.
+/// A client's request to its peer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Asked {
     Write(Bytes),
@@ -85,7 +84,7 @@ pub(crate) enum Asked {
 }
 
 impl Asked {
-    /// Makes what a peer is asked for of it, by a client without a name that waits so long.
+    /// Converts the request into an operation with this deadline and no idempotency key.
     pub(crate) fn by(self, deadline: Time) -> ClientOp {
         match self {
             Self::Write(bytes) => ClientOp::Write {
@@ -101,7 +100,7 @@ impl Asked {
 }
 
 impl Clients {
-    /// Starts with no operation; client tables are empty and have these limits.
+    /// Starts with no operations. `limits` applies to each history's client table.
     pub(crate) fn new(limits: ClientLimits) -> Self {
         Self {
             limits,
@@ -116,14 +115,14 @@ impl Clients {
         }
     }
 
-    /// Returns the books of a history.
+    /// Returns the ledger of a history.
     pub(crate) fn ledger(&mut self, genesis: GenesisId) -> &mut Ledger {
         let limits = self.limits;
         let ledger = self.ledgers.entry(genesis);
         ledger.or_insert_with(|| Ledger::new(limits))
     }
 
-    /// Returns how often each thing happened to an entry.
+    /// Returns how many entries had each kind of result, for coverage.
     pub(crate) fn counts(&self) -> BTreeMap<&'static str, u64> {
         let mut counts = BTreeMap::new();
         for (name, count) in self.ledgers.values().flat_map(|one| one.names.counts()) {
@@ -135,8 +134,8 @@ impl Clients {
         counts
     }
 
-    /// Begins an operation at a peer in some history, by a named client or not; returns its number
-    /// and what it asks for.
+    /// Begins an operation at `peer`, and returns its number and its request. `named` is true if
+    /// the operation has an idempotency key.
     pub(crate) fn begin(
         &mut self,
         peer: usize,
@@ -206,7 +205,7 @@ impl Clients {
         self.records.len()
     }
 
-    /// Returns what the client of an operation was told, if it was.
+    /// Returns the result that an operation's client received, if any.
     pub(crate) fn told(&self, number: usize) -> Option<ClientResult> {
         self.records.get(number)?.told
     }
@@ -222,7 +221,7 @@ impl Clients {
         self.outstanding.iter().map(peer).collect()
     }
 
-    /// Counts the operations by what was told.
+    /// Counts the operations whose result satisfies `wanted`.
     pub(crate) fn count(&self, wanted: impl Fn(&ClientResult) -> bool) -> u64 {
         self.records
             .iter()
@@ -230,7 +229,7 @@ impl Clients {
             .count() as u64
     }
 
-    /// Takes the death of a peer: its clients hear nothing more.
+    /// Records a peer's crash. Its pending operations without an idempotency key become `Lost`.
     pub(crate) fn died(&mut self, peer: usize) {
         let lost = |number: &usize| {
             let record = &self.records[*number];
@@ -244,8 +243,8 @@ impl Clients {
         }
     }
 
-    /// Takes a committed entry, and what the state made of it. Returns the operation that takes
-    /// effect, if any.
+    /// Records a committed entry and its apply result. Returns the operation that takes effect, if
+    /// any.
     pub(crate) fn commit(
         &mut self,
         genesis: GenesisId,
@@ -254,7 +253,7 @@ impl Clients {
         applied: &Applied,
     ) -> Result<Option<usize>, Found> {
         if *applied == Applied::Superseded {
-            // Its history was given up before it.
+            // The history was dissolved before this entry.
             self.superseded += 1;
             return Ok(None);
         }
@@ -280,7 +279,7 @@ impl Clients {
         Ok(Some(number))
     }
 
-    /// Returns an operation that an anonymous command may be.
+    /// Returns an open operation that may have sent this command without an idempotency key.
     fn sender(&self, cursor: Cursor, command: &[u8]) -> Result<usize, Found> {
         let Some(senders) = self.commands.get(&hash_of(command)) else {
             return Err(Found::new(
@@ -304,7 +303,7 @@ impl Clients {
         })
     }
 
-    /// Gives an operation its place in the log, and in the map that the log makes.
+    /// Records an operation's log position, and applies it to the expected map.
     fn take_effect(
         &mut self,
         number: usize,
@@ -338,8 +337,8 @@ impl Clients {
         self.records[number].committed = Some((genesis, cursor));
     }
 
-    /// Gives an operation its place in the log, if an equal command stands there that nobody was
-    /// told of.
+    /// Assigns the entry at `cursor` to this operation, if it is currently assigned to an identical
+    /// command that has not been acknowledged.
     fn claim(&mut self, number: usize, genesis: GenesisId, cursor: Cursor) {
         let cursor = (genesis, cursor);
         let record = &self.records[number];
@@ -360,7 +359,7 @@ impl Clients {
         }
     }
 
-    /// Takes an operation's place away, if it may as well belong to an equal command.
+    /// Reassigns an operation's entry to an identical open command, if there is one.
     fn release(&mut self, number: usize) {
         let record = &self.records[number];
         let heir = self.commands.get(&record.command).and_then(|senders| {
@@ -372,7 +371,8 @@ impl Clients {
         }
     }
 
-    /// Takes a reply of a peer in some history; `replica` is the state that answers a read.
+    /// Checks a reply from a peer in the history `genesis`. `replica` is the state that answers a
+    /// read.
     pub(crate) fn reply(
         &mut self,
         number: usize,
@@ -434,8 +434,8 @@ impl Clients {
         Ok(())
     }
 
-    /// Takes a reply of `peer` to one try of a named client; returns what it says of the operation
-    /// for good, if anything.
+    /// Checks the reply of `peer` to one attempt of an operation with an idempotency key. Returns
+    /// the operation's final result, or `None` if the client may retry.
     pub(crate) fn try_answered(
         &mut self,
         number: usize,
@@ -452,7 +452,7 @@ impl Clients {
                 self.ledger(genesis).names.refused(name, reply)?;
                 ClientResult::Forgotten
             }
-            // Its history is no more, and its name with it.
+            // The history has dissolved, and the client's registration with it.
             Reply::Superseded => ClientResult::Forgotten,
             Reply::Unknown | Reply::Busy | Reply::Unavailable | Reply::Closed => return Ok(None),
             reply => {
@@ -471,7 +471,7 @@ impl Clients {
         Ok(Some(told))
     }
 
-    /// Ends an operation of a named client, which will ask no more.
+    /// Ends an operation with an idempotency key, which its client will not retry again.
     pub(crate) fn settle(&mut self, number: usize, told: ClientResult) -> Result<(), Found> {
         self.outstanding.remove(&number);
         self.records[number].told = Some(told);
@@ -574,7 +574,7 @@ impl Clients {
         let wanted = if linearizable {
             record.floor(genesis)
         } else {
-            // A cursor of another history says nothing of this one.
+            // A cursor from another history does not constrain this one.
             let at_least = record.at_least.filter(|(one, _)| *one == genesis);
             at_least.map_or(Index(0), |(_, cursor)| cursor.index)
         };
@@ -617,7 +617,7 @@ pub(super) fn key_of(key: u32) -> Bytes {
     Bytes::from(format!("key-{key:06}"))
 }
 
-/// Makes the value that operation `number` alone writes.
+/// Returns the unique value that operation `number` writes.
 fn value_of(number: usize, size: u32) -> Bytes {
     let number = number as u64;
     let padding = (number as u8).wrapping_mul(31);

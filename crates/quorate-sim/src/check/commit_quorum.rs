@@ -2,42 +2,42 @@
 //! quorum of the effective configuration (Raft, sections 5.3 and 5.4.2, figure 8; joint: section
 //! 6).
 //!
-//! Judged when a leader's commit index advances, against what the disks hold for sure: a life that
-//! has died since its ack counts, because it kept its word as long as it could. An entry of an
-//! earlier term may be on a majority and still be replaced; it is committed only together with one
-//! of the leader's own term, so the index that a leader moves to names one of those.
+//! Whenever a leader's commit index advances, the checker compares it with the durable logs. A
+//! voter that has crashed since its ack still counts, because the entry was durable when it acked.
+//! An entry of an earlier term can be on a majority and still be overwritten. It commits only
+//! together with an entry of the leader's term, so the new commit index must point to such an
+//! entry.
 //!
-//! Whoever has buried the history has dropped its log, after the entry that gives it up was
-//! committed. What it acknowledged behind that entry it holds no more, and need not: nothing there
-//! has an effect.
+//! A peer that has dissolved the history has dropped its log, after the dissolve entry committed.
+//! It need not still hold the later entries that it acked, because they have no effect.
 
 use quorate_core::{Cursor, GroupId, GroupView, Index, Member, Role, Term};
 
 use super::synced::Synced;
 use crate::util::{text::text, violation::Found};
 
-/// What one start of a peer had committed when it was last judged.
+/// The commit index that was last checked, for one run of a peer's process.
 #[derive(Debug, Default)]
 pub(crate) struct CommitQuorum {
     judged: Index,
-    /// The term it led then.
+    /// The term in which the peer was leader at the last check, if any.
     led: Option<Term>,
-    /// Where its state began: a checkpoint is of committed entries, whoever leads when it is read.
+    /// The cursor of the checkpoint that the peer started from. It was committed earlier.
     began: Cursor,
 }
 
 impl CommitQuorum {
-    /// Takes note of where the state began.
+    /// Records the cursor at which the peer's state starts.
     pub(crate) fn begins(&mut self, at: Cursor) {
         self.began = at;
     }
 
-    /// Looks at one peer.
+    /// Checks one peer. `synced_of` returns the model of a member's durable logs.
     pub(crate) fn observe<'a>(
         &mut self,
         group: GroupId,
         view: &GroupView<'_>,
-        book: impl Fn(Member) -> Option<&'a Synced>,
+        synced_of: impl Fn(Member) -> Option<&'a Synced>,
     ) -> Result<(), Found> {
         let leads = (view.role == Role::Leader).then_some(view.ballot.term);
         let before = std::mem::replace(&mut self.led, leads);
@@ -49,7 +49,7 @@ impl CommitQuorum {
             return Ok(());
         };
         let cursor = Cursor::new(term, view.commit);
-        // It was committed under the configuration of its time.
+        // A checkpoint's cursor was committed under an earlier configuration.
         if cursor == self.began {
             return Ok(());
         }
@@ -64,11 +64,11 @@ impl CommitQuorum {
             ));
         }
         let holds = |member: Member| {
-            book(member)
+            synced_of(member)
                 .and_then(|synced| synced.log(group))
                 .is_some_and(|log| {
-                    let buried = |genesis| log.tombstones.contains(&genesis);
-                    log.covers(cursor) || view.genesis.is_some_and(buried)
+                    let dissolved = |genesis| log.tombstones.contains(&genesis);
+                    log.covers(cursor) || view.genesis.is_some_and(dissolved)
                 })
         };
         if view.configuration.quorum(holds) {

@@ -1,11 +1,11 @@
 //! Checks that the quorums of successive configurations overlap (dissertation, section 4.1; Raft,
 //! section 6).
 //!
-//! Two leaders may each change one configuration, neither knowing of the other's change. Whichever
-//! way they go, a quorum of the one must have a member in common with every quorum of the other,
-//! and with every quorum of what they began with: else both decide. Where changes are joint, all of
-//! them keep the half that they began with. Asked as soon as two such entries are in any two logs,
-//! long before anybody has decided by them.
+//! Two leaders may each change the same configuration without knowing of the other's change. Every
+//! quorum of one result must then intersect every quorum of the other, and of the original
+//! configuration. Otherwise both could commit independently. Joint consensus ensures this, because
+//! each change keeps the original voters as one half. The check runs as soon as two such entries
+//! are in any logs, long before a conflicting commit could happen.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +13,11 @@ use quorate_core::{Configuration, Cursor, Index, Member};
 
 use crate::util::{text::text, violation::Found};
 
-/// The changes of one history, in whatever log they stand.
+/// The configuration changes of one history, from all peers' logs.
 #[derive(Debug, Default)]
 pub(crate) struct ConfigOverlap {
     seen: BTreeSet<Cursor>,
-    /// By where the configuration stands that they change.
+    /// The changes, by the index of the configuration that they replace.
     changes: BTreeMap<Index, Vec<Change>>,
 }
 
@@ -29,7 +29,7 @@ struct Change {
 }
 
 impl ConfigOverlap {
-    /// Takes a configuration in somebody's log, and the one before it in the same log.
+    /// Checks the configuration `next` in some peer's log. `before` precedes it in the same log.
     pub(crate) fn learn(
         &mut self,
         before: Option<(Index, &Configuration)>,
@@ -62,7 +62,7 @@ impl ConfigOverlap {
     }
 }
 
-/// Tells whether a half of the one and a half of the other have no two majorities apart.
+/// Returns true if some half of `one` and some half of `other` have no disjoint majorities.
 fn overlap(one: &Configuration, other: &Configuration) -> bool {
     halves(one).any(|half| halves(other).any(|another| meet(half, another)))
 }

@@ -1,10 +1,10 @@
 //! Checks split-brain resolution: a history is dissolved only by its own log, into one that
 //! outlives it, and never returns.
 //!
-//! A peer buries a history only if the committed log of that history says so, and says for which
-//! other one; that one exists, and is used or has the lower id, so that no two histories ever
-//! dissolve into each other. From then on nobody who has buried it promises anything in it, or
-//! bootstraps another one.
+//! A peer dissolves a history only if that history's committed log says so, and names the same
+//! target. The target must exist, and must either be used or have the lower id, so that two
+//! histories never dissolve into each other. A peer with a tombstone never again votes or acks in
+//! that history, and never bootstraps another one.
 
 use quorate_core::{
     DiskWrite, GenesisId, HistoryStatus, Member,
@@ -14,14 +14,14 @@ use quorate_core::{
 use super::synced::DurableLog;
 use crate::util::{text::text, violation::Found};
 
-/// Judges a history that its committed log has just given up.
+/// Checks a dissolve entry that has just committed, given the status of the target history.
 pub(crate) fn judge_end(
     genesis: GenesisId,
     into: GenesisId,
-    fate_there: Option<HistoryStatus>,
+    target_status: Option<HistoryStatus>,
 ) -> Result<(), Found> {
-    let lower = into < genesis || fate_there.is_some_and(HistoryStatus::is_used);
-    if lower && fate_there.is_some() {
+    let lower = into < genesis || target_status.is_some_and(HistoryStatus::is_used);
+    if lower && target_status.is_some() {
         return Ok(());
     }
     Err(Found::new(
@@ -30,18 +30,18 @@ pub(crate) fn judge_end(
             "{} dissolves into {}, whose status is {}",
             genesis,
             into,
-            fate_there
+            target_status
         ),
     ))
 }
 
-/// Judges that a peer buries a history whose committed log says `fate`.
+/// Checks a peer's dissolution of a history against the status in its committed log.
 pub(crate) fn judge_burial(
     genesis: GenesisId,
     into: GenesisId,
-    fate: Option<HistoryStatus>,
+    status: Option<HistoryStatus>,
 ) -> Result<(), Found> {
-    if fate == Some(HistoryStatus::Dissolved { into }) {
+    if status == Some(HistoryStatus::Dissolved { into }) {
         return Ok(());
     }
     Err(Found::new(
@@ -50,12 +50,13 @@ pub(crate) fn judge_burial(
             "a peer dissolves {} into {}, but its log gives the status {}",
             genesis,
             into,
-            fate
+            status
         ),
     ))
 }
 
-/// Judges what `me` writes, by the histories it has buried: it knows that there is another one.
+/// Checks that `me` does not bootstrap after it has dissolved a history, because it then knows that
+/// another one exists.
 pub(crate) fn judge_founding(
     me: Member,
     write: &DiskWrite,
@@ -73,7 +74,7 @@ pub(crate) fn judge_founding(
     Ok(())
 }
 
-/// Judges that `from` sends `message`, by the histories it has buried.
+/// Checks that `from` sends no vote, ack, heartbeat or commit in a history that it has dissolved.
 pub(crate) fn judge_promise(
     from: Member,
     message: &Control,

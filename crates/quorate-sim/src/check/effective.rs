@@ -1,26 +1,26 @@
 //! Checks that a peer uses the latest configuration in its own log, committed or not (dissertation,
 //! section 4.3).
 //!
-//! The other checkers ask a peer which configuration it goes by; this one reads it from the log
-//! itself, and from what was committed where the log begins after a snapshot.
+//! The other checkers trust the configuration that a peer reports. This one derives it from the
+//! peer's log, or from the committed log if the peer's log starts after a snapshot.
 
 use quorate_core::{Body, Configuration, Cursor, GroupView, Index};
 
 use super::config_overlap::ConfigOverlap;
 use crate::util::{text::text, violation::Found};
 
-/// The configurations in the log of one start of a peer.
+/// The configurations in a peer's log, for one run of its process.
 #[derive(Debug, Default)]
 pub(crate) struct Effective {
     base: Cursor,
-    /// Up to where the log was read.
+    /// The last entry that has been read.
     read: Cursor,
     known: Vec<(Index, Configuration)>,
 }
 
 impl Effective {
-    /// Looks at one peer; `committed` tells the configuration at a committed index, and where it
-    /// stands.
+    /// Checks one peer. `committed` returns the configuration in effect at a committed index, with
+    /// the index of its entry.
     pub(crate) fn observe<'a>(
         &mut self,
         view: &GroupView<'_>,
@@ -52,7 +52,7 @@ impl Effective {
         ))
     }
 
-    /// Reads what is new in the log. Logs that have an entry in common have all before it.
+    /// Reads the new entries. By log matching, an unchanged last entry means an unchanged prefix.
     fn follow<'a>(
         &mut self,
         view: &GroupView<'_>,

@@ -1,9 +1,9 @@
 //! Checks Election Safety and Leader Completeness (Raft, figure 3), that a quorum has voted for
 //! each leader, and that followers follow only the leader of their term.
 //!
-//! Which term an entry was committed in is what its leader's commit index says: so each term's
-//! leader is asked how far it has committed, and whoever is first seen to lead a later term must
-//! have that in its log. Whether it is the same entry is for the checker of logs to say.
+//! The checker records the highest commit index of each term's leader. A new leader of a later term
+//! must have a log at least that long. The `matching` checker verifies that the entries are the
+//! same.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use quorate_core::{GroupView, Index, Member, PeerId, Role, Term};
 
 use crate::util::{text::text, violation::Found};
 
-/// Who led each term.
+/// The leader, commit index and votes of each term.
 #[derive(Debug, Default)]
 pub(crate) struct Elections {
     leaders: BTreeMap<Term, Member>,
@@ -28,7 +28,7 @@ impl Elections {
         voters.insert(voter);
     }
 
-    /// Looks at one peer.
+    /// Checks one peer.
     pub(crate) fn observe(&mut self, view: &GroupView<'_>) -> Result<(), Found> {
         if view.role != Role::Leader {
             return self.check_followed(view);
@@ -92,7 +92,7 @@ impl Elections {
         }
     }
 
-    /// Compares where the log of a new leader ends with what was committed in earlier terms.
+    /// Checks that a new leader's log reaches the highest index committed in earlier terms.
     fn is_complete(&self, term: Term, last: Index, leader: Member) -> Result<(), Found> {
         let earlier = self.committed.range(..term);
         let Some((by, committed)) = earlier.max_by_key(|(_, committed)| **committed) else {

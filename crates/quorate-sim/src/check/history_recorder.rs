@@ -1,7 +1,7 @@
 //! Records client operations and results as a history for external linearizability checkers.
 //!
-//! An answer is written down as it came, before it is judged here: so a wrong one is in the history
-//! too, and whoever judges that owes nothing to our books.
+//! A reply is recorded as received, before the simulator checks it. A wrong reply is therefore in
+//! the history too, and an external checker does not depend on the simulator's ledgers.
 
 use bytes::Bytes;
 use quorate_core::GenesisId;
@@ -17,7 +17,7 @@ use crate::{
 };
 
 impl Clients {
-    /// Begins to write a history down.
+    /// Starts recording a history.
     pub(crate) fn keep_history(&mut self) {
         self.history.get_or_insert_default();
     }
@@ -35,7 +35,7 @@ impl Clients {
         }
     }
 
-    /// Tells the beginning of an operation.
+    /// Records the invocation of an operation.
     pub(super) fn record_begin(&mut self, number: usize) {
         let text = |writer: usize| Some(writer.to_string());
         let record = &self.records[number];
@@ -47,7 +47,7 @@ impl Clients {
                 (Function::Cas, key, Value::Pair(pair))
             }
             Action::Read { linearizable, .. } if !linearizable => return,
-            // A user's machine has no keys to tell of.
+            // A user's machine has no keys to record.
             Action::Command { .. } => return,
             Action::Read { key, .. } => (Function::Read, key, Value::One(None)),
         };
@@ -57,7 +57,7 @@ impl Clients {
         }
     }
 
-    /// Tells that a write was acknowledged in the history `genesis`.
+    /// Records that a write was acknowledged in the history `genesis`.
     pub(super) fn record_outcome(&mut self, number: usize, genesis: GenesisId, outcome: &[u8]) {
         if let Some(history) = &mut self.history {
             let kind = match machine::answer(outcome) {
@@ -68,7 +68,7 @@ impl Clients {
         }
     }
 
-    /// Tells what a read finds in the state that answers it.
+    /// Records the value that a read finds in `replica`.
     pub(super) fn record_read(&mut self, number: usize, genesis: GenesisId, replica: &Replica) {
         if let Some(history) = &mut self.history
             && let Action::Read { key, .. } = self.records[number].action
@@ -78,7 +78,7 @@ impl Clients {
         }
     }
 
-    /// Tells the end of an operation that has got neither.
+    /// Records the end of an operation that failed or has an unknown outcome.
     pub(super) fn record_end(&mut self, number: usize, told: ClientResult) {
         let kind = match told {
             ClientResult::Written(_) | ClientResult::Read(_) => return,
@@ -91,7 +91,7 @@ impl Clients {
     }
 }
 
-/// Names a value by the number that it begins with, which is its writer's.
+/// Identifies a value by its first eight bytes, which are the number of the writing operation.
 fn name_of(value: Bytes) -> String {
     match value.first_chunk() {
         Some(number) => u64::from_be_bytes(*number).to_string(),

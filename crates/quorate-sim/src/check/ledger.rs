@@ -1,8 +1,8 @@
 //! The client checker's records: one per operation, and one ledger per history of the group.
 //!
-//! A write that is acknowledged stands in one history and must stay there; another history of the
-//! group knows nothing of it. So places in the log, and what somebody was shown of them, are kept
-//! per history.
+//! An acknowledged write belongs to one history and must stay there. Other histories of the group
+//! do not contain it. Log positions, and the highest ones that clients have seen, are therefore
+//! tracked per history.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::{
     util::text::{Text, text},
 };
 
-/// What a command must have answered; values by the number of the operation that wrote them.
+/// The expected answer to a command. A value is identified by the operation that wrote it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Expected {
     pub(crate) done: bool,
@@ -26,15 +26,15 @@ pub(crate) struct Expected {
 /// The committed results of one history.
 #[derive(Debug)]
 pub(crate) struct Ledger {
-    /// The names of commands, and what they come to.
+    /// The checker of commands with an idempotency key.
     pub(crate) names: SessionChecker,
-    /// What each command must have answered.
+    /// The expected answer to each command.
     pub(crate) answers: BTreeMap<Index, Expected>,
-    /// The highest index that any finished operation has shown.
+    /// The highest index that any finished operation has revealed.
     pub(crate) floor: Index,
-    /// The highest cursor that a client of each peer was told of.
+    /// For each peer, the highest cursor that its clients have received.
     pub(crate) seen: BTreeMap<usize, Cursor>,
-    /// What each command of a user's machine answered, hashed.
+    /// The hash of each outcome of a user's machine.
     pub(crate) said: BTreeMap<Index, u128>,
     versions: BTreeMap<u32, Vec<(Index, Option<usize>)>>,
 }
@@ -52,7 +52,7 @@ impl Ledger {
         }
     }
 
-    /// Notes that a client of `peer` was shown the log up to `cursor`.
+    /// Records that a client of `peer` has received `cursor`.
     pub(crate) fn show(&mut self, peer: usize, cursor: Cursor) {
         self.floor = self.floor.max(cursor.index);
         let seen = self.seen.entry(peer).or_default();
@@ -64,12 +64,12 @@ impl Ledger {
         self.versions.entry(key).or_default().push((index, writer));
     }
 
-    /// Returns who wrote the last committed value of a key.
+    /// Returns the operation that wrote a key's latest committed value.
     pub(crate) fn latest(&self, key: u32) -> Option<usize> {
         self.versions.get(&key)?.last()?.1
     }
 
-    /// Returns who wrote the value that a key had at `index`.
+    /// Returns the operation that wrote the value that a key had at `index`.
     pub(crate) fn version_at(&self, key: u32, index: Index) -> Option<usize> {
         let versions = self.versions.get(&key)?;
         let after = versions.partition_point(|(at, _)| *at <= index);
@@ -82,22 +82,22 @@ impl Ledger {
 pub(super) struct Record {
     pub(super) action: Action,
     pub(super) peer: usize,
-    /// What had been shown of each history when it began.
+    /// The floor of each history when the operation began.
     pub(super) floors: Vec<(GenesisId, Index)>,
     pub(super) expect: Option<usize>,
-    /// The cursor that a read must not be older than, and of which history.
+    /// The lowest cursor that a read may return, with its history.
     pub(super) at_least: Option<(GenesisId, Cursor)>,
     pub(super) command: u128,
     pub(super) committed: Option<(GenesisId, Cursor)>,
     pub(super) told: Option<ClientResult>,
-    /// Whether a named client sends it, which asks again until it settles it.
+    /// Whether the operation has an idempotency key, so its client retries until it has a result.
     pub(super) named: bool,
     /// The outcome of a task's command, until its client takes it.
     pub(super) outcome: Option<Bytes>,
 }
 
 impl Record {
-    /// Returns what had been shown of a history when the operation began.
+    /// Returns the floor of a history when the operation began.
     pub(super) fn floor(&self, genesis: GenesisId) -> Index {
         let floor = self.floors.iter().find(|(one, _)| *one == genesis);
         floor.map_or(Index(0), |(_, floor)| *floor)

@@ -1,10 +1,10 @@
 //! Checks Log Matching, Leader Completeness and the log's part of State Machine Safety, with a hash
 //! chain (Raft, figure 3).
 //!
-//! Each entry's link hashes the entry and the link before it, so two logs whose links at one index
-//! are equal are equal up to there, and comparing two logs costs one comparison. The first peer
-//! that has an entry (index, term) defines its link; everybody else must have the same. The first
-//! peer that commits an index defines the committed link; everybody else must commit the same.
+//! An entry's *link* is a hash of the entry and of the previous link. Two logs with equal links at
+//! one index are therefore equal up to that index, which takes one comparison. The first peer that
+//! holds an entry (index, term) defines its link, and all other peers must match it. Likewise, the
+//! first peer that commits an index defines the committed link.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,21 +15,21 @@ use crate::{
     util::{hash::Rolling, text::text, violation::Found},
 };
 
-/// One history's entries, wherever they stand.
+/// The links of one history's entries, from all peers' logs.
 #[derive(Debug)]
 pub(crate) struct Matching {
     genesis: GenesisId,
-    /// Of the entries at each index, from 1 on, the one that was seen first.
+    /// The first entry that was seen at each index, starting at index 1.
     links: Vec<(Term, u128)>,
-    /// Those of other terms.
+    /// The entries of other terms at those indexes.
     others: BTreeMap<(Index, Term), u128>,
     committed: Vec<(Term, u128)>,
-    /// The last of those that were seen first.
+    /// The latest entries of `links`, cached to avoid hashing them again.
     recent: VecDeque<Seen>,
     scratch: Vec<u8>,
 }
 
-/// An entry, what stands before it, and the link that follows from both.
+/// An entry, with the previous link and its own.
 #[derive(Debug)]
 struct Seen {
     before: u128,
@@ -37,10 +37,10 @@ struct Seen {
     link: u128,
 }
 
-/// How many entries are kept: what most logs end with.
+/// The number of cached entries. Most logs end within this range.
 const RECENT: usize = 2_048;
 
-/// What one life's log looked like when it was last looked at.
+/// A peer's log at its last check, for one run of its process.
 #[derive(Debug, Default)]
 pub(crate) struct Mirror {
     base: Cursor,
@@ -88,12 +88,12 @@ impl Matching {
         self.committed.clone_from(&self.links);
     }
 
-    /// Returns the last index that anybody committed.
+    /// Returns the highest index that any peer has committed.
     pub(crate) fn committed(&self) -> Index {
         Index(self.committed.len() as u64)
     }
 
-    /// Looks at one life's log; gives newly committed entries to `commit`.
+    /// Checks a peer's log, and passes newly committed entries to `commit`.
     pub(crate) fn observe(
         &mut self,
         mirror: &mut Mirror,
@@ -109,9 +109,9 @@ impl Matching {
         Ok(())
     }
 
-    /// Compares a life's whole log, entry by entry, with what is known.
+    /// Checks every entry of a peer's log against the known links.
     ///
-    /// Looking only at the ends would miss a log whose middle was changed in place.
+    /// The incremental check would miss an entry that was changed in place.
     pub(crate) fn verify(&mut self, view: &GroupView<'_>) -> Result<(), Found> {
         let mut fresh = Mirror::default();
         self.follow(&mut fresh, view)
@@ -159,7 +159,7 @@ impl Matching {
         Ok(())
     }
 
-    /// Returns the link of an entry that somebody had.
+    /// Returns the link of an entry that some peer has held.
     fn known(&self, index: Index, term: Term) -> Option<u128> {
         let first = self
             .links
@@ -170,12 +170,12 @@ impl Matching {
         }
     }
 
-    /// Returns the link of an entry that somebody had before, or remembers that it is `link`.
+    /// Returns an entry's known link. If the entry is new, records and returns `link`.
     fn learn(&mut self, before: u128, index: Index, entry: &Entry, link: u128) -> u128 {
         if let Some(known) = self.known(index, entry.term) {
             return known;
         }
-        // Whoever has an entry has, or had, all before it.
+        // A peer that holds an entry has held all earlier ones, so `links` has no gaps.
         if index.0 == self.links.len() as u64 + 1 {
             self.links.push((entry.term, link));
             if self.recent.len() == RECENT {
@@ -262,9 +262,10 @@ impl Matching {
         Ok(())
     }
 
-    /// Returns the link of the entry at `index` that stands behind `before`.
+    /// Computes the link of the entry at `index`, given the previous link.
     fn link(&mut self, before: u128, index: Index, entry: &Entry) -> u128 {
-        // The same behind the same has the same link, and comparing costs less than hashing.
+        // An equal entry after an equal link has the same link, and comparing is cheaper than
+        // hashing.
         let back = (self.links.len() as u64).checked_sub(index.0);
         let place = back.and_then(|back| self.recent.len().checked_sub(1 + back as usize));
         if let Some(seen) = place.and_then(|place| self.recent.get(place))

@@ -1,25 +1,25 @@
 //! Checks that the number of frames that a peer sends per second is bounded.
 //!
-//! Two peers that answer each other's answers, or one that asks again at once, do no harm that any
-//! other checker sees: everything stays correct, and a real network is full.
+//! A message storm, such as two peers that answer each other's replies or one that retries without
+//! backoff, breaks no other invariant. But it would saturate a real network.
 
 use std::time::Duration;
 
 use crate::util::{clock::nanos, violation::Found};
 
-/// Frames that a peer sends in a second under load, at most: an order above what the heaviest load
-/// drawn needs (a few hundred operations a second, a few frames to each of a few peers for one).
+/// The most frames that a peer may send per second under load. This is ten times what the heaviest
+/// workload needs: a few hundred operations per second, with a few frames to each of a few peers.
 const FRAMES_PER_SECOND: u64 = 20_000;
 
-/// Frames that a peer with nothing to do may send to another for each heartbeat of the profile.
+/// The most frames that an idle peer may send to each other peer per heartbeat interval.
 const FRAMES_PER_HEARTBEAT: u64 = 4;
 
-/// The frames of one start of a peer in the present second.
+/// Counts a peer's frames in the current second, for one run of its process.
 #[derive(Debug)]
 pub(crate) struct MessageRate {
     second: u64,
     frames: u64,
-    /// How many there may be.
+    /// The current limit.
     most: u64,
 }
 
@@ -34,7 +34,7 @@ impl Default for MessageRate {
 }
 
 impl MessageRate {
-    /// From here on the peer has nothing to do but to be there, for so many others.
+    /// Lowers the limit to that of an idle peer that is connected to `others` peers.
     pub(crate) fn rest(&mut self, others: usize, heartbeat: Duration) {
         let heartbeats = 1_000_000_000 / nanos(heartbeat).max(1) + 1;
         self.most = FRAMES_PER_HEARTBEAT * heartbeats * others as u64;

@@ -1,10 +1,9 @@
 //! Checks that a peer's term and log positions are monotonic and correctly ordered.
 //!
-//! Within one start of a peer, term, commit index and applied index never go back, and a vote once
-//! given in a term stays; a state that its machine has spoilt begins anew. After a restart the
-//! commit index may start again (it is not durable) but the ballot may not: what was durable of it
-//! is compared with what was recovered elsewhere.
-//! Always: base <= applied <= commit <= last, durable <= last.
+//! While a peer's process runs, its term, commit index and applied index never decrease, and its
+//! vote in a term never changes. Only a state machine failure resets the applied index. A restart
+//! may reset the commit index, which is not durable, but not the hard state; the `synced` module
+//! checks that. At all times, base <= applied <= commit <= last, and durable <= last.
 
 use quorate_core::{Cursor, GroupView, HardState, Index};
 
@@ -13,25 +12,25 @@ use crate::util::{
     violation::Found,
 };
 
-/// What one start of a peer looked like when it was last looked at.
+/// A peer's positions at its last check, for one run of its process.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Cursors {
-    ballot: HardState,
+    hard_state: HardState,
     commit: Index,
     applied: Cursor,
-    /// Where its state began: empty, or as a checkpoint held it.
+    /// The cursor at which its state started: zero, or that of a checkpoint.
     began: Cursor,
-    /// After which entry its machine failed last.
+    /// The entry after which its state machine last failed.
     state_lost: Option<Cursor>,
 }
 
 impl Cursors {
-    /// Takes note of where the state begins.
+    /// Records the cursor at which the peer's state starts.
     pub(super) fn begins(&mut self, at: Cursor) {
         self.began = at;
     }
 
-    /// Looks at the peer.
+    /// Checks the peer.
     pub(crate) fn observe(&mut self, view: &GroupView<'_>) -> Result<(), Found> {
         let backwards = |what: &str, before: String, after: String| {
             Err(Found::new(
@@ -40,14 +39,14 @@ impl Cursors {
             ))
         };
         let text = |value: &dyn Text| value.text();
-        if view.ballot.term < self.ballot.term {
-            return backwards("term", text(&self.ballot.term), text(&view.ballot.term));
+        if view.ballot.term < self.hard_state.term {
+            return backwards("term", text(&self.hard_state.term), text(&view.ballot.term));
         }
-        if view.ballot.term == self.ballot.term
-            && self.ballot.voted_for.is_some()
-            && view.ballot.voted_for != self.ballot.voted_for
+        if view.ballot.term == self.hard_state.term
+            && self.hard_state.voted_for.is_some()
+            && view.ballot.voted_for != self.hard_state.voted_for
         {
-            return backwards("vote", text(&self.ballot), text(&view.ballot));
+            return backwards("vote", text(&self.hard_state), text(&view.ballot));
         }
         if view.commit < self.commit {
             return backwards("commit index", text(&self.commit), text(&view.commit));
@@ -61,7 +60,7 @@ impl Cursors {
         if view.applied.index < self.applied.index {
             return backwards("applied cursor", text(&self.applied), text(&view.applied));
         }
-        self.ballot = view.ballot;
+        self.hard_state = view.ballot;
         self.commit = view.commit;
         self.applied = view.applied;
         in_order(view, self.began)
@@ -70,8 +69,8 @@ impl Cursors {
 
 fn in_order(view: &GroupView<'_>, began: Cursor) -> Result<(), Found> {
     let last = Index(view.base.index.0 + view.entries.len() as u64);
-    // A peer whose log begins behind the state that it started with, or that has none, goes on once
-    // it has restored one.
+    // A peer may have no state, or a checkpoint older than its log's base. Its applied index is
+    // then below the base until it has restored a snapshot.
     let stateless = [Cursor::ZERO, began].contains(&view.applied);
     let sound = (view.base.index <= view.applied.index || stateless)
         && view.applied.index <= view.commit

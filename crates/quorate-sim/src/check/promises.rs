@@ -1,8 +1,8 @@
 //! Checks that a vote or an acknowledgement is sent only after its state is durable.
 //!
-//! Reads what peers send: a granted vote must be the durable ballot, an ack must not exceed the
-//! durable log nor speak of a term that a crash could take back. The checker sits where the frame
-//! leaves, so a promise that was lost on the way, and did no harm this time, is found all the same.
+//! A granted vote must match the durable hard state. An ack must not exceed the durable log, and
+//! its term must be durable. The checker inspects frames as they are sent, so it also finds a
+//! premature promise that the network happened to lose.
 
 use quorate_core::{
     Member, PeerId,
@@ -12,7 +12,7 @@ use quorate_core::{
 use super::synced::DurableLog;
 use crate::util::{text::text, violation::Found};
 
-/// Judges one message that `from`, with this durable log of the group, sends to the peer `to`.
+/// Checks a message that `from` sends to `to`. `log` is the sender's durable log of the group.
 pub(crate) fn judge(
     from: Member,
     to: PeerId,
@@ -32,7 +32,7 @@ pub(crate) fn judge(
                 peer: to,
                 incarnation: address.to,
             };
-            // A later term keeps the promise of an earlier one.
+            // A later durable term also prevents a second vote in this term.
             let is_vote = durable.term == *term && durable.voted_for == Some(candidate);
             if is_vote || durable.term > *term {
                 return Ok(());

@@ -1,9 +1,9 @@
 //! Checks commands with an idempotency key: each applies at most once, and all replies agree.
 //!
-//! Each committed entry must come to what the rules of the client table say ([`Table`]), whichever
-//! peer applies it. What a client is told must be justified by the committed log: a cursor is that
-//! of the one entry that took effect; a refusal is one that the rules give, and that stays true. A
-//! registration is told to one client only, or two would use each other's numbers.
+//! Each committed entry must have the result that the model of the client table ([`Table`]) gives,
+//! on every peer. The committed log must justify each reply: a cursor is that of the one entry that
+//! took effect, and a refusal follows from the rules and stays true. A registration is acknowledged
+//! to only one client, or two clients would share sequence numbers.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +14,15 @@ use quorate_state::ClientLimits;
 use super::table::Table;
 use crate::util::{text::text, violation::Found};
 
-/// The names in use, and the table that the committed log makes.
+/// The idempotency keys in use, and the model of the client table.
 #[derive(Debug)]
 pub(crate) struct SessionChecker {
     table: Table,
-    /// The operation behind each name.
+    /// The operation that owns each idempotency key.
     owners: BTreeMap<(Index, u64), usize>,
-    /// Registrations in the log, and whether a client was told of it.
+    /// The committed registrations, and whether each has been acknowledged.
     registered: BTreeMap<Index, bool>,
-    /// How often each thing happened to an entry.
+    /// How many entries had each kind of result.
     counts: BTreeMap<&'static str, u64>,
 }
 
@@ -36,18 +36,18 @@ impl SessionChecker {
         }
     }
 
-    /// Notes whose name it is.
+    /// Records the operation that owns an idempotency key.
     pub(crate) fn name(&mut self, name: ClientSequence, operation: usize) {
         self.owners.insert((name.client, name.sequence), operation);
     }
 
-    /// Returns how often each thing happened to an entry.
+    /// Returns how many entries had each kind of result, for coverage.
     pub(crate) fn counts(&self) -> &BTreeMap<&'static str, u64> {
         &self.counts
     }
 
-    /// Takes a committed entry and what the state made of it; returns the operation that takes
-    /// effect, if it is a named one.
+    /// Checks a committed entry and its apply result. Returns the operation that takes effect, if
+    /// it has an idempotency key.
     pub(crate) fn commit(
         &mut self,
         cursor: Cursor,
@@ -98,7 +98,7 @@ impl SessionChecker {
         }
     }
 
-    /// Takes what a client was told of its registration; returns its id, if it has one now.
+    /// Checks the reply to a registration. Returns the client's id if it succeeded.
     pub(crate) fn registered(&mut self, reply: &Reply) -> Result<Option<Index>, Found> {
         let Reply::Registered { cursor } = reply else {
             return match reply {
@@ -122,7 +122,7 @@ impl SessionChecker {
         }
     }
 
-    /// Checks that a refusal of the client table is one that the rules give.
+    /// Checks that the model justifies a refusal by the client table.
     pub(crate) fn refused(&self, name: ClientSequence, reply: &Reply) -> Result<(), Found> {
         let known = self.table.find(name);
         let justified = match reply {

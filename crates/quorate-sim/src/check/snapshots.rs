@@ -16,19 +16,19 @@ use crate::util::{
     violation::Found,
 };
 
-/// What was said and written of the snapshots of one group.
+/// The markers and offers of one group's snapshots.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
-    /// When a marker was first written, anywhere, in nanoseconds of the run.
+    /// When each marker was first written by any peer, in nanoseconds of the run.
     markers: BTreeMap<Cursor, u64>,
-    /// Who has offered a session which anchor.
+    /// The peers that have offered each anchor to each session.
     offered: BTreeMap<(SessionId, Cursor), BTreeSet<PeerId>>,
     /// Anchors for which a leader has named a single voter.
     lone: BTreeSet<Cursor>,
 }
 
 impl Snapshots {
-    /// Takes what a peer writes.
+    /// Records the markers in a peer's disk write.
     pub(super) fn submitted(&mut self, at: u64, write: &DiskWrite) {
         if let DiskWrite::Append { previous, entries } = write {
             for (index, entry) in (previous.index.0 + 1..).zip(entries) {
@@ -40,7 +40,7 @@ impl Snapshots {
         }
     }
 
-    /// Takes what a peer says.
+    /// Records the offers and authorizations that a peer sends.
     pub(super) fn sent(&mut self, from: PeerId, message: &Control) {
         let Control::Group(envelope) = message else {
             return;
@@ -59,7 +59,7 @@ impl Snapshots {
         }
     }
 
-    /// Looks at a session that takes a digest for confirmed.
+    /// Checks that a digest which a session treats as confirmed has two witnesses, or a sole voter.
     pub(crate) fn judge_confirmed(&self, session: SessionId, anchor: Cursor) -> Result<(), Found> {
         let witnesses = self.offered.get(&(session, anchor));
         if witnesses.is_some_and(|all| all.len() > 1) || self.lone.contains(&anchor) {
@@ -72,7 +72,7 @@ impl Snapshots {
         Err(Found::new("a-digest-has-two-witnesses", detail))
     }
 
-    /// Looks at a peer that finds a marker too old for a snapshot which would live for `ttl`.
+    /// Checks a peer that skips a marker as too old. `ttl` is the lifetime of a snapshot.
     pub(crate) fn judge_skipped(
         &self,
         at: u64,
@@ -84,7 +84,7 @@ impl Snapshots {
         };
         let first = self.markers.iter().filter(waits).map(|(_, at)| *at).min();
         let waited = Duration::from_nanos(at - first.unwrap_or(at));
-        // No clock here runs twice as fast as it should.
+        // No simulated clock runs at twice the true rate.
         if waited >= ttl / 2 {
             return Ok(());
         }
@@ -97,10 +97,10 @@ impl Snapshots {
     }
 }
 
-/// Looks at a peer whose log began behind `before` when it was last looked at.
+/// Checks that compaction has not passed a live snapshot. `before` is the log's previous base.
 pub(super) fn judge_tail(view: &GroupView<'_>, before: Index) -> Result<(), Found> {
     let base = view.base.index;
-    // An install puts the base where the state is.
+    // An install moves the base to the applied index, and is not a compaction.
     let pruned = before < base && base < view.applied.index;
     if !pruned || view.log_bytes() > limits::PINNED_BYTES / 2 {
         return Ok(());

@@ -1,14 +1,13 @@
 //! Checks State Machine Safety: each peer's state at an index equals a model that applied the
 //! committed log up to that index.
 //!
-//! A model replica applies the committed log as it becomes known. Whatever a peer's replica does is
-//! compared with it: the outcome of each command, the digest of each snapshot that is cut for
-//! somebody and of each that is installed, whoever served its parts, the live state item by item
-//! every so many entries, and its digest at the end.
+//! A model replica applies entries as they commit. Each peer's replica is compared with it on: the
+//! outcome of each command, the digest of each snapshot that it serves or installs, its live items
+//! at regular intervals, and its digest at the end of the run.
 //!
-//! A peer that lags is compared at its own index: the model keeps its last entries, and a snapshot
-//! every few of them. A snapshot after each one would save applying those few again, but a kept
-//! snapshot has the next write copy what it touches, and it is rarely asked for.
+//! A lagging peer is compared at its own index. For that, the model keeps its recent entries and a
+//! snapshot every few entries. A snapshot after every entry would avoid replaying those few, but
+//! each snapshot makes the next write copy nodes, and old states are rarely needed.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -32,30 +31,32 @@ use crate::{
     },
 };
 
-/// Of how many entries back the model can tell the digest.
+/// For how many entries back the model can reconstruct its state.
 const WINDOW: u64 = 2_048;
 
-/// How far apart the states are that the model keeps: one between them is made again, from the
-/// last one before it and the entries since.
+/// The number of entries between the model's snapshots. A state in between is rebuilt by replaying
+/// from the previous snapshot.
 const STRIDE: u64 = 32;
 
 /// How many entries a replica applies between two comparisons of its live state.
 const INTERVAL: u64 = 128;
 
-/// The committed log, folded.
+/// The model: a replica that has applied the committed log.
 #[derive(Debug)]
 pub(crate) struct StateModel {
     model: Replica,
     applied: Cursor,
-    fate: HistoryStatus,
-    /// The model as it was every so many entries, from before the window on.
+    status: HistoryStatus,
+    /// Snapshots of the model, every `STRIDE` entries. The first is at or before the window's
+    /// start.
     states: VecDeque<Replica>,
-    /// The entries of the window, and those back to the first of these states.
+    /// The entries after the first snapshot.
     entries: VecDeque<Entry>,
     /// The outcome of each command, hashed, by index from 1.
     outcomes: Vec<u128>,
     digests: BTreeMap<Index, Digest>,
-    /// The state that was last compared item by item: mostly all peers are, one after the other.
+    /// The last state that was rebuilt for a comparison. Usually all peers need the same one in
+    /// turn.
     made: Option<Replica>,
     /// The committed configurations, in order.
     configurations: Vec<(Index, Configuration)>,
@@ -77,7 +78,7 @@ impl StateModel {
             states: VecDeque::from([model.clone()]),
             model,
             applied: Cursor::ZERO,
-            fate: HistoryStatus::Empty,
+            status: HistoryStatus::Empty,
             entries: VecDeque::new(),
             outcomes: Vec::new(),
             digests: BTreeMap::new(),
@@ -93,7 +94,7 @@ impl StateModel {
         let (state, index) = (first.state.clone(), first.state.anchor.index);
         self.model.begin_from(first.genesis, Some(state), index);
         self.states = VecDeque::from([self.model.clone()]);
-        (self.applied, self.fate) = (first.state.anchor, HistoryStatus::Used);
+        (self.applied, self.status) = (first.state.anchor, HistoryStatus::Used);
         self.outcomes = vec![0; usize::try_from(index.0).unwrap_or(0)];
         self.configurations = vec![(index, first.configuration.clone())];
     }
@@ -115,20 +116,20 @@ impl StateModel {
             .map(|(_, configuration)| configuration)
     }
 
-    /// Returns what has become of the history.
+    /// Returns the history's status.
     pub(crate) fn fate(&self) -> HistoryStatus {
-        self.fate
+        self.status
     }
 
-    /// Returns the committed configuration at an index, and where it stands.
+    /// Returns the committed configuration in effect at `index`, with the index of its entry.
     pub(crate) fn configuration_at(&self, index: Index) -> Option<(Index, &Configuration)> {
-        // Asked after each step, and mostly answered by the last one.
+        // This runs after every step, and the latest configuration is usually the answer.
         let mut latest = self.configurations.iter().rev();
         let (at, configuration) = latest.find(|(at, _)| *at <= index)?;
         Some((*at, configuration))
     }
 
-    /// Takes the next committed entry in; returns what came of it.
+    /// Applies the next committed entry, and returns its result.
     pub(crate) fn commit(&mut self, cursor: Cursor, entry: &Entry) -> Result<Applied, Found> {
         if let Body::Configuration(configuration) = &entry.body {
             self.configurations
@@ -146,15 +147,15 @@ impl StateModel {
                 fate,
                 ..
             }) if last == cursor => {
-                if fate != self.fate.after(&entry.body) {
+                if fate != self.status.after(&entry.body) {
                     let detail = text!(
                         "entry {cursor} changes the history's status from {} to {}",
-                        self.fate,
+                        self.status,
                         fate
                     );
                     return Err(Found::new("state-machine", detail));
                 }
-                self.fate = fate;
+                self.status = fate;
                 outcomes
             }
             Some(StateDone::Failed { text, .. }) => return Err(Found::new(NO_PANIC, text)),
@@ -180,7 +181,7 @@ impl StateModel {
         Ok(applied.clone())
     }
 
-    /// Keeps an entry that the model has applied, and now and then the model as it is.
+    /// Stores an applied entry, and a snapshot of the model every `STRIDE` entries.
     fn keep(&mut self, entry: &Entry) {
         self.entries.push_back(entry.clone());
         if !self.applied.index.0.is_multiple_of(STRIDE) {
@@ -197,13 +198,13 @@ impl StateModel {
         }
     }
 
-    /// Returns where the first of the kept states is, after which the kept entries begin.
+    /// Returns the index of the first snapshot. The stored entries start after it.
     fn first(&self) -> Index {
         let first = self.states.front();
         first.map_or(Index(0), |state| state.applied().index)
     }
 
-    /// Returns the model as it was at `cursor`, if what is kept goes back so far.
+    /// Returns the model's state at `cursor`, if that is within the window.
     fn state_at(&self, cursor: Cursor) -> Option<Replica> {
         if cursor == self.applied {
             return Some(self.model.clone());
@@ -259,8 +260,8 @@ impl StateModel {
         }
     }
 
-    /// Compares a state with the model's, item by item: digests would have both hash what has
-    /// changed, and are compared of snapshots and at the end.
+    /// Compares a state with the model's, item by item. Digests would make both sides hash their
+    /// changes, so they are compared only for snapshots and at the end.
     fn compare_live(&mut self, cursor: Cursor, tree: &Tree) -> Result<(), Found> {
         if self.made.as_ref().map(Replica::applied) != Some(cursor) {
             self.made = self.state_at(cursor);
@@ -283,7 +284,7 @@ impl StateModel {
         ))
     }
 
-    /// Looks at a replica right after it has carried out an operation.
+    /// Checks a replica right after it has executed an operation.
     pub(crate) fn observe(
         &mut self,
         replica: &Replica,
@@ -299,7 +300,8 @@ impl StateModel {
                 Ok(())
             }
             StateDone::Cut { anchor, .. } => {
-                // Kept, because the snapshot may be hashed long after.
+                // Cache the digest now, because the peer may hash its snapshot after the window has
+                // passed.
                 self.digest_at(*anchor);
                 Ok(())
             }

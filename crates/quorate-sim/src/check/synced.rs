@@ -1,8 +1,8 @@
 //! A model of each incarnation's durable log, against which recovery is checked.
 //!
-//! This is the yardstick of two checkers (copies on a quorum, promises after their sync), so it is
-//! folded from the operations as they were submitted and completed, and owes nothing to what the
-//! core or the store believe. An operation counts once it and all before it have finished.
+//! The `commit_quorum` and `promises` checkers rely on this model. It is therefore built only from
+//! the submitted and completed disk operations, and not from the state of the core or the store. An
+//! operation counts once it and all earlier ones have completed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,10 +13,10 @@ use quorate_core::{
 
 use crate::util::text::{list, text};
 
-/// One group's durable log, folded from operations.
+/// One group's durable log, as built from its disk operations.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct DurableLog {
-    /// The ballot.
+    /// The hard state.
     pub(crate) ballot: HardState,
     /// The accepted history.
     pub(crate) genesis: Option<GenesisId>,
@@ -24,14 +24,14 @@ pub(crate) struct DurableLog {
     pub(crate) base: Cursor,
     /// The terms of the entries after `base`.
     pub(crate) terms: VecDeque<Term>,
-    /// Histories that are no more.
+    /// Dissolved histories.
     pub(crate) tombstones: BTreeSet<GenesisId>,
-    /// Where it once ended, if damage has taken that: a vote counts it as if it were there.
+    /// The log's former end, if damage has shortened it. The peer votes as if the log ended there.
     pub(crate) floor: Option<Cursor>,
 }
 
 impl DurableLog {
-    /// Returns the durable log that a recovered one is.
+    /// Returns the model of a recovered log.
     pub(crate) fn of(recovered: &RecoveredGroup) -> Self {
         Self {
             ballot: recovered.ballot,
@@ -58,8 +58,8 @@ impl DurableLog {
         Cursor::new(self.last_term(), self.last())
     }
 
-    /// Tells whether the entry named by `cursor` is here, by itself or below the base, or was and
-    /// is still voted for.
+    /// Returns true if the entry at `cursor` is in the log, is at or below its base, or was lost to
+    /// damage but is still protected by the floor.
     pub(crate) fn covers(&self, cursor: Cursor) -> bool {
         let voted_for = self.lacks_its_end() && self.floor.is_some_and(|floor| cursor <= floor);
         if cursor.index <= self.base.index || voted_for {
@@ -72,14 +72,14 @@ impl DurableLog {
             .is_some_and(|term| *term == cursor.term)
     }
 
-    /// Tells whether its end is missing, or may be: its peer votes as if it were there.
+    /// Returns true if the log ends before its floor.
     pub(crate) fn lacks_its_end(&self) -> bool {
         self.floor.is_some_and(|floor| self.end() < floor)
     }
 
     fn apply(&mut self, write: &DiskWrite) {
         match write {
-            DiskWrite::Ballot(ballot) => self.ballot = *ballot,
+            DiskWrite::Ballot(hard_state) => self.ballot = *hard_state,
             DiskWrite::Whole => self.floor = None,
             DiskWrite::Taken => {}
             DiskWrite::Genesis(genesis) => {
@@ -91,7 +91,7 @@ impl DurableLog {
                 if matches!(write, DiskWrite::Dissolve { .. }) {
                     self.tombstones.insert(*genesis);
                 }
-                // Only with its own history goes a log.
+                // The log is dropped only if it belongs to that history.
                 if self.genesis == Some(*genesis) {
                     self.genesis = None;
                     self.base = Cursor::ZERO;
@@ -99,7 +99,7 @@ impl DurableLog {
                 }
             }
             DiskWrite::Append { previous, entries } => self.append(*previous, entries),
-            // Whatever the copy lacks is gone with the segments that it frees.
+            // The copy replaces the log, because the old segments are then removed.
             DiskWrite::CopyForward { base, entries } => {
                 self.rebase(base.cursor, base.genesis, false);
                 self.append(base.cursor, entries);
@@ -135,13 +135,13 @@ impl DurableLog {
     }
 }
 
-/// What one life's disk holds for sure, and what is on its way there.
+/// One incarnation's durable logs and pending disk operations.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Synced {
     logs: BTreeMap<GroupId, DurableLog>,
     pending: VecDeque<(DiskOp, bool)>,
-    /// The last genesis of each group that has reached the disk: its peer may not know yet.
-    founded: BTreeMap<GroupId, Genesis>,
+    /// Each group's last durable genesis. The peer may not have seen its completion yet.
+    durable_genesis: BTreeMap<GroupId, Genesis>,
 }
 
 impl Synced {
@@ -150,7 +150,7 @@ impl Synced {
         self.logs.get(&group)
     }
 
-    /// Returns the genesis that is on its way to the disk, or on it without anybody knowing.
+    /// Returns the genesis that is being written, or else the durable genesis of the current log.
     pub(crate) fn founding(&self, group: GroupId) -> Option<&Genesis> {
         let of_group = self
             .pending
@@ -165,17 +165,17 @@ impl Synced {
             .next()
             .or_else(|| {
                 let log = self.logs.get(&group)?;
-                let reached = self.founded.get(&group)?;
+                let reached = self.durable_genesis.get(&group)?;
                 (log.genesis == Some(reached.id())).then_some(reached)
             })
     }
 
-    /// Takes a submitted operation.
+    /// Records a submitted operation.
     pub(crate) fn submitted(&mut self, op: &DiskOp) {
         self.pending.push_back((op.clone(), false));
     }
 
-    /// Takes a completion: it counts once all before it in the same group are there.
+    /// Records a completion. It takes effect once the group's earlier operations have completed.
     pub(crate) fn finished(&mut self, id: DiskId) {
         let Some((op, done)) = self.pending.iter_mut().find(|(op, _)| op.id == id) else {
             return;
@@ -190,18 +190,18 @@ impl Synced {
         {
             self.logs.entry(group).or_default().apply(&op.write);
             if let DiskWrite::Genesis(genesis) = op.write {
-                self.founded.insert(group, genesis);
+                self.durable_genesis.insert(group, genesis);
             }
         }
     }
 
-    /// Compares what a restart found with what was durable; returns what is missing.
+    /// Checks the recovered logs against the durable ones. The error describes what is missing.
     ///
-    /// More than was durable may be there: an operation can reach the disk without its completion
-    /// reaching anybody. What is found stands from now on.
+    /// Recovery may find more than was durable, because an operation can reach the disk without
+    /// completing. The recovered logs become the new model.
     ///
-    /// From a disk that was `damaged` less may come back, but never without a word: the log ends
-    /// where it ended, or there is a floor at or above that place. The ballot does not suffer.
+    /// A `damaged` disk may return less, but never silently: the log keeps its end, or has a floor
+    /// at or above it. The hard state must survive.
     pub(crate) fn recovered(
         &mut self,
         found: &[RecoveredGroup],
@@ -222,20 +222,20 @@ impl Synced {
             .iter()
             .map(|recovered| (recovered.group, DurableLog::of(recovered)))
             .collect();
-        // One whose write was said to have failed may be there all the same.
+        // A genesis may be on the disk even though its write was reported as failed.
         for (op, _) in pending {
             let log = self.logs.get(&op.group);
             if let DiskWrite::Genesis(genesis) = op.write
                 && log.is_some_and(|log| log.genesis == Some(genesis.id()))
             {
-                self.founded.insert(op.group, genesis);
+                self.durable_genesis.insert(op.group, genesis);
             }
         }
         Ok(())
     }
 }
 
-/// Checks that what damage has taken of `durable` is admitted.
+/// Checks that recovery reports whatever damage has removed from `durable`.
 fn admitted(durable: &DurableLog, recovered: &RecoveredGroup) -> Result<(), String> {
     let found = DurableLog::of(recovered);
     if found.ballot.term < durable.ballot.term {
@@ -257,7 +257,7 @@ fn admitted(durable: &DurableLog, recovered: &RecoveredGroup) -> Result<(), Stri
     Ok(())
 }
 
-/// Checks that `recovered` holds everything durable, but for what a pending operation replaced.
+/// Checks that `recovered` holds everything durable, except what a pending operation replaced.
 fn compare(
     durable: &DurableLog,
     recovered: &RecoveredGroup,
@@ -271,28 +271,28 @@ fn compare(
             list(&durable.tombstones)
         ));
     }
-    // The ballot lies apart from the log: the one may have reached the disk without the other.
-    let mut ballots = vec![durable.ballot];
+    // The hard state is stored separately from the log, so either may reach the disk first.
+    let mut hard_states = vec![durable.ballot];
     for (op, _) in pending.iter().filter(|(op, _)| op.group == group) {
-        if let DiskWrite::Ballot(ballot) = &op.write {
-            ballots.push(*ballot);
+        if let DiskWrite::Ballot(hard_state) = &op.write {
+            hard_states.push(*hard_state);
         }
     }
-    // A log that ends in a later term proves that the peer had heard of it.
+    // Recovery raises the term to that of the last entry, which the peer must have seen.
     let heard = HardState {
         term: found.last_term(),
         voted_for: None,
     };
-    let raised = ballots.iter().any(|ballot| ballot.term < heard.term) && found.ballot == heard;
-    if !raised && !ballots.contains(&found.ballot) {
+    let raised = hard_states.iter().any(|state| state.term < heard.term) && found.ballot == heard;
+    if !raised && !hard_states.contains(&found.ballot) {
         return Err(text!(
             "recovery finds {}, which is none of: {}",
             found.ballot,
-            list(&ballots)
+            list(&hard_states)
         ));
     }
-    // Each operation on the log that was under way may have taken effect, wholly or (entries) in
-    // part, as long as all before it did.
+    // Any prefix of the pending log operations may have taken effect, and the last append of that
+    // prefix only in part.
     let mut allowed = durable.clone();
     if reaches(&allowed, &found) {
         return Ok(());
@@ -323,7 +323,7 @@ fn compare(
     ))
 }
 
-/// Tells whether two logs hold the same.
+/// Returns true if two logs have the same history, base and terms.
 fn reaches(expected: &DurableLog, found: &DurableLog) -> bool {
     expected.genesis == found.genesis
         && expected.base == found.base

@@ -1,7 +1,8 @@
 //! An independent model of the client table, which gives the expected result of each entry.
 //!
-//! Written with lists and searches, from the rules alone, so that a mistake in the table under test
-//! is not made here too. The checker folds the committed log with it and compares, entry by entry.
+//! The model is written from the rules alone, with plain lists and searches, so that it does not
+//! share a bug with the real table. The checker feeds it the committed log and compares each
+//! entry's result.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,14 +20,14 @@ struct Known {
     numbers: BTreeMap<u64, Index>,
 }
 
-/// A remembered outcome, and whose it is.
+/// A stored outcome and its client.
 #[derive(Clone, Debug)]
 struct Answer {
     owner: Index,
     remembered: Remembered,
 }
 
-/// What the committed log has made of the client table.
+/// The model's state after the committed entries so far.
 #[derive(Debug)]
 pub(crate) struct Table {
     limits: ClientLimits,
@@ -35,7 +36,7 @@ pub(crate) struct Table {
     clients: BTreeMap<Index, Known>,
     /// Oldest first.
     answers: Vec<Answer>,
-    /// The last entry that was taken in.
+    /// The index of the last entry that was applied.
     last: Index,
 }
 
@@ -51,12 +52,12 @@ impl Table {
         }
     }
 
-    /// Takes note of an entry that is nobody's.
+    /// Applies an entry that has no client.
     pub(crate) fn pass(&mut self, cursor: Cursor) {
         self.last = cursor.index;
     }
 
-    /// Returns what a registration must come to.
+    /// Applies a registration, and returns the expected result.
     pub(crate) fn register(&mut self, cursor: Cursor, at: Wall) -> Applied {
         self.stamped(cursor, at);
         if self.clients.len() as u64 >= self.limits.clients {
@@ -72,7 +73,8 @@ impl Table {
         Applied::Registered
     }
 
-    /// Returns what a named command must come to that answers `says` if it is applied.
+    /// Applies a command with an idempotency key, and returns the expected result. `says` is the
+    /// command's outcome if it is applied.
     pub(crate) fn command(
         &mut self,
         cursor: Cursor,
@@ -122,8 +124,8 @@ impl Table {
         Applied::Outcome(says.clone())
     }
 
-    /// Drops the oldest outcomes until what is left is within the limits; the newest goes at once
-    /// if it alone is beyond them.
+    /// Evicts the oldest outcomes until the rest fit the limits. If the newest alone exceeds a
+    /// limit, only the newest is evicted.
     fn evict(&mut self, client: Index, newest: u64) {
         if newest > self.limits.client_bytes || newest > self.limits.bytes {
             self.answers.pop();
@@ -146,7 +148,7 @@ impl Table {
             .sum()
     }
 
-    /// Returns what is known of a command after the last entry.
+    /// Looks up a command as of the last entry.
     pub(crate) fn find(&self, name: ClientSequence) -> Recalled {
         let Some(known) = self.clients.get(&name.client) else {
             return Recalled::Expired;

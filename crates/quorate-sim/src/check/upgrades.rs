@@ -1,7 +1,7 @@
 //! Checks upgrades: every member supports a new version, and no peer applies an unsupported one.
 //!
-//! What a member can run is known here from its starts, whatever it has said to whom. A start that
-//! is over counts too: a leader may have heard of it and not yet of its end.
+//! The checker knows each member's supported versions from its starts, not from its messages.
+//! Earlier starts count too, because a leader may not know yet that the process has ended.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,14 @@ use quorate_state::Replica;
 use super::state_machine_safety::StateModel;
 use crate::util::{text::text, violation::Found};
 
-/// What the binary of each start of a peer could run.
+/// The machine versions that each start of each member supported.
 #[derive(Debug, Default)]
 pub(super) struct Upgrades {
     starts: BTreeMap<Member, Vec<Versions>>,
 }
 
 impl Upgrades {
-    /// Takes the start of a peer.
+    /// Records the start of a peer.
     pub(super) fn started(&mut self, member: Member, versions: Versions) {
         let starts = self.starts.entry(member).or_default();
         if !starts.contains(&versions) {
@@ -26,7 +26,7 @@ impl Upgrades {
         }
     }
 
-    /// Looks at a committed entry; the fold has taken it in.
+    /// Checks a committed entry, which the model `fold` has already applied.
     pub(super) fn commit(
         &self,
         cursor: Cursor,
@@ -57,13 +57,13 @@ impl Upgrades {
     }
 }
 
-/// Looks at an operation before a replica carries it out.
+/// Checks an operation before a replica executes it.
 pub(super) fn judge(versions: Versions, replica: &Replica, op: &StateOp) -> Result<(), Found> {
     let StateOp::Apply { entries, first, .. } = op else {
         return Ok(());
     };
     if replica.has_failed() {
-        // It applies nothing, and its state is gone, with the version.
+        // A failed replica applies nothing, and has lost its version with its state.
         return Ok(());
     }
     let mut version = replica.version();

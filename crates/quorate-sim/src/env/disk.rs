@@ -1,9 +1,9 @@
 //! A peer's disk: the real store over files in memory that a crash may tear.
 //!
-//! The store hands out requests to files; here each sync takes its time, and everything before it
-//! is done at once, as an operating system's cache would. So a crash finds writes that no sync has
-//! covered, and each of them, and each name, is kept, lost or torn by a draw of its own. Now and
-//! then a peer crashes again while it recovers.
+//! The disk executes the store's file requests. Only syncs take time; all other requests complete
+//! at once, as with a page cache. A crash therefore finds unsynced writes and name changes, and
+//! each is independently kept, lost or torn at random. Sometimes a peer crashes again during
+//! recovery.
 
 use std::collections::VecDeque;
 
@@ -29,30 +29,30 @@ pub(crate) struct Disk {
     files: MemoryFiles,
     vault: Vault,
     running: Option<Running>,
-    ills: Ills,
+    faults: Faults,
     /// The bytes that the log and the checkpoints may take together, if they are limited.
     volume: Option<u64>,
 }
 
-/// What is wrong with a disk just now.
+/// The disk's current faults.
 #[derive(Debug, Default)]
-struct Ills {
+struct Faults {
     unreadable: bool,
-    /// What the next write or sync, if any, comes to.
+    /// The kind of request that will fail next, if any.
     fails: Option<Fails>,
 }
 
-/// What fails, once.
+/// A kind of request that fails once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fails {
     /// A write.
     Write,
-    /// A sync; what it was to cover may or may not be on the disk.
+    /// A sync. The data that it should have covered may or may not be on the disk.
     Sync,
 }
 
-impl Ills {
-    /// Carries a request out, as well as the disk can.
+impl Faults {
+    /// Executes a request, or fails it if a fault applies.
     fn execute(&mut self, request: FileRequest, files: &mut MemoryFiles) -> (FileOpId, FileResult) {
         let fails = match &request.op {
             FileOp::Read { .. } => self.unreadable,
@@ -71,16 +71,16 @@ impl Ills {
     }
 }
 
-/// The store of the peer that runs now.
+/// The store of the running peer.
 #[derive(Debug)]
 struct Running {
     store: Store,
     effects: StoreEffects,
     timer: StoreTimer,
     queue: VecDeque<FileRequest>,
-    /// Segments that began.
+    /// The number of segments started in this run.
     begun: u32,
-    /// Whether a busy group's log was wanted once more.
+    /// Whether a copy-forward of the busy group has been requested in this run.
     copied: bool,
     /// The free space that the peer was last told.
     reported_free: Option<u64>,
@@ -96,7 +96,7 @@ impl Disk {
             files: empty(storage),
             vault: Vault::default(),
             running: None,
-            ills: Ills::default(),
+            faults: Faults::default(),
             volume: None,
         }
     }
@@ -107,7 +107,8 @@ impl Disk {
         nonce: u64,
         rng: &mut Rng,
     ) -> Result<(Recovered, Report), RecoveryError> {
-        // Drawn at every start and used at the first, so that no start re-rolls another's draws.
+        // Drawn at every start, even if unused, so that one start does not shift the draws of
+        // another.
         let options = StoreOptions {
             incarnation: Incarnation(rng.draw()),
             marker: rng.draw(),
@@ -137,7 +138,7 @@ impl Disk {
         }
     }
 
-    /// Recovers; stops after `patience` requests, if that comes first.
+    /// Runs recovery. Returns `None` if it is interrupted after `patience` requests.
     fn recover(
         &mut self,
         options: StoreOptions,
@@ -150,7 +151,7 @@ impl Disk {
                 if let Some(left) = &mut patience {
                     *left = left.checked_sub(1)?;
                 }
-                let (id, result) = self.ills.execute(request, &mut self.files);
+                let (id, result) = self.faults.execute(request, &mut self.files);
                 let mut find = |gap: &LogGap<'_>| self.vault.close_gap(gap);
                 if let Some(ended) = recovery.completed_with(id, result, &mut requests, &mut find) {
                     return Some(ended);
@@ -160,19 +161,19 @@ impl Disk {
         Some(Err(RecoveryError::Driver))
     }
 
-    /// Takes an operation; what is finished at once is added to `done`.
+    /// Submits an operation, and appends any immediate completions to `done`.
     pub(crate) fn submit(&mut self, op: DiskOp, done: &mut Vec<DiskCompletion>) {
         if let Some(running) = &mut self.running {
             running.store.submit(op, &mut running.effects);
-            running.run_cached(&mut self.files, &mut self.ills, done);
+            running.run_cached(&mut self.files, &mut self.faults, done);
         }
     }
 
-    /// Has the store remember boots of others.
+    /// Stores the latest boots of other members.
     pub(crate) fn remember(&mut self, boots: Vec<(Member, Boot)>, done: &mut Vec<DiskCompletion>) {
         if let Some(running) = &mut self.running {
             running.store.remember(boots, &mut running.effects);
-            running.run_cached(&mut self.files, &mut self.ills, done);
+            running.run_cached(&mut self.files, &mut self.faults, done);
         }
     }
 
@@ -185,7 +186,7 @@ impl Disk {
     pub(crate) fn end_incarnation(&mut self, done: &mut Vec<DiskCompletion>) {
         if let Some(running) = &mut self.running {
             running.store.end_incarnation(&mut running.effects);
-            running.run_cached(&mut self.files, &mut self.ills, done);
+            running.run_cached(&mut self.files, &mut self.faults, done);
         }
     }
 
@@ -196,35 +197,35 @@ impl Disk {
             .is_some_and(|running| running.store.has_ended())
     }
 
-    /// Copies the files as a program would that reads them.
+    /// Copies the files and checkpoints as a backup program would see them.
     pub(crate) fn copy(&self) -> (MemoryFiles, Vault) {
         (self.files.clone(), self.vault.clone())
     }
 
-    /// Puts other files in the place of these, while nothing runs.
+    /// Replaces the files and checkpoints with a copy. The peer must be stopped.
     pub(crate) fn replace(&mut self, copy: (MemoryFiles, Vault)) {
         (self.files, self.vault) = copy;
     }
 
-    /// Empties the disk, while nothing runs.
+    /// Empties the disk. The peer must be stopped.
     pub(crate) fn wipe(&mut self) {
         (self.files, self.vault) = (empty(self.storage), Vault::default());
     }
 
-    /// Returns the checkpoints on it.
+    /// Returns the disk's checkpoints.
     pub(crate) fn vault(&self) -> &Vault {
         &self.vault
     }
 
-    /// Returns the checkpoints on it, to add one.
+    /// Returns the disk's checkpoints, to change them.
     pub(crate) fn vault_mut(&mut self) -> &mut Vault {
         &mut self.vault
     }
 
-    /// Returns the groups whose logs the store wants once more, each time it does.
+    /// Takes the groups whose logs the store wants copied forward.
     ///
-    /// It does so for the sake of segments that only cold groups hold, and `busy` writes all the
-    /// time. But it may at any time: here after the second segment of each life.
+    /// The store asks only for cold groups, and `busy` writes all the time. But the core must
+    /// handle the request at any time, so this adds `busy` once per run, after the second segment.
     pub(crate) fn wants_copies(&mut self, busy: GroupId) -> Vec<GroupId> {
         let Some(running) = &mut self.running else {
             return Vec::new();
@@ -255,7 +256,7 @@ impl Disk {
         if let Some(running) = &mut self.running {
             let (store, effects) = (&mut running.store, &mut running.effects);
             running.timer.tick(now, store, effects);
-            running.run_cached(&mut self.files, &mut self.ills, done);
+            running.run_cached(&mut self.files, &mut self.faults, done);
         }
     }
 
@@ -265,17 +266,17 @@ impl Disk {
         running.timer.take_space_change(&running.store)
     }
 
-    /// Finishes the sync under way, and what follows up to the next one.
+    /// Completes the pending sync, and executes the requests up to the next one.
     pub(crate) fn work(&mut self, done: &mut Vec<DiskCompletion>) {
         if let Some(running) = &mut self.running {
             if let Some(request) = running.queue.pop_front() {
-                running.execute(request, &mut self.files, &mut self.ills);
+                running.execute(request, &mut self.files, &mut self.faults);
             }
-            running.run_cached(&mut self.files, &mut self.ills, done);
+            running.run_cached(&mut self.files, &mut self.faults, done);
         }
     }
 
-    /// Tells whether a request has failed, which ends the store.
+    /// Returns true if the store has failed permanently.
     pub(crate) fn has_failed(&self) -> bool {
         let running = self.running.as_ref();
         running.is_some_and(|running| running.store.failure().is_some())
@@ -311,34 +312,34 @@ impl Disk {
         (reported != Some(free)).then_some(free)
     }
 
-    /// Lets no file grow any more, or any again.
+    /// Sets whether the disk is full, so that no file can grow.
     pub(crate) fn set_full(&mut self, full: bool) {
         let bytes = self.files.bytes();
         self.files.set_capacity(full.then_some(bytes));
     }
 
-    /// Lets no file be read, or any again.
+    /// Sets whether all reads fail.
     pub(crate) fn set_unreadable(&mut self, unreadable: bool) {
-        self.ills.unreadable = unreadable;
+        self.faults.unreadable = unreadable;
     }
 
-    /// Lets the next write or sync fail.
+    /// Makes the next write or sync fail.
     pub(crate) fn fail(&mut self, fails: Fails) {
-        self.ills.fails = Some(fails);
+        self.faults.fails = Some(fails);
     }
 
     /// Tells whether the store has failed, or will at the next write or sync.
     pub(crate) fn fails(&self) -> bool {
-        self.ills.fails.is_some() || self.has_failed()
+        self.faults.fails.is_some() || self.has_failed()
     }
 
-    /// Mends everything but what is lost.
+    /// Clears all faults. Lost data stays lost.
     pub(crate) fn mend(&mut self) {
-        self.ills = Ills::default();
+        self.faults = Faults::default();
         self.set_full(false);
     }
 
-    /// Damages what was synced, while nothing runs; tells whether there was anything to damage.
+    /// Damages synced data while the peer is stopped. Returns false if there was nothing to damage.
     pub(crate) fn damage(&mut self, damage: Damage) -> bool {
         if damage == Damage::Checkpoint {
             return self.vault.spoil();
@@ -349,7 +350,7 @@ impl Disk {
         rot::damage(&mut self.files, damage)
     }
 
-    /// Ends what runs; what was not synced is lost as far as `loses` says.
+    /// Stops the store. `loses` decides which unsynced changes are lost.
     pub(crate) fn crash(&mut self, loses: Loses, rng: &mut Rng) {
         self.running = None;
         match self.storage {
@@ -360,17 +361,17 @@ impl Disk {
                 let mut place = 0;
                 self.files.crash(|one| {
                     place += 1;
-                    loses.fate(one, place == unsynced, rng)
+                    loses.crash_effect(one, place == unsynced, rng)
                 });
             }
         }
     }
 }
 
-/// What of that which was not synced is lost when a peer dies.
+/// Which unsynced changes a crash loses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Loses {
-    /// Each write or name may be there, be lost, or be torn.
+    /// Each write or name change is kept, lost or torn at random.
     #[default]
     Any,
     /// Nothing: only the process has ended.
@@ -384,9 +385,9 @@ pub(crate) enum Loses {
 }
 
 impl Loses {
-    fn fate(self, unsynced: Unsynced<'_>, last: bool, rng: &mut Rng) -> Fate {
+    fn crash_effect(self, unsynced: Unsynced<'_>, last: bool, rng: &mut Rng) -> Fate {
         match (self, unsynced) {
-            (Self::Any, unsynced) => draw_fate(unsynced, rng),
+            (Self::Any, unsynced) => draw_crash_effect(unsynced, rng),
             (Self::PartOfLast, Unsynced::Write { length, .. }) if last => {
                 Fate::Torn(0..rng.index(length.max(1)))
             }
@@ -399,11 +400,11 @@ impl Loses {
 }
 
 impl Running {
-    /// Carries requests out up to the next sync.
+    /// Executes requests up to the next sync.
     fn run_cached(
         &mut self,
         files: &mut MemoryFiles,
-        ills: &mut Ills,
+        faults: &mut Faults,
         done: &mut Vec<DiskCompletion>,
     ) {
         self.take_requests();
@@ -412,14 +413,14 @@ impl Running {
                 break;
             }
             if let Some(request) = self.queue.pop_front() {
-                self.execute(request, files, ills);
+                self.execute(request, files, faults);
             }
         }
         done.append(&mut self.effects.done);
     }
 
-    fn execute(&mut self, request: FileRequest, files: &mut MemoryFiles, ills: &mut Ills) {
-        let (id, result) = ills.execute(request, files);
+    fn execute(&mut self, request: FileRequest, files: &mut MemoryFiles, faults: &mut Faults) {
+        let (id, result) = faults.execute(request, files);
         self.timer.completed(id);
         self.store.completed(id, &result, &mut self.effects);
         self.take_requests();
@@ -442,14 +443,14 @@ fn empty(storage: Storage) -> MemoryFiles {
     }
 }
 
-/// Draws what a crash makes of something unsynced.
-fn draw_fate(unsynced: Unsynced<'_>, rng: &mut Rng) -> Fate {
+/// Draws the effect of a crash on an unsynced change.
+fn draw_crash_effect(unsynced: Unsynced<'_>, rng: &mut Rng) -> Fate {
     match (rng.below(3), unsynced) {
         (0, _) => Fate::Kept,
         (1, Unsynced::Write { length, .. }) => {
             let from = rng.index(length + 1);
             let to = from + rng.index(length + 1 - from);
-            // Half of the tears leave the beginning, as a write that was cut short does.
+            // Half of the torn writes keep a prefix, like an interrupted write.
             let from = if rng.coin() { 0 } else { from };
             Fate::Torn(from..to)
         }

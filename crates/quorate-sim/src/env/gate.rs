@@ -1,16 +1,15 @@
 //! The gate that holds back a link's data lanes until the other side is authenticated.
 //!
-//! Lanes do not wait for each other, so that entries may overtake the greeting they depend on. A
-//! driver reads a link's control lane alone until the core calls the link authenticated, and the
-//! transport keeps the rest meanwhile: nothing that was sent on a living link is lost for having
-//! been fast.
+//! Lanes are independent, so entries can overtake the handshake that they depend on. A driver
+//! therefore reads only the control lane until the core reports the link as authenticated, and the
+//! transport buffers the other lanes. A frame on a live link is never lost for arriving early.
 
 use bytes::Bytes;
 use quorate_core::Lane;
 
-/// One end's gate: what came too early waits behind it, in order.
+/// The gate at one end of a link, which buffers early frames in order.
 ///
-/// The core ends links that prove nothing in time, which bounds what waits.
+/// The core closes a link that does not authenticate in time, which bounds the buffer.
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
     open: bool,
@@ -18,7 +17,7 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    /// Returns a frame that may pass now, and keeps any other.
+    /// Returns the frame if it may be delivered now, and otherwise buffers it.
     pub(crate) fn pass(&mut self, lane: Lane, frame: Bytes) -> Option<Bytes> {
         if self.open || lane == Lane::Control {
             return Some(frame);
@@ -27,7 +26,7 @@ impl Gate {
         None
     }
 
-    /// Lets everything pass from now on; returns what waited.
+    /// Opens the gate, and returns the buffered frames.
     pub(crate) fn open(&mut self) -> Vec<(Lane, Bytes)> {
         self.open = true;
         std::mem::take(&mut self.early)

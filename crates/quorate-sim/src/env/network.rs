@@ -1,19 +1,20 @@
 //! The simulated network: QUIC-like links, with optional faults.
 //!
-//! A link is a pair of endpoints. While it lives, the frames of one lane arrive once and in order;
-//! frames of the bulk lane in any. Each direction has a bandwidth and a send queue. Control frames
-//! overtake that queue, as QUIC's stream priorities let them, but wait for the bytes that are
-//! already in the bottleneck's buffer.
+//! A link is a pair of endpoints. On a live link, each lane delivers its frames once and in order,
+//! except that bulk frames may arrive in any order. Each direction (a *way*) has a bandwidth and a
+//! send queue. Control frames overtake that queue, as with QUIC's stream priorities, but wait for
+//! the bytes that are already in the bottleneck's buffer.
 //!
-//! A way that is cut holds what is sent, as retransmission would,
-//! and delivers it if it is healed in time; else both ends notice after the idle timeout, each for
-//! itself. Scenarios may also make the links *misbehave*: in bad [`PacketFaults`] single frames are
-//! lost, doubled, reordered and late on a living link. No QUIC does that, but the protocol above
-//! does not need to rely on it, and a core that survives it survives every driver's mistake too.
-//! Two things are never lost: the proof of the key of one more group, and where a peer stands in a
-//! group. Each is said once on a link, and again only if it changes: who lost it would not be heard
-//! in that group, or not known to take part in another history, while the link stands. (A greeting
-//! may be lost, for a link without one is closed.)
+//! A cut way holds its frames, as retransmission would, and delivers them if it heals in time.
+//! Otherwise each end notices after its own idle timeout.
+//!
+//! With [`PacketFaults`], a scenario can also lose, duplicate, reorder and delay single frames on a
+//! live link. QUIC never does that, but the protocol need not rely on it, and a core that survives
+//! these faults also survives a driver's mistakes. Two messages are never lost: `Prove` (the key
+//! proof for a further group) and `Standing`. Each is sent once per link, and again only if it
+//! changes. If one were lost, the receiver would ignore the sender in that group, or would not
+//! learn of its other history, until the link closes. A `Hello` may be lost, because a link without
+//! one is closed.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -32,7 +33,7 @@ use crate::{
     },
 };
 
-/// Bytes that wait on one way of a link before the link goes down, as a driver's queue would.
+/// The most bytes queued in one direction before the link is closed, as in the driver.
 const QUEUE_BYTES: u64 = 64 << 20;
 
 /// Bytes in the buffer of the path's bottleneck, which no priority overtakes.
@@ -46,11 +47,11 @@ const REPORT_INTERVAL: u64 = 100_000_000;
 pub(crate) struct End {
     /// The peer's number.
     pub(crate) node: usize,
-    /// Which start of the peer.
+    /// The number of the peer's start that owns this end.
     pub(crate) life: u64,
-    /// What the peer calls the link; nothing before it was told of it.
+    /// The peer's id for the link, or `None` until the peer has been told of the link.
     pub(crate) id: Option<LinkId>,
-    /// Whether the peer still takes it for living.
+    /// Whether the peer still considers the link open.
     open: bool,
 }
 
@@ -59,7 +60,7 @@ struct Link {
     ends: [End; 2],
     gates: [Gate; 2],
     ways: [Way; 2],
-    /// Counts the silences; a silence that is over must not end the link.
+    /// Changes when the link is cut or healed, which invalidates earlier idle timeouts.
     silence: u64,
 }
 
@@ -68,31 +69,31 @@ struct Link {
 struct Way {
     /// When the last frame of each lane arrives.
     lanes: BTreeMap<Lane, u64>,
-    /// When everything sent so far is on its way.
+    /// When the last queued byte has been transmitted.
     free: u64,
-    /// When the control frames sent so far are on their way.
+    /// When the last queued control frame has been transmitted.
     control_free: u64,
-    /// No frame arrives before the receiving end was told of the link.
+    /// The earliest arrival time: just after the receiver has been told of the link.
     opens: u64,
     held: Vec<(Lane, Sent)>,
     held_bytes: u64,
 }
 
-/// A frame, and whether its link may be closed for it.
+/// A frame, and whether it is garbled, so that the receiver may close the link.
 #[derive(Clone, Debug)]
 pub(crate) struct Sent {
     pub(crate) frame: Bytes,
     pub(crate) garbled: bool,
 }
 
-/// What the network does at a later time.
+/// A scheduled network event.
 #[derive(Debug)]
 pub(crate) enum NetworkEvent {
-    /// A dial reaches its target, or not.
+    /// A dial reaches its target, and then succeeds or fails.
     Dial { from: usize, life: u64, to: usize },
-    /// A dial has come to nothing.
+    /// The dialer learns that its dial has failed.
     Failed { from: usize, life: u64, to: usize },
-    /// An end is told that the link stands.
+    /// An end learns that the link is up.
     Up { link: u64, side: usize },
     /// A frame arrives.
     Arrive {
@@ -101,20 +102,20 @@ pub(crate) enum NetworkEvent {
         lane: Lane,
         frame: Bytes,
     },
-    /// An end is told that the link is gone.
+    /// An end learns that the link is down.
     Down {
         link: u64,
         side: usize,
         code: Option<CloseCode>,
     },
-    /// A silence may have lasted too long.
+    /// An idle timeout expires, unless the link has healed since.
     Idle { link: u64, silence: u64 },
 }
 
-/// Events that the network wants to happen, each at its time.
+/// Events to schedule, each with its time.
 pub(crate) type Later = Vec<(u64, NetworkEvent)>;
 
-/// All links, and what the ways between the peers are like now.
+/// All links, and the current conditions between each pair of peers.
 #[derive(Debug)]
 pub(crate) struct Network {
     plan: NetworkPlan,
@@ -127,10 +128,9 @@ pub(crate) struct Network {
     rng: Vec<Vec<Rng>>,
     /// When each peer is told the round-trip times of its links next.
     reports_due: Vec<u64>,
-    /// When the last frame arrives that has lost its place, is garbled, or stood before a slow way,
-    /// as far as is known.
+    /// See [`Self::astray_until`].
     astray_until: u64,
-    /// Whether single frames were ever lost, doubled or reordered on a living link.
+    /// Whether packet faults were ever enabled.
     was_foul: bool,
 }
 
@@ -156,19 +156,19 @@ impl Network {
         }
     }
 
-    /// Returns when the last frame arrives that is late, a second copy, or garbled, what the other
-    /// side may close a link for, or that stood in a queue before a way that was made slow; and
-    /// when both ends of each link that was reset know it.
+    /// Returns when the after-effects of past faults end. By then, all delayed, duplicated and
+    /// garbled frames have arrived, as have those queued on a throttled way, and both ends of each
+    /// reset link have noticed.
     pub(crate) fn astray_until(&self) -> u64 {
         self.astray_until
     }
 
-    /// Tells whether links ever did to single frames what those of QUIC do not.
+    /// Returns true if packet faults, which QUIC would hide, were ever enabled.
     pub(crate) fn was_foul(&self) -> bool {
         self.was_foul
     }
 
-    /// Ends all bad weather, cuts and narrow ways, for good.
+    /// Permanently ends all packet faults, dial failures, cuts and bandwidth limits.
     pub(crate) fn heal(&mut self, now: u64, later: &mut Later) {
         self.weather = PacketFaults::FAIR;
         self.plan.weather = PacketFaults::FAIR;
@@ -185,7 +185,7 @@ impl Network {
         }
     }
 
-    /// Changes what happens to single frames; nothing restores the plan's weather.
+    /// Sets the packet faults. `None` restores those of the plan.
     pub(crate) fn set_packet_faults(&mut self, weather: Option<PacketFaults>) {
         self.weather = weather.unwrap_or(self.plan.weather);
         self.was_foul |= self.weather != PacketFaults::FAIR;
@@ -196,9 +196,9 @@ impl Network {
         self.no_dials = chance;
     }
 
-    /// Sets how many bytes a second go from one peer to another; nothing restores the plan's rate.
+    /// Sets the bytes per second from one peer to another. `None` restores the plan's rate.
     ///
-    /// What stands in the queue before a slow way has its time of arrival already, and keeps it.
+    /// Frames that are already queued keep their arrival times.
     pub(crate) fn set_rate(&mut self, now: u64, from: usize, to: usize, rate: Option<u64>) {
         let rate = rate.unwrap_or(self.plan.rate);
         let before = std::mem::replace(&mut self.rates[from][to], rate);
@@ -214,7 +214,7 @@ impl Network {
         }
     }
 
-    /// Cuts the way from one peer to another once more.
+    /// Adds a cut from one peer to another. Cuts are counted, so faults can overlap.
     pub(crate) fn cut(&mut self, now: u64, from: usize, to: usize, later: &mut Later) {
         self.cuts[from][to] += 1;
         let apart = self.cuts[from][to] + self.cuts[to][from];
@@ -236,7 +236,7 @@ impl Network {
         }
     }
 
-    /// Takes one cut of the way away; what was held goes on its way.
+    /// Removes one cut. After the last one, the held frames are sent.
     pub(crate) fn mend(&mut self, now: u64, from: usize, to: usize, later: &mut Later) {
         let cuts = &mut self.cuts[from][to];
         if *cuts == 0 {
@@ -278,7 +278,8 @@ impl Network {
         ));
     }
 
-    /// Decides what becomes of a dial to a peer that runs its `to_life`th life, or none.
+    /// Decides whether a dial succeeds. Each side is a peer and the number of its start, which is
+    /// `None` if the target is not running.
     pub(crate) fn dialed(
         &mut self,
         now: u64,
@@ -289,7 +290,7 @@ impl Network {
         let rng = &mut self.rng[from.0][to.0];
         let unlucky = rng.chance(self.no_dials);
         let apart = self.cuts[from.0][to.0] + self.cuts[to.0][from.0] > 0;
-        let (Some(to_life), false, false) = (to.1, unlucky, apart) else {
+        let (Some(to_start), false, false) = (to.1, unlucky, apart) else {
             let wait = rng.nanos(self.plan.dial_timeout);
             later.push((
                 now + wait,
@@ -316,7 +317,7 @@ impl Network {
         self.links.insert(
             number,
             Link {
-                ends: [end(from.0, from.1), end(to.0, to_life)],
+                ends: [end(from.0, from.1), end(to.0, to_start)],
                 gates: <[Gate; 2]>::default(),
                 ways,
                 silence: 0,
@@ -327,7 +328,8 @@ impl Network {
         }
     }
 
-    /// Names the link at one end, unless it is gone; returns the other end's peer.
+    /// Assigns the link's id at one end, and returns the other end's peer. Returns `None` if this
+    /// end has closed.
     pub(crate) fn up(&mut self, link: u64, side: usize, id: LinkId) -> Option<usize> {
         let link = self.links.get_mut(&link)?;
         if !link.ends[side].open {
@@ -337,13 +339,13 @@ impl Network {
         Some(link.ends[1 - side].node)
     }
 
-    /// Returns the end that a frame or the news of an end is for, while it is open.
+    /// Returns one end of a link, if it is open.
     pub(crate) fn end(&self, link: u64, side: usize) -> Option<End> {
         let end = self.links.get(&link)?.ends[side];
         end.open.then_some(end)
     }
 
-    /// Returns what keeps early frames from an end.
+    /// Returns the gate at one end of a link.
     pub(crate) fn gate(&mut self, link: u64, side: usize) -> Option<&mut Gate> {
         Some(&mut self.links.get_mut(&link)?.gates[side])
     }
@@ -415,7 +417,7 @@ impl Network {
         let arrival = (leaves + rng.nanos(self.plan.delay)).max(way.opens);
         let Sent { frame, garbled } = sent;
         if garbled {
-            // On the lanes that keep an order it may arrive a little later still.
+            // On an ordered lane, the frame may arrive slightly later than `arrival`.
             self.astray_until = self.astray_until.max(arrival + self.plan.delay.high);
         }
         let twice = rng.chance(weather.duplication);
@@ -433,7 +435,7 @@ impl Network {
         };
         let mut late = |rng: &mut Rng| {
             let lateness = rng.nanos(weather.lateness);
-            // Without the queue in front of a slow way: that is nobody's fault.
+            // This excludes the queueing delay of a slow way, which is not a fault.
             self.astray_until = (self.astray_until).max(now + self.plan.delay.high + lateness);
             arrival + lateness
         };
@@ -451,7 +453,7 @@ impl Network {
         }
     }
 
-    /// Closes a link at one end; the other end hears of it, or notices by itself.
+    /// Closes a link at one end. The other end receives the close code or times out.
     pub(crate) fn close(
         &mut self,
         now: u64,
@@ -471,7 +473,8 @@ impl Network {
         }
         let (from, to) = (link.ends[side].node, other.node);
         let rng = &mut self.rng[from][to];
-        // A process that dies says nothing, and a cut way brings nothing: silence tells.
+        // A crashed process sends no close, and a cut way delivers none, so the other end times
+        // out.
         let (wait, code) = if code.is_some() && self.cuts[from][to] == 0 {
             (rng.span(self.plan.delay), code)
         } else {
@@ -487,7 +490,7 @@ impl Network {
         ));
     }
 
-    /// Takes the news that a link is gone at one end; returns that end if it was open.
+    /// Marks one end of a link as down. Returns that end if it was open.
     pub(crate) fn down(&mut self, number: u64, side: usize) -> Option<End> {
         let link = self.links.get_mut(&number)?;
         let end = link.ends[side];
@@ -498,7 +501,7 @@ impl Network {
         end.open.then_some(end)
     }
 
-    /// Ends a link that was silent for too long.
+    /// Closes a link whose idle timeout has expired.
     pub(crate) fn idle(&mut self, now: u64, number: u64, silence: u64, later: &mut Later) {
         if self
             .links
@@ -520,11 +523,12 @@ impl Network {
         for number in between {
             self.break_link(now, number, None, later);
         }
-        // Until both have heard of it, what is said is lost with the links.
+        // Frames are lost until both ends have noticed the reset.
         self.astray_until = self.astray_until.max(now + self.plan.delay.high);
     }
 
-    /// Closes every link of a peer whose process has ended, with what it says to the others.
+    /// Closes every link of a peer whose process has ended. `code` is its close code, if it sent
+    /// one.
     pub(crate) fn died(
         &mut self,
         now: u64,
@@ -591,7 +595,7 @@ impl Way {
         backlog.min(transmission(BOTTLENECK_BYTES, rate))
     }
 
-    /// Holds a frame until the way is mended; tells whether there was room.
+    /// Holds a frame until the cut heals. Returns false if the queue overflows.
     fn hold(&mut self, lane: Lane, sent: Sent) -> bool {
         self.held_bytes += sent.frame.len() as u64;
         self.held.push((lane, sent));
@@ -611,7 +615,7 @@ fn transmission(bytes: u64, rate: u64) -> u64 {
     (u128::from(bytes) * 1_000_000_000 / u128::from(rate.max(1))) as u64
 }
 
-/// Tells whether a frame says something that is not said again while the link stands.
+/// Returns true if a frame contains a message that is sent only once per link.
 fn is_said_once(lane: Lane, frame: &[u8]) -> bool {
     let once = |message: &Control| match message {
         Control::Prove(_) => true,

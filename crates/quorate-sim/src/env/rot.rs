@@ -30,10 +30,10 @@ pub(crate) fn damage(files: &mut MemoryFiles, damage: Damage) -> bool {
             };
             let source = files.content(from).unwrap_or_default();
             let most = length_of(&sealed, to) - at;
-            // What is not sealed must not be harmed, too: nobody would know of it.
+            // Unsealed bytes must stay intact, because recovery could not detect their loss.
             let end = (start + MISDIRECTED.min(most)).min(length_of(&sealed, from));
             let piece = source[start..end].to_vec();
-            // Where it was meant to be is what had been there before: nothing yet.
+            // The intended location keeps its previous content, which is zeros.
             edit(files, from, |content| content[start..end].fill(0));
             edit(files, to, |content| {
                 content[at..at + piece.len()].copy_from_slice(&piece);
@@ -58,7 +58,7 @@ pub(crate) fn damage(files: &mut MemoryFiles, damage: Damage) -> bool {
             files.remove(name);
         }
         Damage::Superblock { second } => {
-            // Where the crash has torn the other copy, this would be the end of both.
+            // If a crash has torn the other copy, this fault would destroy both.
             let other = files.content(NAMES[usize::from(!second)]);
             if other.is_none_or(|copy| Superblock::decode(&Bytes::from(copy)).is_err()) {
                 return false;
@@ -66,7 +66,7 @@ pub(crate) fn damage(files: &mut MemoryFiles, damage: Damage) -> bool {
             spoil(files, NAMES[usize::from(second)]);
         }
         Damage::Superblocks => NAMES.into_iter().for_each(|name| spoil(files, name)),
-        // No file of the log's.
+        // Checkpoints are not among the log's files.
         Damage::Checkpoint => return false,
         Damage::Wiped => {
             let names: Vec<String> = files.names().map(str::to_owned).collect();
@@ -97,7 +97,7 @@ fn sealed(files: &MemoryFiles) -> Vec<(String, usize)> {
     names.collect()
 }
 
-/// Returns the file and the byte at a part of a million of all sealed bytes.
+/// Returns the file and offset at `place` parts per million of all sealed bytes.
 fn find(sealed: &[(String, usize)], place: u32) -> Option<(&str, usize)> {
     let all: usize = sealed.iter().map(|(_, length)| *length).sum();
     let mut at = all * place as usize / MILLION as usize;

@@ -12,10 +12,10 @@ use quorate_store::LogGap;
 
 use super::staging::Staging;
 
-/// Checkpoints of one history that stay.
+/// The number of checkpoints that are kept per history.
 const RETAINED: usize = 2;
 
-/// The checkpoints of one machine, the latest last, and what comes of catch-ups.
+/// The checkpoints of one machine, oldest first, and its staging files.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Vault {
     kept: Vec<Checkpoint>,
@@ -28,25 +28,25 @@ pub(crate) struct Checkpoint {
     genesis: GenesisId,
     fork: Fork,
     damaged: bool,
-    /// Whether a start has found out that it is damaged.
+    /// Whether a start has detected the damage and skipped this checkpoint.
     stepped_over: bool,
 }
 
-/// What checkpoints have of a history that begins.
+/// The result of loading a history's checkpoint.
 pub(crate) struct Found {
     pub(crate) fork: Option<Fork>,
-    /// Where the newest was cut, be it good or not.
+    /// The index of the newest checkpoint, even if it is damaged.
     pub(crate) newest: Index,
 }
 
 impl Vault {
-    /// Keeps a checkpoint, and lets go of those that are too many or known to be damaged.
+    /// Stores a checkpoint. Removes those known to be damaged, and the oldest beyond the limit.
     pub(crate) fn keep(&mut self, genesis: GenesisId, fork: Fork) {
         self.kept
             .retain(|kept| kept.genesis != genesis || !kept.stepped_over);
         self.kept.push(Checkpoint {
             genesis,
-            // As bytes, as on a disk; one that cannot be written is no use, and is told elsewhere.
+            // Serialized, as on a real disk. A failure to serialize is reported elsewhere.
             fork: fork.clone().written().unwrap_or(fork),
             damaged: false,
             stepped_over: false,
@@ -65,14 +65,14 @@ impl Vault {
         });
     }
 
-    /// Returns the latest checkpoint of a history that is whole.
+    /// Returns the latest intact checkpoint of a history.
     fn latest(&self, genesis: GenesisId) -> Option<&Fork> {
         let mut whole = self.kept.iter().rev().filter(|kept| !kept.damaged);
         Some(&whole.find(|kept| kept.genesis == genesis)?.fork)
     }
 
-    /// Finds the latest checkpoint of a history that is whole, as a start does: those that are
-    /// newer are known to be damaged then. Nothing if there is none at all.
+    /// Loads a history's latest intact checkpoint as a start does, and marks the newer, damaged
+    /// ones as skipped. Returns `None` if the history has no checkpoint at all.
     pub(crate) fn find(&mut self, genesis: GenesisId) -> Option<Found> {
         let of_this = self.kept.iter_mut().rev();
         let mut of_this = of_this.filter(|kept| kept.genesis == genesis).peekable();
@@ -117,24 +117,24 @@ impl Vault {
         Some(anchor)
     }
 
-    /// Tells whether a log that begins at `base` and the latest checkpoint make the state.
+    /// Returns true if the latest intact checkpoint reaches a log that starts after `base`.
     pub(crate) fn reaches(&self, genesis: GenesisId, base: Index) -> bool {
         let latest = self.latest(genesis);
         latest.is_some_and(|fork| fork.anchor.index >= base)
     }
 
-    /// Counts the checkpoints of a history that were cut at `index` or later, bad ones too.
+    /// Counts a history's checkpoints at `index` or later, including damaged ones.
     pub(crate) fn count(&self, genesis: GenesisId, index: Index) -> usize {
         let reach = |kept: &&Checkpoint| kept.genesis == genesis && kept.fork.anchor.index >= index;
         self.kept.iter().filter(reach).count()
     }
 
-    /// Returns what has come of catch-ups that are under way.
+    /// Returns the staging files.
     pub(crate) fn staging(&mut self) -> &mut Staging {
         &mut self.staging
     }
 
-    /// Damages the latest checkpoint; tells whether there was one that was whole.
+    /// Damages the latest checkpoint. Returns false if there is none or it is already damaged.
     pub(crate) fn spoil(&mut self) -> bool {
         let latest = self.kept.last_mut();
         latest.is_some_and(|kept| !std::mem::replace(&mut kept.damaged, true))

@@ -11,11 +11,11 @@ const EPOCH: i64 = 1_800_000_000_000;
 /// The clocks of one start of a peer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
-    /// What the monotonic clock showed at `since`.
+    /// The monotonic clock's reading at `since`.
     origin: u64,
     /// When the peer was started.
     since: u64,
-    /// How many millionths of a second pass on it in a second.
+    /// The monotonic clock's rate, in microseconds per true second.
     rate: u64,
     /// How far the wall clock is ahead, in milliseconds.
     skew: i64,
@@ -37,8 +37,8 @@ impl Clock {
     pub(crate) fn now(&self, at: u64) -> Now {
         let passed = at.saturating_sub(self.since);
         let passed = match passed.checked_mul(self.rate) {
-            // Of some hours, which any run stays within: a division of 128 bits costs more than
-            // all else here.
+            // The fast path covers several hours, which is longer than any run. It avoids a 128-bit
+            // division, which would dominate this function.
             Some(product) => product / MILLION,
             None => (u128::from(passed) * u128::from(self.rate) / u128::from(MILLION)) as u64,
         };
@@ -49,7 +49,8 @@ impl Clock {
         }
     }
 
-    /// Returns when the monotonic clock shows at least `time`; nothing if that is never.
+    /// Returns the true time at which the monotonic clock reaches `time`, or `None` if it never
+    /// does.
     pub(crate) fn when(&self, time: Time) -> Option<u64> {
         if time == Time::NEVER {
             return None;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use super::rng::DurationRange;
 use crate::limits;
 
-/// The units, with their nanoseconds; longest first.
+/// The units with their nanoseconds, largest first.
 const UNITS: [(&str, u64); 4] = [
     ("s", 1_000_000_000),
     ("ms", 1_000_000),
@@ -15,14 +15,14 @@ const UNITS: [(&str, u64); 4] = [
     ("ns", 1),
 ];
 
-/// Writes nanoseconds in the longest unit that holds them exactly.
+/// Formats nanoseconds in the largest unit that represents them exactly.
 pub(crate) fn write(nanos: u64) -> String {
     let fits = |unit: &&(&str, u64)| nanos.is_multiple_of(unit.1);
     let (name, size) = UNITS.iter().find(fits).unwrap_or(&("ns", 1));
     format!("{}{name}", nanos / size)
 }
 
-/// Reads what [`write`] writes, in any of the units; nothing if it is no duration, or too long.
+/// Parses the output of [`write`], in any unit. Returns `None` if it is malformed or too long.
 pub(crate) fn read(text: &str) -> Option<u64> {
     let digits = text.find(|sign: char| !sign.is_ascii_digit())?;
     let (number, unit) = text.split_at(digits);

@@ -1,8 +1,9 @@
 //! A fast 128-bit rolling hash, for traces and for chains of log entries.
 //!
-//! A run hashes every byte that goes in or out of every peer, so the hash must cost about a
-//! nanosecond a word; a cryptographic one would take most of the run. Nobody chooses the bytes to
-//! make it collide: it tells two runs of one seed apart, and two logs that should be equal.
+//! A run hashes every input and output byte of every peer, so the hash must cost about a nanosecond
+//! per word. A cryptographic hash would dominate the run time, and is not needed: no adversary
+//! chooses the bytes. The hash only compares two runs of one seed, or two logs that should be
+//! equal.
 
 const FIRST: u64 = 0x9e37_79b9_7f4a_7c15;
 const SECOND: u64 = 0xd6e8_feb8_6659_fd93;
@@ -25,7 +26,7 @@ impl Rolling {
         rolling
     }
 
-    /// Goes on from a hash taken before.
+    /// Resumes from an earlier [`Self::value`].
     pub(crate) fn resume(hash: u128) -> Self {
         Self {
             high: (hash >> 64) as u64,
@@ -33,23 +34,23 @@ impl Rolling {
         }
     }
 
-    /// Takes one word in.
+    /// Absorbs one word.
     pub(crate) fn word(&mut self, word: u64) {
         self.words(word, word);
     }
 
-    /// Takes two words in, each in one half of the state; the halves mix with every call.
+    /// Absorbs one word into each half of the state, and mixes the halves.
     fn words(&mut self, one: u64, other: u64) {
         let high = fold(self.high ^ one, FIRST).wrapping_add(self.low);
         self.low = fold(self.low.rotate_left(23) ^ other, SECOND).wrapping_add(self.high);
         self.high = high;
     }
 
-    /// Takes bytes in, with their length.
+    /// Absorbs bytes and their length.
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         self.word(bytes.len() as u64);
         let (chunks, rest) = bytes.as_chunks::<16>();
-        // By fours: the loop itself is a sixth of what a chunk costs.
+        // Unrolled by four, because the loop overhead is a sixth of a chunk's cost.
         let (fours, few) = chunks.as_chunks::<4>();
         for [one, two, three, four] in fours {
             self.chunk(u128::from_le_bytes(*one));
@@ -69,13 +70,13 @@ impl Rolling {
         self.words(chunk as u64, (chunk >> 64) as u64);
     }
 
-    /// Returns the hash of everything taken in so far.
+    /// Returns the hash of all input so far.
     pub(crate) fn value(&self) -> u128 {
         (u128::from(self.high) << 64) | u128::from(self.low)
     }
 }
 
-/// Lets `write!` feed a hash, for the rare things whose text is their only common form.
+/// Lets `write!` feed a hash, for the few values that have no other common form than text.
 impl std::fmt::Write for Rolling {
     fn write_str(&mut self, text: &str) -> std::fmt::Result {
         self.bytes(text.as_bytes());
@@ -83,10 +84,10 @@ impl std::fmt::Write for Rolling {
     }
 }
 
-/// Returns the last bytes, fewer than 16, as a number; without a call that copies some bytes.
+/// Returns `rest`, the last 1 to 15 bytes of `bytes`, as a number, without calling `memcpy`.
 fn padded(bytes: &[u8], rest: &[u8]) -> u128 {
     if let Some(last) = bytes.last_chunk::<16>() {
-        // What comes before the rest was taken in already.
+        // The shift discards the bytes before `rest`, which are already hashed.
         return u128::from_le_bytes(*last) >> (8 * (16 - rest.len()));
     }
     let byte = |value: u128, byte: &u8| (value << 8) | u128::from(*byte);

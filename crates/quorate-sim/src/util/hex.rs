@@ -8,7 +8,7 @@ pub(crate) fn write(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Reads what [`write`] writes; nothing if it is something else.
+/// Parses the output of [`write`]. Returns `None` for any other text.
 pub(crate) fn read(text: &str) -> Option<Bytes> {
     let digits: Option<Vec<u8>> = text
         .bytes()

@@ -1,11 +1,11 @@
 //! Catches panics in a user's code and turns them into one line of text.
 //!
-//! A panic of a state machine is something that was found, like any other, and shrinking finds it
-//! hundreds of times. The program's panic hook would print each of them with a backtrace and bury
-//! the result. So there is one hook before it that keeps still while this thread says so, and
-//! notes where the panic was, which only a hook is told.
+//! A state machine's panic is a violation like any other, and shrinking reproduces it hundreds of
+//! times. The program's panic hook would print a backtrace each time and hide the result. This
+//! module therefore wraps that hook. While a thread asks for silence, the wrapper prints nothing
+//! and records the panic's location, which only a hook can see.
 //!
-//! The hook is the process's and stays; what other threads panic with goes to the one before.
+//! The wrapper is process-wide and is never removed. It passes other panics to the previous hook.
 
 use std::{
     any::Any,
@@ -54,7 +54,7 @@ pub(crate) fn silently<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Runs `work`, and returns what it panics with and where, if it does.
+/// Runs `work`. If it panics, returns the location and the message.
 pub(crate) fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     silently(|| panic::catch_unwind(AssertUnwindSafe(work))).map_err(|panic| {
         let place = PLACE.take().unwrap_or_else(|| "a place unknown".to_owned());
@@ -62,7 +62,7 @@ pub(crate) fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     })
 }
 
-/// Returns what a panic says.
+/// Returns a panic's message.
 pub(crate) fn text_of(panic: &(dyn Any + Send)) -> &str {
     panic
         .downcast_ref::<String>()

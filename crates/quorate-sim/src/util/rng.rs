@@ -1,11 +1,11 @@
 //! The simulator's random numbers: each a pure function of (seed, purpose, number, counter).
 //!
-//! One generator for everything would tie every draw to all draws before it: leave one fault out
-//! of a failing run and the rest of the run becomes another run, which cannot be shrunk. So each
-//! purpose (the delay of frames from one peer to another, the time a disk takes, the order of
-//! events at one instant) has its own RNG. The key of an RNG comes from the core's [`Random`]; a
-//! draw mixes key and counter, because a run draws millions of numbers and a keyed hash for each
-//! would take a third of its time.
+//! With a single generator, every draw would depend on all earlier ones. Removing one fault from a
+//! failing run would then change the rest of the run, and shrinking would not work. So each purpose
+//! (the frame delay between two peers, a disk's latency, the order of simultaneous events) has its
+//! own RNG. An RNG's key comes from the core's [`Random`]. A draw only mixes the key with a
+//! counter, because a run makes millions of draws, and a keyed hash for each would take a third of
+//! its time.
 
 use std::time::Duration;
 
@@ -18,11 +18,11 @@ pub struct Rng {
     counter: u64,
 }
 
-/// One million: chances are counted in parts of it.
+/// Probabilities are given in parts per million.
 pub(crate) const MILLION: u32 = 1_000_000;
 
 impl Rng {
-    /// Makes the dice for the `number`th of those that use them for `purpose`.
+    /// Creates the generator for user `number` of `purpose`.
     pub(crate) fn new(seed: u64, purpose: &str, number: u64) -> Self {
         let mut hasher = blake3::Hasher::new_derive_key("quorate 2026 simulator dice");
         hasher
@@ -69,7 +69,7 @@ impl Rng {
             return low;
         }
         let floor = low.max(1);
-        // How often it can be doubled, without a division: most of a run's draws are spans.
+        // Counts the doublings without a division, because most of a run's draws come through here.
         let octaves = high.ilog2() - floor.ilog2();
         let octaves = octaves - u32::from(floor << octaves > high);
         let start = floor << self.below(u64::from(octaves) + 1);
@@ -101,9 +101,9 @@ impl Rng {
         self.scaled(span.low, span.high)
     }
 
-    /// Draws a number of nanoseconds that may not be needed: it is worked out when it is asked for.
+    /// Returns a closure that computes a [`Self::nanos`] draw only if it is called.
     ///
-    /// The draws that follow are the same either way.
+    /// Later draws are the same whether or not it is called.
     pub(crate) fn nanos_if_needed(&mut self, span: DurationRange) -> impl FnOnce() -> u64 + use<> {
         let mut rng = self.clone();
         if span.high > span.low {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// What a checker found, before it is known where.
+/// A violation without its peer and time.
 #[derive(Clone, Debug)]
 pub(crate) struct Found {
     invariant: &'static str,
@@ -16,17 +16,17 @@ impl Found {
         self
     }
 
-    /// Returns the invariant's name and what was seen.
+    /// Returns the invariant's name and the description.
     pub(crate) fn parts(&self) -> (&'static str, String) {
         (self.invariant, self.detail.clone())
     }
 
-    /// Says that `invariant` does not hold.
+    /// Creates a violation of `invariant`.
     pub(crate) fn new(invariant: &'static str, detail: String) -> Self {
         Self { invariant, detail }
     }
 
-    /// Says where and when it was found, in a run of so many peers.
+    /// Adds the peer and the time. `peers` is the number of peers in the run.
     pub(crate) fn at(self, spot: Spot, peers: usize) -> Violation {
         Violation {
             invariant: self.invariant,
@@ -54,7 +54,7 @@ pub struct Violation {
     pub event: u64,
 }
 
-/// Where and when a checker looks.
+/// The time, event number and peer of a check.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Spot {
     pub(crate) at: u64,
