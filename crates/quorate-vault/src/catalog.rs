@@ -1,8 +1,8 @@
-//! The catalog: which checkpoints there are.
+//! The catalog: the list of a vault's checkpoints.
 //!
-//! Each change writes the whole list as a new object, one generation later, which no store takes
-//! twice. That write is the moment in which a checkpoint begins or ceases to be: what it consists
-//! of was written before, and is deleted after. A crash leaves objects too many, never too few.
+//! Each change writes the whole list as a new, create-only object with the next generation number.
+//! That write is the commit point: a checkpoint's objects are written before it is listed, and
+//! deleted after it is unlisted. A crash can leave extra objects, but never missing ones.
 //!
 //! ```text
 //! {
@@ -14,11 +14,12 @@
 //! <64 hex digits: the BLAKE3 hash of everything before this line>
 //! ```
 //!
-//! The last line stands there in every format to come: it tells a damaged catalog from a newer one.
+//! Every future format must keep the last line, which distinguishes a damaged catalog from a newer
+//! one.
 //!
-//! A pointer to the current catalog, replaced in place, would be found without a listing, but not
-//! every store can replace on a condition, and the one copy of it would be all there is. Here the
-//! generation before stays until the next one is in.
+//! A pointer to the current catalog, replaced in place, would save a listing. But not every store
+//! has conditional writes, and the pointer would be a single copy. With generations, the previous
+//! catalog stays until the next one is written.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +36,7 @@ use crate::{
 
 /// The version of the catalog's format.
 ///
-/// The first one had `applied`, an index of the log, where this one has `commands`.
+/// Format 1 had `applied`, a log index, instead of `commands`.
 const FORMAT: u32 = 2;
 
 /// The list of checkpoints.
@@ -44,7 +45,7 @@ pub(crate) struct Catalog {
     format: u32,
     /// One more than that of the catalog before.
     pub(crate) generation: u64,
-    /// What the next checkpoint is called; no number comes back.
+    /// The id of the next checkpoint. Ids are never reused.
     pub(crate) next_id: CheckpointId,
     /// Oldest first.
     pub(crate) checkpoints: Vec<ListedCheckpoint>,
@@ -63,7 +64,7 @@ impl Default for Catalog {
 
 impl Catalog {
     pub(crate) fn encode(&self) -> Bytes {
-        // Numbers, texts and lists: there is nothing in it that JSON does not know.
+        // Serialization cannot fail: the catalog holds only numbers, strings and lists.
         Self::with_hash(serde_json::to_vec_pretty(self).unwrap_or_default())
     }
 
@@ -94,7 +95,7 @@ impl Catalog {
         let text = text.ok_or_else(|| damaged("its checksum does not match"))?;
         let read: Self = objects.parse(name, text, FORMAT)?;
         let catalog = Self {
-            // It is written anew in this one.
+            // The next write uses the current format.
             format: FORMAT,
             ..read
         };
@@ -120,22 +121,22 @@ impl Catalog {
 /// The newest catalog that can be read.
 #[derive(Debug, Default)]
 pub(crate) struct Newest {
-    /// Nothing if there is no object at all, or if those that there are have lost their catalog.
+    /// `None` if the store is empty, or if no intact catalog is left.
     pub(crate) catalog: Option<Catalog>,
-    /// The catalogs on the store, good or bad, with their lengths.
+    /// All catalogs in the store, including damaged ones, with their lengths.
     pub(crate) stored: BTreeMap<Name, u64>,
-    /// Newer ones that are damaged, each with what is wrong.
+    /// The errors of newer catalogs that are damaged.
     pub(crate) damaged: Vec<Unusable>,
 }
 
 impl Newest {
-    /// Finds it. What cannot be judged, for want of an answer or of a newer version, is an error.
+    /// Finds the newest intact catalog. Fails if a newer one cannot be read or has a newer format.
     pub(crate) async fn find(objects: &Objects) -> Result<Self, VaultError> {
         Self::find_unless(objects, Unusable::is_open).await
     }
 
-    /// Finds it for somebody who says that what cannot be read is lost; what only this user may not
-    /// read is there.
+    /// Like [`Self::find`], for a rebuild: an unreadable catalog counts as lost, unless permission
+    /// was denied.
     pub(crate) async fn find_readable(objects: &Objects) -> Result<Self, VaultError> {
         let is_there =
             |error: &Unusable| matches!(error, Unusable::Format { .. }) || is_denied(error);
@@ -156,7 +157,7 @@ impl Newest {
         Err(VaultError::Restless { place })
     }
 
-    /// Finds it among those that were listed; nothing if one of them is gone by now.
+    /// Finds the newest intact catalog in a listing. Returns `None` if the listing is out of date.
     async fn among(
         objects: &Objects,
         stored: BTreeMap<Name, u64>,
@@ -181,13 +182,13 @@ impl Newest {
         Ok(Some(found))
     }
 
-    /// Returns the list; that of a store without any object is empty.
+    /// Returns the catalog, or an empty one for an empty store. Fails if the catalog is lost.
     pub(crate) async fn or_empty(self, objects: &Objects) -> Result<(Catalog, Self), VaultError> {
         if let Some(catalog) = &self.catalog {
             return Ok((catalog.clone(), self));
         }
-        // An empty catalog comes before the first object, so that one of these without any catalog
-        // has lost it.
+        // An empty catalog is written before any other object, so objects without a catalog mean
+        // that it was lost.
         if !self.stored.is_empty() || !objects.list_content().await?.is_empty() {
             let place = objects.place();
             return Err(VaultError::CatalogLost { place });
@@ -195,7 +196,7 @@ impl Newest {
         Ok((Catalog::default(), self))
     }
 
-    /// Returns the number that the next catalog gets.
+    /// Returns the generation of the next catalog.
     pub(crate) fn next_generation(stored: &BTreeMap<Name, u64>) -> u64 {
         match stored.last_key_value() {
             Some((Name::Catalog(generation), _)) => generation.saturating_add(1),

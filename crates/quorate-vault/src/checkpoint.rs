@@ -1,4 +1,4 @@
-//! What is known of a checkpoint without reading its parts.
+//! The id and metadata of a checkpoint.
 
 use std::{fmt, num::ParseIntError, str::FromStr};
 
@@ -60,12 +60,12 @@ pub struct About {
 }
 
 impl About {
-    /// Tells what of it could not be written, or not be read again.
+    /// Returns the reason why the metadata cannot be stored and read back, if any.
     pub(crate) fn flaw(&self) -> Option<&'static str> {
         if self.fingerprint.len() > TEXT_BYTES {
             return Some("its fingerprint is too long");
         }
-        // Not every time that can be computed can be written down.
+        // Some `DateTime` values do not survive a round trip through JSON.
         let text = serde_json::to_vec(self).unwrap_or_default();
         let same = serde_json::from_slice::<Self>(&text).is_ok_and(|read| read == *self);
         (!same).then_some("its creation time cannot be encoded")

@@ -1,20 +1,18 @@
-//! The one writer of a vault.
+//! The single writer of a vault.
 //!
-//! It holds the list as the newest catalog has it. Every change writes the next catalog, and only
-//! then is the list another one. If the store does not say what became of that write, the list is
-//! read again before anything else is done: a list in memory that is not the one on the store would
-//! take what is needed for what is left over.
+//! The checkpointer caches the newest catalog. Every change writes the next catalog first, and then
+//! updates the cache. If the outcome of that write is unknown, the catalog is reloaded before any
+//! other operation. With a stale cache, garbage collection could delete objects that are in use.
 //!
-//! **Whatever is deleted, a catalog is written first**, even if the list stays as it is. No
-//! generation is taken twice, so this ends every write that may still be on its way from an earlier
-//! life: it can no longer list an object that is about to go.
+//! **A catalog is written before every deletion**, even if the list is unchanged. Each generation
+//! can be created only once, so this fences any catalog write of an earlier process that is still
+//! in flight. Such a write could otherwise list an object that is about to be deleted.
 //!
-//! **A damaged newest catalog** is settled when it is found. The list is the newest good one, with
-//! the checkpoints that were made since, which their manifests tell. What is lost with it are pins,
-//! and that something was removed; so everything on the restored list is pinned, with that as the
-//! reason, until somebody who knows better unpins it. To stop deleting until somebody comes would
-//! also lose nothing, but would fill the disk of a peer that nobody looks after. The damaged
-//! catalog goes once the restored list stands on the store twice.
+//! **A damaged newest catalog** is repaired as soon as it is found. The new list is the newest
+//! intact one, plus the later checkpoints whose manifests exist. Pins and removals since then are
+//! lost, so every checkpoint is pinned, with that reason, until an operator unpins it. Stopping all
+//! deletions until an operator intervenes would be safe too, but would fill the disk of an
+//! unattended peer. The damaged catalog is deleted once the restored list has been stored twice.
 
 use std::{collections::BTreeMap, mem, path::Path};
 
@@ -45,7 +43,7 @@ pub struct Checkpointer {
     pub(crate) catalog: Catalog,
     /// The catalogs on the store, with their lengths.
     pub(crate) catalogs: BTreeMap<Name, u64>,
-    /// Whether the newest catalog may be another one than `catalog`.
+    /// Whether the newest catalog in the store may differ from `catalog`.
     doubt: bool,
     pub(crate) flight: Flight,
     lock: Option<DirLock>,
@@ -111,9 +109,9 @@ impl Checkpointer {
     async fn start(mut self) -> Result<(Self, Opened), VaultError> {
         let damaged = self.settle().await?;
         let mut opened = match self.sweep_leftovers().await {
-            // A write that an earlier life had begun came first. Now it is over, and on the list.
+            // A catalog write of an earlier process won the race. The list now includes it.
             Err(VaultError::Contended { .. }) => self.sweep_leftovers().await?,
-            // Where nothing can be written, nothing can go. What is kept is as good as before.
+            // Nothing may be deleted without a catalog write. The checkpoints are still usable.
             Err(error @ VaultError::Unwritten { .. }) => {
                 self.left_as_it_is(error.to_string()).await?
             }
@@ -211,7 +209,7 @@ impl Checkpointer {
         if let Some(lock) = &self.lock {
             lock.clear();
         }
-        // While the newest catalog is in doubt, an older one may be the one that counts.
+        // While the newest catalog is unknown, an older one may be the current one.
         if self.settle().await.is_ok() {
             self.forget_catalogs(self.catalog.generation).await;
         }
@@ -224,9 +222,9 @@ impl Checkpointer {
         at.map_err(|_| ChangeError::Unknown { id })
     }
 
-    /// Makes sure that nothing is under way and that the list is the one on the store.
+    /// Waits for operations in flight, and reloads the catalog if it may be stale.
     ///
-    /// Every operation begins with it. Returns newer catalogs that were found to be damaged.
+    /// Every operation calls this first. Returns the errors of newer catalogs that are damaged.
     pub(crate) async fn settle(&mut self) -> Result<Vec<Unusable>, VaultError> {
         self.flight.settle().await;
         if !self.doubt {
@@ -247,10 +245,10 @@ impl Checkpointer {
         Ok(damaged)
     }
 
-    /// Lets go of catalogs that cannot be read, and returns what is wrong with them.
+    /// Replaces older catalogs that cannot be read, and returns their errors.
     ///
-    /// What counts stands in the newest one. It is written once more: so there are two good ones
-    /// again, and all before them go, as they always do.
+    /// The current catalog is written again. That gives two intact catalogs, and all earlier ones
+    /// are deleted as usual.
     pub(crate) async fn replace_bad_catalogs(&mut self) -> Result<Vec<Unusable>, VaultError> {
         let mut bad = Vec::new();
         for name in self.catalogs.keys() {
@@ -267,7 +265,7 @@ impl Checkpointer {
             return Ok(bad);
         }
         match self.commit(self.catalog.clone()).await {
-            // They are in nobody's way, and the next change takes them along.
+            // The damaged catalogs do no harm, and the next change deletes them.
             Err(error) if !self.doubt => {
                 tracing::debug!(target: "quorate::vault", %error,
                     "cannot replace a damaged catalog"
@@ -283,7 +281,7 @@ impl Checkpointer {
         }
     }
 
-    /// Reads the newest good catalog, and returns what is wrong with newer ones.
+    /// Reloads the newest intact catalog, and returns the errors of newer ones.
     async fn read_again(&mut self) -> Result<Vec<Unusable>, VaultError> {
         self.doubt = true;
         let newest = Newest::find(&self.vault.objects).await?;
@@ -294,10 +292,10 @@ impl Checkpointer {
         Ok(newest.damaged)
     }
 
-    /// Makes `next` the list: on the store, and then here.
+    /// Commits `next`: writes it to the store, and then updates the cache.
     ///
-    /// On a store that is full the catalogs before the present one make room for it, or nothing
-    /// could ever be collected there.
+    /// If the write fails, older catalogs are deleted to make room and it is retried. Otherwise
+    /// garbage collection could never run on a full store.
     pub(crate) async fn commit(&mut self, next: Catalog) -> Result<(), VaultError> {
         let before = self.catalogs.len();
         match self.try_commit(next.clone(), Catalog::encode).await {
@@ -328,8 +326,7 @@ impl Checkpointer {
         let put = objects.put(name, bytes.clone(), PutMode::Create);
         let mut written = self.flight.alone(name, put).await;
         if written.is_err() && objects.holds(name, &bytes).await {
-            // The reply was lost. It is written once more, since it may be there without being
-            // synced.
+            // The object exists despite the error. Write it again, because it may not be synced.
             let put = objects.put(name, bytes.clone(), PutMode::Overwrite);
             written = self.flight.alone(name, put).await;
         }
@@ -343,7 +340,7 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// Finds out what the list is after a catalog may not have been written.
+    /// Reloads the catalog after a failed write, and classifies the error.
     async fn not_committed(&mut self, name: Name, source: Error) -> VaultError {
         let object = self.vault.objects.label(name);
         let place = self.vault.objects.place();
@@ -356,8 +353,8 @@ impl Checkpointer {
         }
     }
 
-    /// Deletes the catalogs before the one that the present one replaced. Those that cannot be
-    /// deleted harm nobody, and are tried again with the next.
+    /// Deletes the catalogs before generation `first`. A failed delete is harmless, and is retried
+    /// after the next commit.
     async fn forget_catalogs(&mut self, first: u64) {
         let old = self.catalogs.range(..Name::Catalog(first));
         let old: Vec<Name> = old.map(|(name, _)| *name).collect();

@@ -1,16 +1,16 @@
-//! Collecting: checkpoints that are not needed leave the list, then their objects the store.
+//! Garbage collection: unlists unneeded checkpoints, and then deletes their objects.
 //!
-//! A part may belong to several checkpoints, and a state may return to what it was, so nothing is
-//! counted up or down: the manifests of *all* checkpoints that stay are read, and what none of them
-//! names goes. If one of them cannot be read, nothing goes.
+//! Several checkpoints may share a part, and a state may return to an earlier value. So the
+//! collector uses mark and sweep instead of reference counts: it reads the manifests of *all*
+//! retained checkpoints, and deletes the objects that none of them names. If one of those manifests
+//! cannot be read, nothing is deleted.
 //!
-//! The two newest stay: the newest, and one more for the day on which the newest is damaged. So a
-//! checkpoint that is damaged is not counted as one of them, and it leaves once a sound one is
-//! newer. Of one that only cannot be read nobody knows whether it is damaged: it stays.
+//! The two newest checkpoints are kept, the second as a fallback in case the newest is damaged. A
+//! damaged checkpoint therefore does not count as one of the two, and is removed once an intact one
+//! is newer. A checkpoint that is merely unreadable may be intact, so it is kept.
 //!
-//! Manifests are deleted before parts, so that a manifest on the store speaks of parts that are
-//! there. A delete that fails, or that a power loss takes back, leaves an object that the next
-//! opening or collection finds again.
+//! Manifests are deleted before parts, so that a stored manifest refers only to existing parts. If
+//! a delete fails or a power loss undoes it, the next open or collection finds the object again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ pub struct Collected {
     pub failed_deletes: u64,
 }
 
-/// What a sweep found and did.
+/// The counts of one sweep.
 #[derive(Debug, Default)]
 struct Swept {
     deleted: u64,
@@ -48,14 +48,14 @@ struct Swept {
     bytes_in_use: u64,
 }
 
-/// What became of some deletes.
+/// The results of a set of deletes.
 #[derive(Debug, Default)]
 pub(crate) struct Deletes {
     pub(crate) deleted: Vec<Name>,
     pub(crate) failed: u64,
 }
 
-/// What lies on the store, and what of it is needed.
+/// The mark phase: the stored objects, and those that are needed.
 struct Marks {
     /// Manifests and chunks, with their lengths.
     stored: BTreeMap<Name, u64>,
@@ -70,7 +70,7 @@ impl Marks {
         })
     }
 
-    /// Looks at what a checkpoint needs.
+    /// Lists the objects that a checkpoint needs, and checks that they exist.
     async fn look(&self, objects: &Objects, of: &ListedCheckpoint) -> Result<Looked, Unusable> {
         let parts = Manifest::parts_of(objects, of).await?;
         let is_suspect = objects.is_suspect(of.manifest);
@@ -85,7 +85,8 @@ impl Marks {
             looked.is_damaged |= !is_there;
             let is_suspect = is_suspect || objects.is_suspect(part.object);
             if is_suspect && !looked.is_damaged {
-                // Where a loader stopped, more may be bad; or it was only out of reach then.
+                // A loader stops at the first bad part, so later ones may be bad too. Its error may
+                // also have been transient. Reading the part again decides.
                 let read = objects.read_chunk(part.object).await;
                 looked.is_damaged = read.is_err_and(|why| why.is_damage());
             }
@@ -96,12 +97,12 @@ impl Marks {
     }
 }
 
-/// What is known of one checkpoint.
+/// The objects and the health of one checkpoint.
 struct Looked {
     needs: Vec<Name>,
-    /// Whether all of it is there and sound, as far as is known.
+    /// Whether all its objects exist and none is suspected of damage.
     is_whole: bool,
-    /// Whether something of it is gone, or is not what was written.
+    /// Whether one of its objects is certainly missing or corrupt.
     is_damaged: bool,
 }
 
@@ -159,7 +160,7 @@ impl Checkpointer {
         })
     }
 
-    /// Deletes what belongs to no checkpoint on the list, and tells what is there.
+    /// Deletes the objects that no listed checkpoint needs, and reports the vault's usage.
     pub(crate) async fn sweep_leftovers(&mut self) -> Result<Opened, VaultError> {
         let objects = self.vault.objects.clone();
         let mut marks = Marks::begin(&objects).await?;
@@ -178,7 +179,7 @@ impl Checkpointer {
         })
     }
 
-    /// Tells what is there and why none of it was swept.
+    /// Reports the vault's usage without a sweep. `why` is the reason for skipping it.
     pub(crate) async fn left_as_it_is(&self, why: String) -> Result<Opened, VaultError> {
         let stored = self.vault.objects.list_content().await?;
         Ok(Opened {
@@ -188,7 +189,7 @@ impl Checkpointer {
         })
     }
 
-    /// Makes `next` the list, and deletes what is not marked.
+    /// Commits `next`, and deletes the unmarked objects.
     async fn sweep(&mut self, marks: Marks, next: Catalog) -> Result<Swept, VaultError> {
         let Marks { mut stored, needed } = marks;
         let garbage = stored.keys().filter(|name| !needed.contains(name));
@@ -210,7 +211,7 @@ impl Checkpointer {
         Ok(swept)
     }
 
-    /// Deletes objects, a few at once, whatever becomes of each.
+    /// Deletes objects, several at a time, and continues after failures.
     pub(crate) async fn delete(&mut self, names: Vec<Name>) -> Deletes {
         let mut deletes = Deletes::default();
         let mut names = names.into_iter();

@@ -1,15 +1,15 @@
-//! Making a checkpoint.
+//! Creates a checkpoint.
 //!
-//! The caller gives the parts one after the other, each with a key that it knows without encoding
-//! the part. A key that a checkpoint on the list has already costs nothing more. A part that is new
-//! is encoded, and is written while the next ones are encoded. When all are durable, the manifest
-//! is written, and then the catalog.
+//! The caller supplies the parts in order, each with a key that it knows without encoding the part.
+//! A part whose key is in a listed checkpoint is reused at no cost. A new part is encoded, and is
+//! written while the next ones are encoded. Once all parts are durable, the manifest is written,
+//! and then the catalog.
 //!
-//! Sharing has a price: one damaged object would hurt every checkpoint from then on. So a part is
-//! shared only if its object is there with its length, and if no reader found it, or the checkpoint
-//! that it is known from, to be damaged; else it is encoded and written anew, which heals the older
-//! checkpoints too. And each checkpoint reads some of what it shares: what rots is found in time.
-//! Keys are compared within one kind of state: another kind may encode the same content
+//! With sharing, one damaged object could spoil every later checkpoint. So a part is reused only if
+//! its object exists with the right length, and no reader has found it or its checkpoint damaged.
+//! Otherwise it is encoded and written again, which also repairs the older checkpoints. Each
+//! checkpoint also reads a sample of the parts that it reuses, to detect bit rot. Keys are compared
+//! only within one fingerprint, because another kind of state may encode the same content
 //! differently.
 
 use std::{
@@ -50,7 +50,7 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// Takes a part that is encoded already; its key is the hash of its bytes.
+    /// Creates a part from encoded bytes. Its key is their hash.
     pub fn of(bytes: Bytes) -> Self {
         Self::new(Digest::of(&bytes).0, move || bytes)
     }
@@ -76,26 +76,26 @@ impl fmt::Debug for Part<'_> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Progress {
-    /// Parts that are encoded, or were there already.
+    /// Parts that have been encoded or reused.
     pub parts_done: u64,
     /// All parts, if the caller's iterator knows their number.
     pub parts_known: Option<u64>,
-    /// Bytes of the parts that were not on the store.
+    /// Bytes of the parts that were not yet in the store.
     pub bytes_written: u64,
-    /// Parts that an earlier checkpoint had.
+    /// Parts that were reused from an earlier checkpoint.
     pub reused: u64,
 }
 
-/// What the checkpoints on the list consist of.
+/// The parts of the listed checkpoints.
 #[derive(Debug, Default)]
 struct Known {
-    /// Parts of states of the same kind that are there and sound, as far as is known.
+    /// The reusable parts by key: present, not suspect, and of the same fingerprint.
     by_key: BTreeMap<Digest, Entry>,
-    /// Objects that are there and sound, as far as is known.
+    /// The objects that are present and not suspect.
     sound: BTreeSet<Digest>,
-    /// Objects that some checkpoint needs, sound or not.
+    /// The objects that some checkpoint needs, intact or not.
     needed: BTreeSet<Digest>,
-    /// Whether a manifest could not be read, so that `needed` lacks something.
+    /// Whether a manifest could not be read, so that `needed` is incomplete.
     partial: bool,
 }
 
@@ -131,14 +131,14 @@ impl Known {
     }
 }
 
-/// A checkpoint that is being made.
+/// A checkpoint that is being written.
 #[derive(Debug, Default)]
 struct Draft {
     known: Known,
     parts: Vec<Entry>,
-    /// Objects that are written for it alone.
+    /// The written objects that no other checkpoint needs.
     written: Vec<Name>,
-    /// Parts that are written for it; they may be on their way still.
+    /// The parts written for this checkpoint, some of which may still be in flight.
     fresh: BTreeSet<Digest>,
     progress: Progress,
 }
@@ -190,7 +190,8 @@ impl Checkpointer {
                 return Err(error);
             }
         };
-        // From here on nothing is taken back: a store may say no and have written the catalog.
+        // No cleanup from here on: the store may report an error and still have written the
+        // catalog.
         let mut next = self.catalog.clone();
         next.next_id = CheckpointId(checkpoint.id.0 + 1);
         next.checkpoints.push(checkpoint.clone());
@@ -233,7 +234,8 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// Reads a part that is to be shared, if it is its turn; false if it is to be written anew.
+    /// Verifies a reused part if it is in this checkpoint's sample. Returns false if the part must
+    /// be written again.
     async fn still_reads(&self, draft: &mut Draft, entry: Entry) -> bool {
         let turn = self.catalog.next_id.0 % limits::READ_EACH;
         let is_new = draft.fresh.contains(&entry.object);
@@ -311,7 +313,7 @@ impl Checkpointer {
         Ok(checkpoint)
     }
 
-    /// Removes what was written for a checkpoint that will not be, as far as that is possible.
+    /// Deletes the objects of a failed checkpoint, unless another checkpoint may need them.
     async fn abandon(&mut self, draft: Draft) {
         self.flight.settle().await;
         if !draft.known.partial {

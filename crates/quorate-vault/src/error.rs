@@ -320,7 +320,7 @@ impl Unusable {
         Self::Content(reason.into())
     }
 
-    /// Returns the object, if it is one that is at fault.
+    /// Returns the name of the faulty object, or an empty string if the error names none.
     pub(crate) fn object(&self) -> &str {
         match self {
             Self::Missing { object }
@@ -331,12 +331,12 @@ impl Unusable {
         }
     }
 
-    /// Tells whether an object is certainly not what was written, or gone.
+    /// Returns true if an object is certainly missing or corrupt.
     pub(crate) fn is_damage(&self) -> bool {
         matches!(self, Self::Missing { .. } | Self::Damaged { .. })
     }
 
-    /// Tells whether the object may be good, and only cannot be judged just now or by us.
+    /// Returns true if the object may be intact, but is unreadable now or has a newer format.
     pub(crate) fn is_open(&self) -> bool {
         matches!(self, Self::Unread { .. } | Self::Format { .. })
     }

@@ -1,9 +1,8 @@
-//! Writes and deletes under way.
+//! Tracks the writes and deletes in flight, for cancel safety.
 //!
-//! Whoever calls an operation may stop waiting for it at any time, by dropping its future. The
-//! store does not stop: a file that a thread is about to delete is deleted, even if by then the
-//! next operation has written it anew. So what is under way belongs to the checkpointer, not to the
-//! call, and the next operation waits for it first.
+//! A caller can drop an operation's future at any time, but the store's request continues. A
+//! pending delete could then remove a file that the next operation has written again. So the
+//! checkpointer owns the requests in flight, and the next operation waits for them first.
 
 use std::{
     fmt,
@@ -17,14 +16,14 @@ use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered}
 
 use crate::objects::Name;
 
-/// What is under way on a store.
+/// The requests in flight on a store.
 #[derive(Default)]
 pub(crate) struct Flight {
-    /// Never locked: it makes what holds a flight shareable between threads.
+    /// The mutex is never locked. It only makes the type `Sync`.
     under_way: Mutex<FuturesUnordered<BoxFuture<'static, Landed>>>,
 }
 
-/// The end of one write or delete.
+/// The result of one write or delete.
 #[derive(Debug)]
 pub(crate) struct Landed {
     pub(crate) name: Name,
@@ -32,7 +31,7 @@ pub(crate) struct Landed {
 }
 
 impl Flight {
-    /// Starts an operation; it goes on while anything waits in [`Flight::land`].
+    /// Adds a request. It makes progress only while the flight is polled, as in [`Flight::land`].
     pub(crate) fn start(
         &mut self,
         name: Name,
@@ -42,17 +41,18 @@ impl Flight {
         self.inner().push(landed.boxed());
     }
 
-    /// Returns how many are under way.
+    /// Returns the number of requests in flight.
     pub(crate) fn len(&mut self) -> usize {
         self.inner().len()
     }
 
-    /// Waits for the next one to end; nothing if none is under way.
+    /// Waits for the next request to finish. Returns `None` if none is in flight.
     pub(crate) async fn land(&mut self) -> Option<Landed> {
         self.inner().next().await
     }
 
-    /// Lets what was started begin, and other tasks of the thread run; gives one that has ended.
+    /// Polls the requests so that new ones start, and yields once to other tasks unless a request
+    /// has finished. Returns that request, if any.
     pub(crate) async fn advance(&mut self) -> Option<Landed> {
         let mut waited = false;
         poll_fn(|context| {
@@ -68,12 +68,12 @@ impl Flight {
         .await
     }
 
-    /// Waits for all that somebody stopped waiting for, however they end.
+    /// Waits for all requests in flight, and ignores their results.
     pub(crate) async fn settle(&mut self) {
         while self.land().await.is_some() {}
     }
 
-    /// Carries out one operation while no other is under way.
+    /// Waits for all requests in flight, and then runs one request.
     pub(crate) async fn alone(
         &mut self,
         name: Name,

@@ -1,11 +1,10 @@
-//! Hashes as names: what an object is called is what it contains.
+//! Content hashes, which serve as the names of objects.
 
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// The BLAKE3 hash of some bytes. As a text it is 64 hex digits, in lower case only, so that each
-/// has one name.
+/// A BLAKE3 hash. Its text form is 64 hex digits, in lower case only, so that it is unique.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Digest(pub(crate) [u8; 32]);
 
@@ -27,7 +26,7 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// A text that is no hash.
+/// A string is not a valid hash.
 #[derive(Debug)]
 pub(crate) struct NoDigest;
 
@@ -70,7 +69,7 @@ impl<'de> Deserialize<'de> for Digest {
     }
 }
 
-/// For fields that are plain bytes to users of the crate.
+/// Hexadecimal serde support for public fields of type `[u8; 32]`.
 pub(crate) mod hex {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

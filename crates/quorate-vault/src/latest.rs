@@ -1,10 +1,10 @@
-//! Loading the newest checkpoint that is sound.
+//! Loads the newest intact checkpoint.
 //!
-//! A damaged checkpoint costs time, not the state: an older one with more of the log after it comes
-//! to the same. So damage is stepped over, and told, and so is what the store does not give out. A
-//! state of *another kind* is no damage: the program is not the one that made it, and to go back
-//! behind it quietly would lose what was done since. That is refused, unless the caller says that
-//! an older one will do.
+//! A damaged checkpoint costs only time, because an older one and a longer log replay give the same
+//! state. So a damaged or unreadable checkpoint is skipped and reported. A checkpoint with a
+//! *different fingerprint* is not damaged: another program wrote it, and silently falling back to
+//! an older one would lose later changes. That is an error, unless the caller accepts an older
+//! checkpoint.
 
 use std::fmt;
 
@@ -157,7 +157,7 @@ impl Vault {
         Ok(Parts::new(self.objects.clone(), entries))
     }
 
-    /// Begins to read a checkpoint; tells why it is stepped over, or why none must be loaded.
+    /// Starts to read a checkpoint. The inner error skips it, and the outer error ends the search.
     async fn parts_wanted(
         &self,
         checkpoint: &ListedCheckpoint,

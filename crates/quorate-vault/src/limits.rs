@@ -1,44 +1,46 @@
-//! Every limit of a vault, with the reason for its number.
+//! The limits of a vault, each with the reason for its value.
 
 /// Bytes of the largest part.
 ///
-/// A part is in memory as a whole, several at once. The chunks that a state is cut into are a
-/// fraction of this; one item that is larger than a chunk still fits.
+/// Several whole parts are in memory at once. A state's usual parts are a fraction of this size,
+/// which leaves room for a single larger item.
 pub const PART_BYTES: usize = 16 << 20;
 
-/// Bytes of each part that a plain value is cut into.
+/// Bytes of each part of a plain value.
 ///
-/// A value is encoded as a whole anyway; small parts let the unchanged ones be shared.
+/// The value is encoded whole in any case, but small parts let checkpoints share the unchanged
+/// ones.
 pub const VALUE_PART_BYTES: usize = 1 << 20;
 
-/// Parts of one checkpoint. With those of the usual size that is a state of a terabyte.
+/// Parts of one checkpoint. At the usual part size, that is a state of a terabyte.
 pub const PARTS: usize = 1 << 20;
 
-/// Parts on their way to the store at once.
+/// Parts that are written concurrently.
 ///
-/// Each waits for a sync, and file systems serve several that wait with one. More would hold more
-/// parts in memory: this many of the largest.
+/// Each write waits for an fsync, and file systems combine concurrent fsyncs. The limit bounds
+/// memory to this many parts of the largest size.
 pub const WRITES_AT_ONCE: usize = 8;
 
-/// Parts that are read before they are asked for, so that reading and restoring overlap.
+/// Parts that are read ahead, so that reading and restoring overlap.
 pub const READ_AHEAD: usize = 4;
 
-/// Of how many parts that a new checkpoint shares with older ones it reads one, others each time.
+/// A new checkpoint verifies one in this many of its reused parts, in rotation.
 ///
-/// What rots while a peer runs is written anew from the state after this many checkpoints at most.
+/// A part that rots while the peer runs is thus rewritten from the state within this many
+/// checkpoints.
 pub const READ_EACH: u64 = 16;
 
-/// Objects that are deleted at once: enough to hide the way to a distant store.
+/// Objects that are deleted concurrently: enough to hide the latency of a remote store.
 pub const DELETES_AT_ONCE: usize = 16;
 
-/// Checkpoints on the list. Collecting leaves two, and those that people pinned.
+/// Checkpoints in the catalog. Garbage collection leaves two, plus the pinned ones.
 pub const CHECKPOINTS: usize = 1024;
 
-/// Checkpoints without a pin that collecting leaves: the newest, and one more in case that the
-/// newest turns out to be damaged when it is needed.
+/// Unpinned checkpoints that garbage collection keeps: the newest, and a fallback in case the
+/// newest is damaged.
 pub const KEPT: usize = 2;
 
-/// Bytes of an identifier, of a fingerprint, and of the reason for a pin: they are for people.
+/// Bytes of an identifier, a fingerprint or the reason for a pin, which are all read by people.
 pub const TEXT_BYTES: usize = 1 << 10;
 
 /// Bytes of the largest catalog.
@@ -47,16 +49,16 @@ pub const CATALOG_BYTES: u64 = 32 << 20;
 /// Bytes of the largest manifest.
 pub const MANIFEST_BYTES: u64 = 256 << 20;
 
-/// Where the numbers of checkpoints and catalogs end. One each nanosecond lasts three centuries,
-/// and a larger one, put there by somebody else, leaves no room for the next.
+/// The upper bound of checkpoint ids and catalog generations. At one per nanosecond they last three
+/// centuries. A larger number was not written by a vault, and could overflow.
 pub const NUMBERS: u64 = 1 << 63;
 
-/// How often the newest catalog is looked for, if another process replaces it meanwhile.
+/// Attempts to find the newest catalog while another process keeps replacing it.
 ///
-/// Each time a checkpoint was made or removed between a listing and a read right after it.
+/// An attempt fails only if the catalog changes between its listing and its read.
 pub const LOOKS: usize = 16;
 
-/// Bytes that JSON makes of the worst byte there is: `\u0000`.
+/// The most bytes that JSON needs for one byte of text: `\u0000`.
 const ESCAPED: usize = 6;
 
 /// Bytes of an entry of the catalog besides its three texts; about half of it is used.
@@ -65,7 +67,7 @@ const ENTRY_BYTES: usize = 1 << 10;
 /// Bytes of a part's line in a manifest; 169 are used.
 const LINE_BYTES: usize = 176;
 
-// What is written can be read.
+// The write limits must fit within the read limits.
 const _: () =
     assert!(CHECKPOINTS * (3 * TEXT_BYTES * ESCAPED + ENTRY_BYTES) <= CATALOG_BYTES as usize);
 const _: () = assert!(PARTS * LINE_BYTES + (1 << 16) <= MANIFEST_BYTES as usize);

@@ -1,9 +1,9 @@
-//! A vault in a directory: the directory itself, its lock, and what killed processes leave.
+//! A vault in a local directory: its creation, its lock, and the cleanup of temporary files.
 //!
-//! An object is written beside its place, as `name#1`, and linked or renamed into it when it is
-//! synced. If the process is killed meanwhile, the file stays; the store hides such files and
-//! refuses to delete them, so they are removed here, under the lock, and only where the name before
-//! the `#` is one of ours.
+//! An object is written to a temporary file `name#1`, synced, and then linked or renamed. A killed
+//! process leaves that file behind. `object_store` hides such files and refuses to delete them, so
+//! this module removes them under the lock, but only if the name before the `#` is a vault
+//! object's.
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
@@ -23,7 +23,8 @@ use crate::{
 /// The file that is locked.
 const LOCK: &str = "lock";
 
-/// Refuses a directory that this user may not read, by the name of the one that is closed.
+/// Fails if this user may not read `dir`. The error names the directory that denies access, which
+/// may be an ancestor.
 pub(crate) fn enter(dir: &Path) -> Result<(), VaultError> {
     match fs::read_dir(dir) {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
@@ -35,7 +36,7 @@ pub(crate) fn enter(dir: &Path) -> Result<(), VaultError> {
     }
 }
 
-/// Names the vault in a directory that is there.
+/// Returns a handle to the vault in an existing directory.
 pub(crate) fn vault(dir: &Path) -> Result<Vault, VaultError> {
     enter(dir)?;
     let place = dir.display().to_string();
@@ -71,7 +72,7 @@ pub fn make_directory(dir: &Path) -> Result<(), VaultError> {
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     for path in made.into_iter().rev() {
         match builder.create(path) {
-            // Somebody else was faster.
+            // Another process has created it meanwhile.
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
             created => created.map_err(failed(path, "create"))?,
         }
@@ -87,13 +88,13 @@ pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Elsewhere a directory cannot be opened to be synced; its file system has a journal of names.
+/// Other platforms cannot open a directory to sync it. Their file systems journal the names.
 #[cfg(not(unix))]
 pub(crate) fn sync_directory(_: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A directory that nobody else writes checkpoints to, as long as this lives.
+/// The exclusive write lock on a directory, released on drop.
 #[derive(Debug)]
 pub(crate) struct DirLock {
     file: File,
@@ -106,7 +107,7 @@ impl DirLock {
     }
 }
 
-/// Locks a directory for writing; the error of who comes second names the directory.
+/// Locks a directory for writing. Fails with [`VaultError::Locked`] if it has another writer.
 pub(crate) fn lock(dir: &Path) -> Result<DirLock, VaultError> {
     let name = dir.join(LOCK);
     let mut options = OpenOptions::new();
@@ -118,7 +119,7 @@ pub(crate) fn lock(dir: &Path) -> Result<DirLock, VaultError> {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
             let mut text = String::new();
-            // For people only: it may be just being written.
+            // The process id is only for the error message, and may be incomplete.
             (&file).take(32).read_to_string(&mut text).unwrap_or(0);
             return Err(VaultError::Locked {
                 path: dir.to_owned(),
@@ -127,21 +128,21 @@ pub(crate) fn lock(dir: &Path) -> Result<DirLock, VaultError> {
         }
         Err(TryLockError::Error(error)) => return Err(failed(&name, "lock")(error)),
     }
-    // For people only, who can do without it on a disk that is full.
+    // The process id is only for error messages, so a failure (a full disk) is ignored.
     let told = file.set_len(0).and_then(|()| file.rewind());
     let told = told.and_then(|()| writeln!(file, "{}", std::process::id()));
     told.unwrap_or_default();
     Ok(DirLock { file })
 }
 
-/// What became of the files that killed writes had left.
+/// The counts of a cleanup of temporary files.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Staged {
     pub(crate) removed: u64,
     pub(crate) failed: u64,
 }
 
-/// Removes the files that killed writes have left. The directory must be locked.
+/// Removes the temporary files of interrupted writes. The directory must be locked.
 pub(crate) fn sweep_staged(dir: &Path) -> Result<Staged, VaultError> {
     let mut staged = Staged::default();
     for below in [CATALOG, MANIFEST, CHUNK] {
@@ -174,7 +175,7 @@ pub(crate) fn sweep_staged(dir: &Path) -> Result<Staged, VaultError> {
     Ok(staged)
 }
 
-/// Tells whether a file is an object of ours on its way to its place.
+/// Returns true if `file` is the temporary file of a vault object.
 fn is_staged(directory: &str, file: &str) -> bool {
     file.split_once('#').is_some_and(|(name, number)| {
         let digits = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,8 +1,8 @@
-//! Manifests: what one checkpoint is made of.
+//! Manifests: the list of one checkpoint's parts.
 //!
-//! A manifest names the parts in their order, and repeats all that the catalog says about the
-//! checkpoint, but for what may change: its pin, and a name that it was given later. So the list
-//! can be made anew from the manifests alone.
+//! A manifest lists the parts in order. It also repeats the checkpoint's catalog entry, except for
+//! what can change: the pin, and a name that was given later. The catalog can therefore be rebuilt
+//! from the manifests alone.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -21,15 +21,15 @@ const FORMAT: u32 = 1;
 /// One part of a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Entry {
-    /// What stands for its content before it is encoded.
+    /// The key that identifies the part's content without encoding it.
     pub(crate) key: Digest,
     /// The hash of its bytes.
     pub(crate) object: Digest,
-    /// Their number.
+    /// Its length in bytes.
     pub(crate) length: u64,
 }
 
-/// What one checkpoint is made of.
+/// The metadata and the parts of one checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     format: u32,
@@ -48,15 +48,15 @@ impl Manifest {
         }
     }
 
-    /// Returns the manifest's bytes, and the checkpoint as the list is to have it.
+    /// Returns the manifest's bytes, and the checkpoint's catalog entry.
     pub(crate) fn encode(self) -> (Bytes, ListedCheckpoint) {
-        // Numbers, texts and lists: there is nothing in it that JSON does not know.
+        // Serialization cannot fail: a manifest holds only numbers, strings and lists.
         let bytes = Bytes::from(serde_json::to_vec(&self).unwrap_or_default());
         let checkpoint = self.listed(Digest::of(&bytes));
         (bytes, checkpoint)
     }
 
-    /// Returns the checkpoint as the list is to have it, without a pin.
+    /// Returns the checkpoint's catalog entry, unpinned.
     pub(crate) fn listed(self, manifest: Digest) -> ListedCheckpoint {
         ListedCheckpoint {
             id: self.id,
@@ -82,7 +82,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Reads the parts of a checkpoint on the list.
+    /// Reads the manifest of a listed checkpoint, and returns its parts.
     pub(crate) async fn parts_of(
         objects: &Objects,
         checkpoint: &ListedCheckpoint,

@@ -1,4 +1,4 @@
-//! Objects on a store: what they are called, and how they are read and written.
+//! The objects in a store: their names, and how they are read and written.
 //!
 //! ```text
 //! catalog/<generation, 20 digits>      the list of checkpoints
@@ -6,12 +6,12 @@
 //! chunk/<hash of its bytes>            one part
 //! ```
 //!
-//! Whatever is called otherwise is not ours: it is never read, counted or deleted.
+//! Objects with any other name are never read, counted or deleted.
 //!
-//! Manifests and chunks are written with `Overwrite`, though they never change: the name is the
-//! hash, so what is there already is the same bytes, or damaged. To create them, and to compare if
-//! they exist, would be one more case, and a weaker one: a file that a killed process has left may
-//! never have been synced, and counting on it would promise what a power loss can take back.
+//! Manifests and chunks never change, but are written with `Overwrite`. The name is the hash, so an
+//! existing object either has the same bytes or is damaged. Creating it exclusively and comparing
+//! an existing one would add a case, and would be less safe: a killed process may have left the
+//! file unsynced, so a power loss could still remove it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +31,7 @@ pub(crate) const CATALOG: &str = "catalog";
 pub(crate) const MANIFEST: &str = "manifest";
 pub(crate) const CHUNK: &str = "chunk";
 
-/// The name of an object of ours.
+/// The name of a vault object.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Name {
     Catalog(u64),
@@ -40,7 +40,7 @@ pub(crate) enum Name {
 }
 
 impl Name {
-    /// Reads the name of a file in one of our directories; nothing if it is not ours.
+    /// Parses a file name in one of the vault's directories. Returns `None` for a foreign file.
     pub(crate) fn parse(directory: &str, file: &str) -> Option<Self> {
         match directory {
             CATALOG => {
@@ -73,14 +73,14 @@ impl fmt::Display for Name {
 #[derive(Clone, Debug)]
 pub(crate) struct Objects {
     store: Arc<dyn ObjectStore>,
-    /// What people call the store.
+    /// The store's name in messages.
     place: Arc<str>,
     /// The directory of a local store, for the fallbacks.
     directory: Option<Arc<std::path::Path>>,
-    /// What a reader found to be bad, for the writer: it shares that no more.
+    /// The objects that a reader has found bad. The writer does not reuse them.
     ///
-    /// Chunks by themselves, and manifests of which nothing could be made: whoever reads stops at
-    /// the first bad chunk, so what follows may be as bad.
+    /// The set holds bad chunks, and the manifests of checkpoints that failed to load. A reader
+    /// stops at the first bad chunk, so that checkpoint's later chunks may be bad too.
     suspects: Arc<Mutex<BTreeSet<Digest>>>,
 }
 
@@ -105,7 +105,7 @@ impl Objects {
         self.place.as_ref().to_owned()
     }
 
-    /// Names an object for people.
+    /// Returns an object's name for messages.
     pub(crate) fn label(&self, name: Name) -> String {
         format!("{}/{name}", self.place)
     }
@@ -115,9 +115,9 @@ impl Objects {
         Unusable::Damaged { object, what }
     }
 
-    /// Lists our objects in one of our directories, with their lengths.
+    /// Lists the vault objects in one directory, with their lengths.
     pub(crate) async fn list(&self, directory: &str) -> Result<BTreeMap<Name, u64>, Unusable> {
-        // Not `list`, which would also look into directories that somebody has put there.
+        // `list` would also recurse into foreign subdirectories.
         let path = Path::from(directory);
         let listed = self.store.list_with_delimiter(Some(&path)).await;
         if listed.is_err()
@@ -161,7 +161,7 @@ impl Objects {
         found.bytes().await.map_err(failed)
     }
 
-    /// Reads an object whose name is the hash of its bytes, and compares.
+    /// Reads a content-addressed object, and verifies its hash.
     pub(crate) async fn read_hashed(&self, name: Name, limit: u64) -> Result<Bytes, Unusable> {
         let bytes = self.read(name, limit).await?;
         let (Name::Manifest(hash) | Name::Chunk(hash)) = name else {
@@ -174,7 +174,7 @@ impl Objects {
         }
     }
 
-    /// Reads a part; one that is bad is remembered.
+    /// Reads a part, and updates whether it is suspect.
     pub(crate) async fn read_chunk(&self, hash: Digest) -> Result<Bytes, Unusable> {
         let limit = limits::PART_BYTES as u64;
         let read = self.read_hashed(Name::Chunk(hash), limit).await;
@@ -185,17 +185,17 @@ impl Objects {
         read
     }
 
-    /// Remembers that no state came of a manifest.
+    /// Marks a manifest as suspect, because its checkpoint failed to load.
     pub(crate) fn suspect(&self, manifest: Digest) {
         self.with_suspects(|suspects| suspects.insert(manifest));
     }
 
-    /// Tells whether an object was found to be bad, and nothing has shown that it is good since.
+    /// Returns true if an object was found bad, and has not been found intact since.
     pub(crate) fn is_suspect(&self, hash: Digest) -> bool {
         self.with_suspects(|suspects| suspects.contains(&hash))
     }
 
-    /// Remembers that an object is good: it was written anew, or a state came of it.
+    /// Clears the suspicion on an object that was rewritten or loaded successfully.
     pub(crate) fn trust(&self, hash: Digest) {
         self.with_suspects(|suspects| suspects.remove(&hash));
     }
@@ -205,13 +205,13 @@ impl Objects {
         look(&mut suspects.unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Tells whether an object is there with exactly these bytes.
+    /// Returns true if an object exists with exactly these bytes.
     pub(crate) async fn holds(&self, name: Name, bytes: &Bytes) -> bool {
         let found = self.read(name, bytes.len() as u64).await;
         found.is_ok_and(|found| found == *bytes)
     }
 
-    /// Writes an object. The future holds all it needs.
+    /// Writes an object. The future does not borrow `self`.
     pub(crate) fn put(
         &self,
         name: Name,
@@ -230,7 +230,7 @@ impl Objects {
         })
     }
 
-    /// Deletes an object; one that is gone already is deleted. The future holds all it needs.
+    /// Deletes an object. A missing object counts as deleted. The future does not borrow `self`.
     pub(crate) fn delete(&self, name: Name) -> BoxFuture<'static, object_store::Result<()>> {
         let store = Arc::clone(&self.store);
         Box::pin(async move {
@@ -241,7 +241,7 @@ impl Objects {
         })
     }
 
-    /// Reads what an object says, in JSON with the number of its format.
+    /// Parses a JSON object whose format version is at most `known`.
     pub(crate) fn parse<T: DeserializeOwned>(
         &self,
         name: Name,
@@ -252,7 +252,7 @@ impl Objects {
         struct Versioned {
             format: u32,
         }
-        // First, since nothing else is known of what a newer version writes.
+        // Read the version first, because a newer format may differ in everything else.
         let versioned = serde_json::from_slice::<Versioned>(bytes);
         match versioned.map(|versioned| versioned.format) {
             Ok(found) if found > known => Err(Unusable::Format {
@@ -267,7 +267,7 @@ impl Objects {
     }
 }
 
-/// Reads many things, a few at once, and gives them in the order in which they were asked for.
+/// Runs reads with bounded concurrency, and returns their results in order.
 pub(crate) async fn read_all<T, F: Future<Output = T>>(
     reads: impl IntoIterator<Item = F>,
 ) -> Vec<T> {

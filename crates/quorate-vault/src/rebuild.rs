@@ -1,10 +1,10 @@
-//! Making the list of checkpoints anew, from their manifests.
+//! Rebuilds the catalog from the manifests.
 //!
-//! A checkpoint is taken onto the list if its manifest is sound and all its parts are there. If a
-//! good catalog is left, though not the newest, it tells what was removed up to then, and what was
-//! pinned and named. What happened after it is not written anywhere else: a checkpoint that was
-//! taken off the list comes back if its objects are still there, and pins are unknown. So
-//! everything is pinned, with that as the reason: to keep too much can be corrected.
+//! A checkpoint is listed if its manifest is intact and all its parts exist. An older intact
+//! catalog, if any, supplies the removals, pins and names up to its generation. Later ones are not
+//! recorded anywhere else: an unlisted checkpoint returns if its objects still exist, and pins are
+//! unknown. Every checkpoint is therefore pinned, with that reason, because keeping too much can be
+//! corrected.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -19,7 +19,7 @@ use crate::{
     vault::Vault,
 };
 
-/// Why a checkpoint is pinned after its list was lost.
+/// The reason for the pins that a rebuild sets.
 const REASON: &str = "the catalog was rebuilt and may have lost a pin";
 
 /// The result of rebuilding a catalog.
@@ -82,17 +82,17 @@ async fn rebuild(mut writer: Checkpointer) -> Result<Rebuilt, VaultError> {
     })
 }
 
-/// A list that was made anew.
+/// A rebuilt catalog, and the checkpoints that it leaves out.
 pub(crate) struct Restored {
     pub(crate) catalog: Catalog,
-    /// Manifests that are no good.
+    /// The errors of missing or damaged manifests.
     pub(crate) bad: Vec<Unusable>,
-    /// Checkpoints that have lost a part, which is the name beside each.
+    /// The checkpoints that lack a part, each with the first such part.
     pub(crate) incomplete: Vec<(ListedCheckpoint, Name)>,
 }
 
 impl Restored {
-    /// Returns an object for each checkpoint that could not be restored.
+    /// Returns one error for each checkpoint that could not be restored.
     fn all_left_out(self, objects: &Objects) -> Vec<Unusable> {
         let missing = self.incomplete.into_iter().map(|(_, name)| {
             let object = objects.label(name);
@@ -102,9 +102,9 @@ impl Restored {
     }
 }
 
-/// Makes the list anew, from `base` and from what was made after it.
+/// Rebuilds the catalog from `base` and from the manifests that were written after it.
 ///
-/// An object that cannot be judged just now is an error: it must not be taken for a damaged one.
+/// Fails if a manifest cannot be read or has a newer format, because it may be intact.
 pub(crate) async fn restore(objects: &Objects, base: &Catalog) -> Result<Restored, VaultError> {
     let stored = objects.list_content().await?;
     let mut found: BTreeMap<CheckpointId, ListedCheckpoint> = BTreeMap::new();
@@ -125,7 +125,7 @@ pub(crate) async fn restore(objects: &Objects, base: &Catalog) -> Result<Restore
         next_id = next_id.max(CheckpointId(manifest.id.0 + 1));
         let listed = base.checkpoints.iter().find(|it| it.manifest == hash);
         if listed.is_none() && manifest.id < base.next_id {
-            // It had been removed, or never was on the list.
+            // The checkpoint was removed, or was never listed.
             continue;
         }
         let mut parts = manifest
@@ -143,7 +143,7 @@ pub(crate) async fn restore(objects: &Objects, base: &Catalog) -> Result<Restore
             checkpoint.about.identifier.clone_from(identifier);
         }
         checkpoint.pinned.get_or_insert_with(|| REASON.to_owned());
-        // A try that failed may have left a manifest with the number of the next one, which counts.
+        // A failed attempt may have left a manifest with the same id. The later one is valid.
         let other = found.get(&checkpoint.id);
         if other.is_none_or(|other| other.about.created <= checkpoint.about.created) {
             found.insert(checkpoint.id, checkpoint);

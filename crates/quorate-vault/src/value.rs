@@ -1,8 +1,8 @@
-//! Values that are written as a whole: states that are no collections.
+//! Checkpoints of plain values, which are encoded as a whole.
 //!
-//! A number, a text, a setting: such a state has no structure that could be shared between
-//! checkpoints, and its owner should not have to invent one. It says how it becomes bytes and comes
-//! back, and is cut into parts by length.
+//! A state such as a number, a string or a setting has no structure to share between checkpoints,
+//! and its owner should not have to invent one. The type only defines its encoding, and the vault
+//! splits the bytes into parts of a fixed length.
 
 use std::ops::ControlFlow;
 

@@ -1,8 +1,8 @@
-//! A vault as its readers see it.
+//! Read-only access to a vault.
 //!
-//! Readers take no lock and write nothing, so that a command can look into the vault of a running
-//! peer. What they read was complete when it was listed; a checkpoint that is removed meanwhile
-//! shows as one with parts missing.
+//! Readers take no lock and write nothing, so a command can inspect the vault of a running peer. A
+//! checkpoint was complete when it was listed. If it is removed during a read, its parts appear as
+//! missing.
 
 use std::{path::Path, sync::Arc};
 

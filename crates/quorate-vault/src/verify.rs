@@ -1,7 +1,7 @@
-//! Looking for damage before it is met.
+//! Verification: finds damage before a checkpoint is needed.
 //!
-//! Damage is reported by object, with the checkpoints that it hurts: one bad part may be in all of
-//! them. Everything is looked at, whatever was found before.
+//! Damage is reported per object, with the checkpoints that it affects, because one bad part may be
+//! in all of them. The check continues after a problem.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -53,7 +53,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Who needs a part, and how long it is.
+/// A part's length, and the checkpoints that use it.
 struct Use {
     length: u64,
     by: Vec<CheckpointId>,
@@ -73,14 +73,14 @@ impl Vault {
         for name in newest.stored.keys() {
             if let Name::Catalog(generation) = *name {
                 match Catalog::read(&self.objects, generation).await {
-                    // One that was replaced meanwhile is no problem.
+                    // A catalog that was replaced meanwhile is not a problem.
                     Ok(_) | Err(Unusable::Missing { .. }) => {}
                     Err(why) => problems.push(self.problem(*name, why, &[])),
                 }
             }
         }
-        // The list before a damaged one has checkpoints that were collected since, and not those
-        // that were made: what counts is the list that the next opening makes of both.
+        // The catalog before a damaged one lists checkpoints that have been collected since, and
+        // lacks newer ones. So verify the list that the next open would rebuild.
         let is_lost = !newest.damaged.is_empty();
         if is_lost && let Ok(restored) = restore(&self.objects, &catalog).await {
             let incomplete = restored
