@@ -17,10 +17,11 @@ mod program;
 mod quick_start_program;
 #[path = "book/readme_program.rs"]
 mod readme_program;
+#[path = "book/reference.rs"]
+mod reference;
 
 use std::{
     collections::BTreeSet,
-    fmt::Write as _,
     fs,
     path::{Path, PathBuf},
 };
@@ -43,22 +44,14 @@ fn page(name: &str) -> String {
 fn the_page_on_the_command_line_is_what_the_program_says() {
     let page = page("command-line.md");
     let (head, _) = page.split_once(WRITTEN).unwrap();
-    let mut written = format!("{head}{WRITTEN}\n");
-    let mut names = vec![String::new()];
-    names.extend(subcommands());
-    for name in names {
+    let with_help = |name: String| {
         let arguments: Vec<&str> = name.split_whitespace().chain(["--help"]).collect();
         let help = quorate(&arguments).out();
-        let help: Vec<&str> = help.lines().map(str::trim_end).collect();
-        let title = format!("quorate {name}");
-        let (title, help) = (title.trim_end(), help.join("\n"));
-        write!(
-            written,
-            "\n## {title}\n\n```text\n{}\n```\n",
-            help.trim_end()
-        )
-        .unwrap();
-    }
+        (name, help)
+    };
+    let names = std::iter::once(String::new()).chain(subcommands());
+    let helps: Vec<(String, String)> = names.map(with_help).collect();
+    let written = format!("{head}{WRITTEN}\n{}", reference::render(&helps));
     if std::env::var_os("QUORATE_WRITE_BOOK").is_some() {
         fs::write(root().join("book/src/command-line.md"), &written).unwrap();
     }
