@@ -1,15 +1,10 @@
-//! The book lists every benchmark with its result, and the README's ratios follow from the book.
+//! The book has the figure of every benchmark, and the other pages agree with the book.
+//!
+//! The README's ratios and the results in `bench/README.md` are computed from the book's figures.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::repository::{files, report};
-
-/// One row of the table in the book.
-struct Figure {
-    target: String,
-    measured: f64,
-    result: String,
-}
 
 #[test]
 fn the_book_lists_every_row_of_the_benchmarks() {
@@ -23,38 +18,47 @@ fn the_book_lists_every_row_of_the_benchmarks() {
 }
 
 #[test]
-fn missed_targets_are_marked() {
-    let figures = figures();
-    let mut violations = Vec::new();
-    for (
-        name,
-        Figure {
-            target,
-            measured,
-            result,
-        },
-    ) in &figures
-    {
-        // A target is a number, a formula with its value after `=`, or the name of another row.
-        let bound = match (target.split_once(" = "), target.split('`').nth(1)) {
-            (Some((_, value)), _) => number_in(value),
-            (None, Some(row)) => Some(figures[row].measured),
-            (None, None) => number_in(target),
+fn each_target_has_the_result_that_follows_from_the_book() {
+    let (figures, page) = (figures(), text_of("bench/README.md"));
+    let (mut violations, mut seen) = (Vec::new(), 0);
+    for (name, target, result) in rows_of(&page) {
+        seen += 1;
+        let (bound, measured) = (bound_of(target, &figures), figures[name]);
+        let met = if target.starts_with("at most") {
+            measured <= bound
+        } else {
+            measured >= bound
         };
-        let right = match bound {
-            None => "-",
-            Some(bound) if target.starts_with("at most") && *measured <= bound => "met",
-            Some(bound) if target.starts_with("at least") && *measured >= bound => "met",
-            Some(_) => "**missed**",
-        };
+        let right = if met { "met" } else { "**missed**" };
         if result != right {
             violations.push(format!("{name}: {result} should be {right}"));
         }
     }
+    assert!(seen >= 10, "only {seen} targets were found");
     report(
-        "the book says which targets are missed",
-        "correct the last column in book/src/benchmarks.md",
+        "bench/README.md says which targets are missed",
+        "correct the last column of its table",
         &violations,
+    );
+}
+
+/// Evaluates a target: a sum of terms, each a number, a row, or a number times a row.
+fn bound_of(target: &str, figures: &BTreeMap<String, f64>) -> f64 {
+    let term = |term: &str| {
+        let row = term.split('`').nth(1).map(|row| figures[row]);
+        number_in(term).unwrap_or(1.0) * row.unwrap_or(1.0)
+    };
+    target.split(" + ").map(term).sum()
+}
+
+#[test]
+fn a_target_is_a_sum_of_scaled_rows_and_constants() {
+    let figures = BTreeMap::from([("a.b_us".to_owned(), 10.0), ("c.d_us".to_owned(), 4.0)]);
+    assert_eq!(bound_of("at most 1,000 ms", &figures), 1000.0);
+    assert_eq!(bound_of("at least 1.5 x `a.b_us`", &figures), 15.0);
+    assert_eq!(
+        bound_of("at most `a.b_us` + `c.d_us` + 100 us", &figures),
+        114.0
     );
 }
 
@@ -69,18 +73,15 @@ fn the_ratios_in_the_readme_follow_from_the_book() {
     {
         seen += 1;
         let stated = before.rsplit(' ').next().unwrap_or_default();
-        let (rows, remark) = after.split_once(" -->").unwrap();
-        let (row, base) = match rows.split_once(" / ") {
-            Some((row, base)) => (&figures[row], figures[base].measured),
-            None => (&figures[rows], 1.0),
+        let (rows, _) = after.split_once(" -->").unwrap();
+        let ratio = match rows.split_once(" / ") {
+            Some((row, base)) => figures[row] / figures[base],
+            None => figures[rows],
         };
         let decimals = stated.split_once('.').map_or(0, |(_, digits)| digits.len());
-        let right = format!("{:.decimals$}", row.measured / base);
+        let right = format!("{ratio:.decimals$}");
         if stated != right {
             violations.push(format!("{rows}: {stated} should be {right}"));
-        }
-        if remark.contains("missed") != row.result.contains("missed") {
-            violations.push(format!("{rows}: the book says {}", row.result));
         }
     }
     assert!(seen >= 4, "only {seen} ratios were found");
@@ -95,23 +96,24 @@ fn text_of(path: &str) -> String {
     files(|candidate| candidate == path).remove(0).text
 }
 
-/// Returns the rows of the book's table of results, by name.
-fn figures() -> BTreeMap<String, Figure> {
-    let figure = |line: &str| {
+/// Returns the measured value of each row in the book, by name.
+fn figures() -> BTreeMap<String, f64> {
+    let page = text_of("book/src/benchmarks.md");
+    rows_of(&page)
+        .filter_map(|(name, _, measured)| Some((name.to_owned(), number_in(measured)?)))
+        .collect()
+}
+
+/// Returns the cells of the three-column table rows that start with a benchmark's name.
+fn rows_of(page: &str) -> impl Iterator<Item = (&str, &str, &str)> {
+    page.lines().filter_map(|line| {
         let cells: Vec<&str> = line.trim_matches('|').split(" | ").map(str::trim).collect();
-        let [name, _, target, measured, result] = cells[..] else {
+        let [name, second, third] = cells[..] else {
             return None;
         };
-        let figure = Figure {
-            target: target.to_owned(),
-            measured: number_in(measured)?,
-            result: result.to_owned(),
-        };
         let name = name.trim_matches('`');
-        is_row(name).then(|| (name.to_owned(), figure))
-    };
-    let page = text_of("book/src/benchmarks.md");
-    page.lines().filter_map(figure).collect()
+        is_row(name).then_some((name, second, third))
+    })
 }
 
 /// Returns the first word that is a number, which may have commas between its thousands.

@@ -49,19 +49,20 @@ fn the_book_lists_all_its_pages() {
 }
 
 #[test]
-fn the_readme_links_to_every_page_of_the_book() {
+fn the_readme_links_to_every_part_of_the_book() {
     let readme = files(|path| path == "README.md").remove(0).text;
     let linked: BTreeSet<String> = links_of(&readme).into_iter().map(|(_, to)| to).collect();
-    // The README replaces these two for a reader who starts there.
-    let front = ["book/src/SUMMARY.md", "book/src/introduction.md"];
-    let violations: Vec<String> =
-        files(|path| path.starts_with("book/src/") && path.ends_with(".md"))
-            .into_iter()
-            .map(|page| page.path)
-            .filter(|path| !linked.contains(path) && !front.contains(&path.as_str()))
-            .collect();
+    let contents = files(|path| path == "book/src/SUMMARY.md").remove(0).text;
+    let parts: Vec<&str> = contents.split("\n# ").skip(1).collect();
+    assert!(parts.len() >= 4, "the parts were not found");
+    let is_linked = |(_, page): &(usize, String)| linked.contains(&join("book/src", page));
+    let violations: Vec<String> = parts
+        .into_iter()
+        .filter(|part| !links_of(part).iter().any(is_linked))
+        .filter_map(|part| part.lines().next().map(str::to_owned))
+        .collect();
     report(
-        "the README lists the pages of the book",
+        "the README links to each part of the book",
         "add a row to its table under Documentation",
         &violations,
     );

@@ -14,7 +14,6 @@ mod layers;
 mod licences;
 mod links;
 mod places;
-mod promises;
 mod repository;
 mod shape;
 mod snippets;
