@@ -31,6 +31,10 @@
 //! - Invalid bytes cause an error that names the object, and no allocation beyond [`limits`].
 //!
 //! Start with [`StoreConfig`], then open a [`Reader`] or a [`Writer`].
+//!
+//! The journal orders changes by create-only writes, because that is the only atomic operation that
+//! directories and all object stores share. Names are never reused, so garbage collection needs no
+//! lock and no grace period.
 
 #![forbid(unsafe_code)]
 

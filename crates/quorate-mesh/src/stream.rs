@@ -4,6 +4,9 @@
 //! to the network, and `producer` and `consumer` are the application's handles.
 //!
 //! Consumers dial producers, because a consumer knows its position and so can resume by itself.
+//!
+//! A new consumer names its start as a time on the producer's monotonic clock, so it gets the items
+//! that were sent while it was still connecting.
 
 mod buffer;
 mod consumer;

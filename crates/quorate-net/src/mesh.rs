@@ -6,6 +6,10 @@
 //! A connection carries only a handshake until both sides have proven the mesh key, bound to the
 //! TLS session and to the ALPN. After that the dialer opens bidirectional streams. The interface
 //! is the same over QUIC and over a [`MemoryNetwork`](crate::MemoryNetwork).
+//!
+//! A peer joins the mesh after it has started, because the command learns its secret from the data
+//! directory. The peer's own router therefore always routes the mesh's ALPNs, but offers them in
+//! TLS only once the peer has joined.
 
 mod connection;
 pub mod gossip;

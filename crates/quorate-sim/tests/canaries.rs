@@ -59,9 +59,9 @@ fn a_scenario_differs_from_one_without_the_bug_only_by_the_bug() {
 }
 
 #[test]
-fn the_book_tells_each_story_once() {
-    let book = include_str!("../../../book/src/canaries.md");
-    let flat = book.split_whitespace().collect::<Vec<_>>().join(" ");
+fn the_table_describes_each_bug_once() {
+    let table = include_str!("../CANARIES.md");
+    let flat = table.split_whitespace().collect::<Vec<_>>().join(" ");
     for canary in Bug::all() {
         let name = match canary.link() {
             Some(link) => format!("[`{}`]({link})", canary.name()),

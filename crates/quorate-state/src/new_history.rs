@@ -13,6 +13,8 @@
 //!
 //! The new log starts at a later term and index than the old state. Cursors that a machine has
 //! stored therefore still order before all new ones.
+//!
+//! The epoch is a key of the tree, so peers of release 0.1.0 replicate it without knowing it.
 
 use std::{io, ops::RangeInclusive, sync::Arc};
 

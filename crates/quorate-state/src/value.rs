@@ -7,6 +7,9 @@
 //!
 //! Rejected alternative: encoding the decoded value again and comparing the bytes. A skipped field
 //! shifts the following bytes into other fields, and that other value has the same bytes.
+//!
+//! Strict table methods call `encode_checked` inside `apply`, so its verdict must never change
+//! within a machine version.
 
 #[cfg(feature = "cbor")]
 mod cbor;

@@ -9,6 +9,9 @@
 //! Read in this order: [`mod@file`] (the interface), [`record`] and [`superblock`] (the formats),
 //! [`store`] (writing), [`recovery`] (reading), [`inspection`] (read-only diagnosis), [`memory`]
 //! (in-memory files), [`limits`].
+//!
+//! The log is not an embedded database, because it needs one fsync per commit and must run on the
+//! simulated disk.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,7 @@
 //! The handles that applications hold, and the futures of their operations.
+//!
+//! A handle owns only a path to the mailbox and the state that the driver publishes. A query runs
+//! on a snapshot in the caller's task, so a slow query does not delay the group.
 
 pub(crate) mod admin;
 pub(crate) mod cell;

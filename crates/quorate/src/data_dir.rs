@@ -26,6 +26,9 @@
 //! Never run a peer on a copy of a directory whose peer runs or will run again: both would claim
 //! the same votes. The other members detect the copy by its boot history. The peer that they see
 //! second ends its incarnation, and joins as a new member at its next start.
+//!
+//! The peer's key is stored beside the log under one lock, because a log under another key would
+//! vote for another member.
 
 mod address_book;
 mod files;

@@ -97,7 +97,9 @@ async fn the_smallest_limit_of_the_voters_refuses_only_growth() {
     assert_eq!(soon(retry).await.unwrap(), first);
     assert_eq!(soon(map.get(&1, Read::Linearizable)).await.unwrap(), None);
 
-    soon(group.leases().keep_alive(lease.outcome)).await.unwrap();
+    soon(group.leases().keep_alive(lease.outcome))
+        .await
+        .unwrap();
     assert_eq!(group.status().max_state_bytes, Some(LIMIT));
     soon(map.remove(3)).await.unwrap();
     soon(map.insert(2, vec![2; 20_000])).await.unwrap();

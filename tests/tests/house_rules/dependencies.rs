@@ -280,22 +280,31 @@ fn crates_say_who_they_are() {
 #[test]
 fn every_dependency_has_a_reason() {
     let workspace = Workspace::read();
-    let map = files(|path| path == "ARCHITECTURE.md").remove(0).text;
-    let (_, reasons) = map
-        .split_once("\n## Dependencies\n")
-        .expect("ARCHITECTURE.md has a section on dependencies");
+    let manifest = files(|path| path == "Cargo.toml").remove(0).text;
+    let (_, table) = manifest
+        .split_once("\n[workspace.dependencies]\n")
+        .expect("the root manifest lists the dependencies");
+    let lines: Vec<&str> = table
+        .lines()
+        .take_while(|line| !line.starts_with('['))
+        .collect();
+    let explained: BTreeSet<&str> = lines
+        .windows(2)
+        .filter(|pair| pair[0].starts_with("# "))
+        .filter_map(|pair| pair[1].split(' ').next())
+        .collect();
     let mut violations = BTreeSet::new();
     for name in workspace.members.keys() {
         for (dependency, _) in workspace.direct(name) {
             let ours = workspace.members.contains_key(dependency);
-            if !ours && !reasons.contains(&format!("`{dependency}`")) {
+            if !ours && !explained.contains(dependency) {
                 violations.insert(format!("{dependency}, of {name}"));
             }
         }
     }
     report(
-        "every dependency has a line with its reason",
-        "write it in ARCHITECTURE.md under Dependencies, or do without the crate",
+        "every dependency has a comment with its reason",
+        "write it above the crate in the root Cargo.toml, or do without the crate",
         &violations.into_iter().collect::<Vec<_>>(),
     );
 }

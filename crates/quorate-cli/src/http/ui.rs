@@ -1,4 +1,8 @@
 //! `GET /ui`: the dashboard's page and assets, which `ui/` builds and the binary embeds.
+//!
+//! The bundles are committed, so that `cargo install` needs no Node. The dashboard polls the public
+//! HTTP API: a push feed would add state to the peer for each viewer, and polling also detects a
+//! dead peer.
 
 use axum::{
     Router,

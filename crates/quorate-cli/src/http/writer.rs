@@ -8,6 +8,9 @@
 //! The client is replaced long before the group expires it for being idle, and whenever the peer
 //! joins another history. If the group's client table is full, writes go without a key. A request
 //! that brings its own key keeps it.
+//!
+//! Each write is one log entry, so every request keeps its own cursor, outcome and deadline.
+//! Concurrent requests share a frame and an fsync through the driver's turn.
 
 use std::time::{Duration, Instant};
 

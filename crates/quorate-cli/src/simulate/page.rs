@@ -1,4 +1,6 @@
 //! `quorate simulate --html`: chooses the run to show, and writes its page.
+//!
+//! The page records a second run of the scenario, because the run's length is then known.
 
 use std::{fs, path::Path};
 

@@ -5,6 +5,9 @@
 //! is ready queues its write before the driver runs, so the writes share an AppendEntries and an
 //! fsync. The multi-threaded runtime runs the driver right after the first of them, and wakes
 //! another thread at most handoffs.
+//!
+//! A task must never block, and cannot use `block_in_place`, because the runtime may have only one
+//! thread.
 
 use std::{env, io, num::NonZero, thread};
 

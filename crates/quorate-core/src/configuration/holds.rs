@@ -14,6 +14,10 @@
 //!
 //! Rejected alternative: a new kind of entry. Release 0.1.0 could not read such a log, and the
 //! state's digest would have to cover the new record.
+//!
+//! A leader of release 0.1.0 would ignore a hold, so a leader writes one only if the members have
+//! announced the capability. The removal of a disconnected member checks only the connected
+//! members. Views, events and upgrade checks never see a hold.
 
 use super::Configuration;
 use crate::{

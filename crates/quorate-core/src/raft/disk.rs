@@ -221,7 +221,7 @@ impl Raft {
     /// for two reasons. The leader's stream began after this boot, so no earlier ack of this peer
     /// counts any more. And a leader that has committed an entry of its term knows all committed
     /// entries, so every entry that this peer helped to commit is at or below `commit`.
-    pub(super) fn clear_divergence(&mut self, commit: Index, out: &mut Outbox) {
+    pub(super) fn clear_unbounded_vote_floor(&mut self, commit: Index, out: &mut Outbox) {
         let is_unbounded = self
             .disk
             .vote_floor

@@ -11,6 +11,9 @@
 //! - **Anti-entropy.** Neighbors exchange digests, and a peer that sees another digest sends its
 //!   summary to get what it lacks. A tombstone answers a live record of the same stamp with a
 //!   suspicion and not with a removal, because after a partition that peer is usually alive.
+//!
+//! Gossip is best effort, which is why digests repair it. Suspicion finds a crash in seconds, so
+//! record lifetimes can grow with the network and renewals stay rare.
 
 #[cfg(test)]
 mod tests;

@@ -8,6 +8,10 @@
 //! caller:  Call Ack*
 //! handler: Refused | Reply | Item* (End | Error | Failed)
 //! ```
+//!
+//! A request is not acknowledged before it runs, because that would double the latency. The outcome
+//! of a call to a peer that has just crashed is therefore unknown. Deadlines travel as durations,
+//! so clocks need not agree.
 
 use std::time::Duration;
 

@@ -14,6 +14,9 @@
 //! A guard is only a hint, which the reader checks against the named data directory. Like a record,
 //! a guard is private and appears atomically. Unreadable guards and those of a newer version are
 //! skipped.
+//!
+//! Guards are not kept in the user's data home. There they would block the peers of unrelated tests
+//! and containers, which have their own rendezvous directories.
 
 use std::{
     fs::{self, File},

@@ -3,6 +3,10 @@
 //! The models follow the committed log. They know each command from the client's own record, and
 //! read from the state only which leases exist and what it holds for comparison. The client checker
 //! shows that the log's order respects real time, so serializable here means strictly serializable.
+//!
+//! Separate models are needed because a bug in `apply` is the same on every replica, so comparing
+//! replicas cannot find it. A scenario stores its tasks as commands, because the released `Action`
+//! enum is exhaustive.
 
 mod leases;
 mod locks;

@@ -11,6 +11,9 @@
 //! ```
 //!
 //! An index key has the same length as its item's key, so both fit the tree's limit or neither.
+//!
+//! Rejected alternative: revisions in a header of a map's value. That would save a write, but the
+//! header could not be told apart from a value of machine version 1.
 
 use std::ops::Range;
 

@@ -11,6 +11,10 @@
 //! Leases are stored under the epoch of their history. A recovery or a restore therefore ends all
 //! of them without touching the tree, and the first ticks of the new history release what was
 //! attached to them.
+//!
+//! Rejected alternative: deadlines in the leader's memory. They would restart at each election, and
+//! a command that names a lease could arrive after its renewal. Keep-alives are writes for the same
+//! reason.
 
 mod records;
 #[cfg(test)]

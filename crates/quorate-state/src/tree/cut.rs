@@ -3,6 +3,9 @@
 //! A split keeps the height of both halves, and may leave nodes with one child along the cut. The
 //! concatenation restores the canonical shape: the first key of the right half separates the nodes
 //! below its level, and the nodes from its level upwards are merged.
+//!
+//! The collections report a large removed range as one change, so `clear` is atomic and cannot
+//! stall the driver.
 
 use std::ops::Range;
 

@@ -19,6 +19,9 @@
 //!
 //! Rejected alternative: outlines with truncated hashes. The hash of a differing child would be
 //! unknown, so nothing could be verified before the last leaf had arrived.
+//!
+//! A sketch is requested as an outline whose `max_bytes` is `SKETCH_BYTES`, because the released
+//! `Part` enum is exhaustive.
 
 use bytes::Bytes;
 

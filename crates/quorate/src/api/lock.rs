@@ -1,4 +1,7 @@
 //! [`Lock`], the handle to a fair lock with fencing tokens.
+//!
+//! The caller picks the lease's id at random, which makes every lock command idempotent without the
+//! client table. One command grants the lease and joins the queue, so locking costs one write.
 
 pub(crate) mod guard;
 pub(crate) mod queue;

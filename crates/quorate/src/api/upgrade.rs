@@ -7,6 +7,9 @@
 //!
 //! A waiting write is sent by a task of its own. A caller that awaits pipelined writes in order
 //! polls only the oldest, and would otherwise send one write per round trip from then on.
+//!
+//! Waiting writes pass through a fair queue, which keeps pipelined writes in order. A command that
+//! version 1 would refuse is never proposed, so it does not use up its idempotency key.
 
 #[cfg(test)]
 mod tests;

@@ -17,6 +17,10 @@
 //! - A member takes the lease only if the stored log is a prefix of its own ([`log_match`]).
 //! - The entries just before a snapshot are stored before the snapshot, so that this check covers
 //!   snapshots too.
+//!
+//! The coordinator runs on its own tasks. The driver only copies bounded ranges of the log, and
+//! forks the state at multiples of the snapshot interval. The hold delays compaction up to a limit,
+//! so a slow store causes a gap in the backup and never a blocked write.
 
 mod audit;
 mod configurations;

@@ -13,6 +13,9 @@
 //! The peer keeps its incarnation, so its other groups are not affected. That is safe because it
 //! ignores all messages of the old history from then on, and can only return to that history by
 //! stepping aside, as a new member.
+//!
+//! A checkpoint and a base record are existing formats, so a recovery or a restore needs no format
+//! of its own.
 
 use std::{
     fs,

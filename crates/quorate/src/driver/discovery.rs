@@ -2,6 +2,8 @@
 //!
 //! The core knows only that a peer can be dialed ([`Input::Found`]) or no longer can
 //! ([`Input::Lost`]). Both are queued, so they keep their order whichever source causes them.
+//!
+//! No source is trusted: every peer must prove a group's key.
 
 pub(crate) mod addresses;
 pub(crate) mod bootstrap_guard;

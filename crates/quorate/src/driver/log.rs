@@ -8,6 +8,9 @@
 //!
 //! The thread ends once the driver's end of the queue is gone and what was asked is done; the lock
 //! on the directory goes with it, so nobody else opens a directory that is still written to.
+//!
+//! One thread suffices, because writes are ordered and fsync blocks. In memory mode a write
+//! completes at once; writing to in-memory files instead is a third slower.
 
 mod monitor;
 

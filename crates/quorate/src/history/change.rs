@@ -1,4 +1,7 @@
 //! What a recovery delivers, and the [`Scope`] that selects it.
+//!
+//! Unlike a watch, a recovery reports every key of a large removal. A handler that mirrors a map
+//! key by key would otherwise go wrong silently.
 
 use std::slice;
 

@@ -99,7 +99,7 @@ impl Raft {
         if self.accept_leader(now, from, stream, out) {
             self.read_seen = self.read_seen.max(read);
             self.raise_commit(commit);
-            self.clear_divergence(commit, out);
+            self.clear_unbounded_vote_floor(commit, out);
             self.ack_due = true;
         }
     }
@@ -115,7 +115,7 @@ impl Raft {
     ) {
         if self.accept_leader(now, from, stream, out) {
             self.raise_commit(commit);
-            self.clear_divergence(commit, out);
+            self.clear_unbounded_vote_floor(commit, out);
         }
     }
 

@@ -3,6 +3,8 @@
 //! Each write is also applied to a private fork of the snapshot, by the group's own machine. The
 //! closure therefore sees its own writes and their outcomes. An outcome counts as a read, so it is
 //! the real one if the commit succeeds.
+//!
+//! No other peer holds any state for an open transaction.
 
 use std::{fmt, sync::Arc};
 

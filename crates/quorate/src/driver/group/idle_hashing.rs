@@ -5,6 +5,10 @@
 //! be wasted on nodes that change again, and the fork that it needs would make writes copy nodes.
 //!
 //! Invariant: a group with fewer than [`IDLE_HASH_COMMANDS`] new commands has no timer and no task.
+//!
+//! This code is in the driver and not in the state host, because it only fills the hash caches. A
+//! requested snapshot is still hashed in slices on the driver: a low-priority thread would delay
+//! the offer without improving write latency.
 
 use std::sync::{
     Arc,
