@@ -22,7 +22,7 @@ quick:
 ci:
     .ci/run
 
-# Run the slow checks: 1,000 simulator seeds, coverage marks, planted bugs, the explorer, the backup model
+# Run the slow checks: 2,000 simulator seeds, coverage marks, planted bugs, the explorer, the backup model
 soak:
     .ci/soak
 
