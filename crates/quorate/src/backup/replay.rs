@@ -5,11 +5,12 @@ use std::{pin::pin, sync::Arc};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use quorate_backup::{HistoryInfo, Reader, Snapshot};
-use quorate_core::{Body, Cursor, Digest, Entry, GenesisId, Index, StateDone, StateOp};
+use quorate_core::{Body, Cursor, Digest, Entry, GenesisId, Index};
 use quorate_state::{Fork, Machine, Replica, replica::salt, tree::Rebuild};
 use tokio::task::spawn_blocking;
 
 use super::error::RestoreError;
+use crate::model::replay::{ReplayError, Replayer};
 
 /// Runs `work` on a blocking thread.
 pub(super) async fn blocking<T: Send + 'static>(
@@ -78,19 +79,16 @@ pub(super) async fn load_parts(
     blocking(move || {
         let tree = rebuild.finish(digest);
         let tree = tree.map_err(|_| unusable("its parts do not have its digest"))?;
-        let mut replica = Replica::new(machine);
-        replica.begin_from(genesis, Some(Fork { anchor, tree }), Index(0));
-        if replica.applied() != anchor {
-            return Err(unusable("the state machine cannot read it"));
-        }
-        Ok(replica)
+        let replayer = Replayer::new(machine, genesis, Some(Fork { anchor, tree }));
+        let replayer = replayer.ok_or_else(|| unusable("the state machine cannot read it"))?;
+        Ok(replayer.replica)
     })
     .await
 }
 
 /// Applies those of `entries`, which start at `first`, that the replica lacks up to `last`.
 pub(super) async fn apply(
-    mut replica: Replica,
+    replica: Replica,
     first: Index,
     mut entries: Vec<Entry>,
     last: Index,
@@ -105,21 +103,15 @@ pub(super) async fn apply(
         entries.truncate(count(last));
         entries.drain(..count(after).min(entries.len()));
         check_terms(replica.applied(), &entries)?;
-        check_versions(&replica, &entries)?;
-        let Some(term) = entries.first().map(|entry| entry.term) else {
-            return Ok(replica);
-        };
-        let op = StateOp::Apply {
-            first: Cursor::new(term, after.next()),
-            entries: entries.into(),
-            outcomes: false,
-        };
-        match replica.execute(op) {
-            Some(StateDone::Applied { .. }) => Ok(replica),
-            Some(StateDone::Failed { text, .. }) => {
+        let mut replayer = Replayer { replica };
+        match replayer.apply(entries.into(), false) {
+            Ok(_) => Ok(replayer.replica),
+            Err(ReplayError::Version { index, version }) => {
+                Err(RestoreError::MachineVersion { index, version })
+            }
+            Err(ReplayError::Panicked(text)) => {
                 Err(failed(format!("the state machine panicked: {text}")))
             }
-            _ => Err(failed("the state machine has failed".to_owned())),
         }
     })
     .await
@@ -148,18 +140,6 @@ fn check_terms(mut last: Cursor, entries: &[Entry]) -> Result<(), RestoreError> 
             });
         }
         last = Cursor::new(entry.term, last.index.next());
-    }
-    Ok(())
-}
-
-fn check_versions(replica: &Replica, entries: &[Entry]) -> Result<(), RestoreError> {
-    let supported = replica.machine().versions();
-    let (mut index, mut version) = (replica.applied().index, replica.version());
-    for entry in entries {
-        (index, version) = (index.next(), entry.body.version_after(version));
-        if entry.body.is_command() && !supported.contains(&version) {
-            return Err(RestoreError::MachineVersion { index, version });
-        }
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use quorate_backup::{Reader, Snapshot as StoredSnapshot};
 use quorate_core::{Cursor, Digest, Index};
 use quorate_net::with_causes;
 use quorate_state::{
-    Fork, Replica,
+    Fork,
     replica::salt,
     tree::{Rebuild, Tree, section},
 };
@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     driver::group::{change_log::load_checkpoint, jobs::written},
+    model::replay::Replayer,
     model::snapshot::Snapshot,
 };
 
@@ -72,9 +73,9 @@ impl BaseState {
     }
 
     /// Loads the state into a new replica. A stored state is verified against its digest.
-    pub(super) async fn load(self, sources: &Arc<Sources>) -> Result<Box<Replica>, RecoveryError> {
+    pub(super) async fn load(self, sources: &Arc<Sources>) -> Result<Box<Replayer>, RecoveryError> {
         let (anchor, genesis) = (self.cursor(), sources.genesis);
-        let mut replica = Box::new(Replica::new(Arc::clone(&sources.options.machine)));
+        let machine = Arc::clone(&sources.options.machine);
         let tree = match self {
             Self::Empty => None,
             Self::Live(snapshot) => {
@@ -83,23 +84,22 @@ impl BaseState {
             }
             Self::Stored(reader, snapshot) => Some(download(sources, &reader, &snapshot).await?),
             Self::Checkpoint(vault, checkpoint) => {
-                let loaded = load_checkpoint(&mut replica, &vault, genesis, &checkpoint).await;
-                loaded.map_err(|error| unusable(anchor, &*error))?;
-                return Ok(replica);
+                let loaded = load_checkpoint(machine, &vault, genesis, &checkpoint).await;
+                return loaded
+                    .map(Box::new)
+                    .map_err(|error| unusable(anchor, &*error));
             }
         };
-        let beginning = Task::blocking(move || {
-            replica.begin_from(genesis, tree.map(|tree| Fork { anchor, tree }), Index(0));
-            replica
-        });
-        let replica = beginning.join().await?;
-        if replica.applied() != anchor {
-            return Err(RecoveryError::Mismatch {
+        let state = tree.map(|tree| Fork { anchor, tree });
+        let beginning =
+            Task::blocking(move || Replayer::new(machine, genesis, state).map(Box::new));
+        beginning
+            .join()
+            .await?
+            .ok_or_else(|| RecoveryError::Mismatch {
                 index: anchor.index,
                 reason: "the snapshot does not hold a state of this machine".to_owned(),
-            });
-        }
-        Ok(replica)
+            })
     }
 }
 

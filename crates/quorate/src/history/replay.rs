@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_core::{Applied, Body, Cursor, Entries, Index, StateDone, StateOp};
-use quorate_state::{Collections, Machine as _, Replica, tree::Tree};
+use quorate_core::{Applied, Body, Cursor, Entries, Index};
+use quorate_state::{Collections, Machine as _, tree::Tree};
 use tokio::runtime::Handle;
 
 use super::{
@@ -14,13 +14,19 @@ use super::{
     retry::Task,
     sources::{Options, Sources},
 };
-use crate::{limits::SLICE_DIFFERENCES, model::snapshot::Snapshot};
+use crate::{
+    limits::SLICE_DIFFERENCES,
+    model::{
+        replay::{ReplayError, Replayer},
+        snapshot::Snapshot,
+    },
+};
 
 /// A replica, and the entries that it applies next. No method is cancel-safe.
 pub(super) struct Replay {
     sources: Arc<Sources>,
     /// Absent while a blocking thread has the replica.
-    replica: Option<Box<Replica>>,
+    replayer: Option<Box<Replayer>>,
     applied: Cursor,
     /// Fetched entries that are not applied yet.
     pending: Entries,
@@ -45,8 +51,8 @@ impl Replay {
                 return Err(first_error.unwrap_or(missing));
             }
             match Box::pin(state.load(sources)).await {
-                Ok(replica) => {
-                    let opened = Self::advance(sources, replica, at, end).await;
+                Ok(replayer) => {
+                    let opened = Self::advance(sources, replayer, at, end).await;
                     return opened.map_err(|error| first_error.unwrap_or(error));
                 }
                 Err(error @ (RecoveryError::Backup(_) | RecoveryError::Mismatch { .. })) => {
@@ -64,15 +70,15 @@ impl Replay {
 
     async fn advance(
         sources: &Arc<Sources>,
-        replica: Box<Replica>,
+        replayer: Box<Replayer>,
         at: Index,
         end: Index,
     ) -> Result<Self, RecoveryError> {
-        let applied = replica.applied();
-        check_version(&sources.options, applied.index, replica.version())?;
+        let applied = replayer.applied();
+        check_version(&sources.options, applied.index, replayer.replica.version())?;
         let mut replay = Self {
             sources: Arc::clone(sources),
-            replica: Some(replica),
+            replayer: Some(replayer),
             applied,
             pending: Entries::default(),
             prefetch: Prefetch::start(sources, applied.index, end).await?,
@@ -102,8 +108,8 @@ impl Replay {
 
     /// Returns the state at [`Self::applied`] in O(1).
     pub(super) fn state(&mut self) -> Result<Tree, RecoveryError> {
-        let replica = self.replica.as_mut().ok_or(RecoveryError::Closed)?;
-        Ok(replica.tree().clone())
+        let replayer = self.replayer.as_mut().ok_or(RecoveryError::Closed)?;
+        Ok(replayer.replica.tree().clone())
     }
 
     /// Continues to a later end, after [`Self::next`] has returned `None`.
@@ -146,13 +152,13 @@ impl Replay {
         let count = all.min(most.min(SLICE_DIFFERENCES as u64) as usize);
         let entries = self.pending.slice(0..count);
         self.pending = self.pending.slice(count..all);
-        let mut replica = self.replica.take().ok_or(RecoveryError::Closed)?;
+        let mut replayer = self.replayer.take().ok_or(RecoveryError::Closed)?;
         let options = Arc::clone(&self.sources.options);
         let applying =
-            Task::blocking(move || (apply(&mut replica, &options, &entries, collect), replica));
-        let (commands, replica) = applying.join().await?;
-        self.applied = replica.applied();
-        self.replica = Some(replica);
+            Task::blocking(move || (apply(&mut replayer, &options, &entries, collect), replayer));
+        let (commands, replayer) = applying.join().await?;
+        self.applied = replayer.applied();
+        self.replayer = Some(replayer);
         commands
     }
 }
@@ -160,8 +166,8 @@ impl Replay {
 impl Drop for Replay {
     fn drop(&mut self) {
         // Freeing a state is O(state size), which is too long for an async task.
-        if let (Some(replica), Ok(runtime)) = (self.replica.take(), Handle::try_current()) {
-            drop(runtime.spawn_blocking(move || drop(replica)));
+        if let (Some(replayer), Ok(runtime)) = (self.replayer.take(), Handle::try_current()) {
+            drop(runtime.spawn_blocking(move || drop(replayer)));
         }
     }
 }
@@ -192,34 +198,30 @@ fn check_version(options: &Options, index: Index, version: u32) -> Result<(), Re
 }
 
 fn apply(
-    replica: &mut Replica,
+    replayer: &mut Replayer,
     options: &Options,
     entries: &Entries,
     collect: bool,
 ) -> Result<Vec<Command>, RecoveryError> {
-    let after = replica.applied().index;
+    let after = replayer.applied().index;
     let indexes = || (after.0 + 1..).map(Index);
-    let mut version = replica.version();
+    // A handler reads the state too, so a version that is too new fails even without a command.
+    let mut version = replayer.replica.version();
     for (index, entry) in indexes().zip(entries) {
         version = entry.body.version_after(version);
-        let is_retired = version < *options.machine.versions().start();
-        if is_retired && entry.body.is_command() {
-            return Err(RecoveryError::MachineVersion { index, version });
-        }
         check_version(options, index, version)?;
     }
-    replica.watch(collect);
-    replica.report_every_removal(true);
-    let term = entries.first().map(|entry| entry.term).unwrap_or_default();
-    let done = replica.execute(StateOp::Apply {
-        first: Cursor::new(term, after.next()),
-        entries: entries.clone(),
-        outcomes: collect,
-    });
-    let Some(StateDone::Applied { outcomes, .. }) = done else {
-        return Err(RecoveryError::MachinePanic { after });
-    };
-    let mut all_changes = replica.take_changes().into_iter().peekable();
+    replayer.replica.watch(collect);
+    replayer.replica.report_every_removal(true);
+    let outcomes = replayer
+        .apply(entries.clone(), collect)
+        .map_err(|error| match error {
+            ReplayError::Version { index, version } => {
+                RecoveryError::MachineVersion { index, version }
+            }
+            ReplayError::Panicked(_) => RecoveryError::MachinePanic { after },
+        })?;
+    let mut all_changes = replayer.replica.take_changes().into_iter().peekable();
     let mut commands = Vec::new();
     for ((index, entry), outcome) in indexes().zip(entries).zip(outcomes) {
         let (bytes, outcome) = match (&entry.body, outcome) {

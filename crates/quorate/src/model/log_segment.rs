@@ -1,6 +1,6 @@
 //! The applied part of a group's log, shared with a replay.
 
-use quorate_core::{Cursor, Entries, GroupView, Index, LogEntries, StateOp, wire::entry_size};
+use quorate_core::{Cursor, Entries, GroupView, Index, LogEntries, wire::entry_size};
 
 use crate::limits::{SLICE_BYTES, SLICE_DIFFERENCES};
 
@@ -27,8 +27,8 @@ impl Segment {
         self.end
     }
 
-    /// Returns the operation that applies the next slice after `applied`, if the segment has one.
-    pub(crate) fn slice_after(&self, applied: Index) -> Option<StateOp> {
+    /// Returns the next slice after `applied`, if the segment has one.
+    pub(crate) fn slice_after(&self, applied: Index) -> Option<Entries> {
         let offset = usize::try_from(applied.0.checked_sub(self.base.0)?).ok()?;
         let left = usize::try_from(self.end.index.0.checked_sub(applied.0)?).ok()?;
         let mut bytes = 0;
@@ -43,10 +43,6 @@ impl Segment {
             })
             .cloned()
             .collect();
-        Some(StateOp::Apply {
-            first: Cursor::new(entries.first()?.term, applied.next()),
-            entries,
-            outcomes: false,
-        })
+        (!entries.is_empty()).then_some(entries)
     }
 }

@@ -23,11 +23,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorate_core::{Digest, GenesisId, GroupId, Index, StateDone};
+use quorate_core::{Digest, GenesisId, GroupId, Index};
 use quorate_net::with_causes;
-use quorate_state::{
-    Change, Fork, Machine, Replica, collections::concerns, replica::salt, tree::Rebuild,
-};
+use quorate_state::{Change, Fork, Machine, collections::concerns, replica::salt, tree::Rebuild};
 use quorate_vault::{CheckpointId, ListedCheckpoint, Vault};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
@@ -46,6 +44,7 @@ use crate::{
     model::{
         changes::{ChangesError, Replayed},
         log_segment::Segment,
+        replay::Replayer,
     },
 };
 
@@ -73,7 +72,7 @@ pub(super) struct Replay {
 }
 
 struct Work {
-    replica: Replica,
+    replayer: Replayer,
     log: Segment,
 }
 
@@ -164,23 +163,26 @@ impl Replay {
             drop(spawn_blocking(move || drop(old)).await);
         }
         let genesis = self.after.genesis;
-        let mut replica = Replica::new(Arc::clone(&self.context.machine));
-        replica.watch(true);
-        let Some(checkpoint) = checkpoint else {
-            replica.begin_from(genesis, None, Index(0));
-            return self.work = Some(Box::new(Work { replica, log }));
-        };
-        let vault = self.context.vaults.join(genesis.to_string());
-        match load(&mut replica, &vault, genesis, &checkpoint).await {
-            Ok(()) => self.work = Some(Box::new(Work { replica, log })),
-            Err(error) => {
-                tracing::warn!(
-                    target: "quorate::disk", %checkpoint, error = with_causes(&*error),
-                    "a watch cannot resume from this checkpoint"
-                );
-                self.unusable = Some(checkpoint.id);
+        let machine = Arc::clone(&self.context.machine);
+        let replayer = match &checkpoint {
+            None => Replayer::new(machine, genesis, None),
+            Some(checkpoint) => {
+                let vault = self.context.vaults.join(genesis.to_string());
+                let loaded = load(machine, &vault, genesis, checkpoint).await;
+                let warn = |error: Box<dyn std::error::Error + Send + Sync>| {
+                    tracing::warn!(
+                        target: "quorate::disk", %checkpoint, error = with_causes(&*error),
+                        "a watch cannot resume from this checkpoint"
+                    );
+                    self.unusable = Some(checkpoint.id);
+                };
+                loaded.map_err(warn).ok()
             }
-        }
+        };
+        self.work = replayer.map(|mut replayer| {
+            replayer.replica.watch(true);
+            Box::new(Work { replayer, log })
+        });
     }
 
     /// Sends the segment's changes, until the segment ends or the replay loses its slot.
@@ -191,7 +193,7 @@ impl Replay {
             let Ok((changes, work)) = applying.await else {
                 return ControlFlow::Break(None);
             };
-            let (applied, end) = (work.replica.applied(), work.log.end());
+            let (applied, end) = (work.replayer.applied(), work.log.end());
             self.work = Some(work);
             let Some(changes) = changes else {
                 tracing::warn!(
@@ -241,29 +243,27 @@ impl Replay {
 
 impl Work {
     fn is_done(&self) -> bool {
-        self.replica.applied().index >= self.log.end().index
+        self.replayer.applied().index >= self.log.end().index
     }
 
     /// Applies one slice and returns its changes under `prefix` that come after `after`. Returns
-    /// `None` if the log lacks the next entry or the machine panics.
+    /// `None` if the log lacks the next entry or the machine cannot apply it.
     fn apply_slice(&mut self, prefix: &[u8], after: Index) -> Option<Vec<Change>> {
-        let op = self.log.slice_after(self.replica.applied().index)?;
-        let StateDone::Applied { .. } = self.replica.execute(op)? else {
-            return None;
-        };
-        let mut changes = self.replica.take_changes();
+        let entries = self.log.slice_after(self.replayer.applied().index)?;
+        self.replayer.apply(entries, false).ok()?;
+        let mut changes = self.replayer.replica.take_changes();
         changes.retain(|change| change.cursor.index > after && concerns(change, prefix));
         Some(changes)
     }
 }
 
-/// Loads a checkpoint into `replica`, and verifies it against its digest.
+/// Loads a checkpoint, and verifies it against its digest.
 pub(crate) async fn load(
-    replica: &mut Replica,
+    machine: Arc<dyn Machine>,
     vault: &Path,
     genesis: GenesisId,
     checkpoint: &ListedCheckpoint,
-) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+) -> Result<Replayer, Box<dyn std::error::Error + Send + Sync>> {
     let vault = Vault::local(vault)?;
     let mut parts = vault.parts(checkpoint).await?;
     let mut rebuild = Rebuild::new(salt(genesis));
@@ -272,11 +272,8 @@ pub(crate) async fn load(
     }
     let (anchor, digest) = (checkpoint.about.cursor, Digest(checkpoint.about.digest));
     let tree = spawn_blocking(move || rebuild.finish(digest)).await??;
-    replica.begin_from(genesis, Some(Fork { anchor, tree }), Index(0));
-    if replica.applied() != anchor {
-        return Err("the checkpoint does not hold a group's state".into());
-    }
-    Ok(())
+    let replayer = Replayer::new(machine, genesis, Some(Fork { anchor, tree }));
+    Ok(replayer.ok_or("the checkpoint does not hold a group's state")?)
 }
 
 impl std::fmt::Debug for ReplayContext {
