@@ -1,17 +1,16 @@
-//! The driver: one task per network that owns the peer's state machine and all it acts on.
+//! The driver: one task per network, which owns the core and executes its effects.
 //!
-//! It takes no decision. What happens (requests from handles, the transport's events, sightings of
-//! peers, timers, finished work) becomes inputs of [`Peer::step`]; what the peer wants done is
-//! carried out in the order in which it was asked for. One task, because every input of a peer
-//! goes through one state machine anyway: locks around it would only add waiting.
+//! The driver decides nothing. Requests from handles, transport events, discovered peers, timers
+//! and finished work become inputs of the [`Peer`], and its effects are executed in order. One task
+//! is enough, because all inputs pass through one `Peer` anyway, and locks would only add waiting.
 //!
-//! A turn takes what has gathered, steps the peer through it, settles once, and then follows up on
-//! work that is done at once (the memory log, states of groups) until nothing is left or the turn
-//! has had its share. So a busy peer batches and an idle one answers at once. Slices of long work
-//! (hashing a snapshot, freeing one) get one per turn.
+//! A turn takes the queued inputs and settles once. It then follows up on work that completes at
+//! once, such as the in-memory log and state operations, until none is left or its time is used up.
+//! A busy peer therefore batches, and an idle one answers at once. Long work, such as hashing or
+//! freeing a snapshot, gets one slice per turn.
 //!
-//! Invariant: a reply that says "fresh enough" is turned into the read itself before the next
-//! step, while the state is what the reply speaks of.
+//! Invariant: a read is answered as soon as the core confirms its freshness, before the next input
+//! can change the state.
 
 pub(crate) mod checkpoint;
 mod discovery;
@@ -30,34 +29,26 @@ mod turn;
 mod waiters;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeSet, VecDeque},
     future::poll_fn,
     pin::Pin,
     sync::Arc,
 };
 
-use quorate_core::{
-    DiskOp, Effects, Event, GenesisId, GroupId, Input, Now, Peer, PeerId, Reply, Time,
-};
-use quorate_net::{Address, AnyTransport, rendezvous::DiscoveryEvent};
+use quorate_core::{DiskOp, Effects, Event, GroupId, Input, Now, Peer, PeerId, Reply, Time};
+use quorate_net::AnyTransport;
 use quorate_store::DiskCompletion;
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc, oneshot},
     time::{Instant, Sleep},
 };
 
-use self::{
-    checkpoint::task::GroupOutcome,
-    discovery::{addresses::Addresses, next_discovery_event, peer_exchange::PeerExchange},
-    group::host::Host,
-    hosts::Hosts,
-};
+use self::{checkpoint::task::GroupOutcome, discovery::Discovery, group::host::Host, hosts::Hosts};
 use crate::{
     base::{
         broadcast::{Broadcast, Limit},
         clock::Clock,
     },
-    data_dir::AddressBook,
     limits::{CHECKPOINT_RESULTS, LONG_TURN, SUBSCRIBER_EVENTS},
     mailbox::{
         call::CallError,
@@ -65,17 +56,17 @@ use crate::{
         shared::Shared,
     },
     model::{
-        peers::{PeerStatus, PeerTable},
+        peers::PeerStatus,
         query::{Answer, Query},
     },
 };
-pub(crate) use discovery::{Discovery, sources::Sources, tasks::resolve_all};
+pub(crate) use discovery::{DiscoveryParts, LocalDiscovery, sources::Sources, tasks::resolve_all};
 use link_reports::LinkReports;
 use log::Log;
 use silence::Silence;
 use waiters::Waiters;
 
-/// One peer at work.
+/// The core of one peer, with the I/O that it acts on.
 #[derive(Debug)]
 pub(crate) struct Driver {
     shared: Arc<Shared>,
@@ -83,19 +74,11 @@ pub(crate) struct Driver {
     log: Log,
     transport: AnyTransport,
     events: quorate_net::Events,
-    discovery: Option<Discovery>,
-    /// Where peers can be dialed, as far as that is known.
-    addresses: Addresses,
-    sources: Sources,
-    peer_exchange: PeerExchange,
-    /// How the links to them stand, for people.
-    peer_table: PeerTable,
+    discovery: Discovery,
     /// The peer table as the status of every group has it.
     shown_peers: Arc<[PeerStatus]>,
     hosts: Hosts,
-    /// The histories in the data directory that the peers of this machine are reminded of.
-    reminded: BTreeMap<GroupId, GenesisId>,
-    /// The group whose state was worked on when the last turn's share was used up.
+    /// The group that was running when the last turn's time ran out.
     served_last: GroupId,
     /// The results of checkpoint tasks and blocking jobs.
     outcomes: (mpsc::Sender<GroupOutcome>, mpsc::Receiver<GroupOutcome>),
@@ -103,54 +86,52 @@ pub(crate) struct Driver {
     log_fetches: log_fetch::LogFetches,
     /// Subscribers to the events of all groups.
     feed: Broadcast<Event, ()>,
-    /// Work that is done, in order; inputs of the next round.
+    /// The inputs of the next round, in order.
     done: VecDeque<Input>,
     /// How many requests were answered since the driver last waited.
     answered: usize,
-    /// What woke the driver and was taken from its queue by it.
+    /// The transport event that woke the driver.
     first: Option<quorate_net::Event>,
-    discovered: Option<DiscoveryEvent>,
-    /// Ends when the driver may go on, if it is to do nothing now.
+    /// Present while a test has paused the driver.
     pause: Option<oneshot::Receiver<()>>,
-    /// Whether the peer has ended by itself: its endpoint has closed, or its incarnation is over.
-    /// The next one is that of the network that the application opens next, in the same data
-    /// directory or in memory.
+    /// Whether the endpoint has closed or the incarnation has ended. The application must then
+    /// build a new network.
     over: bool,
-    /// When the present round of the turn began.
+    /// The start of the current round.
     now: Now,
     link_reports: LinkReports,
     silence: Silence,
     expiry: expiry::ExpiryTimers,
-    // GroupOutcome to keep their memory.
+    // These buffers are fields so that their allocations are reused.
     effects: Effects,
     disk: Vec<DiskOp>,
     written: Vec<DiskCompletion>,
     batch: Vec<Request>,
 }
 
-/// Who waits for a reply of the peer.
+/// The recipient of one of the core's replies.
 #[derive(Debug)]
 enum Waiter {
     Write {
         group: GroupId,
-        /// When it came in.
+        /// The arrival of the write.
         since: Time,
         reply: oneshot::Sender<Result<Reply, CallError>>,
     },
     /// A write beyond this limit, which is refused unless it proves to be a retry.
     OverQuota(u64, Box<WriteRequest>),
-    /// Somebody who is told the reply as it is.
+    /// A caller that gets the reply unchanged.
     Told(oneshot::Sender<Reply>),
     Member(members::MemberWaiter),
     /// An expiry timer, which learns the result from the state instead.
     Tick,
     Submit {
-        /// Given back with the waiter.
+        /// Dropping the permit makes room for another submitted command.
         _room: OwnedSemaphorePermit,
-        /// Who waits until the command is taken; nobody after that.
+        /// Present until the core has accepted the command.
         taken: Option<oneshot::Sender<Result<Result<(), Reply>, CallError>>>,
     },
-    /// Whoever closes the network, until all groups have been left; told by its end.
+    /// A closing network, which waits until all clones of the sender are dropped.
     Leaving {
         _done: Arc<oneshot::Sender<()>>,
     },
@@ -161,46 +142,33 @@ enum Waiter {
     },
 }
 
-/// What a driver is made of.
+/// The components of a new driver.
 pub(crate) struct Parts {
     pub(crate) shared: Arc<Shared>,
     pub(crate) peer: Peer,
     pub(crate) log: Log,
     pub(crate) transport: AnyTransport,
     pub(crate) events: quorate_net::Events,
-    pub(crate) discovery: Option<Discovery>,
-    pub(crate) sources: Sources,
-    /// Peers that the application has named.
-    pub(crate) known: Vec<(PeerId, Vec<Address>)>,
-    /// Where peers of other machines were when they last said so.
-    pub(crate) book: AddressBook,
+    pub(crate) discovery: DiscoveryParts,
 }
 
 impl Driver {
-    /// Puts a driver together; it does nothing before [`Self::run`].
+    /// Creates a driver, which does nothing before [`Self::run`].
     pub(crate) fn new(parts: Parts) -> Self {
         let now = parts.shared.clock.now();
-        let addresses = Addresses::new(parts.shared.peer, parts.known, parts.book.contacts());
-        let mut peer_table = PeerTable::default();
-        for peer in addresses.peers() {
-            peer_table.found(peer, Clock::date(now));
-        }
+        let mut discovery =
+            Discovery::new(parts.transport.clone(), parts.discovery, Clock::date(now));
         Self {
-            peer_table,
             now,
-            done: addresses.peers().map(Input::Found).collect(),
+            done: discovery.take_inputs().collect(),
             shared: parts.shared,
             peer: parts.peer,
             log: parts.log,
             transport: parts.transport,
             events: parts.events,
-            discovery: parts.discovery,
-            peer_exchange: PeerExchange::new(parts.book),
-            sources: parts.sources,
-            addresses,
+            discovery,
             shown_peers: Arc::default(),
             hosts: Hosts::default(),
-            reminded: BTreeMap::new(),
             served_last: GroupId([0; 16]),
             outcomes: mpsc::channel(CHECKPOINT_RESULTS),
             waiters: Waiters::default(),
@@ -211,7 +179,6 @@ impl Driver {
             }),
             answered: 0,
             first: None,
-            discovered: None,
             pause: None,
             over: false,
             link_reports: LinkReports::default(),
@@ -224,12 +191,11 @@ impl Driver {
         }
     }
 
-    /// Works until a handle asks it to stop, or the peer's incarnation or endpoint ends, or for
-    /// ever.
+    /// Runs until a handle asks it to stop, or the peer's incarnation or endpoint ends.
     ///
-    /// Dropping it is what a crash of the process would be to the other peers.
+    /// To the other peers, dropping the future looks like a crash.
     pub(crate) async fn run(mut self) {
-        let mut alarm = Alarm::new();
+        let mut timer = Timer::new();
         discovery::watch_endpoint(&self.transport, &self.shared);
         let stopped = loop {
             let began = Instant::now();
@@ -242,12 +208,12 @@ impl Driver {
                 break Some(done);
             }
             if self.over {
-                // That it is must be durable before anybody can know.
+                // The end of the incarnation must be durable before a handle learns of it.
                 self.log.close(self.shared.clock.time()).await;
                 break None;
             }
             if let Some(until) = self.pause.take() {
-                // Fails when the other end is dropped, which is what it waits for.
+                // The test resumes the driver by dropping the sender.
                 until.await.unwrap_or_default();
             }
             // Other tasks of this thread have waited as long as the turn took.
@@ -255,23 +221,22 @@ impl Driver {
                 tokio::task::yield_now().await;
             }
             if self.is_idle() && !self.log.has_new_free_space() {
-                self.wait(&mut alarm).await;
-                self.let_clients_speak().await;
+                self.wait(&mut timer).await;
+                self.yield_to_clients().await;
             }
         };
         self.stop().await;
         if let Some(stopped) = stopped {
-            // The caller may have gone; then nobody waits for the end.
+            // The caller may have stopped waiting.
             stopped.send(()).unwrap_or_default();
         }
     }
 
     /// Waits until there is something to do.
-    async fn wait(&mut self, alarm: &mut Alarm) {
+    async fn wait(&mut self, timer: &mut Timer) {
         let due = self.peer.deadline().into_iter().chain(self.log.deadline());
         let due = due.chain(self.expiry.deadline());
-        alarm.set(due.chain(self.link_reports.deadline()).min(), &self.shared);
-        let discovery = self.discovery.as_mut();
+        timer.set(due.chain(self.link_reports.deadline()).min(), &self.shared);
         tokio::select! {
             () = poll_fn(|cx| self.shared.mailbox.poll_ready(cx)) => {}
             event = self.events.recv() => self.first = event,
@@ -279,39 +244,37 @@ impl Driver {
             Some(outcome) = self.outcomes.1.recv() => {
                 take_outcome(&mut self.hosts, &mut self.done, outcome);
             }
-            event = next_discovery_event(discovery) => self.discovered = Some(event),
-            () = self.sources.ready() => {}
-            () = alarm.ring() => {}
+            () = self.discovery.ready() => {}
+            () = timer.wait() => {}
         }
     }
 
-    /// Lets the clients that were just answered come back with what they want next, once.
+    /// Yields once, so that the clients that were just answered can queue their next requests.
     ///
-    /// The first of them wakes the driver, and tokio runs what was woken last first: without this a
-    /// turn would be taken for one request while the others, ready to run, wait behind it.
-    async fn let_clients_speak(&mut self) {
+    /// The first client wakes the driver, and tokio runs the task that was woken last. Without the
+    /// yield, a turn would take one request while the other clients are ready to run.
+    async fn yield_to_clients(&mut self) {
         let answered = std::mem::take(&mut self.answered);
         if self.shared.mailbox.waiting().0 < answered {
             tokio::task::yield_now().await;
         }
     }
 
-    /// Says goodbye to all: handles get their answers, peers a close with a reason.
+    /// Ends all requests, closes the links with a reason, and flushes the log.
     async fn stop(&mut self) {
         self.shared.mailbox.close();
         let hosts = std::mem::take(&mut self.hosts).into_values();
         let checkpoint_tasks: Vec<_> = hosts.filter_map(Host::close).collect();
-        // Whoever waits for a reply learns from its dropped sender that there will be none.
+        // A dropped sender tells its caller that no reply will come.
         self.waiters = Waiters::default();
-        self.discovery = None;
-        self.sources.stop().await;
+        self.discovery.stop().await;
         self.transport.shutdown().await;
         self.outcomes.1.close();
         for checkpoint_task in checkpoint_tasks {
-            // One that failed has ended, too.
+            // A task that has panicked has ended too.
             checkpoint_task.await.unwrap_or_default();
         }
-        std::mem::take(&mut self.peer_exchange).close().await;
+        self.discovery.close().await;
         self.log.close(self.shared.clock.time()).await;
     }
 }
@@ -326,6 +289,16 @@ impl Drop for Driver {
     }
 }
 
+/// Returns the other members of all open groups.
+fn other_members(peer: &Peer, hosts: &Hosts) -> BTreeSet<PeerId> {
+    let mut others = BTreeSet::new();
+    for view in hosts.keys().filter_map(|group| peer.view(*group)) {
+        let members = view.configuration.members().into_iter().map(|it| it.peer);
+        others.extend(members.filter(|peer| *peer != view.me.peer));
+    }
+    others
+}
+
 /// Passes the result of background work to its group, and queues the reply for the core.
 fn take_outcome(hosts: &mut Hosts, done: &mut VecDeque<Input>, (group, outcome): GroupOutcome) {
     let answer = hosts
@@ -334,13 +307,13 @@ fn take_outcome(hosts: &mut Hosts, done: &mut VecDeque<Input>, (group, outcome):
     done.extend(answer.map(|done| Input::State { group, done }));
 }
 
-/// The timer of the peer's deadline; set anew only when the deadline moves.
-struct Alarm {
+/// The timer for the next deadline. It is reset only when the deadline changes.
+struct Timer {
     at: Option<Time>,
     sleep: Pin<Box<Sleep>>,
 }
 
-impl Alarm {
+impl Timer {
     fn new() -> Self {
         Self {
             at: None,
@@ -361,7 +334,7 @@ impl Alarm {
         }
     }
 
-    async fn ring(&mut self) {
+    async fn wait(&mut self) {
         match self.at {
             Some(_) => self.sleep.as_mut().await,
             None => std::future::pending().await,

@@ -1,7 +1,8 @@
 //! Peer discovery: the sources that fill the address book, and the core's inputs that follow.
 //!
 //! The core knows only that a peer can be dialed ([`Input::Found`]) or no longer can
-//! ([`Input::Lost`]). Both are queued, so they keep their order whichever source causes them.
+//! ([`Input::Lost`]). [`Discovery`] takes events and the time, and queues those inputs for the
+//! driver, so they keep their order whichever source causes them. It sees nothing of the core.
 //!
 //! No source is trusted: every peer must prove a group's key.
 
@@ -14,41 +15,172 @@ pub(crate) mod sources;
 mod status;
 pub(crate) mod tasks;
 
-use std::sync::Arc;
+#[cfg(test)]
+mod tests;
 
-use quorate_core::{Input, LinkId, PeerId};
+use std::{collections::BTreeMap, future::pending, path::PathBuf, sync::Arc};
+
+use chrono::{DateTime, Utc};
+use quorate_core::{Event, GenesisId, GroupId, Input, LinkId, PeerId};
 use quorate_net::{
     Address, AnyTransport, Transport,
     rendezvous::{DiscoveryEvent, DiscoveryEvents, PeerRecord, Registration, Rendezvous},
 };
 
-use self::peer_exchange::PeerAddrs;
-use super::Driver;
+use self::{
+    addresses::Addresses,
+    peer_exchange::{PeerAddrs, PeerExchange},
+    sources::Sources,
+};
 use crate::{
-    base::clock::Clock,
+    data_dir::AddressBook,
     mailbox::{discovery::DiscoveryRequest, request::Request, shared::Shared},
-    model::discovery::Source,
+    model::{discovery::Source, peers::PeerTable},
 };
 
 /// The sources that peer exchange fills. Nothing reports that their peers are gone, so they expire
 /// after failed dials.
 const EXCHANGED: [Source; 3] = [Source::Announced, Source::Exchange, Source::Stored];
 
-/// How a peer finds others, and is found.
+/// The discovery of peers on this machine, or in this process.
 #[derive(Debug)]
-pub(crate) struct Discovery {
-    pub(crate) discovery_events: DiscoveryEvents,
+pub(crate) struct LocalDiscovery {
+    pub(crate) events: DiscoveryEvents,
     /// The rendezvous directory, with this peer's registration and record in it. `None` on an
     /// in-process network.
     pub(crate) place: Option<(Rendezvous, Registration, PeerRecord)>,
 }
 
-impl Driver {
-    /// Tells the others of this machine where this peer is, if that has changed: links end when a
-    /// machine goes to another network, and who dials needs the new address.
-    pub(super) fn refresh_record(&mut self) {
-        let discovery = self.discovery.as_mut();
-        let Some((_, registration, record)) = discovery.and_then(|it| it.place.as_mut()) else {
+/// What discovery starts with.
+pub(crate) struct DiscoveryParts {
+    pub(crate) local: Option<LocalDiscovery>,
+    pub(crate) sources: Sources,
+    /// The peers that the application has given.
+    pub(crate) known: Vec<(PeerId, Vec<Address>)>,
+    /// The stored addresses of peers on other machines.
+    pub(crate) book: AddressBook,
+    pub(crate) data_dir: Option<PathBuf>,
+}
+
+/// The addresses of other peers, their sources, and the state of the links to them.
+#[derive(Debug)]
+pub(super) struct Discovery {
+    transport: AnyTransport,
+    local: Option<LocalDiscovery>,
+    /// The local event that ended [`Self::ready`].
+    discovered: Option<DiscoveryEvent>,
+    pub(super) addresses: Addresses,
+    pub(super) sources: Sources,
+    peer_exchange: PeerExchange,
+    pub(super) peer_table: PeerTable,
+    data_dir: Option<PathBuf>,
+    /// The histories in the data directory that have a bootstrap guard.
+    guarded: BTreeMap<GroupId, GenesisId>,
+    /// The time of the current turn.
+    date: DateTime<Utc>,
+    /// The core's inputs that the driver has not taken yet.
+    inputs: Vec<Input>,
+}
+
+impl Discovery {
+    pub(super) fn new(transport: AnyTransport, parts: DiscoveryParts, date: DateTime<Utc>) -> Self {
+        let addresses = Addresses::new(transport.peer(), parts.known, parts.book.contacts());
+        let mut peer_table = PeerTable::default();
+        for peer in addresses.peers() {
+            peer_table.found(peer, date);
+        }
+        Self {
+            transport,
+            local: parts.local,
+            discovered: None,
+            inputs: addresses.peers().map(Input::Found).collect(),
+            addresses,
+            sources: parts.sources,
+            peer_exchange: PeerExchange::new(parts.book),
+            peer_table,
+            data_dir: parts.data_dir,
+            guarded: BTreeMap::new(),
+            date,
+        }
+    }
+
+    pub(super) fn set_date(&mut self, date: DateTime<Utc>) {
+        self.date = date;
+    }
+
+    /// Returns the core's inputs since the last call, in order.
+    pub(super) fn take_inputs(&mut self) -> impl Iterator<Item = Input> {
+        self.inputs.drain(..)
+    }
+
+    /// Waits until [`Self::take_updates`] has work. Cancel-safe.
+    pub(super) async fn ready(&mut self) {
+        let local = async {
+            if let Some(local) = &mut self.local
+                && let Some(event) = local.events.recv().await
+            {
+                return event;
+            }
+            pending().await
+        };
+        tokio::select! {
+            event = local => self.discovered = Some(event),
+            () = self.sources.ready() => {}
+        }
+    }
+
+    /// Withdraws this peer's record and stops the sources, which hold the endpoint.
+    pub(super) async fn stop(&mut self) {
+        self.local = None;
+        self.sources.stop().await;
+    }
+
+    /// Writes the address book for the last time.
+    pub(super) async fn close(&mut self) {
+        std::mem::take(&mut self.peer_exchange).close().await;
+    }
+
+    pub(super) fn rendezvous(&self) -> Option<&Rendezvous> {
+        Some(&self.local.as_ref()?.place.as_ref()?.0)
+    }
+
+    /// Takes an event of the core. Returns false for a refusal that repeats the last one.
+    pub(super) fn on_event(&mut self, event: &Event) -> bool {
+        self.sources.observe(event);
+        match *event {
+            Event::PeerUp { peer } => self.peer_table.up(peer, self.date),
+            Event::PeerDown { peer, code } => self.peer_table.down(peer, code, self.date),
+            Event::PeerRefused { peer, code } => {
+                return self.peer_table.refused(peer, code, self.date);
+            }
+            _ => {}
+        }
+        true
+    }
+
+    pub(super) fn on_link_up(&mut self, link: LinkId, peer: PeerId) {
+        self.peer_exchange.up(link, peer);
+    }
+
+    /// Sends the known addresses over a link whose peer has proven a group's key.
+    pub(super) fn on_authenticated(&mut self, link: LinkId) {
+        let me = (self.transport.peer(), self.transport.addresses());
+        let peers = self.peer_exchange.proven(link, me);
+        self.transport.introduce(link, &peers);
+    }
+
+    pub(super) fn on_link_down(&mut self, link: LinkId) {
+        if let Some(peer) = self.peer_exchange.down(link) {
+            self.remove_addresses(peer, &[Source::Rendezvous]);
+        }
+        self.refresh_record();
+    }
+
+    /// Publishes this peer's addresses on this machine if they have changed, as they do when the
+    /// machine moves to another network.
+    fn refresh_record(&mut self) {
+        let Some((_, registration, record)) = self.local.as_mut().and_then(|it| it.place.as_mut())
+        else {
             return;
         };
         let addresses = self.transport.addresses();
@@ -68,32 +200,27 @@ impl Driver {
     }
 
     /// Counts a failed dial, and drops exchanged addresses that have failed too often.
-    pub(super) fn dial_failed(&mut self, peer: PeerId) {
+    pub(super) fn on_dial_failed(&mut self, peer: PeerId, is_member: bool) {
         if self.addresses.get(peer, Source::Static).is_some() {
             self.sources.unreachable.insert(peer);
         }
-        let is_member = self.other_members().contains(&peer);
         if self.peer_exchange.failed(peer, is_member) {
             self.remove_addresses(peer, &EXCHANGED);
         }
-    }
-
-    /// Drops the addresses of a peer that is gone from the rendezvous directory.
-    pub(super) fn left_rendezvous(&mut self, peer: PeerId) {
-        self.remove_addresses(peer, &[Source::Rendezvous]);
+        self.refresh_record();
     }
 
     /// Replaces the addresses that `source` gives for `peer`.
     fn set_addresses(&mut self, peer: PeerId, source: Source, addresses: Vec<Address>) {
         let is_new = self.addresses.get(peer, source) != Some(&addresses);
-        if is_new && peer != self.shared.peer && self.addresses.set(peer, source, addresses) {
+        if is_new && peer != self.transport.peer() && self.addresses.set(peer, source, addresses) {
             self.found(peer);
         }
     }
 
     /// Adds to the addresses that `source` gives for `peer`. Returns false if the book is full.
     fn add_addresses(&mut self, peer: PeerId, source: Source, addresses: Vec<Address>) -> bool {
-        if peer == self.shared.peer {
+        if peer == self.transport.peer() {
             return true;
         }
         let has_room = self.addresses.add(peer, source, addresses);
@@ -105,23 +232,23 @@ impl Driver {
 
     fn found(&mut self, peer: PeerId) {
         self.sources.is_stale = true;
-        self.peer_table.found(peer, Clock::date(self.now));
-        self.done.push_back(Input::Found(peer));
+        self.peer_table.found(peer, self.date);
+        self.inputs.push(Input::Found(peer));
         self.update_seed(peer);
     }
 
     fn remove_addresses(&mut self, peer: PeerId, sources: &[Source]) {
         self.sources.is_stale = true;
         if self.addresses.remove(peer, sources) {
-            self.peer_table.lost(peer, Clock::date(self.now));
-            self.done.push_back(Input::Lost(peer));
+            self.peer_table.lost(peer, self.date);
+            self.inputs.push(Input::Lost(peer));
         }
         self.update_seed(peer);
     }
 
     /// Stores the addresses that a linked peer sent, and forwards that peer's own.
     pub(super) fn on_introduction(&mut self, link: LinkId, peers: Vec<PeerAddrs>) {
-        let news = self.peer_exchange.hear(link, self.shared.peer, peers);
+        let news = self.peer_exchange.hear(link, self.transport.peer(), peers);
         if let Some((peer, links)) = news.pass_on {
             let list = [peer];
             for link in links {
@@ -139,7 +266,8 @@ impl Driver {
         }
     }
 
-    pub(super) fn take_discovery_events(&mut self) {
+    /// Applies what the sources have reported, and saves the address book if it has changed.
+    pub(super) fn take_updates(&mut self) {
         match self.discovered.take() {
             Some(DiscoveryEvent::Found(found)) if found.card.is_mesh_only() => {
                 self.set_mesh_only(found.peer, Some(found.card.addresses));
@@ -154,18 +282,19 @@ impl Driver {
             Some(DiscoveryEvent::Lost(peer)) => {
                 self.set_mesh_only(peer, None);
                 if self.peer_exchange.lost(peer) {
-                    self.left_rendezvous(peer);
+                    self.remove_addresses(peer, &[Source::Rendezvous]);
                 }
             }
             None => {}
         }
         self.take_source_updates();
+        self.peer_exchange.keep();
     }
 
-    pub(super) fn take_discovery_request(&mut self, request: DiscoveryRequest) {
+    pub(super) fn take_request(&mut self, request: DiscoveryRequest) {
         // A caller that has dropped its receiver no longer wants the answer.
         match request {
-            DiscoveryRequest::Status(reply) => drop(reply.send(self.discovery_status())),
+            DiscoveryRequest::Status(reply) => drop(reply.send(self.status())),
             DiscoveryRequest::AddPeer(peer, addresses, reply) => {
                 let added = self.add_addresses(peer, Source::Static, addresses);
                 reply.send(added).unwrap_or_default();
@@ -180,10 +309,8 @@ impl Driver {
     }
 }
 
-/// Begins to wait for the end of the endpoint, if there is one, and tells the driver of it.
-///
-/// Without this a peer would stand still for good: nobody can reach it, and none of its dials comes
-/// through.
+/// Tells the driver when the endpoint closes. The peer would otherwise be stalled for ever, because
+/// it can neither dial nor be reached.
 pub(super) fn watch_endpoint(transport: &AnyTransport, shared: &Arc<Shared>) {
     let Some(closed) = transport.transport().map(Transport::closed) else {
         return;
@@ -192,20 +319,10 @@ pub(super) fn watch_endpoint(transport: &AnyTransport, shared: &Arc<Shared>) {
     tokio::spawn(async move {
         tokio::select! {
             biased;
-            // It is never given a permit: it ends by being closed. What closes then was to.
+            // The semaphore has no permits, and closes when the driver ends.
             _ = shared.finished.acquire() => {}
-            // A driver that is stopping does not want to know.
+            // The mailbox of a stopping driver is closed.
             why = closed => drop(shared.mailbox.enter(Request::EndpointClosed { why })),
         }
     });
-}
-
-/// Waits until a peer is seen, or is not any more.
-pub(super) async fn next_discovery_event(discovery: Option<&mut Discovery>) -> DiscoveryEvent {
-    if let Some(discovery) = discovery
-        && let Some(discovery_event) = discovery.discovery_events.recv().await
-    {
-        return discovery_event;
-    }
-    std::future::pending().await
 }

@@ -5,7 +5,7 @@
 use quorate_core::{Input, Now, wire::LogFetch};
 
 use crate::{
-    driver::{Driver, discovery::addresses::Addresses, trace},
+    driver::{Driver, discovery::addresses::Addresses, other_members, trace},
     limits::TURN_EVENTS,
 };
 
@@ -25,27 +25,28 @@ impl Driver {
 
     fn take_event(&mut self, now: Now, event: quorate_net::Event) {
         match &event {
-            quorate_net::Event::LinkUp { link, peer, .. } => self.peer_exchange.up(*link, *peer),
+            quorate_net::Event::LinkUp { link, peer, .. } => {
+                self.discovery.on_link_up(*link, *peer)
+            }
             quorate_net::Event::LinkDown { link, .. } => {
                 self.log_fetches.link_down(*link);
-                if let Some(peer) = self.peer_exchange.down(*link) {
-                    self.left_rendezvous(peer);
-                }
-                self.refresh_record();
+                self.discovery.on_link_down(*link);
             }
             quorate_net::Event::DialFailed { peer, error } => {
                 trace::dial_failed(*peer, error);
-                self.dial_failed(*peer);
-                self.refresh_record();
+                let is_member = other_members(&self.peer, &self.hosts).contains(peer);
+                self.discovery.on_dial_failed(*peer, is_member);
             }
             _ => {}
         }
         match event {
-            quorate_net::Event::Introduced { link, peers } => self.on_introduction(link, peers),
+            quorate_net::Event::Introduced { link, peers } => {
+                self.discovery.on_introduction(link, peers)
+            }
             quorate_net::Event::Frame { link, lane, bytes } if LogFetch::is_frame(lane, &bytes) => {
                 self.on_log_frame(now.time, link, &bytes);
             }
-            event => self.step(now, input_of(event, &self.addresses)),
+            event => self.step(now, input_of(event, &self.discovery.addresses)),
         }
     }
 }

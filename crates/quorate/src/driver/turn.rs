@@ -1,4 +1,4 @@
-//! One turn of the driver: inputs in, effects out, until nothing follows.
+//! One turn of the driver: it passes inputs to the core and executes the effects, in rounds.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -17,7 +17,7 @@ use super::{
     checkpoint::task::{CheckpointOptions, CheckpointTask},
     discovery::bootstrap_lock,
     group::{change_log::Pending, host::Host, jobs::BlockingJobs},
-    take_outcome, trace,
+    other_members, take_outcome, trace,
 };
 use crate::{
     base::{clock::Clock, name::IdempotencyKey},
@@ -33,15 +33,15 @@ use crate::{
 };
 
 impl Driver {
-    /// Does what there is to do now; returns who waits for the end if it is to stop.
+    /// Runs one turn. Returns the reply channel of a request to stop, if one has arrived.
     pub(super) fn turn(&mut self) -> Option<oneshot::Sender<()>> {
         let now = self.shared.clock.now();
         self.now = now;
+        self.discovery.set_date(Clock::date(now));
         self.shared.meters.driver.turns.inc();
         let stop = self.take_requests(now);
         self.take_events(now);
-        self.take_discovery_events();
-        self.peer_exchange.keep();
+        self.discovery.take_updates();
         while let Ok(outcome) = self.outcomes.1.try_recv() {
             take_outcome(&mut self.hosts, &mut self.done, outcome);
         }
@@ -60,24 +60,27 @@ impl Driver {
         if self.propose_ticks() {
             self.settle(self.now);
         }
-        self.review_members();
+        self.discovery
+            .review_members(|| other_members(&self.peer, &self.hosts));
+        self.done.extend(self.discovery.take_inputs());
         self.show();
         self.answer_member_requests();
         stop
     }
 
-    /// Tells whether nothing waits that could be done now.
+    /// Returns true if no work can be done without a new event.
     pub(super) fn is_idle(&self) -> bool {
         self.first.is_none()
             && self.done.is_empty()
             && self.hosts.active().all(|(_, host)| host.is_idle())
     }
 
-    /// Follows up on finished work and does what groups' states were asked; false if there was
-    /// nothing.
+    /// Passes finished work to the core, and runs queued state operations. Returns false if there
+    /// was neither.
     fn round(&mut self, until: Instant) -> bool {
         let now = self.shared.clock.now();
         self.now = now;
+        self.done.extend(self.discovery.take_inputs());
         self.take_written();
         let mut any = false;
         for _ in 0..self.done.len() {
@@ -93,8 +96,8 @@ impl Driver {
         any
     }
 
-    /// Lets the groups' states work until their share of the turn is used up; whose work has used
-    /// it up comes last in the next one, so that none waits for a busy one to be done.
+    /// Runs state operations until `until`. The group that was running then comes last in the next
+    /// turn, so that a busy group cannot starve the others.
     fn work(&mut self, until: Instant) -> bool {
         let mut any = false;
         let stopped = self.hosts.visit_after(self.served_last, |group, host| {
@@ -123,14 +126,14 @@ impl Driver {
         self.execute();
     }
 
-    /// Carries out what the peer wants, in order.
+    /// Executes the core's effects in order.
     fn execute(&mut self) {
         if self.effects.is_empty() {
             return;
         }
         let mut effects = std::mem::take(&mut self.effects);
         let transport = self.transport.clone();
-        // What one step sends leaves together.
+        // The frames of one step are sent as one batch.
         let mut batch = transport.batch();
         for effect in effects.drain(..) {
             self.carry_out(effect, &mut batch);
@@ -144,7 +147,7 @@ impl Driver {
         }
     }
 
-    /// Takes what the disk has done meanwhile.
+    /// Queues the completed disk writes as inputs.
     fn take_written(&mut self) {
         self.log.work(self.now.time, &mut self.written);
         self.note_written();
@@ -166,12 +169,13 @@ impl Driver {
     fn carry_out(&mut self, effect: Effect, batch: &mut AnyBatch<'_>) {
         match effect {
             Effect::Send { link, lane, frame } => {
-                // A link that does not take a frame is down or going down: that comes as an event.
+                // A send fails only if the link is closing, which arrives as an event.
                 batch.send(link, lane, frame).unwrap_or_default();
             }
-            // Gathered, so that one write takes all that one step asked for.
+            // The operations of one step are collected into one write.
             Effect::Disk(op) => {
-                self.note_history(&op);
+                self.discovery
+                    .on_disk_op(&op, self.peer.view(op.group).as_ref());
                 self.disk.push(op);
             }
             Effect::Remember(boots) => self.log.remember(boots),
@@ -192,16 +196,14 @@ impl Driver {
             Effect::Reply { request, reply } => self.reply(request, reply),
             Effect::Event(event) => self.tell(&event),
             Effect::Dial(peer) => {
-                let addresses = self.addresses.to_dial(peer);
+                let addresses = self.discovery.addresses.to_dial(peer);
                 if self.transport.dial(peer, addresses).is_err() {
                     self.done.push_back(Input::DialFailed(peer));
                 }
             }
             Effect::Authenticated(link) => {
                 self.transport.authenticate(link);
-                let me = (self.shared.peer, self.transport.addresses());
-                let tell = self.peer_exchange.proven(link, me);
-                self.transport.introduce(link, &tell);
+                self.discovery.on_authenticated(link);
             }
             Effect::Close { link, code } => self.transport.close(link, code, code.reason()),
             Effect::Mark(what) => tracing::trace!(target: "quorate::mark", what),
@@ -213,7 +215,7 @@ impl Driver {
             return;
         };
         self.answered += 1;
-        // Whoever dropped the receiving end does not want to know.
+        // A caller that has dropped its receiver no longer wants the reply.
         match waiter {
             Waiter::Write {
                 group,
@@ -257,23 +259,18 @@ impl Driver {
         }
     }
 
-    /// Tells an event to those it concerns.
+    /// Passes an event to subscribers, to discovery and to the groups that it concerns.
     fn tell(&mut self, event: &Event) {
         if is_streamed(event) {
             self.feed.push(event, 0, &());
         }
-        self.sources.observe(event);
-        let date = Clock::date(self.now);
-        let mut news = true;
-        match event {
-            Event::PeerUp { peer } => self.peer_table.up(*peer, date),
-            Event::PeerDown { peer, code } => self.peer_table.down(*peer, *code, date),
-            Event::PeerRefused { peer, code } => news = self.peer_table.refused(*peer, *code, date),
-            Event::Group {
-                group,
-                event: GroupEvent::Left,
-            } => self.remind(*group, None),
-            _ => {}
+        let news = self.discovery.on_event(event);
+        if let Event::Group {
+            group,
+            event: GroupEvent::Left,
+        } = event
+        {
+            self.discovery.set_guard(*group, None);
         }
         trace::link(event, news);
         if let Event::Group { group, .. } = event {
@@ -343,7 +340,7 @@ impl Driver {
         }
     }
 
-    /// Takes a request of those that the peer need not know of.
+    /// Handles a request that is no input of the core.
     fn take_watch(&mut self, request: Request) {
         match request {
             Request::FetchLog(fetch) => self.fetch_log(*fetch),
@@ -366,7 +363,7 @@ impl Driver {
                 },
             ),
             Request::Resume(resume) => self.take_changes(resume.group, Pending::Resume(resume)),
-            Request::Discovery(request) => self.take_discovery_request(*request),
+            Request::Discovery(request) => self.discovery.take_request(*request),
             #[cfg(feature = "backup")]
             Request::Tap(group, request) => self.take_tap(group, *request),
             Request::Pause { paused, until } => {
@@ -375,7 +372,7 @@ impl Driver {
             }
             Request::EndpointClosed { why } => {
                 trace::endpoint_closed(&why);
-                // Told once: it does not open again.
+                // An endpoint closes only once.
                 self.shared.endpoint_failure.set(why).unwrap_or_default();
                 self.over = true;
             }
@@ -445,7 +442,7 @@ impl Driver {
             taken: Some(taken),
         };
         let request = self.admin(now, group, op, waiter);
-        // If it was not refused at once, this peer has it.
+        // The waiter is still there unless the core refused the command at once.
         if let Some(Waiter::Submit { taken, .. }) = self.waiters.get_mut(request)
             && let Some(taken) = taken.take()
         {
@@ -453,14 +450,14 @@ impl Driver {
         }
     }
 
-    /// Asks something of the peer on behalf of `waiter`.
+    /// Passes a client operation to the core. `waiter` gets the reply.
     fn admin(&mut self, now: Now, group: GroupId, op: ClientOp, waiter: Waiter) -> RequestId {
         let request = self.waiters.add(waiter);
         self.step(now, Input::Client { group, request, op });
         request
     }
 
-    /// Puts a name to a command, or says why it can have none.
+    /// Attaches an idempotency key to a command. Fails if the key is not valid in this history.
     pub(super) fn named(
         &self,
         group: GroupId,
@@ -498,7 +495,7 @@ impl Driver {
         }
     }
 
-    /// Answers a read that asks for no freshness; the peer says when to answer the others.
+    /// Answers a local read at once, and passes any other read to the core.
     ///
     /// A local read of a state that is not ready becomes a linearizable read. The core then keeps
     /// it until the state is current or the deadline passes.
@@ -546,10 +543,10 @@ impl Driver {
             return None;
         }
         let mut open = open;
-        // A state that no checkpoint holds is made anew from the log.
+        // A restart rebuilds from the log whatever no checkpoint holds.
         let disk = self.shared.disk.as_deref();
         open.profile.keep_log |= disk.is_some();
-        // What was restored is kept in any case: the log does not go back to its beginning.
+        // An installed snapshot always needs a checkpoint, because the log starts after it.
         let never = CheckpointPolicy::ONLY_RESTORED;
         open.profile.checkpoints = disk.map(|_| open.profile.checkpoints.unwrap_or(never));
         let checkpoint_task = disk.zip(open.profile.checkpoints).map(|(disk, policy)| {
@@ -568,20 +565,21 @@ impl Driver {
         };
         let host = Host::new(&self.shared, jobs, &open, machine, checkpoint_task);
         let group_shared = host.group_shared();
-        if let (Bootstrap::Auto { locked: true }, Some(discovery)) = (open.form, &self.discovery)
-            && let Some((rendezvous, ..)) = &discovery.place
+        if let (Bootstrap::Auto { locked: true }, Some(rendezvous)) =
+            (open.form, self.discovery.rendezvous())
         {
             bootstrap_lock::seek(
                 rendezvous,
                 &self.shared,
                 &group_shared,
-                self.sources.has_lan(),
+                self.discovery.sources.has_lan(),
             );
         }
-        self.sources.open(group, &open.key);
+        self.discovery.sources.open(group, &open.key);
         self.hosts.insert(group, host);
         self.step(now, Input::Open(open));
-        self.note_found(group);
+        self.discovery
+            .on_opened(group, self.peer.view(group).as_ref());
         Some(group_shared)
     }
 
@@ -598,7 +596,7 @@ impl Driver {
         self.hosts.activate(self.peer.unsettled_groups());
         let leaderless = self.show_active(date);
         // Every status includes the peer table.
-        let peers = self.peer_table.show();
+        let peers = self.discovery.peer_table.show();
         if !Arc::ptr_eq(&peers, &self.shown_peers) {
             self.shown_peers = peers;
             self.hosts.activate_all();
@@ -619,9 +617,9 @@ impl Driver {
             leaderless |= view.leader.is_none();
             let members = view.members();
             for other in &members {
-                self.peer_table.expect(other.member.peer, date);
+                self.discovery.peer_table.expect(other.member.peer, date);
             }
-            let peers = self.peer_table.show();
+            let peers = self.discovery.peer_table.show();
             host.show(&view, &members, &peers, self.silence.peers(), date);
             host.begin_turn();
             view.leader.is_none() || !host.is_idle()

@@ -440,12 +440,12 @@ impl NetworkBuilder {
         &self,
         transport: &AnyTransport,
         network: NetworkId,
-    ) -> Result<Option<driver::Discovery>, BuildError> {
+    ) -> Result<Option<driver::LocalDiscovery>, BuildError> {
         let root = match (&self.discovery, &self.memory) {
             (Discovery::Off, _) => return Ok(None),
             (_, Some(memory)) => {
-                return Ok(Some(driver::Discovery {
-                    discovery_events: memory.watch(network, transport.peer()),
+                return Ok(Some(driver::LocalDiscovery {
+                    events: memory.watch(network, transport.peer()),
                     place: None,
                 }));
             }
@@ -468,8 +468,8 @@ impl NetworkBuilder {
                 registered => break registered?,
             }
         };
-        Ok(Some(driver::Discovery {
-            discovery_events: registration.watch(),
+        Ok(Some(driver::LocalDiscovery {
+            events: registration.watch(),
             place: Some((rendezvous, registration, record)),
         }))
     }
@@ -520,10 +520,13 @@ impl NetworkBuilder {
             log: started.log,
             transport: transport.clone(),
             events,
-            discovery,
-            sources,
-            known,
-            book: started.book,
+            discovery: driver::DiscoveryParts {
+                local: discovery,
+                sources,
+                known,
+                book: started.book,
+                data_dir: shared.data_dir().map(Into::into),
+            },
         });
         let inner = Inner {
             metrics: Metrics::new(&shared.meters, &shared, &transport),

@@ -6,27 +6,26 @@
 //! empty history, and removes it at its next start. Each guard is one small file, which the driver
 //! writes synchronously.
 
-use quorate_core::{Body, Cursor, DiskOp, DiskWrite, Entry, GenesisId, GroupId};
+use quorate_core::{Body, Cursor, DiskOp, DiskWrite, Entry, GenesisId, GroupId, GroupView};
 
-use crate::driver::Driver;
+use super::Discovery;
 
-impl Driver {
-    /// Looks whether a write brings the first commands of a history to the data directory, or drops
-    /// a history from it.
-    pub(in crate::driver) fn note_history(&mut self, op: &DiskOp) {
-        // For peers in memory this would be looked at with each write.
-        if self.shared.data_dir().is_none() {
+impl Discovery {
+    /// Updates the guard if `op` stores the first commands of a history, or drops a history.
+    pub(in crate::driver) fn on_disk_op(&mut self, op: &DiskOp, view: Option<&GroupView<'_>>) {
+        // A peer in memory would otherwise search the entries of every write.
+        if self.data_dir.is_none() {
             return;
         }
-        let known = self.reminded.get(&op.group);
+        let known = self.guarded.get(&op.group);
         let history = match &op.write {
             DiskWrite::Append { entries, .. }
                 if known.is_none() && entries.iter().any(is_command) =>
             {
-                self.history_of(op.group)
+                view.and_then(|view| view.genesis)
             }
             DiskWrite::Base { base, genesis, .. } if *base != Cursor::ZERO => Some(*genesis),
-            // It has no user commands: should a crash bring it back, it dissolves once more.
+            // The history has no commands, so it dissolves again if a crash brings it back.
             DiskWrite::Refuse(genesis) | DiskWrite::Dissolve { genesis, .. }
                 if known == Some(genesis) =>
             {
@@ -35,31 +34,30 @@ impl Driver {
             _ => return,
         };
         if history.as_ref() != known {
-            self.remind(op.group, history);
+            let has_left = view.is_some_and(GroupView::has_left);
+            self.set_guard(op.group, history.filter(|_| !has_left));
         }
     }
 
-    /// Reminds of the history that the data directory had of a group when that was opened, or
-    /// forgets it if it had none with commands.
-    pub(in crate::driver) fn note_found(&mut self, group: GroupId) {
-        let view = self.peer.view(group);
-        let used = view.is_some_and(|view| {
+    /// Writes the guard of a group that was just opened, or removes it if the data directory has no
+    /// history with commands.
+    pub(in crate::driver) fn on_opened(&mut self, group: GroupId, view: Option<&GroupView<'_>>) {
+        let is_used = |view: &&GroupView<'_>| {
             view.base != Cursor::ZERO || view.entries.iter_from(0).any(is_command)
-        });
-        let history = self.history_of(group).filter(|_| used);
-        if history.is_some() || !self.reminded.contains_key(&group) {
-            self.remind(group, history);
+        };
+        let history = view.filter(is_used).and_then(|view| view.genesis);
+        if history.is_some() || !self.guarded.contains_key(&group) {
+            let has_left = view.is_some_and(GroupView::has_left);
+            self.set_guard(group, history.filter(|_| !has_left));
         }
     }
 
-    /// Reminds of a history here; nothing if there is none, or this peer has left it.
-    pub(in crate::driver) fn remind(&mut self, group: GroupId, history: Option<GenesisId>) {
-        let place = self.discovery.as_ref().and_then(|it| it.place.as_ref());
-        let (Some(directory), Some((_, registration, _))) = (self.shared.data_dir(), place) else {
+    /// Writes the guard for `history`, or removes the guard.
+    pub(in crate::driver) fn set_guard(&mut self, group: GroupId, history: Option<GenesisId>) {
+        let place = self.local.as_ref().and_then(|it| it.place.as_ref());
+        let (Some(directory), Some((_, registration, _))) = (&self.data_dir, place) else {
             return;
         };
-        let left = self.peer.view(group).is_some_and(|view| view.has_left());
-        let history = history.filter(|_| !left);
         let done = match history {
             Some(_) => registration.remind(group, directory),
             None => registration.forget(group, directory),
@@ -68,13 +66,9 @@ impl Driver {
             tracing::warn!(%error, "cannot update the bootstrap guard of this data directory");
         }
         match history {
-            Some(history) => self.reminded.insert(group, history),
-            None => self.reminded.remove(&group),
+            Some(history) => self.guarded.insert(group, history),
+            None => self.guarded.remove(&group),
         };
-    }
-
-    fn history_of(&self, group: GroupId) -> Option<GenesisId> {
-        self.peer.view(group).and_then(|view| view.genesis)
     }
 }
 

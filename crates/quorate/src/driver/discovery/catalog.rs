@@ -13,7 +13,7 @@ use quorate_net::Address;
 
 #[cfg(feature = "mesh")]
 use super::tasks::Update;
-use crate::driver::Driver;
+use crate::driver::discovery::Discovery;
 #[cfg(feature = "mesh")]
 use crate::model::discovery::Source;
 
@@ -37,7 +37,7 @@ impl MeshSource {
     }
 }
 
-impl Driver {
+impl Discovery {
     /// Sets or forgets the addresses of a discovered peer that shares no group with this peer.
     pub(super) fn set_mesh_only(&mut self, peer: PeerId, addresses: Option<Vec<Address>>) {
         let mesh_only = &mut self.sources.catalog.mesh_only;
@@ -65,7 +65,7 @@ impl Driver {
 }
 
 #[cfg(feature = "mesh")]
-impl Driver {
+impl Discovery {
     pub(super) fn use_mesh(&mut self, mesh: Mesh, key: &quorate_core::GroupKey) {
         for (group, name) in &self.sources.catalog.groups {
             host::add_group(&mesh, *group, name);

@@ -26,7 +26,7 @@ use super::{
 use crate::{
     base::host_port::HostPort,
     data_dir::DiscoveryOptions,
-    driver::Driver,
+    driver::discovery::Discovery,
     limits::{DISCOVERY_UPDATES, HOSTS},
     model::discovery::{HostStatus, Source},
 };
@@ -180,7 +180,7 @@ impl Sources {
     }
 }
 
-impl Driver {
+impl Discovery {
     /// Applies the update that woke the driver and, while the driver is too busy to wait, one more.
     pub(super) fn take_source_updates(&mut self) {
         let (first, next) = (
@@ -196,7 +196,7 @@ impl Driver {
         match update {
             Update::OwnAddresses(addresses) => {
                 self.refresh_record();
-                let me = [(self.shared.peer, addresses)];
+                let me = [(self.transport.peer(), addresses)];
                 for link in self.peer_exchange.remote_links() {
                     self.transport.introduce(link, &me);
                 }
@@ -257,11 +257,12 @@ impl Driver {
     }
 
     /// Updates the members to look up and the addresses to probe, if they may have changed.
-    pub(in crate::driver) fn review_members(&mut self) {
+    /// `members` returns the other members of all open groups.
+    pub(in crate::driver) fn review_members(&mut self, members: impl FnOnce() -> BTreeSet<PeerId>) {
         if !self.sources.is_stale || self.transport.transport().is_none() {
             return;
         }
-        let members = self.other_members();
+        let members = members();
         if self.sources.has_lookup {
             for peer in self.addresses.listed_by(Source::Lookup) {
                 if !members.contains(&peer) {
@@ -295,14 +296,6 @@ impl Driver {
             }
         }
         self.sources.is_stale = false;
-    }
-
-    /// Returns the other members of all open groups.
-    pub(super) fn other_members(&self) -> BTreeSet<PeerId> {
-        let views = self.hosts.keys().filter_map(|group| self.peer.view(*group));
-        let members = views.flat_map(|view| view.configuration.members());
-        let peers = members.map(|member| member.peer);
-        peers.filter(|peer| *peer != self.shared.peer).collect()
     }
 }
 

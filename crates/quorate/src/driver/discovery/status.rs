@@ -6,13 +6,13 @@ use quorate_core::{CloseCode, PeerId};
 use quorate_net::{Address, LanDiscovery, RelayStatus};
 
 use crate::{
-    driver::Driver,
+    driver::discovery::Discovery,
     model::discovery::{DiscoveryStatus, KnownPeer, PeerPath, Problem, Source},
 };
 
-impl Driver {
+impl Discovery {
     /// Returns the status; O(peers).
-    pub(super) fn discovery_status(&self) -> DiscoveryStatus {
+    pub(super) fn status(&self) -> DiscoveryStatus {
         let mut paths = BTreeMap::new();
         for path in self.transport.link_paths() {
             let (remote, round_trip) = (path.remote, path.round_trip);
