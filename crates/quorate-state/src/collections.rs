@@ -28,7 +28,6 @@ mod priority_queue;
 mod queue;
 mod quota;
 mod registry;
-mod revision;
 mod set;
 #[cfg(test)]
 mod tests;
@@ -39,6 +38,7 @@ use std::{fmt, ops::RangeInclusive};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use crate::revision::{ParseRevisionError, Revision};
 pub use cell::{CellView, CounterView, OnceView};
 pub use command::{Command, Outcome, OutcomeError, Raw, Refusal};
 pub use condition::{Compare, Condition, Test};
@@ -53,9 +53,7 @@ pub use op::{
 };
 pub use priority_queue::PriorityQueueView;
 pub use queue::QueueView;
-pub(crate) use registry::KnownMap;
 pub use registry::{CollectionInfo, check_kind, kind_of, len, list, modified};
-pub use revision::{ParseRevisionError, Revision};
 pub use set::SetView;
 
 pub use crate::value::{ValueError, decode_value, encode_value};

@@ -15,8 +15,9 @@ use quorate_core::{Cursor, Planted};
 
 use crate::{
     changes::{Feed, PackedChanges},
-    collections::{KnownMap, Refusal, Revision},
     compat::UndecodableRows,
+    known_map::KnownMap,
+    revision::Revision,
     space::MACHINE,
     tree::{Difference, InsertError, Iter, Opaque, OpaqueKind, Tree, Value, ValueRef},
     undo::Undo,
@@ -453,7 +454,7 @@ impl<'a> ApplyContext<'a> {
     }
 
     /// Writes the tree's own key without reporting a change.
-    pub(crate) fn put_hidden(&mut self, own: &[u8], value: &[u8]) -> Result<(), Refusal> {
+    pub(crate) fn put_hidden(&mut self, own: &[u8], value: &[u8]) -> Result<(), InsertError> {
         self.update_hidden(own, |_| value)
     }
 
@@ -462,7 +463,7 @@ impl<'a> ApplyContext<'a> {
         &mut self,
         own: &[u8],
         change: impl FnOnce(Option<ValueRef<'_>>) -> &'v [u8],
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), InsertError> {
         self.write(own, |value| Some(change(value)))?;
         Ok(())
     }

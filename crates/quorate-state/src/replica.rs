@@ -31,7 +31,7 @@ use self::blocking_job::BlockingJobs;
 use crate::{
     changes::PackedChanges,
     clients::{self, Admission, ClientLimits, WriteBehind},
-    collections::KnownMap,
+    known_map::KnownMap,
     limits,
     machine::{ApplyContext, Change, Machine, View},
     space,

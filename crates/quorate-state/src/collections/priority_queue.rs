@@ -129,7 +129,7 @@ fn put(
     }
     order.truncate(order.len() - ARRIVAL);
     order.extend_from_slice(&arrival.to_be_bytes());
-    cx.put_hidden(&order, key)
+    Ok(cx.put_hidden(&order, key)?)
 }
 
 /// Returns the next arrival number of the priority whose highest index key is `highest`.

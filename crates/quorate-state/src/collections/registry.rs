@@ -43,6 +43,17 @@ pub(super) struct Record {
     pub(super) unclaimed_from: u64,
 }
 
+impl Record {
+    fn new(kind: Kind, modified: Revision) -> Self {
+        Self {
+            kind,
+            modified,
+            next_id: 0,
+            unclaimed_from: 0,
+        }
+    }
+}
+
 /// A collection during one operation.
 pub(super) struct Open<'a> {
     pub(super) collection: Collection<'a>,
@@ -51,35 +62,19 @@ pub(super) struct Open<'a> {
     pub(super) changed: bool,
 }
 
-/// The name of the last map whose record was found, which saves the next operation a lookup.
-///
-/// A map's record never changes. The cache is cleared whenever a record may disappear: by a drop,
-/// by a rollback, or because the replica replaces its tree.
-#[derive(Clone, Default, Debug)]
-pub(crate) struct KnownMap {
-    name: String,
-    record: Option<Record>,
-}
-
-impl KnownMap {
-    pub(crate) fn clear(&mut self) {
-        self.record = None;
-    }
-}
-
-/// As [`checked`], through the replica's [`KnownMap`].
+/// As [`checked`], through the replica's [`crate::known_map::KnownMap`].
 fn cached(cx: &mut ApplyContext<'_>, it: Collection<'_>) -> Result<Option<Record>, Refusal> {
     if it.kind != Kind::Map {
         return checked(cx.view(), it);
     }
     let known = cx.known_map().filter(|known| known.name == it.name);
-    if let Some(record) = known.and_then(|known| known.record) {
-        return Ok(Some(record));
+    if let Some(created) = known.and_then(|known| known.created) {
+        return Ok(Some(Record::new(Kind::Map, created)));
     }
     let record = checked(cx.view(), it)?;
     if let Some(known) = cx.known_map() {
         it.name.clone_into(&mut known.name);
-        known.record = record;
+        known.created = record.map(|record| record.modified);
     }
     Ok(record)
 }
@@ -95,12 +90,7 @@ pub(super) fn with(
     let existing = cached(cx, collection)?;
     let mut open = Open {
         collection,
-        record: existing.unwrap_or(Record {
-            kind,
-            modified: Revision::ZERO,
-            next_id: 0,
-            unclaimed_from: 0,
-        }),
+        record: existing.unwrap_or(Record::new(kind, Revision::ZERO)),
         changed: false,
     };
     operation(cx, &mut open)?;

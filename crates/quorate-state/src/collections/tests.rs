@@ -19,7 +19,7 @@ struct Fixture {
     tree: Tree,
     follower: Tree,
     /// Only the follower has the cache, so every test compares results with and without it.
-    known_map: KnownMap,
+    known_map: crate::known_map::KnownMap,
     version: u32,
     index: u64,
     /// The outcome and the changes of the last command.
@@ -32,7 +32,7 @@ impl Fixture {
         let tree = Tree::new(Salt([3; 32]));
         Self {
             follower: tree.clone(),
-            known_map: KnownMap::default(),
+            known_map: Default::default(),
             tree,
             version: 2,
             index: 0,
