@@ -16,21 +16,22 @@ use tokio::{
 
 use super::{queue::TrySendError, request::Request, shared::Shared};
 
-/// What a request is made of, before it has a deadline and somebody who waits for its answer.
+/// The payload of a request, before it has a deadline and a reply channel.
 ///
-/// Operations are kept small until they are polled: an application may have thousands of them.
+/// The full request is built only at the first poll. That keeps unpolled futures small, and an
+/// application may hold thousands of them.
 pub(crate) trait IntoRequest: Unpin {
-    /// What the driver answers.
+    /// The driver's reply.
     type Answer;
 
-    /// Makes the request.
+    /// Builds the request.
     fn request(self, deadline: Time, reply: oneshot::Sender<Self::Answer>) -> Request;
 }
 
-/// A request and its answer.
+/// The future of a request, which resolves to the driver's reply.
 ///
-/// Nothing happens before the first poll. Dropping it before the request is queued leaves nothing
-/// behind; dropping it later does not take the request back.
+/// Nothing happens before the first poll. Dropping the future before the request is queued has no
+/// effect on the group. Dropping it later does not cancel the request.
 pub(crate) struct Call<D: IntoRequest> {
     shared: Arc<Shared>,
     timeout: Duration,
@@ -40,11 +41,11 @@ pub(crate) struct Call<D: IntoRequest> {
 enum Stage<D: IntoRequest> {
     /// Not yet polled.
     New(D),
-    /// No room at the door.
+    /// Waiting for room in the mailbox.
     Parked(Box<Parked<D::Answer>>),
     /// Queued.
     Sent(oneshot::Receiver<D::Answer>),
-    /// Never to be polled again.
+    /// Completed or moved out. Polling panics.
     Over,
 }
 
@@ -55,21 +56,20 @@ struct Parked<A> {
     late: Pin<Box<Sleep>>,
 }
 
-/// Why there is no answer.
+/// The reason why a request has no reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CallError {
-    /// There was no room until the deadline: surely not carried out.
+    /// The mailbox was full until the deadline. The request was not executed.
     Busy,
-    /// The driver had stopped before the request was queued: surely not carried out.
+    /// The driver stopped before the request was queued. The request was not executed.
     Closed,
-    /// The driver has stopped since.
+    /// The driver stopped after the request was queued, so the result is unknown.
     Gone,
-    /// The write would grow a state that has reached this limit: surely not carried out.
+    /// The write would grow a state that has reached this limit. The write was not executed.
     QuotaExceeded(u64),
 }
 
 impl<D: IntoRequest> Call<D> {
-    /// Prepares a request.
     pub(crate) fn new(shared: &Arc<Shared>, payload: D) -> Self {
         Self {
             shared: Arc::clone(shared),
@@ -78,17 +78,16 @@ impl<D: IntoRequest> Call<D> {
         }
     }
 
-    /// Sets how long the request may take; counts from the first poll.
+    /// Sets the request's timeout, which counts from the first poll.
     pub(crate) fn set_timeout(&mut self, timeout: Duration) {
         self.timeout = timeout;
     }
 
-    /// Returns how long the request may take.
     pub(crate) fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// Returns what is to be requested, if it has not been yet.
+    /// Returns the payload, or `None` after the first poll.
     pub(crate) fn payload_mut(&mut self) -> Option<&mut D> {
         match &mut self.stage {
             Stage::New(payload) => Some(payload),
@@ -105,7 +104,7 @@ impl<D: IntoRequest> Call<D> {
         }
     }
 
-    /// Knocks; parks the request if there is no room.
+    /// Queues the request, or parks it if the mailbox is full.
     fn try_send(
         &mut self,
         request: Request,

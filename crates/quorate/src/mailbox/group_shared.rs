@@ -5,19 +5,19 @@ use quorate_core::GroupId;
 use std::sync::{Arc, atomic::AtomicBool};
 use tokio::sync::{Semaphore, watch};
 
-/// What the driver shows of a group to its handles.
+/// The state of a group that the driver publishes to the group's handles.
 #[derive(Debug)]
 pub(crate) struct GroupShared {
     pub(crate) group: GroupId,
     pub(crate) label: String,
     pub(crate) status: watch::Receiver<GroupStatus>,
     pub(crate) published: Published,
-    /// How its checkpoints stand, if there are any.
+    /// Present if the peer has a data directory.
     pub(crate) checkpoints: Option<CheckpointHandle>,
-    /// As many permits as commands may be fed and not yet heard of.
+    /// One permit for each submitted command whose result may be outstanding.
     pub(crate) feeding: Arc<Semaphore>,
     /// One permit, which orders the writes that wait for an upgrade of the state machine.
     pub(crate) upgrade_turn: Semaphore,
-    /// Whether a write has waited for that upgrade in vain, so that others need not.
+    /// Whether a write has timed out waiting for that upgrade, so that later writes need not wait.
     pub(crate) upgrade_is_late: AtomicBool,
 }

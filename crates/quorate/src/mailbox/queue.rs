@@ -36,7 +36,7 @@ struct Queue {
 /// Why a request was not queued.
 #[derive(Debug)]
 pub(crate) enum TrySendError {
-    /// The queue is full: the request, and the moment at which to try again.
+    /// The queue is full. Holds the request, and a future that completes when a retry may succeed.
     Full(Box<Request>, Pin<Box<OwnedNotified>>),
     /// The driver has stopped.
     Closed,
@@ -51,7 +51,7 @@ impl Mailbox {
         }
         if !queue.has_room(&request) {
             queue.overflowed = true;
-            // Made under the lock, so that room made right after it is not missed.
+            // Created under the lock, so that a notification right after the unlock is not missed.
             let room = Arc::clone(&self.room).notified_owned();
             return Err(TrySendError::Full(Box::new(request), Box::pin(room)));
         }
@@ -59,7 +59,8 @@ impl Mailbox {
         Ok(())
     }
 
-    /// Queues a request whether there is room or not; for the few that are not writes or reads.
+    /// Queues a request even if the queue is full. Only for the rare requests that are neither
+    /// writes nor reads.
     pub(crate) fn enter(&self, request: Request) -> Result<(), TrySendError> {
         let queue = self.lock();
         if queue.closed {
@@ -69,7 +70,8 @@ impl Mailbox {
         Ok(())
     }
 
-    /// Moves everything that is queued into `batch`, which is empty; wakes those who wait.
+    /// Moves all queued requests into `batch`, which must be empty, and wakes the callers that wait
+    /// for room.
     pub(crate) fn take(&self, batch: &mut Vec<Request>) {
         let overflowed = {
             let mut queue = self.lock();
@@ -82,13 +84,13 @@ impl Mailbox {
         }
     }
 
-    /// Returns how many requests are queued, and how many bytes they keep.
+    /// Returns the number of queued requests and their size in bytes.
     pub(crate) fn waiting(&self) -> (usize, usize) {
         let queue = self.lock();
         (queue.requests.len(), queue.bytes)
     }
 
-    /// Is ready when something is queued; there is one driver.
+    /// Returns `Ready` if a request is queued. Only the driver may poll: there is one waker.
     pub(crate) fn poll_ready(&self, cx: &Context<'_>) -> Poll<()> {
         let mut queue = self.lock();
         if !queue.requests.is_empty() {
@@ -101,7 +103,7 @@ impl Mailbox {
         Poll::Pending
     }
 
-    /// Turns away everybody from now on; what is queued is dropped, and its callers are told.
+    /// Refuses all further requests, drops the queued ones, and wakes their callers.
     pub(crate) fn close(&self) {
         let requests = {
             let mut queue = self.lock();

@@ -22,11 +22,11 @@ use crate::{
 pub(crate) enum Request {
     /// Replicate a command.
     Write(WriteRequest),
-    /// Replicate a command of which nobody wants to hear once this peer has taken it.
+    /// Replicate a command, and reply as soon as this peer has accepted it.
     Submit(SubmitRequest),
     /// Read the state.
     Read(ReadRequest),
-    /// Anything else that the core answers.
+    /// Any other client operation of the core.
     Admin {
         group: GroupId,
         op: Box<ClientOp>,
@@ -34,22 +34,22 @@ pub(crate) enum Request {
     },
     /// List or change the members of a group.
     Members(GroupId, Box<super::members::MemberOp>),
-    /// Open a group, or find it open.
+    /// Open a group, or return it if it is already open.
     Open {
         group: GroupId,
         open: Box<OpenGroup>,
         /// Set in the same turn, so that an upgrade hold precedes the first ack.
         member: Box<MemberProfile>,
         machine: Arc<dyn Machine>,
-        /// Whether a checkpoint of another kind may be stepped over.
+        /// Whether a checkpoint of another machine or format may be skipped for an older one.
         accept_older: bool,
-        /// Nothing if there are too many.
+        /// `None` if the limit on open groups is reached.
         reply: oneshot::Sender<Option<Arc<GroupShared>>>,
     },
-    /// This peer may found a group: it holds the lock.
+    /// This peer holds the bootstrap lock, and may bootstrap the group.
     Founder { group: GroupId, lock: BootstrapLock },
-    /// Another data directory has a history of a group that this peer might found, or none has one
-    /// any more.
+    /// Another data directory has a history of a group that this peer might bootstrap. With `None`,
+    /// no directory has one any more.
     Reminded {
         group: GroupId,
         of: Option<BootstrapGuard>,
@@ -76,23 +76,23 @@ pub(crate) enum Request {
     /// Read a group's log or state for a backup.
     #[cfg(feature = "backup")]
     Tap(GroupId, Box<super::tap::TapRequest>),
-    /// Give up this peer's seats in all groups; `done` is dropped when no more can be done.
+    /// Leave all groups. `done` is dropped once every attempt has ended.
     Leave {
         deadline: Time,
         done: oneshot::Sender<()>,
     },
-    /// The endpoint has closed, and with it all ways to and from other peers; why, for a person.
+    /// The endpoint has closed, so no other peer is reachable. `why` is a message for users.
     EndpointClosed { why: String },
-    /// Do nothing more, and say so, until the other end of `until` is dropped; for tests.
+    /// For tests: signal `paused`, and then do nothing until the sender of `until` is dropped.
     Pause {
         paused: oneshot::Sender<()>,
         until: oneshot::Receiver<()>,
     },
-    /// Stop in good order.
+    /// Shut down gracefully.
     Stop { done: oneshot::Sender<()> },
 }
 
-/// A command to be replicated; at most once, if it has a name.
+/// A command to replicate. With an idempotency key (`name`), it is applied at most once.
 #[derive(Debug)]
 pub(crate) struct WriteRequest {
     pub(crate) group: GroupId,
@@ -102,17 +102,17 @@ pub(crate) struct WriteRequest {
     pub(crate) reply: oneshot::Sender<Result<Reply, CallError>>,
 }
 
-/// A command that is handed over.
+/// A command whose caller waits only until this peer has accepted it.
 pub(crate) struct SubmitRequest {
     pub(crate) group: GroupId,
     pub(crate) command: Bytes,
     pub(crate) deadline: Time,
-    /// Given back once something is known of it.
+    /// Released once the core has replied to the command.
     pub(crate) room: OwnedSemaphorePermit,
     pub(crate) taken: oneshot::Sender<Result<Result<(), Reply>, CallError>>,
 }
 
-/// A read of the state once it is fresh enough; at once if no freshness is asked for.
+/// A read that runs once the state satisfies `freshness`, or at once if that is `None`.
 #[derive(Debug)]
 pub(crate) struct ReadRequest {
     pub(crate) group: GroupId,
@@ -129,7 +129,7 @@ impl fmt::Debug for Request {
 }
 
 impl Request {
-    /// Bytes that the request keeps while it waits.
+    /// Returns the bytes that the request counts against the mailbox's limit.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Write(write) => write.command.len(),

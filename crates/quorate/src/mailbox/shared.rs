@@ -12,36 +12,34 @@ use tokio::sync::Semaphore;
 use super::queue::Mailbox;
 use crate::{base::clock::Clock, model::metrics::Meters};
 
-/// What all handles of one network share with its driver.
+/// The state that all handles of one network share with its driver.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    /// The way to the driver.
     pub(crate) mailbox: Mailbox,
-    /// The driver's clocks.
     pub(crate) clock: Clock,
-    /// What is counted here.
+    /// This peer's metrics.
     pub(crate) meters: Arc<Meters>,
-    /// This peer.
     pub(crate) peer: PeerId,
-    /// The network.
     pub(crate) network: NetworkId,
-    /// Its name.
+    /// The network's name.
     pub(crate) name: String,
-    /// Whether this peer meets others in a rendezvous directory.
+    /// Whether this peer discovers others through a rendezvous directory.
     pub(crate) meets: bool,
-    /// Whether it was given a ticket: then it joins groups unless it is said otherwise.
+    /// Whether this peer was given a ticket. Such a peer joins groups by default.
     pub(crate) invited: bool,
-    /// How long an operation waits unless it is told otherwise.
+    /// The default timeout of an operation.
     pub(crate) timeout: Duration,
-    /// Where its checkpoints are, if its log is on a disk, so that it comes back as itself.
+    /// The checkpoint directory. Present if the log is on disk, so that the peer keeps its identity
+    /// across restarts.
     pub(crate) disk: Option<PathBuf>,
-    /// Whether an earlier life of its directory has ended, so that this one founds nothing.
+    /// Whether an earlier incarnation in this data directory has ended. If so, this peer never
+    /// bootstraps a group.
     pub(crate) succeeds: bool,
-    /// Whether its incarnation has ended: it was refused as a copy.
+    /// Whether this incarnation has ended, because other peers refused it as a copy.
     pub(crate) over: AtomicBool,
-    /// Why its endpoint has closed, if that was before its driver had stopped.
+    /// The reason why the endpoint closed, if it closed before the driver stopped.
     pub(crate) endpoint_failure: OnceLock<String>,
-    /// Closed once the driver has done its last.
+    /// Closed once the driver has finished shutting down.
     pub(crate) finished: Semaphore,
 }
 
