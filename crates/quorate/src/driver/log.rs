@@ -1,13 +1,16 @@
 //! The peer's log, as the driver sees it: in memory, or on the disk of a data directory.
 //!
-//! In memory there is nothing to do: the core keeps the entries, and what is durable there is what
-//! the running processes of a majority hold. On a disk the store (`quorate-store`) turns operations
-//! into requests, which one thread per data directory carries out in their order, and results come
-//! back through a queue that wakes the driver. The thread hands results back after each sync, so
-//! that what is durable is told before the next thing is written.
+//! In memory mode this module has nothing to do. The core holds the entries, and an entry is
+//! durable as long as the running processes of a majority hold it.
 //!
-//! The thread ends once the driver's end of the queue is gone and what was asked is done; the lock
-//! on the directory goes with it, so nobody else opens a directory that is still written to.
+//! On disk, the store (`quorate-store`) turns operations into file requests. One thread per data
+//! directory executes them in order, and returns the results through a queue that wakes the driver.
+//! The thread returns results after each fsync, so a durable write is reported before the next
+//! write starts.
+//!
+//! The thread exits once the driver has dropped its end of the queue and all requests are done.
+//! Only then is the directory's lock released, so no other process opens a directory that is still
+//! being written.
 //!
 //! One thread suffices, because writes are ordered and fsync blocks. In memory mode a write
 //! completes at once; writing to in-memory files instead is a third slower.
@@ -39,7 +42,7 @@ use monitor::SpaceMonitor;
 /// The peer's log.
 #[derive(Debug)]
 pub(crate) enum Log {
-    /// In memory: gone with the process.
+    /// In memory, and lost when the process exits.
     Memory,
     /// On a disk.
     Disk(Box<DiskLog>),
@@ -78,10 +81,10 @@ pub(crate) struct DiskLog {
     effects: StoreEffects,
     requests: Option<std_mpsc::SyncSender<Requests>>,
     results: mpsc::Receiver<Results>,
-    /// What woke the driver and was taken from the queue by it.
+    /// The results that [`Log::ready`] took from the queue when it woke the driver.
     first: Option<Results>,
     timer: StoreTimer,
-    /// Whether it was said that the disk has failed.
+    /// Whether a disk failure has been logged.
     failed: bool,
     /// The free bytes on the volume, as the disk thread has last measured them.
     free: watch::Receiver<Option<u64>>,
@@ -90,7 +93,7 @@ pub(crate) struct DiskLog {
 }
 
 impl Log {
-    /// Carries operations out together; adds those that are finished to `done`.
+    /// Submits operations as one batch, and appends the finished ones to `done`.
     pub(super) fn submit_all(
         &mut self,
         ops: impl IntoIterator<Item = DiskOp>,
@@ -109,7 +112,7 @@ impl Log {
         }
     }
 
-    /// Remembers the latest boots of others; see [`Store::remember`].
+    /// Stores the latest boots of other members; see [`Store::remember`].
     pub(super) fn remember(&mut self, boots: Vec<(Member, Boot)>) {
         if let Self::Disk(log) = self {
             log.store.remember(boots, &mut log.effects);
@@ -123,7 +126,7 @@ impl Log {
         }
     }
 
-    /// Takes the groups whose logs are wanted once more.
+    /// Takes the groups whose logs should be copied forward, so that old segments can be removed.
     pub(super) fn take_cold(&mut self) -> Vec<GroupId> {
         match self {
             Self::Memory => Vec::new(),
@@ -131,19 +134,19 @@ impl Log {
         }
     }
 
-    /// Tells whether something is to go out that no operation took along.
+    /// Returns true if file requests are waiting to be sent to the disk thread.
     pub(super) fn has_more(&self) -> bool {
         matches!(self, Self::Disk(log) if !log.effects.files.is_empty())
     }
 
-    /// Takes what the disk has done, and does what is due.
+    /// Processes the disk thread's results and the store's timers.
     pub(super) fn work(&mut self, now: Time, done: &mut Vec<DiskCompletion>) {
         if let Self::Disk(log) = self {
             log.work(now, done);
         }
     }
 
-    /// Returns whether there is space, if that has changed since it was last asked.
+    /// Returns whether the disk has space, if that has changed since the last call.
     pub(super) fn space(&mut self) -> Option<bool> {
         let Self::Disk(log) = self else {
             return None;
@@ -171,7 +174,7 @@ impl Log {
         Some(free)
     }
 
-    /// Returns when there is something to do, if nothing happens until then.
+    /// Returns the time at which [`Self::work`] is next due.
     pub(super) fn deadline(&self) -> Option<Time> {
         match self {
             Self::Memory => None,
@@ -179,7 +182,7 @@ impl Log {
         }
     }
 
-    /// Waits until the disk has done something; for ever in memory. Cancel-safe.
+    /// Waits until the disk thread has results. Never completes in memory mode. Cancel-safe.
     pub(super) async fn ready(&mut self) {
         let results = match self {
             Self::Memory => None,
@@ -189,7 +192,7 @@ impl Log {
         match (self, results) {
             (Self::Disk(log), Some(results)) => log.first = Some(results),
             (Self::Disk(log), None) => {
-                // Whoever waits for the disk waits for ever, as for one that does not answer.
+                // Pending operations never complete, as with a disk that hangs.
                 if !std::mem::replace(&mut log.failed, true) {
                     let path = log.path.display();
                     tracing::error!(target: "quorate::disk", %path, "the disk thread has exited");
@@ -200,7 +203,7 @@ impl Log {
         }
     }
 
-    /// Writes what is still to be written, seals it, and lets go of the directory.
+    /// Finishes the pending writes, seals the log, and releases the directory.
     pub(super) async fn close(&mut self, now: Time) {
         let Self::Disk(log) = self else {
             return;
@@ -222,13 +225,13 @@ impl Log {
             log.take(&results);
         }
         log.requests = None;
-        // Ends when the thread has.
+        // The channel closes when the thread exits.
         while log.results.recv().await.is_some() {}
     }
 }
 
 impl DiskLog {
-    /// Starts the thread that carries out what `store` asks of `files`.
+    /// Starts the thread that executes the requests of `store` on `files`.
     pub(crate) fn start(
         path: PathBuf,
         store: Store,
@@ -280,7 +283,7 @@ impl DiskLog {
         }
     }
 
-    /// Hands requests to the thread and completions to the driver, and sees what will be due.
+    /// Passes requests to the thread and completions to the driver, and updates the timer.
     fn pass_on(&mut self, now: Time, done: &mut Vec<DiskCompletion>) {
         done.append(&mut self.effects.done);
         if !self.effects.files.is_empty()
@@ -288,7 +291,7 @@ impl DiskLog {
         {
             let files = std::mem::take(&mut self.effects.files);
             // The store waits for results before it asks for more, so the queue is never full for
-            // long; what does not fit goes with the next results.
+            // long. Requests that do not fit are sent after the next results.
             let sent = requests.try_send((files, InFlight::begin()));
             if let Err(std_mpsc::TrySendError::Full((files, _))) = sent {
                 self.effects.files = files;
@@ -307,7 +310,7 @@ impl DiskLog {
     }
 }
 
-/// Carries requests out until nobody can ask for more.
+/// The disk thread's loop: executes requests until the driver drops the sender.
 fn carry_out(
     mut files: RealFiles,
     mut monitor: SpaceMonitor,
@@ -330,8 +333,7 @@ fn carry_out(
             if synced {
                 // The space that a write took must be known when the write is reported.
                 monitor.update();
-                // A driver that is gone does not want to know; what it asked for is done all the
-                // same.
+                // The remaining requests are executed even if the driver has stopped.
                 told.blocking_send(std::mem::take(&mut results))
                     .unwrap_or_default();
             }

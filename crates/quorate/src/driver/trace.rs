@@ -1,18 +1,18 @@
-//! What happens, for whoever reads a log: structured, under few stable targets.
+//! Structured logging of events, under a few stable `tracing` targets.
 //!
-//! The targets and what they are about are part of the public documentation of the crate, where
-//! they are listed. At INFO and above a peer is quiet: what is there is rare and matters to
-//! whoever runs it. What repeats (a peer that is refused again at each of its dials) is said once.
+//! The crate's public documentation lists the targets. Only rare events that matter to an operator
+//! are logged at INFO or above. A repeating event, such as a peer that is refused at every dial, is
+//! logged at that level only once.
 
 use quorate_core::{CloseCode, Event, GroupEvent, PeerId, Refusal};
 use tracing::{debug, error, info, trace, warn};
 
-/// Targets, as filters name them.
+/// The targets, as log filters name them.
 const GROUP: &str = "quorate::group";
 const LINK: &str = "quorate::link";
 const SYNC: &str = "quorate::sync";
 
-/// Writes down what happened to peers; `news` tells whether a refusal was not there before.
+/// Logs a link event. `news` is true if a refusal is not a repeat.
 pub(super) fn link(event: &Event, news: bool) {
     match event {
         Event::PeerUp { peer } => debug!(target: LINK, peer = peer.short(), "link established"),
@@ -34,17 +34,15 @@ pub(super) fn link(event: &Event, news: bool) {
     }
 }
 
-/// Writes down that a dial came to nothing.
 pub(super) fn dial_failed(peer: PeerId, why: &str) {
     debug!(target: LINK, peer = peer.short(), why, "dial failed");
 }
 
-/// Writes down that no link can stand any more.
 pub(super) fn endpoint_closed(why: &str) {
     error!(target: LINK, why, "the endpoint closed: this peer is stopping");
 }
 
-/// Writes down what happened in the group called `label`.
+/// Logs an event of the group called `label`.
 pub(super) fn group(label: &str, event: &GroupEvent) {
     match event {
         GroupEvent::Formed { genesis } => {
@@ -109,7 +107,7 @@ pub(super) fn group(label: &str, event: &GroupEvent) {
     }
 }
 
-/// Writes down what happened to snapshots and catch-ups.
+/// Logs an event of a snapshot or a catch-up.
 fn sync(label: &str, event: &GroupEvent) {
     match event {
         GroupEvent::SessionStarted { session } => {

@@ -1,12 +1,12 @@
-//! Who waits for which request: a slab.
+//! A slab of the callers that wait for replies, indexed by request id.
 //!
-//! A request id is the place of its waiter and a count of how often that place was used, so an id
-//! is never re-used, finding a waiter is an index, and a write costs no allocation here once the
-//! slab has grown to the number of requests under way.
+//! A request id consists of a slot's index and the slot's generation. An id is therefore never
+//! reused, and a lookup is one indexing operation. A write allocates nothing here once the slab has
+//! grown to the number of requests in flight.
 
 use quorate_core::RequestId;
 
-/// Places of waiters by request id.
+/// The waiters, by request id.
 #[derive(Debug)]
 pub(crate) struct Waiters<T> {
     places: Vec<Place<T>>,
@@ -29,7 +29,7 @@ impl<T> Default for Waiters<T> {
 }
 
 impl<T> Waiters<T> {
-    /// Lets `waiter` wait and returns the name of its request.
+    /// Stores `waiter` and returns the id of its request.
     pub(crate) fn add(&mut self, waiter: T) -> RequestId {
         let place = self.free.pop().unwrap_or_else(|| {
             self.places.push(Place {
@@ -53,7 +53,7 @@ impl<T> Waiters<T> {
         slot.waiter.as_mut()
     }
 
-    /// Takes the waiter of a request, once.
+    /// Removes and returns the waiter of a request.
     pub(crate) fn take(&mut self, request: RequestId) -> Option<T> {
         let place = (request.0 & u64::from(u32::MAX)) as u32;
         let slot = self.places.get_mut(place as usize)?;
@@ -61,7 +61,7 @@ impl<T> Waiters<T> {
             return None;
         }
         let waiter = slot.waiter.take()?;
-        // A place that was used 2^32 times is left alone, so that no id comes twice.
+        // A slot that was used 2^32 times is retired, so that no id repeats.
         if let Some(used) = slot.used.checked_add(1) {
             slot.used = used;
             self.free.push(place);

@@ -33,17 +33,18 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// How long is worked at a stretch while others write, and how long is rested then.
+/// The length of one work slice, and of the pause after it while the group takes writes.
 const WORK: Duration = Duration::from_millis(10);
 const REST: Duration = Duration::from_millis(60);
 
-/// For how long rests are taken. A million entries of 100 bytes are kept within a third of it.
+/// How long a checkpoint is throttled. A checkpoint of a million entries of 100 bytes finishes
+/// within a third of this time.
 const THROTTLE_FOR: Duration = Duration::from_secs(30);
 
-/// Whose turn it is.
+/// Lets only one throttled checkpoint run at a time.
 static TURN: Semaphore = Semaphore::const_new(1);
 
-/// Returns the way to the thread; nothing if the system would not start it.
+/// Returns the thread's runtime, or `None` if the thread could not be started.
 pub(crate) fn handle() -> Option<&'static Handle> {
     static THREAD: OnceLock<Option<Handle>> = OnceLock::new();
     // The thread's runtime would not follow the paused clock of a test.
@@ -53,7 +54,7 @@ pub(crate) fn handle() -> Option<&'static Handle> {
     THREAD.get_or_init(start).as_ref()
 }
 
-/// Does `work`, with rests as long as `writes` grows.
+/// Runs `work` in slices, and pauses after each slice during which `writes` has grown.
 pub(in crate::driver) async fn throttled<T>(
     work: impl Future<Output = T>,
     writes: &AtomicU64,
@@ -92,7 +93,7 @@ fn start() -> Option<Handle> {
         let Ok(runtime) = Builder::new_current_thread().enable_time().build() else {
             return;
         };
-        // Whoever asked waits for it.
+        // The caller is blocked on the receiver, so the send does not fail.
         tell.send(runtime.handle().clone()).unwrap_or_default();
         runtime.block_on(pending::<()>());
     };
@@ -101,7 +102,7 @@ fn start() -> Option<Handle> {
     told.recv().ok()
 }
 
-/// Lets other threads go first, from now on; those that this one starts do so, too.
+/// Lowers the calling thread's priority. Threads that it spawns inherit the priority.
 #[cfg(target_os = "linux")]
 fn lower_priority() {
     const NICE: i32 = 10;

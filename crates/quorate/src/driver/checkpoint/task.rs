@@ -84,7 +84,7 @@ pub(in crate::driver) struct CheckpointTask {
 pub(in crate::driver) struct CheckpointOptions {
     /// When checkpoints are due. The core enforces the policy; the task only shows it.
     pub(in crate::driver) policy: CheckpointPolicy,
-    /// Whether a checkpoint of another kind may be stepped over.
+    /// Whether a checkpoint of another machine or format may be skipped for an older one.
     pub(in crate::driver) accept_older: bool,
     /// How the machine's opaque state is read, if it has one.
     pub(in crate::driver) opaque: Option<OpaqueKind>,
@@ -103,7 +103,7 @@ enum Job {
 #[derive(Clone, Debug)]
 pub(in crate::driver) struct Counted {
     pub(in crate::driver) fork: Fork,
-    /// How many of the log's entries up to there are commands; nothing if that is not known.
+    /// The number of commands in the log up to the fork, if it is known.
     pub(in crate::driver) commands: Option<u64>,
 }
 
@@ -117,7 +117,7 @@ pub(in crate::driver) enum Outcome {
     Found {
         genesis: GenesisId,
         state: Option<Counted>,
-        /// Where the newest was cut, whether it could be taken or not; zero if there is none.
+        /// The index of the newest checkpoint, usable or not. Zero if there is none.
         newest: Index,
         /// The staging files of an interrupted catch-up.
         staged: Vec<(PathBuf, Assembly)>,
@@ -210,7 +210,7 @@ impl CheckpointTask {
 /// The state of the running task.
 struct Worker {
     group: GroupId,
-    /// Where the vaults of all histories are.
+    /// The directory that holds one vault per history.
     directory: PathBuf,
     /// Identifies the machine and the format of its checkpoints.
     fingerprint: String,
@@ -271,14 +271,14 @@ impl Worker {
                     Outcome::Written { anchor, kept }
                 }
             };
-            // A driver that is gone does not want to know.
+            // The send fails only if the driver has stopped.
             if self.told.send((self.group, outcome)).await.is_err() {
                 return;
             }
         }
     }
 
-    /// Gives a checkpoint a name, and says whether it has it now.
+    /// Names a checkpoint and replies with the result.
     async fn name(&mut self, naming: Naming) {
         let Naming {
             id,
@@ -290,12 +290,14 @@ impl Worker {
             None => Err(ChangeError::Unknown { id }),
         };
         self.show_list();
-        // Who asked may have gone.
+        // The requester may have gone.
         told.send(named).unwrap_or(());
     }
 
-    /// Goes over to a history and returns what the latest checkpoint of it holds; nothing if that
-    /// is not to be stepped over, and cannot be taken.
+    /// Switches to the history `genesis` and loads its latest usable checkpoint.
+    ///
+    /// Returns `Some(None)` if the group must start without a checkpoint. Returns `None` if the
+    /// checkpoint belongs to another machine or format and may not be skipped.
     async fn begin(&mut self, genesis: GenesisId) -> Option<Option<Counted>> {
         self.vault = None;
         self.history = Some(genesis);
@@ -304,14 +306,14 @@ impl Worker {
             .send_modify(|shown| *shown = Checkpoints::of(shown.policy));
         self.meter.show(&[]);
         let path = self.path(genesis);
-        // One that cannot be looked at is there.
+        // A path that cannot be checked is assumed to exist.
         if matches!(path.try_exists(), Ok(false)) {
             return Some(None);
         }
         let until = Instant::now() + UNLOCK_TIMEOUT;
         let found = loop {
             match self.find(&path, genesis).await {
-                // To go on without a state is dear: what may pass is waited for.
+                // Starting without a state is expensive, so transient errors are retried.
                 Err(error)
                     if is_transient(&error)
                         && Instant::now() < until
@@ -390,7 +392,7 @@ impl Worker {
         }))
     }
 
-    /// Opens the vault of the history, or finds it open.
+    /// Returns the history's vault, and opens it first if necessary.
     async fn open(&mut self, path: &Path) -> Result<&mut Checkpointer, CheckpointTaskError> {
         if self.vault.is_none() {
             let until = Instant::now() + UNLOCK_TIMEOUT;
@@ -427,7 +429,7 @@ impl Worker {
     async fn staged(&self, genesis: GenesisId) -> Vec<(PathBuf, Assembly)> {
         let directory = self.directory.with_file_name(STAGING);
         let load = move || staging::load(&directory, genesis);
-        // Without it a catch-up begins anew.
+        // Without staged chunks, a catch-up only starts over.
         tokio::task::spawn_blocking(load).await.unwrap_or_default()
     }
 
@@ -465,7 +467,7 @@ impl Worker {
                         self.show(Activity::Idle);
                         return true;
                     }
-                    // There may be old ones whose turn to go never came: they take the space.
+                    // Old checkpoints that were never collected may be using the space.
                     self.collect().await;
                     let reason = text(&*error);
                     self.failed(reason.clone());
@@ -523,7 +525,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Lets go of checkpoints that newer ones have made needless, and shows those that stay.
+    /// Deletes obsolete checkpoints and publishes the list of the remaining ones.
     async fn collect(&mut self) {
         let Some(vault) = &mut self.vault else { return };
         let collected = vault.gc(&[]).await;
@@ -533,13 +535,13 @@ impl Worker {
         }
         self.show_list();
         if let Err(error) = collected {
-            // They only take space, and the next one tries again. But if one of those that are
-            // pinned cannot be read, none ever goes, and somebody has to know.
+            // Obsolete checkpoints only take space, and the next collection retries. But an
+            // unreadable pinned checkpoint blocks every collection, so the failure is reported.
             self.failed(format!("cannot delete old checkpoints: {}", text(&error)));
         }
     }
 
-    /// Shows which checkpoints there are.
+    /// Publishes the list of checkpoints.
     fn show_list(&self) {
         if let Some(vault) = &self.vault {
             let list: Arc<[ListedCheckpoint]> = vault.list().into();
@@ -597,7 +599,7 @@ async fn free(tree: Tree) {
     }
 }
 
-/// Puts a state together from a checkpoint's parts.
+/// Rebuilds a state from a checkpoint's parts.
 async fn load(
     genesis: GenesisId,
     digest: Digest,

@@ -23,7 +23,7 @@ use crate::{
 pub(crate) use replay::load as load_checkpoint;
 pub(crate) use resume::{Pending, Recovery, Replays};
 
-/// What one change costs beyond its key and value.
+/// The bytes that one change counts in addition to its key and value.
 const OVERHEAD: usize = 64;
 
 /// The beginning of the key of a note, which describes a change beyond its key and value.
@@ -36,21 +36,21 @@ pub(crate) struct ChangeLog {
     /// Everything after this cursor is in `past`.
     from: Cursor,
     past: ChangeBuffer,
-    /// Up to where those who listen know all, while a state that was lost is made anew.
+    /// The cursor up to which subscribers have all changes. Set while a lost state is rebuilt.
     known: Option<Cursor>,
-    /// Subscribers by the prefix of the keys they listen to.
+    /// Subscribers, by the key prefix that they watch.
     broadcasts: BTreeMap<Bytes, Broadcast<Notification, Cursor>>,
 }
 
 impl ChangeLog {
-    /// Tells whether anybody listens; then they must be told what a state is replaced by.
+    /// Returns true if there is a subscriber, which must be told when the state is replaced.
     pub(in crate::driver) fn is_watched(&self) -> bool {
         self.broadcasts
             .values()
             .any(|broadcast| !broadcast.is_idle())
     }
 
-    /// Takes the changes that the state has just made, in order.
+    /// Records and publishes the changes that the state has just made, in order.
     pub(in crate::driver) fn record(&mut self, changes: impl Into<PackedChanges>) {
         let mut changes = changes.into();
         if let Some(known) = self.known {
@@ -70,13 +70,14 @@ impl ChangeLog {
         }
     }
 
-    /// The machine failed when all up to `known` was recorded: what leads there again is not told.
+    /// Records that the machine failed after `known`. The rebuild repeats the changes up to that
+    /// cursor, and they are not published again.
     pub(in crate::driver) fn lost_state(&mut self, known: Cursor) {
         self.known.get_or_insert(known);
     }
 
-    /// A history begins, from the empty state or with what a checkpoint held up to `anchor`;
-    /// `replaced` is what stood before.
+    /// Starts a history, from the empty state or from a checkpoint at `anchor`. `replaced`
+    /// describes the change from the previous state.
     pub(in crate::driver) fn begin(
         &mut self,
         genesis: GenesisId,
@@ -84,24 +85,24 @@ impl ChangeLog {
         replaced: Option<Replacement>,
     ) {
         if self.known.is_some() && self.genesis == Some(genesis) {
-            // No new history: its state is made anew.
+            // The history is the same, and only its state is being rebuilt.
             return;
         }
         let replaced = match self.genesis.replace(genesis) {
             Some(_) => replaced.map(Replacement::in_new_history),
-            // Whoever listened before there was any history has missed what is there already.
+            // A subscriber from before the first history has missed the checkpoint's contents.
             None => replaced.filter(|_| anchor > Cursor::ZERO),
         };
         self.replace(anchor, replaced);
     }
 
-    /// The state was replaced by the one at `anchor`: what led there is not known. `replaced` is
-    /// for those who listen; nothing if nobody does.
+    /// Records that the state at `anchor` has replaced the current one. The changes in between are
+    /// unknown. `replaced` is sent to the subscribers, and is `None` if there are none.
     pub(in crate::driver) fn replace(&mut self, anchor: Cursor, replaced: Option<Replacement>) {
         self.past = ChangeBuffer::default();
         self.from = anchor;
         if self.known.take().is_some() {
-            // The state that they know is gone: nobody can tell how this one differs.
+            // The state that the subscribers know is lost, so no differences can be computed.
             for broadcast in self.broadcasts.values_mut() {
                 broadcast.break_off(&anchor);
             }
@@ -110,7 +111,7 @@ impl ChangeLog {
         let Some(replaced) = replaced.map(Arc::new) else {
             return;
         };
-        // One that still waits becomes one with it, so that a queue never holds more than two
+        // Merge with a replacement that is still queued, so that a queue never holds more than two
         // states.
         let merge = |waiting: &Notification| match waiting {
             Notification::Replaced(before) => {
@@ -145,7 +146,8 @@ impl ChangeLog {
         Ok(subscriber)
     }
 
-    /// Returns the cursor after which a stream is to begin, unless it is the present, if it can.
+    /// Returns the cursor after which a stream starts, or `None` for [`Since::Now`]. Fails if the
+    /// buffer cannot serve `since`.
     fn begins(&self, since: Since) -> Result<Option<Cursor>, ChangesError> {
         let asked = match since {
             Since::Now => return Ok(None),
@@ -165,7 +167,7 @@ impl ChangeLog {
         Ok(Some(asked))
     }
 
-    /// Gives a new subscriber what is remembered after a cursor.
+    /// Queues the buffered changes after `after` for a new subscriber.
     fn preload(&self, subscriber: &ChangesSubscriber, prefix: &Bytes, after: Cursor) {
         let may_concern = |key: &[u8]| key.starts_with(prefix) || key.starts_with(NOTE);
         let late = self.past.after(after.index, may_concern);
@@ -176,7 +178,7 @@ impl ChangeLog {
         }));
     }
 
-    /// Gives the changes of one entry to those who listen.
+    /// Sends the changes of one entry to the subscribers.
     fn publish(&mut self, entry: &[Change]) {
         for (prefix, broadcast) in &mut self.broadcasts {
             let theirs = |change: &&Change| concerns(change, prefix);

@@ -92,7 +92,8 @@ pub(in crate::driver) struct Host {
     /// The limit on `bytes` as of the last turn.
     enforced_limit: Option<u64>,
     alarms: StatusAlarms,
-    /// Commands that led to the state; nothing if it came from others, who do not tell.
+    /// The number of commands that led to the state. `None` after a snapshot from other peers,
+    /// which does not carry the number.
     commands: Option<u64>,
     /// Whether the log is compacted, so that the state must come from a checkpoint or a peer.
     pruned: bool,
@@ -184,7 +185,7 @@ impl Host {
         self.bootstrap_lock = Some(lock);
     }
 
-    /// Takes note of which other data directory has a history of the group, if one has.
+    /// Records which other data directory has a history of the group, if any.
     pub(in crate::driver) fn set_existing_data_dir(&mut self, of: Option<BootstrapGuard>) {
         self.status.send_modify(|status| status.elsewhere = of);
     }
@@ -407,14 +408,16 @@ impl Host {
         (replica.tree().without_opaque(), replica.applied())
     }
 
-    /// What those who watch are told of a state that was replaced by the present one.
+    /// Describes for subscribers that the current state has replaced `before`.
     fn replaced(&mut self, before: Option<(Tree, Cursor)>) -> Option<Replacement> {
         let now = self.current_items();
         before.map(|before| Replacement::new(before, now, Handle::current()))
     }
 
-    /// Answers a query from the state as it is, and publishes it for the next ones; not if it is
-    /// the state of a newer machine than this one, which would read it wrongly, or if it is lost.
+    /// Answers a query from the current state, and publishes a snapshot for later local reads.
+    ///
+    /// Refuses if the state is lost, or if it belongs to a newer machine version, which this peer
+    /// would misread.
     pub(in crate::driver) fn answer(&mut self, query: &Query) -> Result<Answer, Reply> {
         if let Some(refusal) = self.state.read_refusal() {
             return Err(refusal);
@@ -498,7 +501,7 @@ impl Host {
                 self.bootstrap_lock = None;
             }
             if matches!(event, GroupEvent::Poisoned { .. }) {
-                // It serves nobody any more, not even from memory.
+                // A poisoned group serves no reads, not even from the published snapshot.
                 self.group_shared.published.take_back();
             }
         }
@@ -518,12 +521,12 @@ impl Host {
         }
     }
 
-    /// Takes note of how long a write took that came in here.
+    /// Records the latency of a write that was submitted on this peer.
     pub(in crate::driver) fn committed(&mut self, after: Duration) {
         self.meter.committed(after);
     }
 
-    /// Shows how the group stands.
+    /// Publishes the group's status and metrics at the end of a turn.
     pub(in crate::driver) fn show(
         &mut self,
         view: &GroupView<'_>,
@@ -565,7 +568,8 @@ impl Host {
         });
     }
 
-    /// Tells everybody that there will be no more; returns what still ends.
+    /// Marks the group as closed for its handles. Returns the checkpoint task, which may still be
+    /// running.
     pub(in crate::driver) fn close(self) -> Option<JoinHandle<()>> {
         self.group_shared.published.take_back();
         self.status
@@ -574,7 +578,7 @@ impl Host {
     }
 }
 
-/// Returns how many commands an operation has the state apply.
+/// Returns the number of commands that `op` applies.
 fn commands_of(op: &StateOp) -> u64 {
     match op {
         StateOp::Apply { entries, .. } => {

@@ -35,7 +35,7 @@ impl BlockingJobs {
                     "cannot serialize or deserialize the state; snapshots of it are unusable"
                 );
             }
-            // A driver that is gone does not want to know.
+            // The send fails only if the driver has stopped.
             told.blocking_send((group, Outcome::Ran(job)))
                 .unwrap_or_default();
         });
@@ -64,10 +64,10 @@ pub(in crate::driver) fn warn_of_slow_fork(group: &str, took: Duration) {
     }
 }
 
-/// Returns a tree with its opaque state written.
+/// Returns a copy of `tree` with its opaque state serialized.
 ///
 /// # Errors
-/// The machine cannot write it.
+/// Fails if the machine cannot serialize its state.
 pub(crate) async fn written(tree: &Tree) -> io::Result<Tree> {
     if !tree.is_awake() {
         return Ok(tree.clone());

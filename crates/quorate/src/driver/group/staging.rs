@@ -28,23 +28,24 @@ use quorate_state::{staged, tree::Assembly};
 
 use crate::limits::{STAGED_CHUNKS, STAGED_SNAPSHOTS};
 
-/// Where the chunks of one group's catch-up go.
+/// The staging files of one group.
 #[derive(Debug)]
 pub(in crate::driver) struct Staging {
     directory: PathBuf,
-    /// The files of the history here, those from before the restart first.
+    /// The files of the current history. Those from before the restart come first.
     files: Vec<PathBuf>,
-    /// How many files there have been: none is named like another.
+    /// The number of files created so far, which makes their names unique.
     count: u64,
-    /// The last of them, as long as it is written.
+    /// The newest file, while it is being written.
     writing: Option<Writing>,
 }
 
-/// A file that is written.
+/// The driver's end of the thread that writes one file.
 #[derive(Debug)]
 struct Writing {
     chunks: SyncSender<Bytes>,
-    /// Whether it is needed no more: it may come to be after all others were removed.
+    /// Tells the thread to delete its file, which it may create only after [`Staging::clear`] has
+    /// deleted the others.
     over: Arc<AtomicBool>,
 }
 
@@ -64,7 +65,7 @@ impl Staging {
         self.files = files;
     }
 
-    /// Begins with another snapshot; what came of the last ones stays.
+    /// Starts the file of another snapshot. The files of the latest earlier snapshots stay.
     pub(in crate::driver) fn begin(
         &mut self,
         genesis: GenesisId,
@@ -105,15 +106,15 @@ impl Staging {
         }
     }
 
-    /// Has a chunk written that was new, if there is room.
+    /// Queues a new chunk for writing, unless the queue is full.
     pub(in crate::driver) fn append(&mut self, chunk: Bytes) {
         if let Some(writing) = &self.writing {
-            // What is left out is fetched again, if it is needed at all.
+            // A dropped chunk is fetched again after a restart, if it is still needed.
             writing.chunks.try_send(chunk).unwrap_or_default();
         }
     }
 
-    /// Lets go of everything: the state is there.
+    /// Deletes all files, because the peer has caught up.
     pub(in crate::driver) fn clear(&mut self) {
         if let Some(writing) = self.writing.take() {
             writing.over.store(true, Ordering::Release);
@@ -125,9 +126,9 @@ impl Staging {
     }
 }
 
-/// Reads what is left of the catch-ups of a history, and removes files that have nothing of use.
+/// Reads the staging files of a history, and deletes those without usable chunks.
 ///
-/// Costs what its chunks cost when they came. Blocks.
+/// Blocks, and costs as much as verifying the chunks did when they arrived.
 pub(in crate::driver) fn load(directory: &Path, genesis: GenesisId) -> Vec<(PathBuf, Assembly)> {
     let Ok(entries) = fs::read_dir(directory) else {
         return Vec::new();
@@ -154,7 +155,7 @@ fn prefix(genesis: GenesisId) -> String {
 }
 
 fn write(path: &Path, header: &[u8], chunks: &Receiver<Bytes>) -> io::Result<()> {
-    // The first chunk makes the file: a catch-up that finds everything here needs none.
+    // The file is created at the first chunk, so a catch-up that fetches nothing has no file.
     let Ok(first) = chunks.recv() else {
         return Ok(());
     };
@@ -166,13 +167,13 @@ fn write(path: &Path, header: &[u8], chunks: &Receiver<Bytes>) -> io::Result<()>
     for chunk in std::iter::once(first).chain(chunks) {
         file.write_all(&staged::before(&chunk))?;
         file.write_all(&chunk)?;
-        // A process that is killed leaves what the system has.
+        // Data that the OS has survives a killed process.
         file.flush()?;
     }
     Ok(())
 }
 
-/// Removes files; one that cannot be is looked at by the next start.
+/// Deletes files. A file that cannot be deleted is examined again at the next start.
 fn remove(files: &[PathBuf]) {
     for path in files {
         fs::remove_file(path).unwrap_or_default();

@@ -8,22 +8,22 @@ use quorate_vault::{LatestError, Skipped, Unusable, VaultError, is_denied};
 /// Any failure of the checkpoint task.
 pub(super) type CheckpointTaskError = Box<dyn Error + Send + Sync>;
 
-/// What it means that there is no checkpoint, and none that is bad either.
+/// The message for a compacted log without any checkpoint, not even a damaged one.
 pub(super) const GONE: &str = "has no checkpoint any more, and the log is compacted: this peer \
                                needs a snapshot from another member; if there is no other member, \
                                restore the checkpoints from a backup";
 
-/// What else can be done than to start the program that wrote a checkpoint, or the list of them.
+/// Alternatives to running the program that wrote a checkpoint or the catalog.
 const OR_AWAY: &str = ", or move its checkpoints away so that the state is rebuilt from the log or \
                        from other peers";
 const OR_OLDER: &str = ", or start this one with --accept-older, which uses an older checkpoint, \
                         the log or other peers";
 
-/// The way out where a peer may not do what it has to do.
+/// The next step after a permission error.
 const GRANT_ACCESS: &str = "give the user that this peer runs as read and write access to it, and \
                             restart the peer";
 
-/// Of all checkpoints none can be taken.
+/// No checkpoint could be loaded.
 #[derive(Debug, thiserror::Error)]
 #[error("no checkpoint is usable: {}", listed(.0))]
 pub(super) struct NoneUsable(pub(super) Vec<Skipped>);
@@ -43,12 +43,12 @@ fn listed(skipped: &[Skipped]) -> String {
     all.join("; ")
 }
 
-/// Tells whether an object may be good, and was only not given out.
+/// Returns true if reading an object failed, so that the object itself may be intact.
 fn is_unread(why: &Unusable) -> bool {
     matches!(why, Unusable::Unread { .. })
 }
 
-/// Tells whether the same may succeed a moment later, with nobody doing anything.
+/// Returns true if a retry may succeed without an operator's help.
 pub(super) fn is_transient(error: &CheckpointTaskError) -> bool {
     if let Some(none) = error.downcast_ref::<NoneUsable>() {
         return none.is_transient();
@@ -61,14 +61,14 @@ pub(super) fn is_transient(error: &CheckpointTaskError) -> bool {
     }
 }
 
-/// Tells whether another program made what is there: to go back behind that is not for this one to
-/// decide.
+/// Returns true if another machine or a newer format wrote the checkpoints. Only the application
+/// may decide to fall back to an older state then.
 pub(super) fn is_foreign(error: &CheckpointTaskError) -> bool {
     let refused = error.downcast_ref::<LatestError>();
     is_newer(&**error) || matches!(refused, Some(LatestError::OtherFingerprint { .. }))
 }
 
-/// Tells whether a newer version wrote what could not be read: that is no damage.
+/// Returns true if the data is unreadable because a newer release wrote it, which is not damage.
 fn is_newer(error: &(dyn Error + 'static)) -> bool {
     let vault = of_vault(error);
     matches!(vault, Some(VaultError::Unusable(Unusable::Format { .. })))
@@ -81,8 +81,8 @@ fn of_vault<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a VaultError> {
     }
 }
 
-/// Returns an error and its causes as one line, with the way out where a peer that runs cannot take
-/// it.
+/// Formats an error and its causes as one line. Adds a next step if a running peer cannot recover
+/// by itself.
 pub(super) fn text(error: &(dyn Error + 'static)) -> String {
     let line = with_causes(error);
     let none = error.downcast_ref::<NoneUsable>();
@@ -104,7 +104,7 @@ pub(super) fn text(error: &(dyn Error + 'static)) -> String {
             "{line}; if the error persists, stop the peer, run `quorate checkpoint \
              rebuild-catalog` with its data directory, and start it again"
         ),
-        // What lists the checkpoints can be stepped over by hand only.
+        // `--accept-older` cannot skip a catalog, so the operator must move it away.
         _ if is_newer(error) && error.is::<VaultError>() => line + OR_AWAY,
         _ if is_newer(error) => line + OR_OLDER,
         _ => line,

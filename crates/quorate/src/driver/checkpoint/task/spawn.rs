@@ -47,12 +47,13 @@ impl Worker {
 
     async fn write_and_free(mut self, state: Counted, required: bool) -> (Self, bool) {
         let kept = self.write_with_retries(&state, required).await;
-        // The driver must not be the one that frees what only the fork held.
+        // The fork may be the last owner of many nodes, and the driver must not pay to free them.
         free(state.fork.tree).await;
         (self, kept)
     }
 
-    /// Returns what goes on should this one be lost; the vault is opened again.
+    /// Returns a spare worker that takes over if this one is lost in a panic. The spare reopens the
+    /// vault.
     fn without_vault(&self) -> Self {
         Self {
             group: self.group,
