@@ -75,41 +75,42 @@ pub(crate) struct Group {
     seed: u64,
     planted: Planted,
     random: Random,
-    /// The hard state in a history that was dropped, should this peer come back to it.
+    /// The hard state of a dropped history, kept in case this peer returns to that history.
     given_up: HardState,
     formation: Formation,
     pub(crate) genesis: Option<GenesisId>,
     pub(crate) raft: Option<Raft>,
-    /// Other histories of the group, and those that are no more.
+    /// Tracks the group's other histories, including the dissolved ones.
     split_brain: SplitBrainResolver,
-    /// What has become of the history here, as its state says.
+    /// Whether the local history is empty, used or dissolved, according to the state.
     history_status: HistoryStatus,
-    /// After which entry the machine failed last, in this history.
+    /// The last entry that was applied before the latest machine failure in this history.
     state_lost: Option<Cursor>,
-    /// Whether the state answers for the history here: before, its answers are for another one.
+    /// Whether the state has begun the current history. Until then, its replies belong to the
+    /// previous history.
     begun: bool,
     applier: Applier,
     state_sync: StateSync,
     checkpoints: Checkpoints,
     /// The free bytes on the volume, if the driver reports them.
     pub(crate) free_space: Option<u64>,
-    /// When markers in the log were appended here, by index.
+    /// The local time at which each marker was appended, by index.
     markers: BTreeMap<Index, Time>,
-    /// Who has proven the group's key, and is reachable.
+    /// The reachable peers that have proven the group's key.
     peers: Vec<Member>,
     told: Option<GroupAnnouncement>,
-    /// When the group is asked next to let this peer in, or out.
+    /// The time of the next request to join or to leave.
     ask_at: Time,
     /// Whether no connected peer had a history when this peer last tried to join.
     found_nobody: bool,
     /// Whether this incarnation has asked to join, or may have done so before a restart.
     pub(crate) has_asked: bool,
-    /// How often it was asked, through somebody who does not lead, to let this peer go.
+    /// The number of requests to leave that were sent through a peer other than the leader.
     asked: usize,
     pending_requests: PendingRequests,
-    /// Since when each peer has a link, or has none any more.
+    /// The time at which each peer's link last went up or down.
     links: BTreeMap<PeerId, Time>,
-    /// Those of them that may learn here, and not vote.
+    /// The peers that may be learners but not voters.
     untrusted: BTreeSet<PeerId>,
     /// The round-trip times of linked peers that are not negligible.
     round_trips: BTreeMap<PeerId, Duration>,
@@ -120,15 +121,15 @@ pub(crate) struct Group {
     left: bool,
     /// The group's number in the link heartbeats that this peer sends.
     pub(crate) slot: Slot,
-    /// When its peer knows it to be due.
+    /// The deadline that the owning peer has recorded for this group.
     pub(crate) due: Time,
-    /// Whether its peer knows that it is to settle.
+    /// Whether the owning peer has queued this group for the next `settle`.
     pub(crate) touched: bool,
-    /// The configuration that was looked through for members whose boots are to be remembered.
+    /// The index of the last configuration that was scanned for members whose boots must be stored.
     seen: Option<Index>,
 }
 
-/// What a group inherits from the peer that opens it.
+/// The values that a group inherits from the peer that opens it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Owner {
     pub(crate) me: Member,
@@ -139,7 +140,7 @@ pub(crate) struct Owner {
 }
 
 impl Group {
-    /// Opens a group with what the durable log held of it.
+    /// Opens a group, with the state recovered from the WAL if there is any.
     pub(crate) fn open(
         open: &OpenGroup,
         id: GroupId,
@@ -162,7 +163,7 @@ impl Group {
             .flat_map(|group| group.tombstones.iter().copied())
             .filter(|_| !planted.has(Canary::TombstoneForgotten));
         let split_brain = SplitBrainResolver::new(tombstones);
-        // Each group of a peer has a stream of its own.
+        // Each group of a peer has its own random stream.
         let seed = seed ^ u64::from_le_bytes(id.0[..8].try_into().expect("eight bytes"));
         let mut group = Self {
             me,
@@ -215,7 +216,8 @@ impl Group {
             self.given_up = recovered.ballot;
             return;
         };
-        // A log that damage cut back to its genesis may have held much more.
+        // A log that corruption truncated to its genesis may have held more entries, so it does not
+        // resume the bootstrap.
         let bare = recovered.founding.filter(|_| recovered.floor.is_none());
         if let Some(founding) = bare {
             self.formation.resume(founding);
@@ -232,7 +234,7 @@ impl Group {
             .started_at(self.raft.as_ref().map_or(Index(0), Raft::commit));
     }
 
-    /// Starts the consensus of a history.
+    /// Starts Raft for a history.
     fn start(
         &mut self,
         now: Time,
@@ -240,8 +242,9 @@ impl Group {
         out: &mut Outbox,
         with: impl FnOnce(RaftStart) -> RaftStart,
     ) {
-        // Numbers of forwards and questions begin by chance. In a history that is entered once more
-        // the old ones would be taken for copies, and answered as those were.
+        // The ids of forwarded writes and of reads start at random values. Each start needs a new
+        // seed: if a peer re-entered a history with its old ids, its requests would be taken for
+        // duplicates and get the old replies.
         let seed = self.seed.rotate_left(17) ^ self.random.draw(Purpose::Run);
         let start = RaftStart {
             me: self.me,
@@ -268,7 +271,7 @@ impl Group {
         out.event(GroupEvent::Formed { genesis });
     }
 
-    /// Starts the consensus of a genesis that is durable here.
+    /// Starts Raft from a genesis that is durable on this peer.
     fn start_genesis(&mut self, now: Time, genesis: &Genesis, first: bool, out: &mut Outbox) {
         let entry = Entry {
             term: Genesis::CURSOR.term,
@@ -280,8 +283,8 @@ impl Group {
             voted_for: genesis.voters.first().copied(),
         };
         if self.given_up.term > hard_state.term {
-            // Ballots never go back, whatever they were for: a history that was given up may still
-            // turn out to be established, and a vote in it be asked for once more.
+            // The hard state must never move backwards. A dropped history may still turn out to be
+            // established, and this peer may be asked to vote in it again.
             hard_state = self.given_up;
         }
         self.start(now, genesis.id(), out, |start| RaftStart {
@@ -290,7 +293,8 @@ impl Group {
             ..start
         });
         if let Some(raft) = self.raft.as_mut().filter(|_| first) {
-            // The proposer's log is ready first: it campaigns as soon as others may hold it too.
+            // The proposer's log is ready first, so it campaigns as soon as the other voters may
+            // have the genesis too.
             let soon = if genesis.voters == [me] {
                 Duration::ZERO
             } else {
@@ -300,7 +304,7 @@ impl Group {
         }
     }
 
-    /// Takes the completion of a disk operation.
+    /// Handles the completion of a disk operation.
     pub(crate) fn on_disk(
         &mut self,
         now: Now,
@@ -326,7 +330,7 @@ impl Group {
         self.follow_up(now, out);
     }
 
-    /// Takes note of whether there is space for what is to be written.
+    /// Records whether the disk has space for pending writes.
     pub(crate) fn on_space(&mut self, now: Now, enough: bool, out: &mut Outbox) {
         if let Some(raft) = &mut self.raft {
             raft.on_space(now.time, enough, out);
@@ -351,25 +355,27 @@ impl Group {
         }
     }
 
-    /// Takes the news that this peer, and no other of the machine, may found the group.
+    /// Records that this peer holds the bootstrap lock, so that no other peer on this machine may
+    /// bootstrap the group.
     pub(crate) fn on_bootstrap_lock(&mut self, now: Now, out: &mut Outbox) {
         self.formation.on_bootstrap_lock();
         self.follow_up(now, out);
     }
 
-    /// Tells whether this peer waits until it may found the group unasked.
+    /// Returns true if this peer has no history or genesis yet, and may bootstrap the group
+    /// automatically.
     pub(crate) fn looks_around(&self) -> bool {
         self.raft.is_none() && self.formation.looks_around()
     }
 
-    /// Takes note of whether a peer with a known address has neither answered nor failed to.
+    /// Records whether a dial to a peer with a known address is still pending.
     pub(crate) fn note_unanswered(&mut self, unanswered: bool) {
         self.formation.note_unanswered(unanswered);
     }
 
-    /// Takes a request of a client.
+    /// Handles a client request.
     pub(crate) fn on_client(&mut self, request: RequestId, op: ClientOp, out: &mut Outbox) {
-        // Until its history has begun, the state may still be that of the one before.
+        // Until the current history has begun, the state may still belong to the previous one.
         let applied = self.begun.then_some(self.applier.applied);
         match (&mut self.raft, op) {
             (Some(raft), ClientOp::Write { command, deadline }) => {
@@ -394,8 +400,9 @@ impl Group {
                 raft.leave(request, dissolve, deadline, out);
             }
             (None, ClientOp::Leave { .. }) if self.formation.is_unbound() && !self.has_asked => {
-                // There is no seat to give up and will be none. Whoever may have one, or has asked
-                // for one, waits until it knows of it and then gives it up.
+                // This peer is not a member and will not become one. A peer that may be a member,
+                // or has asked to join, instead waits for its history and then leaves through the
+                // log.
                 self.left = true;
                 self.formation.retire();
                 out.reply(request, Reply::Done);
@@ -408,7 +415,7 @@ impl Group {
         }
     }
 
-    /// Does what is due.
+    /// Runs the timers that are due.
     pub(crate) fn tick(&mut self, now: Now, out: &mut Outbox) {
         let log = LogStatus {
             bare: self.is_bare(),
@@ -428,15 +435,16 @@ impl Group {
         self.tick_comparison(now, out);
         self.tick_checkpoints(now.time, out);
         self.tick_compaction(now.time, out);
-        // What was needed when the last entry was applied may be so no more: a follower has it
-        // now, or a snapshot has just expired.
+        // Entries that had to be kept at the last apply may be removable now, because a follower
+        // has received them or a snapshot has expired.
         self.compact_log(out);
         self.tick_split_brain(now.time, out);
         self.ask_the_group(now.time, out);
         self.follow_up(now, out);
     }
 
-    /// Sends what the inputs since the last call have in common.
+    /// Does the work that all inputs since the last call share, such as sending one batch of
+    /// entries.
     pub(crate) fn settle(&mut self, now: Now, out: &mut Outbox) {
         self.throttle_appends();
         if let Some(raft) = &mut self.raft {
@@ -471,7 +479,8 @@ impl Group {
             .min(self.split_brain.deadline())
     }
 
-    /// Looks once at what follows from an input.
+    /// Acts on the consequences of an input: queued requests, bootstrap, divergence, catch-up and
+    /// committed entries.
     pub(crate) fn follow_up(&mut self, now: Now, out: &mut Outbox) {
         if self.raft.is_some() && !self.pending_requests.is_empty() {
             for (request, op) in self.pending_requests.take() {
@@ -510,20 +519,20 @@ impl Group {
         self.plan_comparison(now.time);
     }
 
-    /// Tells whether the log holds nothing but a genesis.
+    /// Returns true if the log holds only the genesis.
     fn is_bare(&self) -> bool {
         self.raft.as_ref().is_some_and(|raft| {
             raft.log().base() == Cursor::ZERO && raft.log().last().index <= Genesis::CURSOR.index
         })
     }
 
-    /// Tells whether a vote was given, or may have been, after that which founders begin with.
+    /// Returns true if this peer may have voted in a term after the genesis term.
     fn has_voted(&self) -> bool {
         let raft = self.raft.as_ref();
         raft.is_some_and(|raft| raft.hard_state().term > Genesis::CURSOR.term)
     }
 
-    /// Answers everybody who waits: this peer takes no part any more.
+    /// Fails all pending requests, because this peer no longer takes part in the group.
     pub(crate) fn close(&mut self, out: &mut Outbox) {
         self.pending_requests.close(out);
         self.checkpoints.close(out);
@@ -532,14 +541,13 @@ impl Group {
         }
     }
 
-    /// Returns what this peer is in the group.
     pub(crate) fn role(&self) -> Role {
         self.raft.as_ref().map_or(Role::Follower, Raft::role)
     }
 }
 
 impl Group {
-    /// Tells whether the members have changed since this was last asked.
+    /// Returns true if the configuration has changed since the last call.
     pub(crate) fn has_new_members(&mut self) -> bool {
         let seen = self.raft.as_ref().map(|raft| raft.configuration().0);
         let news = seen.is_some() && seen != self.seen;

@@ -1,31 +1,32 @@
-//! Memory that is kept from one step to the next, so that a step need not ask for it again.
+//! Buffers that are reused between steps, to avoid allocations.
 //!
-//! Nothing is in it between two steps: it is no part of what a peer is, of its hash or of a copy.
+//! The buffers are empty between steps. They are not part of a peer's state, so `Hash` and `Clone`
+//! ignore them.
 
 use std::hash::{Hash, Hasher};
 
 use crate::wire::Control;
 
-/// The kept memory of one peer.
+/// The reusable buffers of one peer.
 #[derive(Debug, Default)]
 pub(crate) struct Scratch {
-    /// For what is encoded.
+    /// The encoding buffer.
     pub(crate) bytes: Vec<u8>,
-    /// For the messages of a frame.
+    /// The messages of one frame.
     pub(crate) messages: Vec<Control>,
 }
 
-/// What is kept of the room for encoding: a batch of small commands; who sends large ones has other
-/// costs than to ask for memory.
+/// The largest encoding buffer that is kept: enough for a batch of small commands. For large
+/// commands, the allocation is a minor cost.
 const KEPT: usize = 64 << 10;
 
 impl Scratch {
-    /// Takes the room for encoding, empty; to be given back by [`Scratch::give_bytes`].
+    /// Takes the empty encoding buffer. Return it with [`Scratch::give_bytes`].
     pub(crate) fn take_bytes(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.bytes)
     }
 
-    /// Takes the room for encoding back.
+    /// Stores the encoding buffer for reuse, unless it has grown too large.
     pub(crate) fn give_bytes(&mut self, mut bytes: Vec<u8>) {
         if bytes.capacity() <= KEPT {
             bytes.clear();

@@ -61,29 +61,31 @@ use crate::{
     wire::Message,
 };
 
-/// Questions to the voters for each recount, which costs all a snapshot: eight seconds on a LAN.
+/// How often a disputed peer asks the voters per recount: about eight seconds on a LAN. A recount
+/// costs every peer a snapshot.
 const ASKS_PER_RECOUNT: u8 = 16;
 
-/// What is known here of the digests of a group.
+/// The digests that this peer knows for a group, and its verdict on the local state.
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct Divergence {
     tallies: BTreeMap<Cursor, Tally>,
-    /// The latest anchor at which the state here was that of a majority: earlier ones are moot.
+    /// The latest anchor at which the local digest matched a majority. Earlier anchors no longer
+    /// matter.
     borne_out: Cursor,
-    /// Whether there is anything to judge: hardly ever.
+    /// Whether the tallies must be evaluated, which is rare.
     suspect: bool,
-    /// What speaks against the state here, and since which anchor.
+    /// The divergence of the local state, and the anchor at which it was found.
     pub(super) doubt: Option<(DivergenceState, Cursor)>,
     /// When the voters are asked again.
     pub(super) ask_at: Option<Time>,
-    /// How often they were since the last recount.
+    /// How often the voters were asked since the last recount.
     asked: u8,
-    /// Whether a majority is said to have another state.
+    /// Whether a majority reportedly has another digest.
     pub(super) contradicted: bool,
 }
 
 impl Group {
-    /// Tells whether the state here is not the one that most voters have.
+    /// Returns true if a majority of the voters has another state than this peer.
     pub(super) fn is_outvoted(&self) -> bool {
         matches!(
             self.state_sync.divergence.doubt,
@@ -91,12 +93,13 @@ impl Group {
         )
     }
 
-    /// Tells whether the state here is to stay as it is, and nobody is to build on it.
+    /// Returns true if the local state is disputed or outvoted. Such a state must not change, and
+    /// no peer may restore from it.
     pub(super) fn is_diverged(&self) -> bool {
         self.state_sync.divergence.doubt.is_some()
     }
 
-    /// Takes the digest of a snapshot that was cut here.
+    /// Records the digest of a local snapshot.
     pub(super) fn on_own_digest(&mut self, anchor: Cursor, digest: Digest, out: &mut Outbox) {
         let tally = self.tally(anchor);
         if tally.is_some_and(|tally| tally.note_own(digest, false)) {
@@ -104,7 +107,7 @@ impl Group {
         }
     }
 
-    /// Takes the digest of a state that has replaced the one here, and all doubt of that.
+    /// Records the digest of a restored state. The restore clears any divergence.
     pub(super) fn on_restored_digest(&mut self, anchor: Cursor, digest: Digest, out: &mut Outbox) {
         self.state_sync
             .divergence
@@ -117,7 +120,7 @@ impl Group {
         }
     }
 
-    /// Takes what another peer knows of the digests at an anchor.
+    /// Handles [`Message::Digests`]: the digests that another peer knows at an anchor.
     pub(super) fn on_digests(
         &mut self,
         from: Member,
@@ -146,7 +149,8 @@ impl Group {
             if moot {
                 return;
             }
-            // Nobody else may push out what voters have said.
+            // Only a voter may start a tally, because a new tally can evict digests that voters
+            // have stated.
             if !votes || !then.is_some_and(|then| then.is_voter(from)) {
                 return;
             }
@@ -161,7 +165,7 @@ impl Group {
         }
     }
 
-    /// Tells a peer with a new link where states differ, or could not be compared.
+    /// Sends a newly linked peer the tallies whose digests differ or could not be compared.
     pub(super) fn tell_of_divergence(&self, member: Member, out: &mut Outbox) {
         for (anchor, tally) in &self.state_sync.divergence.tallies {
             let moot = *anchor < self.state_sync.divergence.borne_out;
@@ -171,7 +175,7 @@ impl Group {
         }
     }
 
-    /// Looks what follows from the digests for the state here.
+    /// Decides from the tallies whether the local state has diverged.
     #[inline]
     pub(super) fn judge_digests(&mut self, now: Time, out: &mut Outbox) {
         if self.state_sync.divergence.suspect {
@@ -198,7 +202,8 @@ impl Group {
             if tally.bears_out() {
                 (gravest, divergence.borne_out) = (None, anchor.max(divergence.borne_out));
             }
-            // Up to the anchor it goes on, unless it has stopped: its digest may be missing.
+            // A peer that has not reached the anchor keeps applying, because the tally may need its
+            // digest. If the peer has already stopped and the anchor is decided, it is outvoted.
             if anchor.index > self.applier.handed().index {
                 let passed = gravest.filter(|_| tally.is_decided());
                 doubt = passed.map(|(_, since)| (DivergenceState::Outvoted, since));
@@ -234,7 +239,7 @@ impl Group {
         let asked = &mut self.state_sync.divergence.asked;
         *asked = (*asked + 1) % ASKS_PER_RECOUNT;
         let could_decide = raft.configuration().1.quorum(|it| self.peers.contains(&it));
-        // An install ends the doubt anyway.
+        // No recount is needed during a restore, because the install clears the divergence.
         if *asked == 0 && could_decide && !self.state_sync.is_restoring() {
             let requester = Requester {
                 member: self.me,
@@ -258,7 +263,7 @@ impl Group {
         }
     }
 
-    /// Says what is known here of an anchor to those whom it concerns, and asks what they know.
+    /// Sends the digests known at `anchor` to the peers concerned, and asks for theirs.
     fn state_digests(&self, anchor: Cursor, out: &mut Outbox) {
         let Some(tally) = self.state_sync.divergence.tallies.get(&anchor) else {
             return;
@@ -270,7 +275,7 @@ impl Group {
         }
     }
 
-    /// Finds the tally of an anchor, or begins it if the log says who voted there.
+    /// Returns the tally of an anchor. Creates it if the log has the configuration at that anchor.
     fn tally(&mut self, anchor: Cursor) -> Option<&mut Tally> {
         let raft = self.raft.as_ref().filter(|_| !self.profile.one_source)?;
         let Divergence {

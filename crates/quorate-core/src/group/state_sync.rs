@@ -22,7 +22,7 @@ use crate::{
     wire::Message,
 };
 
-/// The parts of state sync, and what ties them to the group.
+/// The state sync components of one group.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct StateSync {
     pub(super) requests: Requests,
@@ -30,10 +30,11 @@ pub(crate) struct StateSync {
     pub(super) session: Option<CatchUp>,
     pub(super) divergence: Divergence,
     pub(super) comparison: DigestComparison,
-    /// The commit index at which this peer started: older markers are nobody's any more.
+    /// The commit index at which this peer started. No requester waits for an older marker any
+    /// more.
     started_commit: Index,
     pub(super) was_leader: bool,
-    /// Wishes of the parts, on their way to the group's.
+    /// The components' outputs, until the group turns them into its own effects.
     pub(super) effects: Vec<SyncOut>,
 }
 
@@ -51,12 +52,13 @@ impl StateSync {
         }
     }
 
-    /// Takes note of the commit index at which this peer started.
+    /// Records the commit index at which this peer started.
     pub(crate) fn started_at(&mut self, commit: Index) {
         self.started_commit = commit;
     }
 
-    /// Returns when the parts have something to do, on the leader or elsewhere.
+    /// Returns the earliest deadline of the components. The request queue counts only on the
+    /// leader.
     pub(crate) fn deadline(&self, leads: bool) -> Time {
         let leads = leads && !self.requests.is_idle();
         if self.session.is_none() && !leads && self.provider.is_idle() {
@@ -79,12 +81,12 @@ impl StateSync {
         .unwrap_or(Time::NEVER)
     }
 
-    /// Tells whether the state puts a restored snapshot in place just now.
+    /// Returns true while the state installs a restored snapshot.
     pub(crate) fn is_installing(&self) -> bool {
         self.phase() == Some(Phase::Installing)
     }
 
-    /// Tells whether a session here is to replace the state.
+    /// Returns true if a local session is going to replace the state.
     pub(super) fn is_restoring(&self) -> bool {
         self.phase().is_some_and(|phase| phase != Phase::Following)
     }
@@ -94,12 +96,12 @@ impl StateSync {
         self.provider.oldest_anchor().map(|anchor| anchor.index)
     }
 
-    /// Returns where live snapshots were cut.
+    /// Returns the anchors of the live snapshots.
     pub(crate) fn anchors(&self) -> impl ExactSizeIterator<Item = Cursor> {
         self.provider.anchors()
     }
 
-    /// Serves no more what was cut so far.
+    /// Drops all snapshots, so that none is served any more.
     pub(super) fn forget_snapshots(&mut self) {
         for anchor in self.provider.anchors().collect::<Vec<_>>() {
             self.provider.forget(anchor, &mut self.effects);
@@ -122,7 +124,7 @@ impl StateSync {
 }
 
 impl Group {
-    /// Takes a state sync message that is not a response to the local session.
+    /// Handles a state sync message that is not a response to the local session.
     pub(super) fn on_sync_message(
         &mut self,
         now: Now,
@@ -185,7 +187,7 @@ impl Group {
         self.carry_out(out);
     }
 
-    /// Takes a request for a marker, or passes it on to the leader.
+    /// Handles a request for a marker, or forwards it to the leader.
     pub(super) fn on_snapshot_request(&mut self, from: Member, requester: Requester) {
         let Some(raft) = &self.raft else { return };
         let StateSync {
@@ -220,7 +222,7 @@ impl Group {
         );
     }
 
-    /// Returns the session with this name, if it is under way, and where its wishes go.
+    /// Returns the running session if it has this id, and the queue for its outputs.
     fn session_of(&mut self, id: SessionId) -> Option<(&mut Session, &mut Vec<SyncOut>)> {
         let StateSync {
             session, effects, ..
@@ -229,7 +231,7 @@ impl Group {
         Some((&mut catch_up.session, effects))
     }
 
-    /// Takes an answer of the state that concerns snapshots.
+    /// Handles a reply of the state that concerns snapshots.
     pub(super) fn on_sync_done(&mut self, now: Now, done: StateDone, out: &mut Outbox) {
         if self.on_comparison_done(&done, out) {
             return;
@@ -297,7 +299,7 @@ impl Group {
         Some((raft.hard_state().term, raft.configuration().1.all_voters()))
     }
 
-    /// Takes note of a peer that has a new route.
+    /// Handles a peer that has become reachable over a new route.
     pub(super) fn on_source_up(&mut self, now: Now, member: Member, out: &mut Outbox) {
         let voters = self.leading_voters();
         let leading = voters.as_ref().map(|(term, voters)| Leading {
@@ -317,7 +319,7 @@ impl Group {
         self.carry_out(out);
     }
 
-    /// Takes note of a peer that has no route any more.
+    /// Handles a peer that has become unreachable.
     pub(super) fn on_source_gone(&mut self, now: Now, member: Member, out: &mut Outbox) {
         let StateSync {
             session,
@@ -332,7 +334,7 @@ impl Group {
         self.carry_out(out);
     }
 
-    /// Does what is due in state sync.
+    /// Runs the state sync timers that are due.
     pub(super) fn tick_sync(&mut self, now: Now, out: &mut Outbox) {
         let voters = self.leading_voters();
         let offers = !self.state_sync.is_installing() && !self.is_diverged();
@@ -402,7 +404,7 @@ impl Group {
         self.carry_out(out);
     }
 
-    /// Turns what the parts want into what the group wants; mostly that is nothing.
+    /// Turns the components' outputs into the group's effects. Usually there are none.
     #[inline]
     pub(super) fn carry_out(&mut self, out: &mut Outbox) {
         if !self.state_sync.effects.is_empty() {

@@ -297,10 +297,10 @@ pub struct SessionView {
 }
 
 impl Group {
-    /// Looks into the group.
+    /// Returns a read-only view of the group.
     #[inline(always)]
     pub(crate) fn view<'a>(&'a self, quiescent: &'a QuiescentSets) -> GroupView<'a> {
-        // Asked once, and not for each field: this is what every step of a simulation does.
+        // Checked once and not per field, because a simulation builds a view after every step.
         let Some(raft) = &self.raft else {
             return self.view_without_history(quiescent);
         };
@@ -361,7 +361,7 @@ impl Group {
         }
     }
 
-    /// Returns what is known of the other members.
+    /// Returns this peer's view of each other member.
     fn member_views(&self, raft: &Raft, quiescent: &QuiescentSets) -> Vec<MemberView> {
         let mut members = raft.configuration().1.members();
         members.retain(|member| *member != self.me);
