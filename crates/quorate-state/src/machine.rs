@@ -1,12 +1,12 @@
-//! Machines: what commands do, in bytes.
+//! [`Machine`], the untyped state machine: it applies commands given as bytes.
 //!
-//! This is the machine as a group's replica runs it; applications write a typed
-//! [`crate::StateMachine`]. A machine has no data of its own. Everything it remembers is in the
-//! group's tree, reached through the context of one command, and `apply` takes the machine by
-//! shared reference. So snapshot, fork, digest and transfer come from the tree, and two peers that
-//! applied the same commands cannot differ in something the digest does not see. Mostly that is
-//! items, of which a snapshot costs nothing; a state that is none ([`crate::OpaqueMachine`]) lies
-//! beside them, and is written out for each.
+//! A group's replica runs this trait, while applications implement the typed
+//! [`crate::StateMachine`]. A machine has no data of its own: `apply` takes `&self`, and reaches
+//! the group's tree through the context of one command. Snapshots, forks, digests and transfers
+//! therefore all work on the tree, and two peers cannot differ in anything that the digest misses.
+//!
+//! Most state consists of items, whose snapshots are O(1). The state of a [`crate::OpaqueMachine`]
+//! is stored beside the items, and is serialized for each snapshot.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -23,13 +23,15 @@ use crate::{
     undo::Undo,
 };
 
-/// What a group's commands do.
+/// A state machine that applies a group's commands.
 ///
-/// Implementations MUST be deterministic: outcome and changes follow from the context and the
-/// command alone, on every platform and in every version that says it supports the active one.
-/// They MUST NOT panic, whatever the command's bytes: what cannot be decoded or done is an outcome.
-/// One that does costs its peer the state, which is made anew; a second time meanwhile, its part in
-/// the group, until the next start.
+/// Implementations MUST be deterministic. The outcome and the changes depend only on the context
+/// and the command, on every platform and in every implementation that supports the active version.
+///
+/// Implementations MUST NOT panic, whatever the command's bytes. A command that cannot be decoded
+/// or executed is reported in the outcome. After a panic the peer loses its state and rebuilds it.
+/// After a second panic during the rebuild, the peer stops taking part in the group until it
+/// restarts.
 pub trait Machine: Send + Sync + 'static {
     /// Returns the stable name that is part of the group's identity.
     fn name(&self) -> &str;
@@ -39,7 +41,7 @@ pub trait Machine: Send + Sync + 'static {
         1..=1
     }
 
-    /// Returns how the state begins and is read that the machine keeps beside the items, if any.
+    /// Returns how to create and deserialize the machine's opaque state, if it has one.
     fn opaque(&self) -> Option<OpaqueKind> {
         None
     }
@@ -51,23 +53,23 @@ pub trait Machine: Send + Sync + 'static {
         false
     }
 
-    /// Does what `command` says and returns its outcome.
+    /// Applies `command` and returns its outcome.
     fn apply(&self, cx: &mut ApplyContext<'_>, command: &[u8]) -> Bytes;
 }
 
-/// One change of one item, as reported to whoever watches.
+/// One change of one item, as reported to watchers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Change {
-    /// The entry that made it.
+    /// The entry that made the change.
     pub cursor: Cursor,
-    /// The machine's key; of a collection's item, see [`crate::collections::split_key`].
+    /// The machine's key. For an item of a collection, see [`crate::collections::split_key`].
     pub key: Bytes,
-    /// The new value; nothing if the item was removed.
+    /// The new value, or `None` if the item was removed.
     pub value: Option<Bytes>,
 }
 
-/// The machine's items, to read.
+/// A read-only view of the machine's items.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
     tree: &'a Tree,
@@ -75,7 +77,7 @@ pub struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Looks at the machine's items in a group's tree.
+    /// Creates a view of the machine's items in a group's tree.
     pub fn new(tree: &'a Tree) -> Self {
         Self {
             tree,
@@ -127,7 +129,7 @@ impl<'a> View<'a> {
         self.tree
     }
 
-    /// Returns how many items the tree has, whoever owns them; O(1).
+    /// Returns the number of items in the tree, including hidden ones; O(1).
     pub(crate) fn all_items(&self) -> u64 {
         self.tree.len()
     }
@@ -151,8 +153,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Iterates over the items whose keys begin with `prefix`, from the first that is `from` or
-    /// greater on. `from` is what follows the prefix.
+    /// Iterates over the items whose keys begin with `prefix`, starting at the first key whose
+    /// remainder after the prefix is `from` or greater.
     pub fn prefix_from(&self, prefix: &[u8], from: &[u8]) -> Items<'a> {
         let mut start = own(prefix);
         let mut ranks = self.tree.prefix_ranks(&start);
@@ -185,13 +187,13 @@ impl<'a> View<'a> {
 
     /// Iterates over the items in which `newer` differs from this state, in key order.
     ///
-    /// For whoever watched when a restored state took the place of this one: a clone of the tree,
-    /// taken before, is O(1), and so is each step over what both share.
+    /// Watchers use this when a restored state has replaced this one. Cloning the tree beforehand
+    /// is O(1), and so is skipping each subtree that both states share.
     pub fn differences(&self, newer: Self) -> impl Iterator<Item = Difference<'a>> + use<'a> {
         self.differences_from(newer, &[])
     }
 
-    /// As [`Self::differences`], from the first key on that is `from` or greater.
+    /// As [`Self::differences`], starting at the first key that is `from` or greater.
     pub fn differences_from(
         &self,
         newer: Self,
@@ -209,12 +211,12 @@ impl<'a> View<'a> {
 #[derive(Clone, Debug)]
 pub struct Items<'a> {
     iter: Iter<'a>,
-    /// How many bytes of each key its owner does not see.
+    /// The number of leading bytes that are stripped from each key.
     skip: usize,
 }
 
 impl Items<'_> {
-    /// Leaves out `prefix` more bytes of each key.
+    /// Strips `prefix` more leading bytes from each key.
     pub(crate) fn strip(mut self, prefix: usize) -> Self {
         self.skip += prefix;
         self
@@ -236,7 +238,7 @@ impl<'a> Iterator for Items<'a> {
 
 impl ExactSizeIterator for Items<'_> {}
 
-/// What one command may look at and change.
+/// The context in which one command reads and changes the state.
 #[derive(Debug)]
 pub struct ApplyContext<'a> {
     tree: &'a mut Tree,
@@ -246,7 +248,7 @@ pub struct ApplyContext<'a> {
     feed: Option<Feed<'a>>,
     /// The length of the feed before this command.
     feed_start: usize,
-    /// The changes of this command up to which a range removal reports each key.
+    /// A range removal reports individual keys until the command has this many changes.
     removal_limit: u64,
     wants_outcome: bool,
     undecodable: UndecodableRows,
@@ -310,8 +312,8 @@ impl<'a> ApplyContext<'a> {
         self.known_map.as_deref_mut()
     }
 
-    /// Says whether the group's machine, which [`Self::version`] is a version of, is another than
-    /// [`crate::Collections`].
+    /// Records whether the group's machine is not [`crate::Collections`]. [`Self::version`] is then
+    /// a version of that other machine.
     pub(crate) fn set_custom(&mut self, is_custom: bool) {
         self.is_custom = is_custom;
     }
@@ -337,10 +339,10 @@ impl<'a> ApplyContext<'a> {
         self.wants_outcome = wants_outcome;
     }
 
-    /// Tells whether the outcome goes to somebody or is remembered; else it may be left empty.
+    /// Returns true if the outcome is sent or stored. Otherwise the outcome may be left empty.
     ///
-    /// Every peer applies a command, and one of them answers for it. Not for machines of
-    /// applications: it differs from peer to peer, and what is done to the items must not.
+    /// Every peer applies a command, but only one peer replies. The result differs between peers
+    /// and must not affect the items, so applications' machines cannot call this method.
     pub(crate) fn wants_outcome(&self) -> bool {
         self.wants_outcome
     }
@@ -365,12 +367,12 @@ impl<'a> ApplyContext<'a> {
         Revision::new(self.epoch(), self.cursor)
     }
 
-    /// Takes the opaque state out, to be put back.
+    /// Removes the opaque state. The caller must put it back.
     pub(crate) fn take_opaque(&mut self) -> Option<Opaque> {
         self.tree.set_opaque(None)
     }
 
-    /// Puts an opaque state in.
+    /// Stores the opaque state.
     pub(crate) fn put_opaque(&mut self, opaque: Opaque) {
         self.tree.set_opaque(Some(opaque));
     }
@@ -385,18 +387,18 @@ impl<'a> ApplyContext<'a> {
         &self.undecodable
     }
 
-    /// Puts `value` in the place of `key`'s; returns what was there.
+    /// Sets the value of `key`, and returns the previous value.
     ///
     /// # Errors
     ///
-    /// Refuses what is beyond the limits of the tree; every peer refuses the same.
+    /// Fails if the key or the value exceeds the tree's limits. Every peer refuses the same writes.
     pub fn insert(&mut self, key: &[u8], value: &[u8]) -> Result<Option<Value>, InsertError> {
         let mut old = None;
         self.replace_own(&own(key), value, |it| old = it.map(|it| it.to_value()))?;
         Ok(old)
     }
 
-    /// Puts `value` in the place of `key`'s, which is not copied.
+    /// Sets the value of `key`, without copying the previous value.
     ///
     /// # Errors
     ///
@@ -429,7 +431,8 @@ impl<'a> ApplyContext<'a> {
         })
     }
 
-    /// Puts what `change` makes of a value in its place, or nothing; with the tree's own key.
+    /// Stores the value that `change` computes from the previous one, or writes nothing if it
+    /// returns `None`. Takes the tree's own key.
     pub(crate) fn update_own<'v>(
         &mut self,
         own: &[u8],
@@ -498,11 +501,11 @@ impl<'a> ApplyContext<'a> {
         }
     }
 
-    /// Does all of `work` or, if it fails, nothing.
+    /// Runs `work` atomically.
     ///
     /// # Errors
     ///
-    /// Returns the error of `work`; then its changes are undone and not reported.
+    /// Returns the error of `work`. Its changes are then undone and not reported.
     pub fn transaction<T, E>(
         &mut self,
         work: impl FnOnce(&mut Self) -> Result<T, E>,

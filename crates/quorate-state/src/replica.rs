@@ -1,13 +1,13 @@
-//! A group's state as the core sees it: it executes the core's operations and answers them.
+//! [`Replica`], a group's state: it executes the core's state operations and replies to them.
 //!
-//! The real driver and the simulator run this same type, each operation in the order asked, so
-//! nothing is decided outside the simulated world. It holds the tree, the machine that works on
-//! it, the snapshots being served (clones of the tree, each O(1)), and at most one restore.
+//! The real driver and the simulator both run this type, and execute the operations in the order
+//! requested, so every decision is simulated. A replica holds the tree, the machine, the snapshots
+//! being served (O(1) clones of the tree), and at most one restore.
 //!
-//! Nothing here may take long for its place between two steps: digests and frees run in slices,
-//! and every operation frees a slice of what was dropped, so that memory comes back even if nobody
-//! asks for a sweep. The exceptions are named: applying a batch costs what its commands cost, and
-//! an install builds the inner nodes (some 50 ms for a million items).
+//! Operations run between two steps of the core, so they must be short. Hashing and freeing run in
+//! slices. Every operation also frees a slice of the dropped nodes, so memory is released even
+//! without a sweep. There are two exceptions: applying a batch costs as much as its commands, and
+//! an install builds the inner nodes (about 50 ms for a million items).
 
 mod blocking_job;
 mod checkpoint;
@@ -47,13 +47,13 @@ pub use crate::compat::replica::*;
 /// A machine, its state, and the snapshots and restores of that state.
 pub struct Replica {
     machine: Arc<dyn Machine>,
-    /// Whether the machine is another than [`crate::Collections`].
+    /// Whether the machine is not [`crate::Collections`].
     is_custom: bool,
     state: WriteBehind,
     applied: Cursor,
-    /// What has become of the history, as the tree says too.
+    /// A copy of the history's status, which the tree stores.
     fate: HistoryStatus,
-    /// The version of the machine that is in effect, as the tree says too.
+    /// A copy of the active machine version, which the tree stores.
     version: u32,
     /// A copy of the tree's epoch, which the driver reads at every turn.
     epoch: u64,
@@ -61,11 +61,12 @@ pub struct Replica {
     clients: ClientLimits,
     snapshots: BTreeMap<Cursor, Snapshot>,
     restore: Option<Restore>,
-    /// The state as a catch-up found it, to be found again in what it restores.
+    /// An index of the local state, so that a catch-up can reuse the nodes that the snapshot shares
+    /// with it.
     local_index: Option<(SessionId, LocalNodeIndex)>,
-    /// Chunks from before a restart, for a catch-up that did not end, until the next one begins.
+    /// The chunks of a catch-up that a restart interrupted, kept until the next catch-up begins.
     staged: Vec<Assembly>,
-    /// The state that is to be kept as a checkpoint, until whoever keeps it takes it.
+    /// The state to write as a checkpoint, until the host takes it.
     fork: Option<Fork>,
     jobs: BlockingJobs,
     drop_queue: DropQueue,
@@ -73,9 +74,9 @@ pub struct Replica {
     has_removed_ranges: bool,
     /// Changes since they were last taken, if anybody watches.
     changes: Option<PackedChanges>,
-    /// The changes of one command up to which a range removal reports each key.
+    /// A range removal reports individual keys until the command has this many changes.
     removal_limit: u64,
-    /// Whether the machine failed: until a history begins, nothing is done.
+    /// Whether the machine has panicked. If so, all operations are ignored until the next `Begin`.
     failed: bool,
     planted: Planted,
 }
@@ -84,13 +85,14 @@ pub struct Replica {
 #[derive(Clone, Debug)]
 struct Snapshot {
     tree: Tree,
-    /// The digest under way; nothing once it is known, the tree remembers it then.
+    /// The digest computation in progress. `None` once it has finished, because the tree caches the
+    /// digest.
     digesting: Option<Digesting>,
     weighing: Option<Weighing>,
 }
 
-/// A copy is the same state at the same point, and goes on by itself; it shares every node until
-/// one of the two changes it. What the original has yet to free stays with the original.
+/// A clone is an independent replica at the same cursor. It shares each node until one of the two
+/// changes that node. Nodes that wait to be freed stay with the original.
 impl Clone for Replica {
     fn clone(&self) -> Self {
         Self {
@@ -148,7 +150,7 @@ impl Replica {
         }
     }
 
-    /// Plants a bug, for simulations; without the feature `canary` there is none to plant.
+    /// Plants a bug, for simulations. Has no effect without the feature `canary`.
     #[must_use]
     pub fn with_planted(mut self, planted: Planted) -> Self {
         self.planted = planted;
@@ -157,7 +159,8 @@ impl Replica {
 
     /// Sets the limits of the client table, before anything is applied.
     ///
-    /// They decide what is applied, so all replicas of a group must have the same: for simulations.
+    /// For simulations. The limits decide which commands are applied, so all replicas of a group
+    /// must use the same ones.
     #[must_use]
     pub fn with_client_limits(mut self, limits: ClientLimits) -> Self {
         self.clients = limits;
@@ -169,9 +172,10 @@ impl Replica {
         &self.machine
     }
 
-    /// Tells whether the machine has failed: the state is gone until a history begins.
+    /// Returns true if the machine has panicked. The state is then lost until the next
+    /// [`StateOp::Begin`].
     ///
-    /// Whoever was granted a read of a state meanwhile must be told to ask again.
+    /// A read that the core grants in the meantime must be refused, so that the reader retries.
     pub fn has_failed(&self) -> bool {
         self.failed
     }
@@ -199,9 +203,10 @@ impl Replica {
         self.state.written()
     }
 
-    /// As [`Replica::tree`], for whoever only looks on: what is written is thrown away with it.
+    /// As [`Replica::tree`], for observers: the pending changes are written only to the returned
+    /// copy.
     ///
-    /// An opaque state is written, or not there if it is not canonical.
+    /// An opaque state is serialized in the copy, or left out if its encoding is not canonical.
     pub fn peek_tree(&self) -> Tree {
         self.comparable(self.state.written_apart())
     }
@@ -232,8 +237,8 @@ impl Replica {
 
     /// Takes the changes collected since the last call, in order.
     ///
-    /// To be called after each batch: their number is bounded only by what a batch changes. An
-    /// install is no change; whoever watches learns of it from [`StateDone::Installed`].
+    /// Call this after each batch, because nothing else bounds the number of collected changes. An
+    /// install produces no changes: watchers learn of it from [`StateDone::Installed`].
     pub fn take_changes(&mut self) -> Vec<Change> {
         self.take_packed_changes().iter().collect()
     }
@@ -246,8 +251,8 @@ impl Replica {
 
     /// Executes one operation; returns its answer, if it has one.
     ///
-    /// A machine that panics takes its state with it, and nothing else: that is told, and until the
-    /// next [`StateOp::Begin`] nothing is done and nothing answered.
+    /// A panic in the machine loses only the state, and is reported as [`StateDone::Failed`]. All
+    /// further operations are ignored, without a reply, until the next [`StateOp::Begin`].
     pub fn execute(&mut self, op: StateOp) -> Option<StateDone> {
         if self.failed && !matches!(op, StateOp::Begin { .. }) {
             return None;
@@ -382,7 +387,7 @@ impl Replica {
         }
     }
 
-    /// Notes in the state that a higher version is in effect, if the entry says so.
+    /// Stores the new machine version if the entry raises it.
     fn upgrade(&mut self, body: &Body) {
         let version = body.version_after(self.version);
         if version != self.version {
@@ -492,7 +497,8 @@ impl Replica {
     fn forget(&mut self, anchor: Cursor) {
         self.jobs.forget(anchor);
         if let Some(snapshot) = self.snapshots.remove(&anchor) {
-            // The digest under way shares the snapshot's nodes: it must not be their last owner.
+            // A digest in progress shares the snapshot's nodes, and must not become their last
+            // owner.
             drop((snapshot.digesting, snapshot.weighing));
             self.drop_queue.defer_drop(snapshot.tree);
         }
@@ -521,7 +527,7 @@ impl Replica {
                     None => restore?.assembly.read_range(&want)?,
                 };
                 let items = match chunk.next_offset {
-                    // The last part of a leaf brings its items.
+                    // The items of a leaf are counted with its last part.
                     Some(_) => 0,
                     None => chunk.ranks.end - chunk.ranks.start,
                 };
