@@ -105,14 +105,14 @@ impl LeaveError {
     }
 }
 
-/// Something for the core to do.
+/// The payload of an admin request.
 pub(crate) struct AdminCall {
     group: GroupId,
     make: Box<dyn FnOnce(Time) -> ClientOp + Send>,
 }
 
 impl AdminCall {
-    /// Drafts what `make` makes once there is a deadline.
+    /// Creates a payload. `make` builds the operation once the deadline is known.
     pub(crate) fn new(
         group: GroupId,
         make: impl FnOnce(Time) -> ClientOp + Send + 'static,

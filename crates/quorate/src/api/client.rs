@@ -7,7 +7,7 @@
 //! ```text
 //! number    1  2  3  4  5  6
 //!           closed |  open   next
-//!                  `- the lowest open number travels with every write: what is below is forgotten
+//!                  `- every write carries the lowest open number; lower results are discarded
 //! ```
 //!
 //! A write takes its number at the first poll. The number closes when the future completes or is
@@ -79,7 +79,7 @@ pub enum ClientError {
     Closed,
 }
 
-/// The numbers of a client's writes.
+/// The sequence numbers of a client's writes.
 #[derive(Debug, Default)]
 struct Numbers {
     /// The last number taken.
@@ -87,7 +87,7 @@ struct Numbers {
     open: BTreeSet<u64>,
 }
 
-/// One number of a client; closed when it is dropped.
+/// An open sequence number. Dropping it closes the number.
 #[derive(Debug)]
 struct Number {
     numbers: Arc<Mutex<Numbers>>,
@@ -111,12 +111,12 @@ pub(crate) fn register(
             Ok(Reply::Closed) | Err(CallError::Closed) => return Err(ClientError::Closed),
             _ => return Err(ClientError::Unknown),
         };
-        // The status is shown at the end of the turn in which the reply was given.
+        // The driver publishes the status at the end of the turn in which it replied.
         let mut status = group_shared.status.clone();
         let shown = status.wait_for(|status| status.genesis.is_some() || status.closed);
         let genesis = shown.await.ok().and_then(|status| status.genesis);
-        // An id is good in the history of its registration; if that was given up meanwhile, the
-        // one that is shown now is another one.
+        // An id is valid only in the history that registered it. If that history was dropped
+        // meanwhile, the status now shows another one.
         let same = genesis.filter(|now| before.is_none_or(|before| before == *now));
         let genesis = same.ok_or(ClientError::Unknown)?;
         let id = ClientId {
@@ -170,7 +170,7 @@ impl Client {
 }
 
 impl Number {
-    /// Returns the name of the write, with the lowest number that is open now.
+    /// Returns the write's idempotency key, with the lowest number that is still open.
     fn name(&self, client: ClientId) -> IdempotencyKey {
         let numbers = lock(&self.numbers);
         IdempotencyKey {
@@ -202,26 +202,27 @@ fn lock(numbers: &Mutex<Numbers>) -> MutexGuard<'_, Numbers> {
 pub struct ClientWrite<I, O> {
     client: Client,
     write: Write<I, O>,
-    /// Nothing before the first poll.
+    /// `None` before the first poll.
     attempts: Option<Attempts>,
     /// Whether an earlier attempt may have been applied.
     maybe_applied: bool,
 }
 
-/// A write between its first poll and its end.
+/// The retry state of a write in progress.
 struct Attempts {
     number: Number,
     payload: WriteCall,
     until: Instant,
-    /// Between two attempts.
+    /// Set between two attempts.
     pause: Option<Pin<Box<Sleep>>>,
 }
 
-/// Between two attempts: many of them in an election, few of them in a person's patience.
+/// The pause between two attempts: much shorter than an election, and too short for a user to
+/// notice.
 const PAUSE: Duration = Duration::from_millis(20);
 
 impl<I, O> ClientWrite<I, O> {
-    /// Takes a number and makes the first attempt; nothing to do if the write cannot be encoded.
+    /// Takes a number and makes the first attempt. Does nothing if the write cannot be encoded.
     fn begin(&mut self) {
         let Some((payload, timeout)) = self.write.plan() else {
             return;
@@ -247,7 +248,8 @@ impl<I, O> ClientWrite<I, O> {
         self.write.resend(&self.client.shared, payload, rest);
     }
 
-    /// Tells whether an answer calls for another attempt, and notes what it leaves open.
+    /// Returns true if `answer` calls for a retry, and records whether the attempt may have been
+    /// applied.
     fn is_to_be_repeated(&mut self, answer: &Result<Reply, CallError>) -> bool {
         let unknown = matches!(answer, Ok(Reply::Unknown | Reply::Superseded));
         self.maybe_applied |= unknown;
@@ -268,7 +270,7 @@ impl<I, O> ClientWrite<I, O> {
     }
 }
 
-/// Until when a write waits whose timeout is beyond all clocks.
+/// The timeout that replaces one too large to add to an `Instant`.
 pub(crate) const FAR: Duration = Duration::from_secs(1 << 30);
 
 impl<I, O> Unpin for ClientWrite<I, O> {}
@@ -294,7 +296,7 @@ impl<I, O> Future for ClientWrite<I, O> {
             {
                 continue;
             }
-            // Closes the number: nobody repeats it from now on.
+            // Closes the number, because no retry can follow.
             this.attempts = None;
             if this.write.retries_after(answer.as_ref()) {
                 // The exchange is known to have changed nothing. Its retry takes a new number.
@@ -313,7 +315,7 @@ impl<I, O> Future for ClientWrite<I, O> {
     }
 }
 
-/// Tells whether an error of a repeat says what became of the write as a whole.
+/// Returns true if the error of a retry describes the write as a whole, and not only that attempt.
 fn is_about_it<I>(error: &WriteError<I>) -> bool {
     matches!(
         error,

@@ -36,7 +36,7 @@ use quorate_vault::CheckpointId;
 pub struct Group<M = Collections> {
     pub(crate) shared: Arc<Shared>,
     pub(crate) group_shared: Arc<GroupShared>,
-    /// Answers queries; the driver has its own handle to what applies commands.
+    /// The machine that answers queries. The driver has its own handle, which applies commands.
     pub(crate) machine: Arc<M>,
     /// The same machine in the form that applies commands, for replays. A replay catches the
     /// machine's panics and works on its own state, so the handle stays unwind-safe.
@@ -220,10 +220,10 @@ impl<M> fmt::Debug for Group<M> {
     }
 }
 
-/// Bytes hashed before other tasks have their turn: about a millisecond.
+/// The bytes that are hashed between two yields: about a millisecond of work.
 const HASH_SLICE: usize = 1 << 20;
 
-/// Asks the driver for something that it gives at once; nothing if it has stopped.
+/// Sends a request that the driver answers at once. Returns `None` if the driver has stopped.
 pub(crate) async fn request<R>(
     shared: &Shared,
     make: impl FnOnce(oneshot::Sender<R>) -> Request,

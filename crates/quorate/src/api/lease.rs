@@ -223,8 +223,8 @@ struct Inner {
 }
 
 impl Lease {
-    /// Prepares a lease that a write is about to grant. Dropping it revokes the lease, whatever has
-    /// become of that write.
+    /// Prepares a lease that a write is about to grant. Dropping it revokes the lease, whatever the
+    /// result of that write.
     pub(crate) fn new(leases: Leases, ttl: Duration) -> Self {
         let ttl = if ttl.is_zero() {
             ttl

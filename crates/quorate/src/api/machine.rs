@@ -151,7 +151,7 @@ fn outcome<O: DeserializeOwned>(outcome: &Bytes) -> Result<O, Undecoded> {
     })
 }
 
-/// A command of whose outcome nobody wants to hear.
+/// The payload of [`Group::submit`], whose caller does not wait for the outcome.
 struct SubmitCall {
     group: GroupId,
     command: Bytes,

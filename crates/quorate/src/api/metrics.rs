@@ -103,7 +103,7 @@ impl Metrics {
         text.expect("writing to a String cannot fail")
     }
 
-    /// Looks at links and queues.
+    /// Samples the links and the mailbox.
     fn look(&self) {
         let Inner {
             meters,
@@ -114,7 +114,7 @@ impl Metrics {
         let (requests, bytes) = shared.mailbox.waiting();
         meters.driver.door_requests.set(number(requests));
         meters.driver.door_bytes.set(number(bytes));
-        // Two links to one peer stand until one of them has won.
+        // A peer can have two links until one of them is closed as a duplicate.
         let mut links = BTreeMap::<PeerId, (Option<u64>, usize)>::new();
         for link in transport.link_stats().iter().filter(|link| link.proven) {
             let micros = link.round_trip.map(|it| it.as_micros());

@@ -47,12 +47,13 @@ struct Inner {
     driver: JoinHandle<()>,
     transport: AnyTransport,
     metrics: Metrics,
-    /// The router that was made for this network, unless the application has its own.
+    /// The router that this network created. `None` if the application owns the router, or there is
+    /// no endpoint.
     router: Option<Router>,
     relays: Vec<Relay>,
     /// The options that were taken from the data directory.
     restored: Vec<String>,
-    /// What was found in the data directory, if there is one.
+    /// The result of log recovery, if there is a data directory.
     recovery: Option<RecoveryReport>,
     #[cfg(feature = "mesh")]
     mesh: std::sync::Mutex<Option<quorate_mesh::Mesh>>,
@@ -70,7 +71,7 @@ impl Inner {
             .enter(Request::Leave { deadline, done })
             .is_ok()
         {
-            // It ends by being dropped: when every group has answered, or the driver has stopped.
+            // The sender is dropped when every group has replied, or when the driver stops.
             timeout(LEAVE_TIME, over)
                 .await
                 .map(drop)
@@ -214,7 +215,7 @@ impl Network {
             let stopping = async {
                 tokio::join!(inner.leave(), leaving_mesh);
                 request(&inner.shared, |done| Request::Stop { done }).await;
-                // It is never given a permit: it ends by being closed.
+                // The semaphore never gets a permit. The wait ends when the driver closes it.
                 inner
                     .shared
                     .finished
@@ -229,27 +230,27 @@ impl Network {
                 }
             };
             if timeout(CLOSE_TIME, stopping).await.is_err() {
-                // What could not be done in time is left as a crash would leave it.
+                // Unfinished work is abandoned, as in a crash.
                 tracing::debug!("the peer did not stop in time");
                 inner.driver.abort();
             }
         }
     }
 
-    /// Lets this peer do nothing until the returned value is dropped: it reads and answers
-    /// nothing, and closes nothing. Nothing is returned if the network is closed.
+    /// Freezes this peer until the returned value is dropped: it reads, answers and closes nothing.
+    /// Returns `None` if the network is closed.
     pub(crate) async fn pause(&self) -> Option<oneshot::Sender<()>> {
         let (resume, until) = oneshot::channel();
         let pause = |paused| Request::Pause { paused, until };
         request(&self.inner.shared, pause).await.map(|()| resume)
     }
 
-    /// Allows no links to these peers until it is called again.
+    /// Blocks all links to these peers until the next call.
     pub(crate) fn block_peers(&self, peers: BTreeSet<PeerId>) {
         self.inner.transport.block_peers(peers);
     }
 
-    /// Stops this peer as a crash would, although there may be other handles to it.
+    /// Stops this peer as a crash would, even if other handles exist.
     pub(crate) fn crash(&self) {
         self.inner.transport.crash();
         self.inner.driver.abort();

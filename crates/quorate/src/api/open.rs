@@ -25,9 +25,9 @@ pub struct GroupBuilder<M = Collections> {
     /// The application's choice, if it has made one.
     digest_interval: Option<Option<Duration>>,
     machine: Arc<M>,
-    /// The same, as the driver runs it.
+    /// The same machine, in the untyped form that the driver runs.
     runs: Arc<dyn Machine>,
-    /// Whether it is one of this crate's.
+    /// Whether the machine is built into this crate.
     own: bool,
     /// Whether recovery may skip a checkpoint of another kind.
     accept_older: bool,
@@ -93,7 +93,7 @@ const CHECKPOINTS: CheckpointPolicy = CheckpointPolicy {
     only_restored: false,
 };
 
-/// How names of this crate's own machines begin.
+/// The name prefix of the built-in machines.
 const RESERVED: &str = "quorate.";
 
 impl GroupBuilder {
@@ -368,7 +368,7 @@ impl<M> GroupBuilder<M> {
         Versions::new(runs).ok_or(OpenError::MachineVersions { first, last })
     }
 
-    /// Refuses what cannot be.
+    /// Validates the builder's settings.
     fn check(&self) -> Result<(), OpenError> {
         let most = quorate_core::limits::VOTERS;
         match self.form {
@@ -390,7 +390,8 @@ impl<M> GroupBuilder<M> {
     }
 
     fn effective_bootstrap(&self) -> Bootstrap {
-        // A lock that nobody takes would never pick anybody.
+        // The bootstrap lock exists only in a rendezvous directory. Any other peer would wait for
+        // it forever.
         let auto = Bootstrap::Auto {
             locked: self.shared.meets,
         };

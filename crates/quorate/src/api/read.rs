@@ -62,7 +62,7 @@ enum Decoder<T> {
 type ReadOnce<T> = dyn FnOnce(&Snapshot) -> Result<T, ReadError> + Send + Sync;
 
 enum Stage {
-    /// May be answered from what the driver has published.
+    /// A local read, which the published snapshot may answer without the driver.
     Local(Local),
     Sent(Call<ReadCall>),
 }
@@ -175,7 +175,7 @@ impl Reading<Snapshot> {
     }
 }
 
-/// A question about a group's state.
+/// The payload of a read request.
 struct ReadCall {
     group: GroupId,
     freshness: Option<Freshness>,

@@ -197,7 +197,7 @@ impl GroupBatch {
         let is_wanted = |kind, other| kind == C::KIND && name.is_none_or(|name| name == other);
         let wanted = self.raw_events().filter(|it| is_wanted(it.0, it.1));
         let mut events = Vec::from_iter(wanted.map(|(.., event)| event));
-        // Each differing page of a list says the same.
+        // Every differing page of a list produces the same event.
         events.dedup_by(|a, b| matches!((a, b), (Event::ListChanged, Event::ListChanged)));
         let typed = events.into_iter().map(C::event_of);
         let typed: Result<_, _> = typed.filter_map(Result::transpose).collect();

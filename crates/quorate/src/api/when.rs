@@ -148,8 +148,8 @@ impl When {
         let mut watched = self.status.clone();
         async move {
             loop {
-                // A copy: a condition may ask the group for its status itself. It would wait for
-                // the driver then, which would wait to change the one that is being looked at.
+                // The condition gets a copy, because it may read the group's status itself. If the
+                // lock were still held, that read could deadlock with the driver's next update.
                 let status = watched.borrow_and_update().clone();
                 if condition(&status) {
                     return Ok(status);
@@ -161,7 +161,8 @@ impl When {
         }
     }
 
-    /// Waits for a condition that looks at nothing but the status, which need not be copied then.
+    /// As [`Self::holds`], for a condition that reads only its argument. The status is then not
+    /// copied for each check.
     fn meets<C>(
         &self,
         mut condition: C,

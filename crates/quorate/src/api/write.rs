@@ -205,12 +205,12 @@ impl<I> WriteError<I> {
     }
 }
 
-/// An outcome that is no answer to the write.
+/// The reason why an outcome does not decode as the write's result.
 #[derive(Debug)]
 pub(crate) enum Undecoded {
     /// The state refused the write.
     Refused(Refusal),
-    /// The outcome is none of the expected type.
+    /// The outcome does not have the expected type.
     Foreign(String),
 }
 
@@ -320,7 +320,7 @@ pub struct Write<I, O> {
     retry: Option<Box<Retry<I>>>,
 }
 
-/// A command for a group.
+/// The payload of a write request.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteCall {
     group: GroupId,
@@ -350,7 +350,7 @@ impl IntoRequest for WriteCall {
 }
 
 impl<I, O> Write<I, O> {
-    /// Prepares to write `command`, which says `input`.
+    /// Prepares to write `command`, which is the encoding of `input`.
     pub(crate) fn new(
         shared: &Arc<Shared>,
         group: GroupId,
@@ -465,21 +465,21 @@ impl<I, O> Write<I, O> {
         self
     }
 
-    /// Returns what is asked and how long it may take; nothing if it cannot be, or has been.
+    /// Returns the payload and the timeout, or `None` if the write was rejected or has been polled.
     pub(crate) fn plan(&mut self) -> Option<(WriteCall, Duration)> {
         let call = self.call.as_mut().ok()?;
         let timeout = call.timeout();
         Some((call.payload_mut()?.clone(), timeout))
     }
 
-    /// Asks anew.
+    /// Replaces the request with a new attempt.
     pub(crate) fn resend(&mut self, shared: &Arc<Shared>, payload: WriteCall, timeout: Duration) {
         let mut call = Call::new(shared, payload);
         call.set_timeout(timeout);
         self.call = Ok(call);
     }
 
-    /// Waits for an answer; ready with nothing if the write could not be encoded.
+    /// Polls for the reply. Returns `Ready(None)` if the write was rejected before it was proposed.
     pub(crate) fn poll_answer(
         &mut self,
         cx: &mut Context<'_>,
@@ -509,7 +509,8 @@ impl<I, O> Write<I, O> {
     }
 
     /// Returns true if `answer` is a failed exchange that is not final. The write then holds a new
-    /// unnamed request, or the reason why there can be none, and must be polled again.
+    /// request without an idempotency key, or the reason why it cannot retry, and must be polled
+    /// again.
     pub(crate) fn retries_after(&mut self, answer: Option<&Result<Reply, CallError>>) -> bool {
         let (Some(retry), Some((input, _)), Some(Ok(Reply::Committed { outcome, .. }))) =
             (&mut self.retry, &self.pending, answer)
@@ -532,7 +533,7 @@ impl<I, O> Write<I, O> {
         true
     }
 
-    /// Says what an answer means to whoever waits for the write, and ends it.
+    /// Converts the reply into the caller's result, and completes the write.
     pub(crate) fn interpret(
         &mut self,
         answer: Option<Result<Reply, CallError>>,

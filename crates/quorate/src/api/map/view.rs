@@ -1,4 +1,4 @@
-//! What a map's readers get: its view at one cursor, its entries and its events.
+//! The read side of a map: its view at one cursor, its entries and its events.
 
 use quorate_state::collections::{
     self, Cause, Event, Key, Kind, Lookup, Metadata, Revision, encode_key, encode_lookup,

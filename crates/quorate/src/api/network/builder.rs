@@ -53,7 +53,7 @@ pub struct NetworkBuilder {
 
 #[derive(Clone, Debug)]
 enum Discovery {
-    /// The directory where this user's peers on this machine meet.
+    /// The user's default rendezvous directory on this machine.
     Default,
     In(PathBuf),
     Off,
@@ -323,8 +323,9 @@ impl NetworkBuilder {
         self.mounted(endpoint).await
     }
 
-    // A future behind a pointer is compiled where it is made; any other, with all that it calls, in
-    // each program that waits for it. An application's own futures stay small, too.
+    // A boxed future is compiled once, in this crate. An unboxed one would be compiled, with all
+    // that it calls, in each program that awaits it. Boxing also keeps the application's futures
+    // small.
     fn built(mut self) -> BoxFuture<'static, Result<Network, BuildError>> {
         Box::pin(async move {
             self.check()?;
@@ -361,7 +362,7 @@ impl NetworkBuilder {
         })
     }
 
-    /// Takes over what applies of the `saved` options, and returns the restored ones.
+    /// Applies the `saved` options that should be restored, and returns them as flags.
     fn restore(&mut self, saved: DiscoveryOptions) -> Vec<String> {
         // The peers of one machine find each other on any port.
         let is_local = self.options.listen_address().ip() == Ipv4Addr::LOCALHOST;
@@ -391,7 +392,7 @@ impl NetworkBuilder {
         })
     }
 
-    /// Refuses what no peer can be made of.
+    /// Validates the builder's settings.
     fn check(&self) -> Result<(), BuildError> {
         let len = self.name.len();
         if len > NETWORK_NAME {
@@ -421,7 +422,8 @@ impl NetworkBuilder {
         Ok(())
     }
 
-    /// Opens the data directory, if there is to be one, which must be of the peer with this key.
+    /// Opens the data directory, if one is configured. If `key` is given, the directory must belong
+    /// to that key's peer.
     async fn open_data_dir(&self, key: Option<[u8; 32]>) -> Result<Option<DataDir>, DataDirError> {
         let Some(path) = &self.data_dir else {
             return Ok(None);
@@ -461,7 +463,7 @@ impl NetworkBuilder {
         let until = Instant::now() + IDENTITY_TIME;
         let registration = loop {
             match rendezvous.register(me, &record) {
-                // Whose place this peer takes may be on its way out.
+                // The previous peer with this id may still be shutting down.
                 Err(RendezvousError::Taken { .. }) if Instant::now() < until => {
                     tokio::time::sleep(IDENTITY_LOOK).await;
                 }
@@ -546,7 +548,7 @@ impl NetworkBuilder {
     }
 }
 
-/// What comes with an endpoint that the peer has bound itself.
+/// The extra state of a peer that has bound its own endpoint.
 #[derive(Default)]
 struct Bound {
     router: Option<Router>,
@@ -561,7 +563,7 @@ fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
     }
 }
 
-/// A log that has started, and what it held.
+/// A running log, and the data recovered from it.
 struct Started {
     log: Log,
     book: AddressBook,
@@ -575,7 +577,7 @@ async fn start_log(
     options: StoreOptions,
 ) -> Result<Started, DataDirError> {
     let Some(directory) = directory else {
-        // What a new directory holds.
+        // The same state as that of a new directory.
         let (_, recovered) = MemoryStore::new(options);
         return Ok(Started {
             log: Log::Memory,
@@ -610,10 +612,11 @@ async fn start_log(
     })
 }
 
-/// Between two looks whether another peer of this identity is gone.
+/// The interval at which a starting peer checks whether another peer with its id has stopped.
 const IDENTITY_LOOK: Duration = Duration::from_millis(20);
 
-/// Draws 32 random bytes; the endpoint's crate already draws keys from the operating system.
+/// Returns 32 random bytes. Uses the endpoint's key generator, which reads from the operating
+/// system.
 fn entropy() -> [u8; 32] {
     SecretKey::generate().to_bytes()
 }

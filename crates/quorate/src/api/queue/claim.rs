@@ -45,7 +45,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Claim<T> {
         }
         loop {
             match queue.wait_until(|jobs| Ok(jobs.available() > 0)).await {
-                // The write is refused too, with the error that belongs to it.
+                // With `WrongKind`, the write is refused too and returns the proper error.
                 Ok(_) | Err(ReadError::WrongKind { .. }) => {}
                 Err(_) => return Err(WriteError::Closed { value: () }),
             }

@@ -83,7 +83,7 @@ impl From<Rejected> for TransactError {
     }
 }
 
-/// What became of one attempt's write.
+/// The result of one attempt's write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Verdict {
     Applied,
