@@ -67,7 +67,7 @@ impl Stream for Batches {
                 Some(Ok(())) => {}
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),
                 None => {
-                    // Differences that the end of the stream cut short are no consistent step.
+                    // An incomplete set of differences is not a consistent state, so it is dropped.
                     this.open = None;
                     return Poll::Ready(None);
                 }

@@ -8,7 +8,7 @@
 //! ```text
 //! live ... live, Lagged(anchor), differences at the anchor, live ...   a snapshot was installed
 //! live ... live, Missed(cursor), live ...                              the subscriber was slow
-//! Forgotten or OtherHistory, end                                       it cannot begin there
+//! Forgotten or OtherHistory, end                                       the start is unavailable
 //! ```
 //!
 //! A peer with a data directory replays changes that have left the buffer from its checkpoints and
@@ -53,19 +53,19 @@ use crate::{
 /// The changes that one entry made to one collection.
 pub(crate) type Batch = Arc<[RawChange]>;
 
-/// What a subscriber is told.
+/// An item in a subscriber's queue.
 #[derive(Clone, Debug)]
 pub(crate) enum Notification {
-    /// An entry changed this.
+    /// The changes of one entry.
     Changes(Batch),
-    /// Another state took the place of the one that it has followed.
+    /// Another state has replaced the one that the subscriber followed.
     Replaced(Arc<Replacement>),
 }
 
 /// A subscriber's end of a collection's changes.
 pub(crate) type ChangesSubscriber = Subscriber<Notification, Cursor>;
 
-/// What the driver answers who wants to subscribe.
+/// The driver's reply to a subscription request.
 pub(crate) type Subscribed = Result<Subscription, ChangesError>;
 
 /// The source of a new subscriber's first changes.
@@ -209,16 +209,16 @@ pub struct Changes<K, V> {
 /// The untyped changes of one subscription.
 pub(crate) struct Feed {
     source: Source,
-    /// What the keys begin with.
+    /// The subscribed key prefix.
     pub(crate) prefix: Bytes,
-    /// Changes up to here are not wanted.
+    /// Changes up to this index are skipped.
     after: Index,
     batch: Batch,
     at: usize,
 }
 
 enum Source {
-    /// The driver has been asked.
+    /// Waiting for the driver's reply.
     Asked(oneshot::Receiver<Subscribed>),
     /// A replay sends old changes, and then the live subscription.
     Replaying(mpsc::Receiver<Replayed>),
@@ -281,7 +281,8 @@ impl Feed {
         entry
     }
 
-    /// Fills the batch, perhaps with nothing, or says what there is in its place.
+    /// Refills the batch, which may stay empty. Returns an error for a gap or a failure, and `None`
+    /// at the end of the stream.
     pub(crate) fn poll_refill(
         &mut self,
         cx: &mut Context<'_>,
@@ -351,7 +352,8 @@ impl Feed {
             }
             Taken::Item(Notification::Replaced(replacement)) => self.replaced(replacement),
             Taken::Lagged(cursor) => {
-                // What was lost may have been the news of another history, with lower cursors.
+                // The dropped items may have included a switch to another history, whose cursors
+                // are lower.
                 self.after = self.after.min(cursor.index);
                 Some(Err(ChangesError::Missed(cursor)))
             }
@@ -362,7 +364,8 @@ impl Feed {
         })
     }
 
-    /// Begins to compare, unless what the subscriber has seen is not the state before.
+    /// Starts to compute the differences. Reports a gap instead if the subscriber's starting cursor
+    /// is after the old state.
     fn replaced(&mut self, replacement: Arc<Replacement>) -> Option<Result<(), ChangesError>> {
         let anchor = replacement.anchor();
         if anchor.index <= self.after && !replacement.is_new_history() {

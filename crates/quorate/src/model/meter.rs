@@ -15,8 +15,8 @@ use super::{
 };
 use crate::limits::METERED_PROVIDERS;
 
-/// Upper bounds of the latencies that are told apart: from what memory takes to what a deadline
-/// allows, two or three to a power of ten.
+/// The upper bounds of the latency buckets: from an in-memory commit to the default timeout, with
+/// three buckets per power of ten.
 pub(crate) const BUCKETS: [Duration; 17] = [
     Duration::from_micros(20),
     Duration::from_micros(50),
@@ -37,7 +37,7 @@ pub(crate) const BUCKETS: [Duration; 17] = [
     Duration::from_secs(5),
 ];
 
-/// Upper bounds, in seconds, of the times that checkpoints take: a large state takes minutes.
+/// The upper bounds, in seconds, of the checkpoint duration buckets. A large state takes minutes.
 pub(crate) const CHECKPOINT_SECONDS: [f64; 10] =
     [0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0, 100.0, 300.0];
 
@@ -48,10 +48,10 @@ const ROLES: [(Role, &str); 4] = [
     (Role::Leader, "leader"),
 ];
 
-/// The label of providers beyond those that are told apart.
+/// The label that all providers beyond [`METERED_PROVIDERS`] share.
 const OTHERS: &str = "others";
 
-/// Counts for one group.
+/// The metrics of one group.
 #[derive(Debug)]
 pub(crate) struct Meter {
     meters: Arc<Meters>,
@@ -59,9 +59,9 @@ pub(crate) struct Meter {
     gauges: Gauges,
     counters: Counters,
     roles: [Arc<Gauge>; 4],
-    /// On a leader, how far each member is behind.
+    /// The replication lag of each member, on the leader.
     lags: BTreeMap<PeerId, Arc<Gauge>>,
-    /// What each provider brought; those beyond a number are one.
+    /// The data fetched from each provider. The key `None` sums up the providers beyond the limit.
     providers: BTreeMap<Option<PeerId>, Fetched>,
     commit: Latency,
     apply: Latency,
@@ -104,18 +104,18 @@ struct Fetched {
     bytes: Arc<Counter>,
 }
 
-/// Latencies since the last flush, and the histogram that they go into.
+/// Latency counts, and the histogram to which they are flushed.
 #[derive(Debug)]
 struct Latency {
     histogram: Arc<Histogram>,
-    /// How many were within each bound; the last are beyond all.
+    /// The count of each bucket. The last bucket holds the latencies above all bounds.
     counts: [u64; BUCKETS.len() + 1],
     sum: Duration,
     fresh: bool,
 }
 
 impl Meter {
-    /// Counts for the group called `label`.
+    /// Creates the metrics of the group called `label`.
     pub(crate) fn new(meters: &Arc<Meters>, label: &str) -> Self {
         let of = OfGroup {
             group: label.to_owned(),
@@ -163,23 +163,23 @@ impl Meter {
         }
     }
 
-    /// A write that came in here was committed.
+    /// Records the latency of a committed write that was submitted on this peer.
     pub(crate) fn committed(&mut self, after: Duration) {
         self.commit.count(after);
     }
 
-    /// A batch of entries was applied.
+    /// Records the time that applying a batch of entries took.
     pub(crate) fn applied(&mut self, within: Duration) {
         self.apply.count(within);
     }
 
-    /// A part of a snapshot was read for somebody.
+    /// Counts a snapshot chunk that was read for another peer.
     pub(crate) fn served(&self, bytes: usize) {
         self.counters.served_chunks.inc();
         self.counters.served_bytes.inc_by(bytes as u64);
     }
 
-    /// Takes note of what happened.
+    /// Updates the counters that `event` affects.
     pub(crate) fn on_event(&mut self, event: &GroupEvent) {
         match event {
             GroupEvent::LeaderChanged { .. } => {
@@ -205,7 +205,7 @@ impl Meter {
         }
     }
 
-    /// Shows how the group stands at the end of a turn.
+    /// Updates the gauges and flushes the latencies at the end of a turn.
     pub(crate) fn show(
         &mut self,
         view: &GroupView<'_>,
@@ -297,7 +297,7 @@ impl Meter {
     }
 }
 
-/// Counts for the checkpoints of one group. They are rare, so each is counted at once.
+/// The checkpoint metrics of one group. Checkpoints are rare, so updates are not batched.
 #[derive(Clone, Debug)]
 pub(crate) struct CheckpointMeter {
     index: Arc<Gauge>,
@@ -309,7 +309,7 @@ pub(crate) struct CheckpointMeter {
 }
 
 impl CheckpointMeter {
-    /// Counts for the group called `label`.
+    /// Creates the metrics of the group called `label`.
     pub(crate) fn new(meters: &Meters, label: &str) -> Self {
         let of = OfGroup {
             group: label.to_owned(),
@@ -325,19 +325,19 @@ impl CheckpointMeter {
         }
     }
 
-    /// Counts a checkpoint that is kept, and what was written for it.
+    /// Counts a durable checkpoint and the bytes written for it.
     pub(crate) fn written(&self, bytes: u64, took: Duration) {
         self.written.inc();
         self.bytes.inc_by(bytes);
         self.seconds.observe(took.as_secs_f64());
     }
 
-    /// Counts one that could not be written or read.
+    /// Counts a checkpoint that could not be written or read.
     pub(crate) fn failed(&self) {
         self.failures.inc();
     }
 
-    /// Shows which there are.
+    /// Updates the gauges from the list of stored checkpoints.
     pub(crate) fn show(&self, kept: &[ListedCheckpoint]) {
         self.kept.set(number(kept.len()));
         let latest = kept.last().map_or(0, |latest| latest.about.cursor.index.0);
@@ -362,7 +362,7 @@ impl Latency {
         self.fresh = true;
     }
 
-    /// Shows what was counted, if anything was.
+    /// Copies the counts to the histogram, if they have changed.
     fn flush(&mut self) {
         if !std::mem::take(&mut self.fresh) {
             return;

@@ -11,7 +11,7 @@ use iroh_metrics::{Counter, EncodeLabelSet, Family, Gauge, Histogram, MetricsGro
 
 use super::meter::{BUCKETS, CHECKPOINT_SECONDS};
 
-/// What is counted, by subject.
+/// All metrics of one peer, by subject.
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
     pub(crate) group: Arc<GroupMetrics>,
@@ -24,40 +24,40 @@ pub(crate) struct Meters {
     pub(crate) backup: Arc<super::backup_metrics::BackupMetrics>,
 }
 
-/// Of which group.
+/// The labels of a metric per group.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
 pub(crate) struct OfGroup {
     pub(crate) group: String,
 }
 
-/// Of which group, and as what.
+/// The labels of a metric per group and role.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
 pub(crate) struct OfRole {
     pub(crate) group: String,
     pub(crate) role: &'static str,
 }
 
-/// Of which group, about which peer.
+/// The labels of a metric per group and peer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
 pub(crate) struct OfPeer {
     pub(crate) group: String,
     pub(crate) peer: String,
 }
 
-/// Of which group, from which provider.
+/// The labels of a metric per group and snapshot provider.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
 pub(crate) struct OfProvider {
     pub(crate) group: String,
     pub(crate) provider: String,
 }
 
-/// Of the link to which peer.
+/// The labels of a metric per link.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, EncodeLabelSet)]
 pub(crate) struct OfLink {
     pub(crate) peer: String,
 }
 
-/// How groups stand here.
+/// The metrics of this peer's groups.
 #[derive(Debug, MetricsGroup)]
 #[metrics(default, name = "group")]
 pub(crate) struct GroupMetrics {
@@ -113,7 +113,7 @@ pub(crate) struct GroupMetrics {
     pub(crate) undecodable_rows: Family<OfGroup, Counter>,
 }
 
-/// What state sync does here.
+/// The metrics of state sync.
 #[derive(Debug, Default, MetricsGroup)]
 #[metrics(name = "sync")]
 pub(crate) struct SyncMetrics {
@@ -137,7 +137,7 @@ pub(crate) struct SyncMetrics {
     pub(crate) served_bytes: Family<OfGroup, Counter>,
 }
 
-/// What keeping a checkpoint takes here.
+/// The metrics of checkpoint writes.
 #[derive(Debug, MetricsGroup)]
 #[metrics(default, name = "checkpoint")]
 pub(crate) struct CheckpointMetrics {
@@ -152,7 +152,7 @@ pub(crate) struct CheckpointMetrics {
     pub(crate) seconds: Family<OfGroup, Histogram>,
 }
 
-/// How many checkpoints there are here.
+/// The numbers of checkpoints.
 #[derive(Debug, Default, MetricsGroup)]
 #[metrics(name = "checkpoints")]
 pub(crate) struct CheckpointsMetrics {
@@ -162,7 +162,7 @@ pub(crate) struct CheckpointsMetrics {
     pub(crate) written: Family<OfGroup, Counter>,
 }
 
-/// How the links do.
+/// The metrics of links.
 #[derive(Debug, Default, MetricsGroup)]
 #[metrics(name = "link")]
 pub(crate) struct LinkMetrics {
@@ -174,7 +174,7 @@ pub(crate) struct LinkMetrics {
     pub(crate) queue_bytes: Family<OfLink, Gauge>,
 }
 
-/// How the driver does.
+/// The metrics of the driver.
 #[derive(Debug, Default, MetricsGroup)]
 #[metrics(name = "driver")]
 pub(crate) struct DriverMetrics {
@@ -190,7 +190,7 @@ fn histogram() -> Histogram {
     Histogram::new(BUCKETS.map(|bound| bound.as_secs_f64()).to_vec())
 }
 
-/// A number as gauges take it.
+/// Converts a number to a gauge's value, saturating at `i64::MAX`.
 pub(crate) fn number(number: impl TryInto<i64>) -> i64 {
     number.try_into().unwrap_or(i64::MAX)
 }

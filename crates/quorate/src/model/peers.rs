@@ -50,11 +50,11 @@ impl PeerStatus {
     }
 }
 
-/// The peers that this one knows of.
+/// The peers that this peer knows of.
 #[derive(Debug, Default)]
 pub(crate) struct PeerTable {
     known: BTreeMap<PeerId, Known>,
-    /// What is shown, unless it has changed since.
+    /// The cached result of [`Self::show`]. Any change clears it.
     shown: Option<Arc<[PeerStatus]>>,
 }
 
@@ -68,17 +68,17 @@ struct Known {
 }
 
 impl PeerTable {
-    /// A peer can be dialed.
+    /// Records that a peer's address is known.
     pub(crate) fn found(&mut self, peer: PeerId, now: DateTime<Utc>) {
         self.change(peer, now, |known| known.found = true);
     }
 
-    /// Where a peer is, is not known any more.
+    /// Records that a peer's address is no longer known.
     pub(crate) fn lost(&mut self, peer: PeerId, now: DateTime<Utc>) {
         self.change(peer, now, |known| known.found = false);
     }
 
-    /// A link to a peer stands.
+    /// Records that a link to a peer is established.
     pub(crate) fn up(&mut self, peer: PeerId, now: DateTime<Utc>) {
         self.change(peer, now, |known| {
             known.linked = true;
@@ -86,14 +86,14 @@ impl PeerTable {
         });
     }
 
-    /// A peer was refused; returns whether that is news.
+    /// Records that a peer was refused. Returns true unless this repeats the last refusal.
     pub(crate) fn refused(&mut self, peer: PeerId, code: CloseCode, now: DateTime<Utc>) -> bool {
         let mut before = None;
         self.change(peer, now, |known| before = known.refused.replace(code));
         before != Some(code)
     }
 
-    /// The link to a peer is gone.
+    /// Records that the link to a peer has closed.
     pub(crate) fn down(&mut self, peer: PeerId, code: Option<CloseCode>, now: DateTime<Utc>) {
         self.change(peer, now, |known| {
             known.linked = false;

@@ -74,7 +74,7 @@ pub struct SourceProgress {
     pub rate: u64,
 }
 
-/// Follows a group's catch-ups by their events.
+/// Tracks the progress of a group's catch-ups from their events.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     now: Option<Following>,
@@ -87,12 +87,12 @@ struct Following {
     progress: SessionProgress,
     /// When the snapshot was chosen.
     chosen: Time,
-    /// How many of its items were there already, once the first chunk tells.
+    /// The number of the snapshot's items that this peer already had. Known after the first chunk.
     before: Option<u64>,
 }
 
 impl Sessions {
-    /// Takes note of what happened.
+    /// Updates the progress from an event.
     pub(crate) fn on_event(&mut self, event: &GroupEvent, time: Time, wall: DateTime<Utc>) {
         if let GroupEvent::SessionStarted { session } = event {
             self.now = Some(Following {
@@ -155,7 +155,7 @@ impl Sessions {
         }
     }
 
-    /// The core has no catch-up under way, however it ended.
+    /// Records that the core has no catch-up in progress, however the last one ended.
     pub(crate) fn none_under_way(&mut self) {
         let ended = self.now.take().map(|following| following.progress);
         if let Some(progress) = ended.filter(|it| it.phase == SessionPhase::Replaying) {
@@ -167,7 +167,7 @@ impl Sessions {
         self.last.as_ref()
     }
 
-    /// Returns how far the catch-up under way is.
+    /// Returns the progress of the current catch-up.
     pub(crate) fn progress(&self) -> Option<&SessionProgress> {
         self.now.as_ref().map(|following| &following.progress)
     }
@@ -243,7 +243,8 @@ impl SessionProgress {
         source.bytes = source.bytes.saturating_add(bytes);
     }
 
-    /// Computes rate and rest from what was done in `taken`, beginning with `before` items.
+    /// Computes the rates and the remaining time from the progress during `taken`, which began with
+    /// `before` items.
     fn pace(&mut self, taken: Duration, before: u64) {
         let nanos = taken.as_nanos().max(1);
         let per_second = |bytes: u64| {
@@ -254,8 +255,8 @@ impl SessionProgress {
         for source in &mut self.sources {
             source.rate = per_second(source.bytes);
         }
-        // Large values come in pieces after their items, so bytes say more; but how many of them
-        // an earlier snapshot has left is not known.
+        // Bytes give the better estimate, because large values arrive in pieces after their items.
+        // But if items were reused, their bytes are unknown, so the estimate uses items.
         let (done, rest) = if before == 0 {
             (self.bytes, self.bytes_total.saturating_sub(self.bytes))
         } else {

@@ -7,20 +7,20 @@ use quorate_state::collections::Kind;
 
 use super::{range::PageQuery, snapshot::Snapshot};
 
-/// What a read wants to know of the state.
+/// The query of a read.
 #[derive(Clone, Debug)]
 pub(crate) enum Query {
     /// The value of one key of a map.
     Get { map: Arc<str>, key: Bytes },
-    /// How many items a map has.
+    /// The number of items in a map.
     Len { map: Arc<str> },
     /// One page of a map. The driver only takes the snapshot; the caller's task reads the page.
     Page(Arc<PageQuery>),
-    /// The whole state, as it is; O(1).
+    /// A snapshot of the whole state; O(1).
     Snapshot,
 }
 
-/// What a read was told.
+/// The answer to a [`Query`].
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
     Value(Option<Bytes>),
@@ -78,7 +78,7 @@ pub enum ReadError {
     },
 }
 
-/// What is stored does not decode as the handle's types.
+/// Returns the error for stored data that does not decode as the handle's types.
 pub(crate) fn undecodable(reason: impl fmt::Display) -> ReadError {
     ReadError::Decoding {
         reason: reason.to_string(),

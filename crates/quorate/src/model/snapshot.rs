@@ -34,20 +34,20 @@ pub struct Snapshot {
 pub struct MapIter<K, V> {
     snapshot: Snapshot,
     map: String,
-    /// The items that were looked up together.
+    /// The current batch of items.
     batch: vec::IntoIter<Result<(K, V), ReadError>>,
     /// The keys after the batch; `None` after the last batch.
     rest: Option<Bounds>,
     types: PhantomData<fn() -> (K, V)>,
 }
 
-/// Items looked up together: finding the first costs as much as walking over a few.
+/// The items that are read per lookup, which amortizes the cost of finding the first one.
 const BATCH: usize = 256;
 
-/// The snapshot that the driver has published for readers who need nothing fresher.
+/// The snapshot that the driver publishes for local reads.
 ///
-/// Taken back before the state changes, so that the state is changed in place and not copied for
-/// a snapshot nobody reads; published again when somebody asks.
+/// The driver withdraws the snapshot before it changes the state, so that writes work in place and
+/// copy no nodes for a snapshot that is not in use. The next read publishes a new one.
 #[derive(Debug, Default)]
 pub(crate) struct Published {
     snapshot: Mutex<Option<Snapshot>>,
@@ -174,14 +174,14 @@ impl Snapshot {
         }
     }
 
-    /// Looks at a map; nothing if no map can have that name.
+    /// Returns a view of a map, or `None` if `name` is not a valid name.
     pub(crate) fn map(&self, name: &str) -> Option<MapView<'_>> {
         MapView::new(self.state(), name)
     }
 }
 
 impl<K: Key, V: DeserializeOwned> MapIter<K, V> {
-    /// Looks up the next items; leaves the batch empty at the end.
+    /// Reads the next batch. The batch stays empty at the end of the range.
     fn refill(&mut self) {
         let Some(rest) = self.rest.take() else {
             return;

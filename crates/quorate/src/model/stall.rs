@@ -342,7 +342,7 @@ impl Stall {
         }
     }
 
-    /// Says what is in the way and since when, as of `now`.
+    /// Writes the reason for the stall, and its duration as of `now`.
     fn describe(&self, f: &mut fmt::Formatter<'_>, now: DateTime<Utc>) -> fmt::Result {
         let ago = Ago(now - self.since);
         match &self.cause {
@@ -425,7 +425,7 @@ fn describe_divergence(doubt: DivergenceState) -> (&'static str, &'static str) {
     }
 }
 
-/// Says what a peer without a history waits for.
+/// Writes what a peer without a history is waiting for.
 fn describe_waiting(f: &mut fmt::Formatter<'_>, cause: &StallReason, ago: &Ago) -> fmt::Result {
     match cause {
         StallReason::NobodyInSight => {
@@ -503,7 +503,7 @@ impl fmt::Display for Stall {
     }
 }
 
-/// A time that has passed, to the precision people want.
+/// An elapsed time, displayed in seconds, minutes or hours.
 struct Ago(TimeDelta);
 
 impl fmt::Display for Ago {

@@ -132,7 +132,7 @@ pub struct GroupStatus {
     stalled: Option<(StallReason, DateTime<Utc>)>,
 }
 
-/// What the driver shows of a group beside what the core does.
+/// The parts of a group's status that come from the driver and not from the core.
 pub(crate) struct Shown<'a> {
     pub(crate) items: u64,
     pub(crate) bytes: u64,
@@ -252,7 +252,7 @@ impl GroupStatus {
         self.me.is_some_and(|me| self.configuration.is_voter(me))
     }
 
-    /// Tells whether this peer is the only voter, as far as its log says.
+    /// Returns true if this peer is the only voter in its latest configuration.
     pub(crate) fn votes_alone(&self) -> bool {
         self.is_voter() && self.configuration.all_voters().len() == 1
     }
@@ -286,7 +286,7 @@ impl GroupStatus {
         )
     }
 
-    /// Tells whether there is nothing here to which what is committed could be applied.
+    /// Returns true if this peer has no state to which it could apply the committed entries.
     pub(crate) fn lacks_state(&self) -> bool {
         let applied = self.applied.index;
         applied < self.base.index || (applied.0 == 0 && self.commit.0 > 0)
@@ -323,7 +323,7 @@ impl GroupStatus {
             .collect()
     }
 
-    /// Takes over what the core and the driver show; returns whether anything changed.
+    /// Updates the status from the core and the driver. Returns true if anything changed.
     pub(crate) fn refresh(&mut self, view: &GroupView<'_>, shown: &Shown<'_>) -> bool {
         let why = |member: &MemberView| {
             let why = member.followed.as_ref()?.learner?;
@@ -391,7 +391,7 @@ impl GroupStatus {
         changed
     }
 
-    /// The network was closed here.
+    /// Records that the network is closed on this peer.
     pub(crate) fn close(&mut self, now: DateTime<Utc>) {
         self.closed = true;
         self.look(now);
