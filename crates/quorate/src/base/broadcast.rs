@@ -13,14 +13,14 @@ use std::{
 /// Slots that an empty queue keeps, so that the memory of a burst is returned.
 const IDLE_CAPACITY: usize = 1_024;
 
-/// What a subscriber finds at the head of its queue.
+/// The head of a subscriber's queue.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Taken<T, L> {
     /// The next item.
     Item(T),
-    /// Items are missing here; what the driver said about them.
+    /// Items were dropped here. Holds the driver's lag notice.
     Lagged(L),
-    /// There will be no more.
+    /// The channel is closed.
     End,
 }
 
@@ -30,14 +30,14 @@ pub(crate) struct Subscriber<T, L> {
     queue: Arc<Mutex<Queue<T, L>>>,
 }
 
-/// The driver's ends of all subscribers of one thing.
+/// The driver's end of a channel, which holds the queues of all subscribers.
 #[derive(Debug)]
 pub(crate) struct Broadcast<T, L> {
     subscribers: Vec<Weak<Mutex<Queue<T, L>>>>,
     limit: Limit,
 }
 
-/// How much may wait for one subscriber.
+/// The limits of one subscriber's queue.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limit {
     /// Items.
@@ -56,7 +56,7 @@ struct Queue<T, L> {
 }
 
 impl<T: Clone, L: Clone> Broadcast<T, L> {
-    /// Makes a feed without subscribers.
+    /// Creates a channel without subscribers.
     pub(crate) fn new(limit: Limit) -> Self {
         Self {
             subscribers: Vec::new(),
@@ -64,14 +64,14 @@ impl<T: Clone, L: Clone> Broadcast<T, L> {
         }
     }
 
-    /// Tells whether nobody listens; then items need not be made.
+    /// Returns true if there is no subscriber, so that the caller need not build items.
     pub(crate) fn is_idle(&self) -> bool {
         self.subscribers
             .iter()
             .all(|subscriber| subscriber.strong_count() == 0)
     }
 
-    /// Adds a subscriber that gets everything from now on.
+    /// Adds a subscriber that receives all later items.
     pub(crate) fn subscribe(&mut self) -> Subscriber<T, L> {
         let queue = Arc::new(Mutex::new(Queue {
             lagged: None,
@@ -80,15 +80,15 @@ impl<T: Clone, L: Clone> Broadcast<T, L> {
             ended: false,
             subscriber: None,
         }));
-        // Those that have gone since the last item, or there may be many before the next one.
+        // Prune dropped subscribers here too, or many could accumulate before the next item.
         self.subscribers
             .retain(|subscriber| subscriber.strong_count() > 0);
         self.subscribers.push(Arc::downgrade(&queue));
         Subscriber { queue }
     }
 
-    /// Gives an item of `bytes` to every subscriber; one that has no room loses what waits for it
-    /// and is told `lag`.
+    /// Sends an item of `bytes` to every subscriber. A subscriber with a full queue loses its
+    /// queued items and receives `lag` instead.
     pub(crate) fn push(&mut self, item: &T, bytes: usize, lag: &L) {
         let limit = self.limit;
         self.for_each(|queue| {
@@ -103,13 +103,13 @@ impl<T: Clone, L: Clone> Broadcast<T, L> {
         });
     }
 
-    /// Takes what waits for them from all subscribers, and tells them `lag`.
+    /// Empties every subscriber's queue and sends `lag`.
     pub(crate) fn break_off(&mut self, lag: &L) {
         self.for_each(|queue| queue.lose(lag.clone()));
     }
 
-    /// Gives an item that costs nothing to every subscriber; where `merge` makes one of it and of
-    /// an item that waits, that one takes the place of all that waits from there on.
+    /// Sends an item that counts as zero bytes to every subscriber. If `merge` returns a value for
+    /// a queued item, that value is sent instead, and replaces that item and all later ones.
     pub(crate) fn push_over(&mut self, item: &T, merge: impl Fn(&T) -> Option<T>) {
         self.for_each(|queue| {
             let mut waiting = queue.items.iter().enumerate();
@@ -158,7 +158,7 @@ impl<T, L> Drop for Broadcast<T, L> {
 }
 
 impl<T, L> Subscriber<T, L> {
-    /// Takes the head of the queue; the end stays the end.
+    /// Takes the head of the queue. After [`Taken::End`], every call returns it again.
     pub(crate) fn poll_take(&self, cx: &Context<'_>) -> Poll<Taken<T, L>> {
         let mut queue = lock(&self.queue);
         if let Some(lag) = queue.lagged.take() {
@@ -179,8 +179,8 @@ impl<T, L> Subscriber<T, L> {
         Poll::Pending
     }
 
-    /// Puts an item in front of everything, as if it had been given first; for the past that a
-    /// new subscriber asked for.
+    /// Queues the past items that a new subscriber has asked for, regardless of the limits. Must be
+    /// called before any item is pushed.
     pub(crate) fn preload(&self, items: impl IntoIterator<Item = (T, usize)>) {
         let mut queue = lock(&self.queue);
         for (item, bytes) in items {

@@ -13,7 +13,7 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// Starts counting now.
+    /// Starts a clock whose origin is now.
     pub(crate) fn start() -> Self {
         Self {
             origin: Instant::now(),
@@ -35,13 +35,13 @@ impl Clock {
         Time(u64::try_from(self.origin.elapsed().as_nanos()).unwrap_or(u64::MAX))
     }
 
-    /// Returns the wall-clock time of a reading, for people.
+    /// Returns the wall-clock time of a reading, for display.
     pub(crate) fn date(now: Now) -> DateTime<Utc> {
         let millis = i64::try_from(now.wall.0).unwrap_or(i64::MAX);
         DateTime::from_timestamp_millis(millis).unwrap_or(DateTime::UNIX_EPOCH)
     }
 
-    /// Returns when the monotonic clock shows `time`; nothing if that is beyond all clocks.
+    /// Converts `time` to an `Instant`. Returns `None` on overflow.
     pub(crate) fn instant(&self, time: Time) -> Option<Instant> {
         self.origin.checked_add(Duration::from_nanos(time.0))
     }

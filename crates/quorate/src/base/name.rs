@@ -71,7 +71,7 @@ pub enum NameError {
 }
 
 impl IdempotencyKey {
-    /// Returns the name as the log has it; nothing if no request can have it.
+    /// Returns the key in the form that the log stores, or `None` if the key is invalid.
     pub(crate) fn sequence(&self) -> Option<ClientSequence> {
         let possible =
             self.client.index != Index(0) && self.open != 0 && self.open <= self.sequence;
@@ -83,7 +83,7 @@ impl IdempotencyKey {
     }
 }
 
-/// Reads a number from 1 on.
+/// Parses a positive decimal number.
 fn number(text: &str) -> Result<u64, NameError> {
     let number = parse_number(text).filter(|number| *number > 0);
     number.ok_or(NameError::Number)
@@ -127,7 +127,7 @@ impl FromStr for IdempotencyKey {
     type Err = NameError;
 
     fn from_str(text: &str) -> Result<Self, NameError> {
-        // One more than there may be, so that what is too long is not gathered.
+        // Split into at most one part too many, so that a long input does not allocate many parts.
         let (genesis, index, sequence, open) = match text.splitn(5, '/').collect::<Vec<_>>()[..] {
             [genesis, index, sequence] => (genesis, index, sequence, sequence),
             [genesis, index, sequence, open] => (genesis, index, sequence, open),

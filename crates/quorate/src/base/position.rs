@@ -76,7 +76,8 @@ impl FromStr for Position {
     }
 }
 
-/// Reads a genesis as it is shown: one spelling only, so that texts can be compared.
+/// Parses a genesis id. Only the displayed spelling is accepted, so that ids can be compared as
+/// text.
 pub(crate) fn parse_genesis(text: &str) -> Option<GenesisId> {
     let digit = |byte: u8| match byte {
         b'0'..=b'9' => Some(byte - b'0'),
@@ -93,7 +94,7 @@ pub(crate) fn parse_genesis(text: &str) -> Option<GenesisId> {
     Some(GenesisId(genesis))
 }
 
-/// Reads a decimal number as it is shown: digits alone, no sign.
+/// Parses a decimal number that consists only of digits, without a sign.
 pub(crate) fn parse_number(text: &str) -> Option<u64> {
     let digits = text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().ok()).flatten()

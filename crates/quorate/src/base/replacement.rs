@@ -13,13 +13,13 @@ use tokio::{runtime::Handle, task::JoinHandle};
 
 use crate::limits::{SLICE_BYTES, SLICE_DIFFERENCES};
 
-/// A state that took the place of another.
+/// The replacement of one state by another.
 pub(crate) struct Replacement {
-    /// The state before, and the one that stands at `anchor`.
+    /// The old state, and the new state at `anchor`.
     trees: Option<(Tree, Tree)>,
     from: Cursor,
     anchor: Cursor,
-    /// Whether the state now is of another history than the one before.
+    /// Whether the new state belongs to another history than the old one.
     new_history: bool,
     runtime: Handle,
 }
@@ -29,13 +29,13 @@ pub(crate) struct Replacement {
 pub(crate) struct Slice {
     /// The differences, as changes made at the anchor.
     pub(crate) changes: Vec<Change>,
-    /// The key to go on from; nothing after the last.
+    /// The key at which the next slice starts, or `None` in the last slice.
     pub(crate) next: Option<Vec<u8>>,
 }
 
 impl Replacement {
-    /// Notes that the state `before`, which had applied `from`, was replaced by `after`, which
-    /// stands at `anchor`. Frees what it keeps on `runtime`.
+    /// Records that the state `after`, at `anchor`, has replaced the state `before`, at `from`. The
+    /// trees are compared and freed on `runtime`.
     pub(crate) fn new(
         (before, from): (Tree, Cursor),
         (after, anchor): (Tree, Cursor),
@@ -50,13 +50,13 @@ impl Replacement {
         }
     }
 
-    /// Notes that another history began with it.
+    /// Marks the new state as belonging to another history.
     pub(crate) fn in_new_history(mut self) -> Self {
         self.new_history = true;
         self
     }
 
-    /// Makes one of this replacement and the one that came after it.
+    /// Merges this replacement with the one that followed it.
     pub(crate) fn then(&self, later: &Self) -> Self {
         let trees = self.trees.as_ref().zip(later.trees.as_ref());
         Self {
@@ -68,22 +68,22 @@ impl Replacement {
         }
     }
 
-    /// The last cursor that the state before had applied.
+    /// Returns the last cursor that the old state had applied.
     pub(crate) fn from(&self) -> Cursor {
         self.from
     }
 
-    /// The cursor of the state that stands now.
+    /// Returns the cursor of the new state.
     pub(crate) fn anchor(&self) -> Cursor {
         self.anchor
     }
 
-    /// Tells whether cursors of the state before say nothing of the state now.
+    /// Returns true if the history has changed, so that old cursors do not apply to the new state.
     pub(crate) fn is_new_history(&self) -> bool {
         self.new_history
     }
 
-    /// Starts to look up the differences under `prefix`, from the key `from` on.
+    /// Starts to compute one slice of the differences under `prefix`, beginning at the key `from`.
     pub(crate) fn compare(self: &Arc<Self>, prefix: Bytes, from: Vec<u8>) -> JoinHandle<Slice> {
         let this = Arc::clone(self);
         self.runtime
@@ -121,7 +121,7 @@ impl Replacement {
 impl Drop for Replacement {
     fn drop(&mut self) {
         let trees = self.trees.take();
-        // Freeing a state takes long if nobody else has it; nobody waits for the end of it.
+        // Freeing the last reference to a state is slow, so it runs in a detached blocking task.
         drop(self.runtime.spawn_blocking(move || drop(trees)));
     }
 }

@@ -126,7 +126,7 @@ impl Ticket {
         let [count] = take(body)?;
         let mut addresses = Vec::new();
         for _ in 0..count {
-            // An address of a kind that is not known here is no reason to refuse the others.
+            // An address of an unknown kind is skipped, because another address may work.
             addresses.extend(take_text(body)?.parse::<Address>());
         }
         body.is_empty().then_some(Self {
@@ -138,7 +138,7 @@ impl Ticket {
     }
 }
 
-/// Writes a text, as much of it as a ticket can hold: names are far shorter, see
+/// Writes a length-prefixed string, truncated to 65,535 bytes. Names are far shorter; see
 /// [`crate::limits::NETWORK_NAME`].
 fn put(body: &mut Vec<u8>, text: &str) {
     let text = &text.as_bytes()[..text.len().min(u16::MAX.into())];

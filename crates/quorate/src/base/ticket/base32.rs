@@ -5,7 +5,7 @@
 
 const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
-/// A text that is not of the alphabet.
+/// The text has a character outside the alphabet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Foreign;
 
@@ -28,8 +28,8 @@ pub(super) fn encode(bytes: &[u8]) -> String {
     text
 }
 
-/// Returns the whole bytes in `text`, and whether nothing is left over: fewer bits than make a
-/// letter, all of them zero.
+/// Returns the complete bytes in `text`, and whether the text ends cleanly: with fewer than 5
+/// leftover bits, all zero.
 pub(super) fn decode(text: &str) -> Result<(Vec<u8>, bool), Foreign> {
     let mut bytes = Vec::with_capacity(text.len() * 5 / 8);
     let (mut held, mut bits) = (0_u32, 0);
