@@ -83,7 +83,7 @@ const LOG: &str = "log";
 /// The directory of checkpoints within a data directory.
 pub(crate) const CHECKPOINTS: &str = "checkpoints";
 
-/// The directory of what comes of catch-ups within a data directory.
+/// The directory of staged snapshot chunks within a data directory.
 pub(crate) const STAGING: &str = "staging";
 
 /// The file that marks a directory that [`NewHistory`] has not finished.
@@ -92,7 +92,7 @@ pub(crate) const UNFINISHED: &str = "unfinished";
 /// The file that is locked.
 const LOCK: &str = "lock";
 
-/// Between two looks whether another process has let go of a directory.
+/// The interval between two attempts to lock a directory that another process holds.
 const LOCK_LOOK: Duration = Duration::from_millis(20);
 
 /// A data directory cannot be used. Nothing in it was changed or deleted.
@@ -206,7 +206,7 @@ impl DataDirError {
     }
 }
 
-/// A data directory that this process uses alone.
+/// A data directory that this process has locked.
 #[derive(Debug)]
 pub(crate) struct DataDir {
     path: PathBuf,
@@ -227,7 +227,7 @@ pub(crate) struct RecoveredLog {
     pub(crate) repaired: Vec<(GroupId, Cursor)>,
 }
 
-/// Locked as long as it lives.
+/// The exclusive lock on a data directory. Dropping it unlocks the directory.
 #[derive(Debug)]
 pub(crate) struct DirLock {
     _file: File,
@@ -235,9 +235,9 @@ pub(crate) struct DirLock {
 }
 
 impl DataDir {
-    /// Opens the data directory of a peer of `network`, or makes one with `secret`.
+    /// Opens the data directory of a peer of `network`, or creates one with `secret`.
     ///
-    /// Waits a moment for a process that is about to let go of it.
+    /// Waits briefly for another process to release the lock.
     pub(crate) async fn open(
         path: &Path,
         network: &str,
@@ -291,7 +291,7 @@ impl DataDir {
                 initialized = is_initialized(path, bad);
                 let log = path.join(LOG);
                 if !has_no_log(path)? {
-                    // What has only begun gets its second copy when the log is there.
+                    // During initialization, the second copy is written only after the log exists.
                     if let Some(copy) = bad.filter(|_| initialized) {
                         repair_identity(path, &identity, copy);
                     }
@@ -321,12 +321,12 @@ impl DataDir {
         &self.path
     }
 
-    /// Returns the key of the peer whose directory it is.
+    /// Returns the secret key of the directory's peer.
     pub(crate) fn secret(&self) -> [u8; 32] {
         self.identity.secret()
     }
 
-    /// Refuses a directory that is not of `wanted`.
+    /// Fails unless the directory belongs to `wanted`.
     pub(crate) fn check_peer(&self, wanted: PeerId) -> Result<(), DataDirError> {
         let found = self.identity.peer();
         if found == wanted {
@@ -379,7 +379,8 @@ impl DataDir {
     }
 }
 
-/// Says why a log could not be started: by the file and the system's own words, if it was a file.
+/// Converts a recovery failure to an error. If a file operation failed, the error names the file
+/// and carries the OS error.
 fn unusable(path: PathBuf, source: RecoveryError, files: &mut RealFiles) -> DataDirError {
     let failure = match source {
         RecoveryError::File(kind) => files.take_failure(kind),
@@ -398,8 +399,8 @@ pub fn is_in_use(path: &Path) -> bool {
     file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
-/// Tells whether a peer's identity and log are still in its data directory. What cannot be looked
-/// at just now may be there.
+/// Returns true if the directory still holds the identity and the log of `peer`. A file that cannot
+/// be read is assumed to be intact.
 pub(crate) fn is_home_of(path: &Path, peer: PeerId) -> bool {
     match fs::metadata(path) {
         Ok(found) if found.is_dir() => {}
@@ -415,7 +416,7 @@ pub(crate) fn is_home_of(path: &Path, peer: PeerId) -> bool {
     is_owner && !matches!(has_no_log(path), Ok(true))
 }
 
-/// Tells whether no log has begun in a data directory.
+/// Returns true if a data directory has neither log segments nor a superblock.
 fn has_no_log(path: &Path) -> Result<bool, DataDirError> {
     let log = path.join(LOG);
     let failed = |error| DataDirError::io(&log, "read", error);
@@ -428,7 +429,7 @@ fn has_no_log(path: &Path) -> Result<bool, DataDirError> {
     };
     for entry in entries {
         let name = entry.map_err(failed)?.file_name();
-        // The root of a file system has something else in it.
+        // Other entries do not count: the root of a file system is never empty.
         let name = name.to_str().unwrap_or_default();
         if name.starts_with("log-") || name.starts_with("superblock-") {
             return Ok(false);
@@ -437,8 +438,8 @@ fn has_no_log(path: &Path) -> Result<bool, DataDirError> {
     Ok(true)
 }
 
-/// Writes a copy of the identity anew, since it was bad. Where that cannot be done just now, the
-/// next start tries again: the other copy has it all.
+/// Rewrites a damaged copy of the identity. A failure is only logged, because the other copy is
+/// intact and the next start tries again.
 fn repair_identity(path: &Path, identity: &Identity, copy: usize) {
     let file = path.join(identity::NAMES[copy]);
     let written = identity.write(path, copy).err();
@@ -450,7 +451,7 @@ fn repair_identity(path: &Path, identity: &Identity, copy: usize) {
     );
 }
 
-/// Refuses a directory with something in it that is not ours, before anything is put there.
+/// Refuses a directory that holds unrelated files, before anything is written to it.
 fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
     let entries = match fs::read_dir(path) {
         Ok(entries) => entries,
@@ -471,7 +472,7 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
         let own = [LOCK, LOG, CHECKPOINTS, STAGING, UNFINISHED, volume::BALLAST];
         foreign |= !identifies && !own.contains(&&*name);
     }
-    // Beside an identity, or a log that has lost it, there may be what people have put there.
+    // Users may add their own files to a directory that has an identity or a log.
     let begun = || path.join(LOG).join(superblock::NAMES[0]).exists();
     if foreign && !known && !begun() {
         let path = path.to_owned();
@@ -480,7 +481,7 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
     Ok(())
 }
 
-/// Puts a new peer's identity into a directory, unless there was one before.
+/// Writes a new peer's identity, unless the directory shows that it once had one.
 fn begin(path: &Path, identity: Identity) -> Result<Identity, DataDirError> {
     let log = path.join(LOG);
     io::make_directory(&log).map_err(|error| DataDirError::io(&log, "create", error))?;
@@ -489,7 +490,7 @@ fn begin(path: &Path, identity: Identity) -> Result<Identity, DataDirError> {
     Ok(identity)
 }
 
-/// Refuses a directory without an identity that has what only a peer leaves there.
+/// Refuses a directory that has a log or checkpoints. Called when the identity is missing.
 fn refuse_nameless(path: &Path) -> Result<(), DataDirError> {
     let what = if !has_no_log(path)? {
         "the identity file is missing, but the directory has a log"
@@ -508,12 +509,12 @@ fn is_initialized(path: &Path, bad: Option<usize>) -> bool {
     bad != Some(1) || has_checkpoints(path)
 }
 
-/// Tells whether there are checkpoints of a group in a data directory.
+/// Returns true if a data directory has a checkpoint vault.
 fn has_checkpoints(path: &Path) -> bool {
     vaults(path).is_ok_and(|kept| !kept.is_empty())
 }
 
-/// Locks a directory; waits a moment for whoever is about to let go of it.
+/// Locks a directory. Waits briefly for another process to release the lock.
 async fn lock(path: &Path) -> Result<DirLock, DataDirError> {
     let until = Instant::now() + IDENTITY_TIME;
     loop {
@@ -526,8 +527,8 @@ async fn lock(path: &Path) -> Result<DirLock, DataDirError> {
     }
 }
 
-/// Locks the directory of the log as well, where the system can: people remove files that are
-/// called `lock` and seem to be stale, and two peers in one log would ruin it.
+/// Also locks the log's directory, where the OS supports that. Users delete `lock` files that look
+/// stale, and two peers would corrupt a shared log.
 fn lock_log(path: &Path) -> Result<Option<File>, DataDirError> {
     let Ok(log) = File::open(path.join(LOG)) else {
         return Ok(None);
@@ -542,7 +543,7 @@ fn lock_log(path: &Path) -> Result<Option<File>, DataDirError> {
     }
 }
 
-/// Locks a directory, and leaves the number of this process in it with `how` behind that.
+/// Locks a directory, and writes this process's id to the lock file, followed by `how`.
 fn try_lock(path: &Path, how: &str) -> Result<DirLock, DataDirError> {
     let name = path.join(LOCK);
     let failed = |doing: &'static str| {
@@ -558,7 +559,7 @@ fn try_lock(path: &Path, how: &str) -> Result<DirLock, DataDirError> {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
             let mut text = String::new();
-            // For people only: it may be just being written.
+            // The id is only for the error message, and the holder may still be writing it.
             (&file).take(32).read_to_string(&mut text).unwrap_or(0);
             return Err(DataDirError::Locked {
                 path: path.to_owned(),
@@ -570,7 +571,7 @@ fn try_lock(path: &Path, how: &str) -> Result<DirLock, DataDirError> {
         }
         Err(TryLockError::Error(error)) => return Err(failed("lock")(error)),
     }
-    // For people only, who can do without it on a disk that is full.
+    // The text is only informational, so a failure on a full disk is ignored.
     let told = file.set_len(0).and_then(|()| file.rewind());
     let told = told.and_then(|()| writeln!(file, "{}{how}", std::process::id()));
     told.unwrap_or_default();

@@ -1,9 +1,9 @@
-//! The address book: where peers of other machines were, for the next start.
+//! The address book: the addresses of peers on other machines, saved for the next start.
 //!
-//! Peers of one machine find each other in the rendezvous directory. Whoever is elsewhere was named
-//! by a ticket, or has said since where it is. A peer that starts again is to find its group also
-//! when the one that the ticket names is gone for good. So a data directory has the book in the
-//! file `peers`, which is text and ends in a check of all before it, as the identity does:
+//! Peers on one machine find each other in the rendezvous directory. The address of a remote peer
+//! comes from a ticket or from that peer's announcements. A restarted peer must find its group even
+//! if the ticket's peer is gone for good, so a data directory stores the addresses in the file
+//! `peers`. Like the identity, the file is text and ends in a checksum of all preceding lines:
 //!
 //! ```text
 //! quorate-peers 1
@@ -11,9 +11,9 @@
 //! check 1f2e... (32 digits)
 //! ```
 //!
-//! It is a hint, like all that is said of others: it lets nobody in, and whoever is alive says
-//! better. A book that is missing, damaged or of a newer version is an empty one. It is written
-//! anew as a whole when something in it has changed, by a task that takes the latest version only.
+//! The addresses are only hints: they grant no access, and a live peer's announcement overrides
+//! them. A file that is missing, damaged or of a newer version counts as empty. After a change, a
+//! task rewrites the whole file, and skips all pending versions but the latest.
 
 use std::{
     collections::BTreeMap,
@@ -40,7 +40,7 @@ const FIRST: &str = "quorate-peers 1";
 
 type Contacts = BTreeMap<PeerId, Vec<Address>>;
 
-/// Where peers of other machines were when they last said so.
+/// The addresses that peers on other machines last announced.
 #[derive(Debug, Default)]
 pub(crate) struct AddressBook {
     contacts: Contacts,
@@ -56,8 +56,8 @@ struct Writer {
 }
 
 impl AddressBook {
-    /// Opens the book of a data directory, which stays locked as long as it is written; must run in
-    /// a runtime.
+    /// Opens the address book of a data directory, which stays locked until the last write has
+    /// finished. Must be called in a tokio runtime.
     pub(crate) fn open(directory: &Path, lock: Arc<DirLock>) -> Self {
         let contacts = read(directory).unwrap_or_else(|why| {
             tracing::warn!(
@@ -77,12 +77,12 @@ impl AddressBook {
         }
     }
 
-    /// Returns the peers in it, and where they were.
+    /// Returns the saved peers and their addresses.
     pub(crate) fn contacts(&self) -> &BTreeMap<PeerId, Vec<Address>> {
         &self.contacts
     }
 
-    /// Notes where a peer says that it is; one that is not in the book only if there is room.
+    /// Records the addresses that a peer has announced. A new peer is ignored if the book is full.
     pub(crate) fn note(&mut self, peer: PeerId, addresses: &[Address]) {
         let known = self.contacts.get(&peer);
         let has_room = known.is_some() || self.contacts.len() < PEERS;
@@ -93,12 +93,13 @@ impl AddressBook {
         }
     }
 
-    /// Crosses a peer out.
+    /// Removes a peer.
     pub(crate) fn forget(&mut self, peer: PeerId) {
         self.has_changed |= self.contacts.remove(&peer).is_some();
     }
 
-    /// Has the book written if it has changed; for once in a while, as it is written as a whole.
+    /// Schedules a write if the book has changed. Call this infrequently, because each write
+    /// replaces the whole file.
     pub(crate) fn keep(&mut self) {
         if std::mem::take(&mut self.has_changed)
             && let Some(writer) = &self.writer
@@ -107,25 +108,25 @@ impl AddressBook {
         }
     }
 
-    /// Waits until the file has what the book has, if it can be written.
+    /// Writes the pending changes, and waits until the write has succeeded or failed.
     pub(crate) async fn close(mut self) {
         self.keep();
         if let Some(Writer { text, task }) = self.writer {
             drop(text);
-            // One that failed has ended, too.
+            // A task that panicked has ended too.
             task.await.unwrap_or_default();
         }
     }
 }
 
-/// Writes the texts that come, until there will be no more.
+/// Writes each new version of the file, until the sender is dropped.
 async fn write(directory: PathBuf, _lock: Arc<DirLock>, mut texts: watch::Receiver<String>) {
     while texts.changed().await.is_ok() {
         let text = texts.borrow_and_update().clone();
         let path = directory.clone();
         let write = move || write_whole(&path, NAME, text.as_bytes());
         if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
-            // The next change tries again, and the next start can do without.
+            // The next change retries, and a peer can start without the file.
             tracing::warn!(
                 target: "quorate::disk",
                 path = %directory.join(NAME).display(),
@@ -144,7 +145,7 @@ fn text(contacts: &Contacts) -> String {
         write!(text, "{peer}").unwrap_or_default();
         for address in addresses {
             let address = address.to_string();
-            // A relay's name can be of any length.
+            // A relay's URL can have any length.
             if text.len() - begin + address.len() < BOOK_LINE {
                 write!(text, " {address}").unwrap_or_default();
             }
@@ -156,7 +157,7 @@ fn text(contacts: &Contacts) -> String {
     text
 }
 
-/// Returns what is in a directory's book, or why that is not known.
+/// Reads a directory's address book, or returns the reason why it cannot be used.
 fn read(directory: &Path) -> Result<Contacts, &'static str> {
     const MOST: u64 = (PEERS as u64 + 2) * BOOK_LINE as u64;
     let file = match File::open(directory.join(NAME)) {
@@ -182,7 +183,7 @@ fn parse(text: &str) -> Result<Contacts, &'static str> {
     let contact = |line: &str| {
         let mut words = line.split(' ');
         let peer = PeerId(unhex(words.next()?)?);
-        // One of a kind that is not known here hides no other.
+        // An address of an unknown kind is skipped, and the others are kept.
         let addresses = words.filter_map(|word| word.parse().ok());
         Some((peer, addresses.take(KNOWN_ADDRESSES).collect()))
     };

@@ -1,16 +1,16 @@
-//! The files of the log, as the operating system has them: the seam's other side.
+//! Executes the store's file requests on the real file system.
 //!
-//! Requests are carried out one after another, on the one thread that owns this. Names are made
-//! durable only by `SyncDirectory` and contents only by `Sync`, exactly as asked: nothing here adds
-//! a promise of its own, and nothing tries again.
+//! Requests run in order, on the one thread that owns the files. Only `SyncDirectory` makes names
+//! durable, and only `Sync` makes contents durable. This module adds no fsync of its own, and never
+//! retries.
 //!
-//! A long log has more segments than a process may have files open, and recovery opens them all.
-//! So only the files used last stay open; another one is opened again, by its name, when it is
-//! needed. One that was written since it was last synced is never closed meanwhile: an error of the
-//! device that the operating system had yet to report would go with it.
+//! A long log can have more segments than a process may have open files, and recovery opens them
+//! all. So only the most recently used files stay open, and the others are reopened by name on
+//! demand. A file with unsynced writes is never closed this way, because a device error that the OS
+//! has not reported yet would be lost.
 //!
-//! A process that has no file left to open gets some back, as a disk gets space: that a segment
-//! cannot be opened just now is told as a lack of space, and tried again.
+//! Running out of file descriptors is as temporary as a full disk. It is therefore reported as a
+//! lack of space, which the store retries.
 
 use std::{
     collections::BTreeMap,
@@ -32,12 +32,12 @@ use crate::limits::OPEN_SEGMENTS;
 #[derive(Debug)]
 pub(crate) struct RealFiles {
     path: PathBuf,
-    /// Open all the time: what syncs it must not fail for want of a file to open.
+    /// Always open, so that syncing the directory cannot fail for lack of a file descriptor.
     directory: Directory,
     files: BTreeMap<FileId, Known>,
-    /// Counts uses, to know which was last.
+    /// Counts uses, to find the least recently used file.
     uses: u64,
-    /// What failed last, and why. The store is told only of what kind that was.
+    /// The path and the error of the last failure. The store learns only the error's kind.
     failure: Option<(PathBuf, io::Error)>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct RealFiles {
 #[derive(Debug)]
 struct Known {
     path: PathBuf,
-    /// Nothing while it is not needed.
+    /// `None` while the file is closed to save a descriptor.
     file: Option<File>,
     used: u64,
     /// Whether it was written since it was last synced.
@@ -53,7 +53,7 @@ struct Known {
 }
 
 impl RealFiles {
-    /// Uses the files of the directory at `path`, which is there.
+    /// Opens the log directory at `path`, which must exist.
     pub(crate) fn new(path: PathBuf) -> io::Result<Self> {
         Ok(Self {
             directory: Directory::open(&path)?,
@@ -64,7 +64,7 @@ impl RealFiles {
         })
     }
 
-    /// Carries one request out; returns its id and result. Blocks as long as the device does.
+    /// Executes one request, and returns its id and result. Blocks until the device has finished.
     pub(crate) fn execute(&mut self, request: FileRequest) -> (FileOpId, FileResult) {
         let FileRequest { id, op } = request;
         let result = self.carry_out(&op).map_err(|error| {
@@ -76,7 +76,7 @@ impl RealFiles {
                     "a file operation failed"
                 );
             }
-            // A file that could not be opened is not found by what follows: that says nothing new.
+            // After a failed open, later operations fail with `NotFound`. Keep the original error.
             if kind != FileError::NotFound || self.failure.is_none() {
                 self.failure = Some((self.subject(&op), error));
             }
@@ -85,13 +85,13 @@ impl RealFiles {
         (id, result)
     }
 
-    /// Returns what failed last, and why, if it was of this kind.
+    /// Takes the path and the error of the last failure, if the error is of this kind.
     pub(crate) fn take_failure(&mut self, kind: FileError) -> Option<(PathBuf, io::Error)> {
         let failure = self.failure.take();
         failure.filter(|(_, error)| kind_of(error) == kind)
     }
 
-    /// Returns the file that an operation is about; the directory if it is about all of them.
+    /// Returns the path of the file that `op` acts on, or else the path of the directory.
     fn subject(&self, op: &FileOp) -> PathBuf {
         match op {
             FileOp::Open { name, .. }
@@ -152,7 +152,7 @@ impl RealFiles {
             FileOp::Rename { from, to } => fs::rename(self.path(from)?, self.path(to)?)?,
             FileOp::Remove { name } => {
                 let path = self.path(name)?;
-                // Its space is given back only when nobody has it open.
+                // The OS frees the space only once the file is closed.
                 self.files.retain(|_, known| known.path != path);
                 fs::remove_file(path)?;
             }
@@ -180,7 +180,7 @@ impl RealFiles {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
-            // What is not called as a file of the log is somebody else's.
+            // Skip names that a log file cannot have.
             let Some(name) = entry.file_name().to_str().map(str::to_owned) else {
                 continue;
             };
@@ -188,7 +188,7 @@ impl RealFiles {
                 continue;
             }
             let ours = segment_number(&name).is_some() || superblock::NAMES.contains(&&*name);
-            // Of a link, what it leads to.
+            // Follows symbolic links.
             let metadata = match fs::metadata(entry.path()) {
                 Ok(metadata) => metadata,
                 Err(error) if ours => return Err(error),
@@ -205,7 +205,7 @@ impl RealFiles {
         Ok(files)
     }
 
-    /// Returns a file that the store has opened, opened here too.
+    /// Returns a file that the store has opened, and reopens it if it was closed.
     fn use_file(&mut self, id: FileId) -> io::Result<&mut Known> {
         self.uses += 1;
         let known = self.files.get_mut(&id).ok_or(ErrorKind::NotFound)?;
@@ -217,7 +217,7 @@ impl RealFiles {
         Ok(self.files.get_mut(&id).ok_or(ErrorKind::NotFound)?)
     }
 
-    /// Closes the file that was not used for longest, if too many are open.
+    /// Closes the least recently used synced file, if too many files are open.
     fn close_beyond(&mut self, except: FileId) {
         let open = self.files.values().filter(|known| known.file.is_some());
         if open.count() <= OPEN_SEGMENTS {
@@ -256,7 +256,7 @@ fn open(path: &Path, create: bool) -> io::Result<File> {
     private(&mut options).open(path)
 }
 
-/// Reads what there is of a range, never making room for more than the file has.
+/// Reads the part of a range that exists. Never allocates more than the file's size.
 fn read_range(file: &File, offset: u64, length: u64) -> io::Result<Bytes> {
     let there = file.metadata()?.len().saturating_sub(offset);
     if length.min(there) > LONGEST_SEGMENT {
@@ -279,8 +279,7 @@ fn read_range(file: &File, offset: u64, length: u64) -> io::Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// Reads a segment as a start does: what single sectors do not give any more is bad, and the rest
-/// counts.
+/// Reads a segment as recovery does: unreadable sectors count as corrupt, and the rest is kept.
 pub(super) fn read_segment(path: &Path) -> io::Result<Bytes> {
     let file = File::open(path)?;
     let mut reading = Reading::new(file.metadata()?.len());
@@ -307,15 +306,15 @@ fn kind_of(error: &io::Error) -> FileError {
     }
 }
 
-/// Tells whether the process, or the machine, has no file left to open.
+/// Returns true if the process or the system has run out of file descriptors.
 fn is_out_of_files(code: i32) -> bool {
     const ENFILE: i32 = 23;
     const EMFILE: i32 = 24;
     cfg!(unix) && [ENFILE, EMFILE].contains(&code)
 }
 
-/// Takes the blocks for a file of `length` bytes now, if there are so many: then what is written
-/// there later cannot lack space, not even when it is synced.
+/// Preallocates the blocks of a file of `length` bytes, if there is room. Later writes and fsyncs
+/// within that length then cannot run out of space.
 #[cfg(target_os = "linux")]
 fn reserve(file: &File, length: u64) -> io::Result<()> {
     use rustix::{
@@ -330,8 +329,8 @@ fn reserve(file: &File, length: u64) -> io::Result<()> {
         return file.set_len(length);
     }
     match retry_on_intr(|| fallocate(file, FallocateFlags::empty(), 0, length)) {
-        // Not every file system can; all can lengthen a file. And where there is less space than
-        // that, what is written next may fit.
+        // Not every file system supports `fallocate`, but all can extend a file. And if the whole
+        // length does not fit, the next write still may.
         Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::NOSPC | Errno::DQUOT) => file.set_len(length),
         reserved => Ok(reserved?),
     }

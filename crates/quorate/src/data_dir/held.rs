@@ -18,7 +18,7 @@ use super::{
 };
 use crate::base::position::parse_genesis;
 
-/// What the lock of a held directory says behind the number of the process.
+/// The text that follows the process id in the lock file of a held directory.
 pub(super) const BY_HAND: &str = " by hand";
 
 /// A maintenance lock on a data directory. No peer can open the directory until it is dropped.
@@ -69,7 +69,7 @@ pub fn vaults(path: &Path) -> Result<Vec<(GenesisId, PathBuf)>, DataDirError> {
     let mut found = Vec::new();
     for entry in entries {
         let entry = entry.map_err(failed)?;
-        // What is not called as a history is somebody else's.
+        // Skip entries whose name is not a genesis id.
         if let Some(genesis) = entry.file_name().to_str().and_then(parse_genesis) {
             found.push((genesis, entry.path()));
         }
@@ -78,7 +78,7 @@ pub fn vaults(path: &Path) -> Result<Vec<(GenesisId, PathBuf)>, DataDirError> {
     Ok(found)
 }
 
-/// Refuses what is no data directory.
+/// Fails unless `path` is a data directory.
 fn check(path: &Path) -> Result<(), DataDirError> {
     fs::read_dir(path).map_err(|error| DataDirError::io(path, "read", error))?;
     match Identity::read(path)? {

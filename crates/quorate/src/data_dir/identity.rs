@@ -1,9 +1,9 @@
-//! Who the peer of a data directory is: its network and its secret key.
+//! The identity of a data directory's peer: its network and its secret key.
 //!
-//! The log speaks for a member, so the key that makes its owner that member stays beside it: a log
-//! under another key would vote for somebody else. Two equal files, `identity-a` and `identity-b`,
-//! for the same reason as the superblock has two: one bad sector must not take a peer's identity,
-//! of which nobody else has a copy. Each is text, and ends in a check of all before it:
+//! The key is stored beside the log, because a log under another key would vote for another member.
+//! Like the superblock, the identity has two equal copies, `identity-a` and `identity-b`: no other
+//! peer has the key, so one bad sector must not destroy it. Each file is text, and ends in a
+//! checksum of all preceding lines:
 //!
 //! ```text
 //! quorate-data-directory 1
@@ -28,10 +28,10 @@ pub(super) const FORMAT: u32 = 1;
 
 const FIRST: &str = "quorate-data-directory";
 
-/// More bytes than an identity has, with the longest name of a network.
+/// An upper bound on the size of an identity file, even with the longest network name.
 const MOST: u64 = 4 << 10;
 
-/// Who the peer of a data directory is.
+/// The network and the secret key of a data directory's peer.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Identity {
     /// The network's name, escaped, so that it is one line.
@@ -39,7 +39,7 @@ pub(super) struct Identity {
     secret: [u8; 32],
 }
 
-/// Never tells the secret.
+/// Omits the secret key.
 impl std::fmt::Debug for Identity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Identity")
@@ -49,11 +49,11 @@ impl std::fmt::Debug for Identity {
     }
 }
 
-/// What became of reading a copy.
+/// The result of reading one copy.
 enum Copy {
     Missing,
     Bad,
-    /// It cannot be read.
+    /// Reading the file failed.
     Failed(DataDirError),
     Good(Identity),
 }
@@ -81,15 +81,15 @@ impl Identity {
         PeerId(*SecretKey::from_bytes(&self.secret).public().as_bytes())
     }
 
-    /// Reads the identity of a directory; nothing if it has none. Returns with it which copy is
-    /// missing or bad.
+    /// Reads the identity of a directory, or returns `None` if it has none. Also returns the index
+    /// of a copy that is missing or damaged.
     pub(super) fn read(directory: &Path) -> Result<Option<(Self, Option<usize>)>, DataDirError> {
         match (read_copy(directory, 0)?, read_copy(directory, 1)?) {
             (Copy::Missing, Copy::Missing) => Ok(None),
             (Copy::Good(a), Copy::Good(b)) if a == b => Ok(Some((a, None))),
             (Copy::Good(a), Copy::Missing | Copy::Bad | Copy::Failed(_)) => Ok(Some((a, Some(1)))),
             (Copy::Missing | Copy::Bad | Copy::Failed(_), Copy::Good(b)) => Ok(Some((b, Some(0)))),
-            // What cannot be read just now may be good.
+            // A copy that cannot be read now may be intact, so it is not reported as damage.
             (Copy::Failed(error), _) | (_, Copy::Failed(error)) => Err(error),
             (Copy::Good(_), Copy::Good(_)) => Err(DataDirError::Damaged {
                 path: directory.join(NAMES[0]),
@@ -169,7 +169,7 @@ fn parse(path: &Path, text: &str) -> Result<Copy, DataDirError> {
     Ok(identity.map_or(Copy::Bad, Copy::Good))
 }
 
-/// Returns what a text file of a data directory ends in.
+/// Returns the checksum that ends a text file of a data directory.
 pub(super) fn check(text: &str) -> String {
     hex(&blake3::hash(text.as_bytes()).as_bytes()[..16])
 }

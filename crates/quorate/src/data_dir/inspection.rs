@@ -80,7 +80,7 @@ pub(super) fn read_directory(
         let in_use = is_in_use(path);
         let copies = superblocks(&log)?;
         let found = inspect_log(&log, copies.clone(), initialized, find);
-        // What a peer writes meanwhile may make it look as if something were missing.
+        // Concurrent writes of a running peer can make data appear to be missing.
         if !in_use || tries == 0 || superblocks(&log)? == copies {
             break (in_use, found?);
         }
@@ -96,11 +96,11 @@ pub(super) fn read_directory(
     Ok((inspection, groups))
 }
 
-/// How often the log of a peer that runs is looked at.
+/// The most attempts to read the log of a running peer.
 const TRIES: u32 = 3;
 
-/// Reads both copies of the superblock. One that cannot be read is as good as a bad one, unless
-/// neither can.
+/// Reads both copies of the superblock. An unreadable copy counts as corrupt, unless both are
+/// unreadable.
 fn superblocks(log: &Path) -> Result<[Option<Bytes>; 2], DataDirError> {
     match superblock::NAMES.map(|name| read_if_there(&log.join(name))) {
         [Err(error), Err(_)] => Err(error),

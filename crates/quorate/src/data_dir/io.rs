@@ -1,5 +1,4 @@
-//! Files as a data directory needs them: for their owner alone, and on the disk when they are said
-//! to be.
+//! File helpers for a data directory: owner-only permissions and durable writes.
 
 use std::{
     fs::{self, OpenOptions},
@@ -7,10 +6,10 @@ use std::{
     path::Path,
 };
 
-/// What the name of a file ends in while it is being written.
+/// The suffix of a file that is still being written.
 pub(super) const DRAFT: &str = ".new";
 
-/// Lets only the owner read and write what is created.
+/// Makes a created file readable and writable only by its owner.
 #[cfg(unix)]
 pub(super) fn private(options: &mut OpenOptions) -> &mut OpenOptions {
     std::os::unix::fs::OpenOptionsExt::mode(options, 0o600)
@@ -21,8 +20,8 @@ pub(super) fn private(options: &mut OpenOptions) -> &mut OpenOptions {
     options
 }
 
-/// Makes a directory, with those above it, that only its owner can look into; each has its name in
-/// the one above durably before anything is put into it.
+/// Creates a directory and its missing parents, with access for the owner only. Each directory's
+/// name is fsynced before anything is created in it.
 pub(super) fn make_directory(path: &Path) -> io::Result<()> {
     let missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
     let made: Vec<&Path> = path.ancestors().take_while(missing).collect();
@@ -31,7 +30,7 @@ pub(super) fn make_directory(path: &Path) -> io::Result<()> {
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     for path in made.into_iter().rev() {
         match builder.create(path) {
-            // Somebody else was faster.
+            // Another process has just created the directory.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             created => created?,
         }
@@ -45,7 +44,7 @@ pub(super) fn make_directory(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Writes a file that is there whole or not at all, whatever happens meanwhile.
+/// Writes a file atomically and durably.
 pub(super) fn write_whole(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let draft = directory.join(format!("{name}{DRAFT}"));
     let mut options = OpenOptions::new();
@@ -71,13 +70,13 @@ impl Directory {
         Ok(Self { file })
     }
 
-    /// Elsewhere a directory cannot be opened to be synced; its file system has a journal of names.
+    /// Other platforms cannot open a directory to fsync it. Their file systems journal the names.
     #[cfg(not(unix))]
     pub(super) fn open(_: &Path) -> io::Result<Self> {
         Ok(Self {})
     }
 
-    /// Makes the names in it survive a power loss.
+    /// Makes the directory's entries survive a power loss.
     pub(super) fn sync(&self) -> io::Result<()> {
         #[cfg(unix)]
         self.file.sync_all()?;

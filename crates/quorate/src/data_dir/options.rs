@@ -65,7 +65,7 @@ impl DiscoveryOptions {
             || !(self.relays.is_empty() && self.lookups.is_empty() && self.advertise.is_empty())
     }
 
-    /// Returns true if the peer was told whom to join.
+    /// Returns true if the options name a host or a ticket to join through.
     pub(crate) fn names_peers(&self) -> bool {
         !(self.hosts.is_empty() && self.tickets.is_empty())
     }
