@@ -31,12 +31,12 @@ use crate::{
 pub struct Cluster {
     builder: ClusterBuilder,
     peers: Vec<Slot>,
-    /// The sides between which there are no links.
+    /// The sides of the current partition.
     sides: Vec<BTreeSet<usize>>,
     place: Place,
 }
 
-/// Where the peers meet.
+/// The means by which the peers discover each other.
 #[derive(Debug)]
 enum Place {
     Directory(Directory),
@@ -46,9 +46,9 @@ enum Place {
 #[derive(Debug)]
 struct Slot {
     running: Option<ClusterPeer>,
-    /// Lets it go on when dropped, if it is paused.
+    /// Present while the peer is paused. Dropping it resumes the peer.
     paused: Option<oneshot::Sender<()>>,
-    /// What happened to the peer since it was started, until somebody takes it.
+    /// The peer's events since its start, until [`Cluster::events`] takes them.
     events: Option<Events>,
 }
 
@@ -295,7 +295,7 @@ impl Cluster {
         }
     }
 
-    /// Whom peer `i` may have no link to.
+    /// Returns the peers that the partition separates from peer `i`.
     fn blocked(&self, i: usize) -> BTreeSet<PeerId> {
         let Some(own) = self.sides.iter().find(|side| side.contains(&i)) else {
             return BTreeSet::new();
@@ -359,7 +359,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the leader that all know, and its term.
+    /// Returns the leader and its term, if all statuses agree on them.
     fn agreed(&self, known: &[GroupStatus]) -> Option<(usize, Term)> {
         let first = known.first()?;
         let same =
@@ -543,7 +543,7 @@ impl ClusterBuilder {
             net = net.data_dir(parent.join(i.to_string()));
         }
         let net = net.build().await?;
-        // Before there is a group, and so before it dials.
+        // Block peers before the group is opened, and so before the first dial.
         net.block_peers(blocked);
         #[cfg(feature = "mesh")]
         if self.mesh {

@@ -1,4 +1,4 @@
-//! A directory that goes away with its owner.
+//! A temporary directory that is removed on drop.
 
 use std::{
     io,
@@ -8,14 +8,14 @@ use std::{
 
 static NEXT: AtomicU64 = AtomicU64::new(0);
 
-/// A new directory below the system's for temporary files; removed when dropped.
+/// A new directory in the system's temporary directory. Dropping it removes the directory.
 #[derive(Debug)]
 pub(super) struct Directory {
     path: PathBuf,
 }
 
 impl Directory {
-    /// Makes a directory that no other process or cluster has.
+    /// Creates a directory that no other process or cluster uses.
     pub(super) fn new() -> io::Result<Self> {
         loop {
             let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -23,20 +23,19 @@ impl Directory {
             let path = std::env::temp_dir().join(name);
             match make(&path) {
                 Ok(()) => return Ok(Self { path }),
-                // Left behind by a process with the same number that was killed.
+                // A killed process with the same id left this directory behind.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// Returns where it is.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 }
 
-/// Makes a directory for this user alone: peers refuse to meet in any other.
+/// Creates a directory that only this user can access, as the rendezvous directory requires.
 fn make(path: &Path) -> io::Result<()> {
     let mut builder = std::fs::DirBuilder::new();
     #[cfg(unix)]
@@ -46,7 +45,7 @@ fn make(path: &Path) -> io::Result<()> {
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        // What cannot be removed is left to whoever clears temporary files.
+        // A failure is ignored, because the system clears temporary files.
         std::fs::remove_dir_all(&self.path).unwrap_or_default();
     }
 }
