@@ -17,17 +17,17 @@ use crate::{
     transport::{self, TooManyDials, Transport},
 };
 
-/// What carries a peer's links; clones are handles to the same links.
+/// The transport of a peer's links. Clones refer to the same links.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum AnyTransport {
-    /// QUIC, over an endpoint of iroh.
+    /// QUIC over an iroh endpoint.
     Endpoint(Transport),
-    /// The process itself.
+    /// An in-process network.
     Switchboard(MemoryTransport),
 }
 
-/// Frames sent together, as with [`crate::Batch`]; they leave when it is dropped.
+/// Frames that are sent together when the batch is dropped, as with [`crate::Batch`].
 #[derive(Debug)]
 #[must_use = "frames are sent through the batch"]
 pub struct AnyBatch<'a> {
@@ -65,7 +65,7 @@ impl AnyTransport {
         }
     }
 
-    /// Returns where this peer can be reached; nowhere but in its process at an in-process network.
+    /// Returns this peer's addresses. A peer on an in-process network has none.
     pub fn addresses(&self) -> Vec<Address> {
         match self {
             Self::Endpoint(transport) => transport.addresses(),
@@ -73,7 +73,7 @@ impl AnyTransport {
         }
     }
 
-    /// Returns the transport, if it is one over an endpoint.
+    /// Returns the QUIC transport, or `None` on an in-process network.
     pub fn transport(&self) -> Option<&Transport> {
         match self {
             Self::Endpoint(transport) => Some(transport),
@@ -81,7 +81,7 @@ impl AnyTransport {
         }
     }
 
-    /// Returns how every link does; see [`Transport::link_stats`].
+    /// Returns the statistics of every link; see [`Transport::link_stats`].
     pub fn link_stats(&self) -> Vec<LinkStats> {
         match self {
             Self::Endpoint(transport) => transport.link_stats(),
@@ -96,7 +96,7 @@ impl AnyTransport {
             .unwrap_or_default()
     }
 
-    /// Starts to dial a peer; see [`Transport::dial`]. A in-process network needs no addresses.
+    /// Starts to dial a peer; see [`Transport::dial`]. An in-process network needs no addresses.
     ///
     /// # Errors
     /// [`TooManyDials`]; nothing was started.
@@ -115,7 +115,7 @@ impl AnyTransport {
         self.batch().send(link, lane, frame)
     }
 
-    /// Begins a batch of frames that leave together when it is dropped.
+    /// Starts a batch of frames, which are sent together when the batch is dropped.
     pub fn batch(&self) -> AnyBatch<'_> {
         let link_end = match self {
             Self::Endpoint(transport) => BatchTarget::Endpoint(transport.batch()),
@@ -135,7 +135,7 @@ impl AnyTransport {
         }
     }
 
-    /// Tells a peer where peers can be reached; see [`Transport::introduce`].
+    /// Sends the addresses of other peers over a link; see [`Transport::introduce`].
     pub fn introduce(&self, link: LinkId, peers: &[(PeerId, Vec<Address>)]) {
         match self {
             Self::Endpoint(transport) => transport.introduce(link, peers),
@@ -151,7 +151,7 @@ impl AnyTransport {
         }
     }
 
-    /// Closes a link as if the network were gone; see [`Transport::abort`].
+    /// Closes a link as a network failure would; see [`Transport::abort`].
     pub fn abort(&self, link: LinkId) {
         match self {
             Self::Endpoint(transport) => transport.abort(link),
@@ -159,7 +159,7 @@ impl AnyTransport {
         }
     }
 
-    /// Allows no links to these peers until it is called again; see [`Transport::bar`].
+    /// Blocks all links to these peers until the next call; see [`Transport::block_peers`].
     pub fn block_peers(&self, peers: BTreeSet<PeerId>) {
         match self {
             Self::Endpoint(transport) => transport.block_peers(peers),
@@ -167,7 +167,7 @@ impl AnyTransport {
         }
     }
 
-    /// Does to all links what the end of the process would; see [`Transport::crash`].
+    /// Aborts all links, as a crash would; see [`Transport::crash`].
     pub fn crash(&self) {
         match self {
             Self::Endpoint(transport) => transport.crash(),
@@ -175,7 +175,7 @@ impl AnyTransport {
         }
     }
 
-    /// Closes all links in good order; see [`Transport::shutdown`]. Cancel-safe.
+    /// Closes all links gracefully; see [`Transport::shutdown`]. Cancel-safe.
     pub async fn shutdown(&self) {
         match self {
             Self::Endpoint(transport) => transport.shutdown().await,
@@ -185,7 +185,7 @@ impl AnyTransport {
 }
 
 impl AnyBatch<'_> {
-    /// Adds a frame; as [`AnyTransport::send`], but it leaves with the others.
+    /// As [`AnyTransport::send`], but the frame is sent with the rest of the batch.
     ///
     /// # Errors
     /// The frame was not queued; see [`SendError`].

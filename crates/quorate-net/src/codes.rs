@@ -1,8 +1,8 @@
-//! What travels in a connection's close, and what a link's end is called here.
+//! The QUIC close codes of links, and the messages that describe them.
 //!
-//! One table for both directions. The numbers of the core's [`CloseCode`] are the wire's numbers;
-//! 0 belongs to iroh, which closes with it when an endpoint or the last handle of a connection
-//! goes; the transport's own numbers start at [`OWN`], since the core does not decide on them.
+//! Both directions use one table. The numbers of the core's [`CloseCode`] are sent unchanged. Code
+//! 0 belongs to iroh, which uses it when an endpoint or a connection's last handle is dropped. The
+//! transport's own codes start at [`OWN`], because the core does not know them.
 
 use iroh::endpoint::{ConnectionError, VarInt};
 use quorate_core::{CloseCode, Lane};
@@ -12,21 +12,21 @@ use crate::limits::REASON;
 /// First number of the transport's own codes.
 const OWN: u32 = 64;
 
-/// Why a link is closed: what the core decides, and what only the transport sees.
+/// The reason for closing a link: a decision of the core, or one of the transport.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Closing {
-    /// For a reason that the core knows.
+    /// A reason that the core knows.
     Core(CloseCode),
     /// Too many connections are unauthenticated.
     Crowded,
-    /// A task of ours failed; the peer did nothing wrong.
+    /// A local task failed. The peer is not at fault.
     Internal,
     /// The link is aborted without a reason, as by a network failure or a crash.
     Aborted,
 }
 
 impl Closing {
-    /// Returns the number that travels to the peer.
+    /// Returns the QUIC close code that is sent to the peer.
     pub(crate) fn number(self) -> VarInt {
         VarInt::from_u32(match self {
             Self::Core(code) => code as u32,
@@ -36,7 +36,7 @@ impl Closing {
         })
     }
 
-    /// Returns the core's code, if it is one.
+    /// Returns the core's code, or `None` for one of the transport's own.
     pub(crate) fn core(self) -> Option<CloseCode> {
         match self {
             Self::Core(code) => Some(code),
@@ -45,8 +45,8 @@ impl Closing {
     }
 }
 
-/// Reads a close that came from the peer, or happened to the connection: the core's code if the
-/// peer gave one, and words for a person.
+/// Describes the end of a connection. Returns the core's code if the peer sent one, and a message
+/// for users.
 pub(crate) fn read(error: &ConnectionError) -> (Option<CloseCode>, String) {
     let ConnectionError::ApplicationClosed(close) = error else {
         return (None, lost(error));
@@ -54,8 +54,8 @@ pub(crate) fn read(error: &ConnectionError) -> (Option<CloseCode>, String) {
     said(close.error_code, &String::from_utf8_lossy(&close.reason))
 }
 
-/// Reads what the peer gave as it closed a link: the core's code if it is one, and words for a
-/// person.
+/// Decodes the close code and the text that the peer sent. Returns the core's code if it is one,
+/// and a message for users.
 pub(crate) fn said(number: VarInt, said: &str) -> (Option<CloseCode>, String) {
     let number = u32::try_from(number.into_inner()).unwrap_or(u32::MAX);
     let code = CloseCode::from_number(number);
@@ -79,7 +79,7 @@ pub(crate) fn slow(lane: Lane) -> String {
     format!("{} ({lane} lane)", CloseCode::Slow.reason())
 }
 
-/// Returns as much of a reason as may travel.
+/// Truncates a close reason to [`REASON`] bytes, at a character boundary.
 pub(crate) fn clip(reason: &str) -> &[u8] {
     let mut end = reason.len().min(REASON);
     while !reason.is_char_boundary(end) {

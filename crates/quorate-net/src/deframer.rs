@@ -1,26 +1,27 @@
-//! Frames out of a stream's chunks.
+//! [`Deframer`], which reassembles frames from a stream's chunks.
 //!
-//! A frame is a length (u32, little-endian, never zero) and that many bytes. QUIC hands over
-//! chunks cut where packets ended, so a frame may lie within one chunk, or span many, or share
-//! one with a hundred others.
+//! A frame is a length (u32, little-endian, never zero) followed by that many bytes. QUIC delivers
+//! chunks that end at packet boundaries, so a frame may span many chunks or share one with many
+//! other frames.
 //!
-//! A frame that lies within one chunk is a slice of it, no copy; it keeps the whole received
-//! datagram alive, so whoever keeps a small part for long should copy it. A frame that spans
-//! chunks is put together in a buffer of its own.
+//! A frame within one chunk is returned as a slice of that chunk, without a copy. The slice keeps
+//! the whole datagram alive, so a caller that keeps a small part for long should copy it. A frame
+//! that spans chunks is assembled in its own buffer.
 //!
-//! Invariant: the length is checked against the lane's limit before anything is reserved, and a
-//! frame's buffer never reserves more than what has come plus [`RESERVE_AHEAD`]: a peer that
-//! announces a large frame and sends nothing costs us nothing. (Reserving the announced length at
-//! once would be one allocation instead of a few, and a gift to whoever opens many streams.)
+//! Invariant: a frame's length is checked against the lane's limit before anything is allocated.
+//! The buffer then grows with the received bytes: its spare capacity is at most their size or
+//! [`RESERVE_AHEAD`], whichever is larger. A peer that announces a large frame and sends nothing
+//! therefore costs no memory. Reserving the announced length at once would save a few allocations,
+//! but would let a peer exhaust memory by opening many streams.
 
 use bytes::{Buf, Bytes};
 
 use crate::limits::RESERVE_AHEAD;
 
-/// Bytes of a frame's length.
+/// The size of a frame's length prefix.
 pub(crate) const HEAD: usize = 4;
 
-/// Why a stream's bytes are not frames.
+/// A violation of the framing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum FrameFault {
     #[error("empty frame")]
@@ -31,7 +32,7 @@ pub(crate) enum FrameFault {
     Truncated,
 }
 
-/// Puts the frames of one stream together.
+/// Reassembles the frames of one stream.
 #[derive(Debug)]
 pub(crate) struct Deframer {
     limit: usize,
@@ -75,7 +76,7 @@ impl Deframer {
         Ok(())
     }
 
-    /// Says whether the stream may end here.
+    /// Fails if the stream has ended inside a frame.
     pub(crate) fn finish(&self) -> Result<(), FrameFault> {
         if self.need == 0 && self.head_len == 0 {
             Ok(())
@@ -84,7 +85,7 @@ impl Deframer {
         }
     }
 
-    /// Reads the length, or as much of it as there is; true once a frame's length is known.
+    /// Consumes the available bytes of the length prefix. Returns true once the length is known.
     fn take_head(&mut self, chunk: &mut Bytes) -> Result<bool, FrameFault> {
         let take = (HEAD - self.head_len).min(chunk.len());
         self.head[self.head_len..self.head_len + take].copy_from_slice(&chunk[..take]);
@@ -98,7 +99,7 @@ impl Deframer {
         Ok(true)
     }
 
-    /// Copies what the chunk has of the frame; true once the frame is whole.
+    /// Copies the chunk's part of the frame. Returns true once the frame is complete.
     fn take_body(&mut self, chunk: &mut Bytes) -> bool {
         let missing = self.need - self.body.len();
         let take = missing.min(chunk.len());
@@ -112,7 +113,7 @@ impl Deframer {
     }
 }
 
-/// Returns the length that a frame's head announces, if a lane with this limit allows it.
+/// Returns the length in a frame's prefix. Fails if the length is zero or exceeds `limit`.
 pub(crate) fn checked_len(head: [u8; HEAD], limit: usize) -> Result<usize, FrameFault> {
     let len = u32::from_le_bytes(head) as usize;
     match len {

@@ -1,16 +1,17 @@
-//! From the links' readers to the driver: one queue of events, bounded in bytes per link.
+//! The event queue from the links' readers to the driver, bounded in bytes per link.
 //!
-//! All links feed one driver, so the queue must not let one of them fill it: each link has a
-//! budget of received bytes that the driver has not taken yet. A reader over its budget waits,
-//! its stream's window fills, and QUIC holds that peer back, not the others.
+//! All links feed one driver, so no single link may fill the queue. Each link has a budget of
+//! received bytes that the driver has not taken yet. A reader that exceeds its budget waits, its
+//! stream's window fills, and QUIC applies backpressure to that peer only.
 //!
-//! Control frames and the comings and goings of links pass before entries and bulk: a heartbeat
-//! does not wait behind megabytes. What a link delivers is still in order per lane, begins with
-//! its [`Event::LinkUp`] and ends with its [`Event::LinkDown`]: the former is queued with the
-//! control frames, which pass first, the latter with the others, after all readers have ended. A
-//! `LinkDown` whose turn comes before that of control frames that were there first waits for these.
+//! There are two queues, and the control queue has priority over the data queue, so a heartbeat
+//! never waits for megabytes of entries. A link's frames still arrive in order per lane, after its
+//! [`Event::LinkUp`] and before its [`Event::LinkDown`]. `LinkUp` goes into the control queue.
+//! `LinkDown` goes into the data queue once all readers have ended, and is held back until the
+//! control frames that were queued earlier have been delivered.
 //!
-//! A link within the process has no reader: who sends queues here, and never waits ([`Charge`]).
+//! An in-process link has no reader. Its sender queues here directly and never waits; see
+//! [`Charge`].
 
 use std::{
     future::poll_fn,
@@ -34,55 +35,56 @@ use crate::{
     limits::{CONTROL_STREAK, FRAME_OVERHEAD, INBOX_PARCELS},
 };
 
-/// What the transport tells its driver.
+/// An event that the transport reports to its driver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Event {
-    /// A connection to a peer stands; nothing is known of it but its key.
+    /// A connection to a peer is established. Only the peer's public key is verified so far.
     LinkUp {
-        /// The link's number, never re-used in a process.
+        /// The link's id, which this transport never reuses.
         link: LinkId,
-        /// Who is at the other end, as TLS says.
+        /// The peer at the other end, as authenticated by TLS.
         peer: PeerId,
         /// Whether this side dialed.
         dialed: bool,
-        /// Whether the other end is on this machine, as the addresses say.
+        /// Whether the other end's address belongs to this machine.
         near: bool,
-        /// Keying material of the TLS session, equal at both ends and known to nobody else.
+        /// Keying material of the TLS session, which only the two ends know.
         exporter: [u8; 32],
     },
-    /// A frame came; frames of one lane come in order.
+    /// A frame has arrived. Frames of one lane arrive in order, except on the bulk lane.
     Frame {
-        /// Over which link.
+        /// The link.
         link: LinkId,
-        /// On which lane.
+        /// The lane.
         lane: Lane,
-        /// The frame. It may be a slice of a larger received buffer: copy what is kept for long.
+        /// The frame. It may be a slice of a larger receive buffer, so copy data that is kept for
+        /// long.
         bytes: Bytes,
     },
-    /// A peer says where peers can be reached, itself among them; a hint and no more.
+    /// A peer has sent the addresses of peers, including its own. They are only hints.
     Introduced {
-        /// Over which link.
+        /// The link.
         link: LinkId,
-        /// Who can be reached where.
+        /// The peers and their addresses.
         peers: Vec<(PeerId, Vec<Address>)>,
     },
-    /// A link is gone; no event names it after this one.
+    /// A link has closed. This is the link's last event.
     LinkDown {
-        /// Which link.
+        /// The link.
         link: LinkId,
-        /// Who was at the other end.
+        /// The peer at the other end.
         peer: PeerId,
-        /// Why, if one of the two sides closed it for a reason that the core knows.
+        /// The close code, if either side closed the link for a reason that the core knows.
         code: Option<CloseCode>,
-        /// Why, for a person.
+        /// The reason, as a message for users.
         reason: String,
     },
-    /// A dial came to nothing.
+    /// A dial has failed.
     DialFailed {
-        /// Who was dialed.
+        /// The peer that was dialed.
         peer: PeerId,
-        /// Why, for a person.
+        /// The reason, as a message for users.
         error: String,
     },
 }
@@ -94,12 +96,12 @@ pub struct Events {
     data: Class,
     /// Control events taken in a row.
     streak: u32,
-    /// The end of a link, and after how many parcels of control it may pass: its beginning may be
-    /// among them.
+    /// A `LinkDown` that is held back, and the number of control parcels that must be taken first,
+    /// because its `LinkUp` may be among them.
     held: Option<(Event, u64)>,
 }
 
-/// One of the two queues, and what is left of the parcel being unpacked.
+/// One of the two queues, with the remaining frames of the current parcel.
 #[derive(Debug)]
 struct Class {
     queue: mpsc::Receiver<Parcel>,
@@ -119,7 +121,7 @@ enum Parcel {
     Frames(Frames),
 }
 
-/// The frames that one read brought; gives its bytes back to the link's budget when dropped.
+/// The frames of one read. Dropping them returns their bytes to the link's budget.
 #[derive(Debug)]
 struct Frames {
     link: LinkId,
@@ -128,28 +130,28 @@ struct Frames {
     _budget: Budget,
 }
 
-/// What is given back once a parcel is taken.
+/// The share of a budget that is released once a parcel is taken.
 #[derive(Debug)]
 enum Budget {
-    /// To a link's reader, which may wait for it.
+    /// A QUIC link's budget, for which its reader may be waiting.
     Read { _permit: OwnedSemaphorePermit },
-    /// To a lane of a link within the process, which is closed if it has none.
+    /// The budget of an in-process lane. The link is closed if the budget runs out.
     Sent { _charge: Charge },
 }
 
-/// Bytes that a lane keeps, counted until this is dropped.
+/// Bytes that count against an in-process lane's limit until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Charge {
     kept: Arc<AtomicUsize>,
     bytes: usize,
 }
 
-/// Why something was not passed on.
+/// The reason why a parcel was not queued.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Undelivered {
-    /// The driver has gone away.
+    /// The driver has stopped.
     Deaf,
-    /// The driver takes nothing.
+    /// The queue is full, because the driver does not read it.
     Full,
 }
 
@@ -160,24 +162,24 @@ pub(crate) struct Inbox {
     data: mpsc::Sender<Parcel>,
 }
 
-/// One link's way in for one class of lanes.
+/// One link's sender into one of the two queues, with the link's budget.
 #[derive(Clone, Debug)]
 pub(crate) struct Inlet {
     link: LinkId,
     queue: mpsc::Sender<Parcel>,
     budget: Arc<Semaphore>,
-    /// The budget's size: what the largest parcel waits for.
+    /// The size of the budget, which caps the cost of one parcel.
     most: u32,
 }
 
-/// The driver has gone away.
+/// The driver has stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Deaf;
 
 impl Events {
     /// Waits for the next event; `None` once the transport and all its links are gone.
     ///
-    /// Cancel-safe: an event is taken only by returning it.
+    /// Cancel-safe: no event is lost.
     pub async fn recv(&mut self) -> Option<Event> {
         poll_fn(|cx| self.poll_recv(cx)).await
     }
@@ -208,13 +210,15 @@ impl Events {
         }
         self.streak = 0;
         match self.poll_data(cx) {
-            // The other queue may still have something: gone only when both are.
+            // The control queue may still deliver events. The stream ends only when both queues are
+            // closed.
             Poll::Ready(None) if control.is_pending() => Poll::Pending,
             data => data,
         }
     }
 
-    /// Returns what is next of data, but no end of a link before what was there of control.
+    /// Returns the next data event. Holds a `LinkDown` back until the control events that are
+    /// already queued have been taken.
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
         if self.held.is_some() {
             return Poll::Pending;
@@ -226,14 +230,14 @@ impl Events {
             return Poll::Ready(event);
         }
         self.held = event.map(|event| (event, after));
-        // It looks at the other queue again.
+        // Poll again, to drain the control queue.
         cx.waker().wake_by_ref();
         Poll::Pending
     }
 }
 
 impl Class {
-    /// Tells whether so many parcels were taken, and nothing is left of the last one.
+    /// Returns true once `count` parcels have been taken and fully delivered.
     fn has_passed(&self, count: u64) -> bool {
         self.taken >= count && self.open.is_none()
     }
@@ -286,7 +290,7 @@ impl Inbox {
         (Self { control, data }, events)
     }
 
-    /// Queues an event that begins something: it passes before all frames it announces.
+    /// Queues an event in the control queue, so that it precedes all frames that are queued later.
     pub(crate) async fn begin(&self, event: Event) -> Result<(), Deaf> {
         self.control
             .send(Parcel::Event(event))
@@ -294,7 +298,8 @@ impl Inbox {
             .map_err(|_| Deaf)
     }
 
-    /// Queues an event that ends something: it passes after all frames queued before it.
+    /// Queues an event in the data queue, so that it follows the data frames that were queued
+    /// earlier.
     pub(crate) async fn end(&self, event: Event) -> Result<(), Deaf> {
         self.data.send(Parcel::Event(event)).await.map_err(|_| Deaf)
     }
@@ -326,12 +331,12 @@ impl Inbox {
         Ok(self.data.try_send(Parcel::Charged { event, _budget })?)
     }
 
-    /// Makes a link's way in for control frames, with a budget of `bytes`.
+    /// Creates a link's sender for control frames, with a budget of `bytes`.
     pub(crate) fn control_inlet(&self, link: LinkId, bytes: usize) -> Inlet {
         Inlet::new(link, self.control.clone(), bytes)
     }
 
-    /// Makes a link's way in for all other frames, with a budget of `bytes`.
+    /// Creates a link's sender for all other frames, with a budget of `bytes`.
     pub(crate) fn data_inlet(&self, link: LinkId, bytes: usize) -> Inlet {
         Inlet::new(link, self.data.clone(), bytes)
     }
@@ -350,7 +355,7 @@ impl Inlet {
 
     /// Queues frames that were read together; waits while the link is over its budget.
     ///
-    /// A parcel larger than the whole budget waits for all of it, so it passes alone.
+    /// A parcel that exceeds the whole budget waits until all of the budget is free.
     pub(crate) async fn deliver(&self, lane: Lane, frames: Vec<Bytes>) -> Result<(), Deaf> {
         let cost = frames
             .iter()
@@ -369,7 +374,8 @@ impl Inlet {
             .map_err(|_| Deaf)
     }
 
-    /// Queues an introduction that came in `bytes` bytes; waits while the link is over its budget.
+    /// Queues an introduction whose encoding had `bytes` bytes. Waits while the link is over its
+    /// budget.
     pub(crate) async fn introduce(
         &self,
         peers: Vec<(PeerId, Vec<Address>)>,
@@ -382,7 +388,7 @@ impl Inlet {
         self.queue.send(parcel).await.map_err(|_| Deaf)
     }
 
-    /// Takes `bytes` of the budget, or all of it if it is less.
+    /// Acquires `bytes` of the budget, or the whole budget if that is smaller.
     async fn charge(&self, bytes: usize) -> Result<Budget, Deaf> {
         let cost = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.most);
         let budget = Arc::clone(&self.budget);
@@ -394,7 +400,7 @@ impl Inlet {
 }
 
 impl Charge {
-    /// Counts nothing yet.
+    /// Creates a charge of zero bytes against the lane's counter `kept`.
     pub(crate) fn none(kept: &Arc<AtomicUsize>) -> Self {
         Self {
             kept: Arc::clone(kept),
@@ -402,10 +408,11 @@ impl Charge {
         }
     }
 
-    /// Counts this many more bytes if the lane then keeps no more than `bound`.
+    /// Adds `bytes` to the charge. Returns false, and adds nothing, if the lane would exceed
+    /// `bound`.
     ///
-    /// There is one who adds, under a lock, and one who takes away: so a look and an addition do
-    /// not have to be one.
+    /// The check and the addition need not be atomic: additions happen under a lock, and the driver
+    /// only subtracts.
     pub(crate) fn grow(&mut self, bytes: usize, bound: usize) -> bool {
         if self.kept.load(Ordering::Relaxed) + bytes > bound {
             return false;
@@ -415,7 +422,7 @@ impl Charge {
         true
     }
 
-    /// Lets another charge count this many of the bytes.
+    /// Moves `bytes` of this charge into a new one.
     pub(crate) fn split(&mut self, bytes: usize) -> Self {
         self.bytes -= bytes;
         Self {

@@ -1,16 +1,16 @@
-//! Introductions: where peers that a peer knows can be reached.
+//! Introductions: messages that carry the addresses of other peers.
 //!
-//! Whoever came by a ticket knows one address. It is told where it finds the others, and they where
-//! it is, by a message on a stream of its own; what to say to whom is the driver's. A message is a
-//! list of peers with their addresses:
+//! A peer that joins with a ticket knows one address. Introductions give it the addresses of the
+//! other peers, and give them its address. Each message has its own stream, and the driver decides
+//! what to send to whom. A message is a list of peers with their addresses:
 //!
 //! ```text
 //! peer (32 bytes)  count:1  address...
 //! address          length:2  text
 //! ```
 //!
-//! It is a hint: whoever is dialed proves who it is. An address of a kind that is not known here
-//! is passed over. Messages wait in the link's budget like anything else that it brings.
+//! The addresses are only hints, because a dialed peer must still authenticate. An address of an
+//! unknown kind is skipped. Messages count against the link's budget like all other received data.
 
 use quorate_core::PeerId;
 
@@ -19,8 +19,8 @@ use crate::{
     limits::{INTRODUCTION, INTRODUCTION_ADDRESSES},
 };
 
-/// Encodes a list of peers, with as many addresses of each as may be told; those that a message has
-/// no room for are left out.
+/// Encodes a list of peers, with up to [`INTRODUCTION_ADDRESSES`] addresses each. Peers that do not
+/// fit into one message are left out.
 pub(crate) fn encode(peers: &[(PeerId, Vec<Address>)]) -> Vec<u8> {
     let mut list = Vec::new();
     for (peer, addresses) in peers {
@@ -45,7 +45,7 @@ pub(crate) fn encode(peers: &[(PeerId, Vec<Address>)]) -> Vec<u8> {
     list
 }
 
-/// Decodes a list of peers; nothing if it is none.
+/// Decodes a list of peers. Returns `None` if the message is malformed.
 pub(crate) fn decode(mut list: &[u8]) -> Option<Vec<(PeerId, Vec<Address>)>> {
     let mut peers = Vec::new();
     while !list.is_empty() {

@@ -1,8 +1,8 @@
 //! Every limit of the transport, with the reason for its number.
 //!
-//! Frame sizes are the core's; what is here bounds memory per link and time per unauthenticated
-//! peer. What bounds queues holds for links within a process too, until the other driver has taken
-//! the frame.
+//! The core defines the frame sizes. The limits here bound the memory per link and the time per
+//! unauthenticated peer. The queue limits also apply to in-process links, where a frame counts
+//! until the other driver has taken it.
 
 use std::time::Duration;
 
@@ -11,63 +11,64 @@ pub use quorate_core::limits::{BULK_FRAME, CONTROL_FRAME, ENTRIES_FRAME, HELLO_F
 #[allow(deprecated)]
 pub use crate::compat::limits::*;
 
-/// Bytes that wait to be written on a link's control lane: hundreds of the largest frames, or a
-/// minute of heartbeats; a peer that far behind is of no use to a quorum.
+/// Bytes queued for sending on a link's control lane: hundreds of the largest frames, or a minute
+/// of heartbeats. A peer that lags further is of no use to a quorum.
 pub const CONTROL_QUEUE: usize = 1 << 20;
 
-/// Bytes that wait to be written on one entries lane: several times what the core keeps unacked
-/// towards one follower, so that only a peer that has stopped reading reaches it.
+/// Bytes queued for sending on one entries lane. That is several times the core's limit on
+/// unacknowledged entries per follower, so only a peer that has stopped reading reaches it.
 pub const ENTRIES_QUEUE: usize = 32 << 20;
 
-/// Bytes that wait to be written on a link's bulk lane: an answer to every fetch the core allows
-/// one peer to have under way, and one more.
+/// Bytes queued for sending on a link's bulk lane: one reply for each fetch that the core allows a
+/// peer to have in flight, plus one.
 pub const BULK_QUEUE: usize = (quorate_core::limits::FETCHES_PER_PEER + 1) * BULK_FRAME;
 
-/// Bytes handed to QUIC in one write: long enough to fill many packets, short enough that the
-/// queue's accounting follows what was really written.
+/// Bytes passed to QUIC in one write: enough to fill many packets, and few enough that the queue's
+/// accounting stays close to what was written.
 pub const WRITE_BATCH: usize = 1 << 20;
 
-/// Frames up to this size are copied together into blocks: one block of many frames costs QUIC
-/// one segment, and a copy of this size costs less than a segment of its own.
+/// Frames up to this size are coalesced into blocks. A block of many frames is one segment for
+/// QUIC, and copying a frame of this size costs less than a separate segment.
 pub const COALESCE_FRAME: usize = 8 << 10;
 
 /// Size at which a block of small frames is closed.
 pub const COALESCE_BLOCK: usize = 64 << 10;
 
-/// Chunks taken from a stream in one go: about one GSO burst, so a lock is paid per burst and
-/// not per packet.
+/// Chunks taken from a stream in one read: about one GSO burst, so that the lock is taken per burst
+/// and not per packet.
 pub const READ_CHUNKS: usize = 64;
 
-/// What may be reserved for a frame before its bytes have come, beyond what has come already.
+/// Spare capacity that a frame's buffer may always reserve. A buffer that has received more may
+/// double its size.
 pub const RESERVE_AHEAD: usize = 64 << 10;
 
-/// What one frame in a queue of received frames is charged beyond its bytes.
+/// Bytes that each frame in a receive queue is charged in addition to its length.
 pub const FRAME_OVERHEAD: usize = 64;
 
 /// Bytes of control frames received and not yet taken by the driver, per link.
 pub const CONTROL_INBOX: usize = 1 << 20;
 
-/// Bytes of other frames received and not yet taken by the driver, per link; beyond it the
-/// stream is not read and QUIC holds the peer back.
+/// Bytes of other frames received and not yet taken by the driver, per link. At the limit the
+/// stream is not read, and QUIC applies backpressure to the peer.
 pub const DATA_INBOX: usize = 8 << 20;
 
-/// Parcels (events, or frames read in one go) that wait for the driver, per class. The links'
-/// budgets bound memory; this only bounds their number, and must not be what stops a reader: a
-/// stream left unread for some 2,000 small packets costs the connection, see [`STREAM_WINDOW`].
+/// Parcels (events, or the frames of one read) in each of the driver's two queues. The links'
+/// budgets bound the memory, so this limit bounds only the count. It must never stop a reader: a
+/// stream with about 2,000 unread small packets fails the connection; see [`STREAM_WINDOW`].
 pub const INBOX_PARCELS: usize = 1 << 20;
 
-/// Control events taken in a row while others wait: keeps a talkative peer from starving the
-/// entries of all.
+/// Control events that are taken in a row while data events wait. The limit keeps one peer's
+/// control traffic from starving the entries of all peers.
 pub const CONTROL_STREAK: u32 = 64;
 
-/// Bulk messages of one link that are put together at a time; the others wait in QUIC's window.
+/// Bulk messages of one link that are reassembled at a time. The others wait in QUIC's window.
 pub const BULK_READERS: usize = 4;
 
-/// Bytes of one introduction: the addresses of many hundred peers.
+/// Bytes of one introduction: the addresses of several hundred peers.
 pub const INTRODUCTION: usize = 64 << 10;
 
-/// Bytes of introductions that wait to be written on a link; beyond it they are left out, as they
-/// are hints.
+/// Bytes of introductions queued for sending on a link. Further ones are dropped, because they are
+/// only hints.
 pub const INTRODUCTION_QUEUE: usize = 4 * INTRODUCTION;
 
 /// Addresses of one peer in an introduction: more than a machine has interfaces.
@@ -76,49 +77,51 @@ pub const INTRODUCTION_ADDRESSES: usize = 32;
 /// Entries lanes a peer may have open on one link: as many as the core has groups.
 pub const ENTRIES_LANES: usize = quorate_core::limits::GROUPS;
 
-/// How long the entries lane of a group may still be open here once its next one begins.
+/// How long a group's previous entries lane may stay open on the receiver after the next one has
+/// begun.
 pub const LANE_END: Duration = Duration::from_secs(1);
 
-/// Bulk messages a peer may have on the way at a time.
+/// Bulk messages that a peer may have in flight at a time.
 pub const BULK_STREAMS: usize = 256;
 
-/// Bytes a peer may send on one stream before we have read them.
+/// The receive window of one stream, in bytes.
 ///
 /// noq 1.4 fails the whole connection once a stream holds more than 2,048 received pieces that it
-/// cannot join, which on a loaded LAN one lost packet in front of a larger window is enough for.
-/// This many bytes are some 900 full packets, each with a small one behind it still within the
-/// bound.
+/// cannot merge. With a larger window, one lost packet on a loaded LAN is enough for that. This
+/// window is about 900 full packets, which stay within the bound even if a small packet follows
+/// each.
 pub const STREAM_WINDOW: u32 = 1_250_000;
 
-/// Connection window of an unauthenticated peer: enough for its first frame, little enough that a
-/// thousand unauthenticated peers cost less than one member.
+/// The connection window of an unauthenticated peer: enough for its first frame, and so small that
+/// a thousand unauthenticated peers cost less than one member.
 pub const HANDSHAKE_WINDOW: u32 = 8 << 10;
 
-/// Bytes of control frames taken from an unauthenticated peer: its first one, and the proofs of as
-/// many groups as a peer may have. All unauthenticated peers there may be cost about what one
-/// member does.
+/// Bytes of control frames that are read from an unauthenticated peer: its first frame, and a proof
+/// for each group that a peer may have. All unauthenticated peers together cost about as much as
+/// one member.
 pub const HANDSHAKE: usize = HELLO_FRAME + quorate_core::limits::GROUPS * 48;
 
-/// How long an unauthenticated peer has to prove itself, streams and first frame included.
+/// The time that a peer has to authenticate, including opening its stream and sending its first
+/// frame.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Links of one peer, whoever made them; further ones are turned away at once. Twice as many as
-/// there are peers, since two that dial each other have two for a moment.
+/// Links of one peer, in both directions. Further incoming links are refused at once. The limit
+/// allows two links per peer, because peers that dial each other briefly have two.
 pub const LINKS: usize = 2 * quorate_core::limits::PEERS + UNAUTHENTICATED_LINKS;
 
-/// Incoming links that have not proven themselves; further ones are turned away at once.
+/// Incoming links that are not authenticated yet. Further ones are refused at once.
 pub const UNAUTHENTICATED_LINKS: usize = 256;
 
-/// Dials under way: one for each peer the core keeps.
+/// Dials in progress: one for each peer that the core tracks.
 pub const DIALS: usize = quorate_core::limits::PEERS;
 
 /// How long one dial may take.
 pub const DIAL_TIME: Duration = Duration::from_secs(5);
 
-/// How long an orderly shutdown waits for the last control frames to be acknowledged.
+/// How long a graceful shutdown waits for the last control frames to be acknowledged.
 pub const FLUSH_TIME: Duration = Duration::from_millis(500);
 
-/// Bytes of a close reason that travel to the peer: fits a packet with room to spare.
+/// Bytes of a close reason that are sent to the peer, which easily fit into one packet.
 pub const REASON: usize = 512;
 
 /// Peers of one network read from a rendezvous directory.
@@ -127,14 +130,14 @@ pub const RENDEZVOUS_PEERS: usize = quorate_core::limits::PEERS;
 /// Bytes of one peer's record in a rendezvous directory.
 pub const RENDEZVOUS_CARD: usize = 16 << 10;
 
-/// Data directories with a history of one group that have a bootstrap guard: more
-/// than there are voters. One is enough to keep them from bootstrapping the group again.
+/// Bootstrap guards of one group, one per data directory: more than a group has voters. One guard
+/// is enough to prevent a second bootstrap.
 pub const BOOTSTRAP_GUARDS: usize = 64;
 
-/// Bytes of one guard: no system has longer paths.
+/// Bytes of one guard, which exceeds the longest path on any system.
 pub const BOOTSTRAP_GUARD_BYTES: usize = 64 << 10;
 
-/// Discovery events that wait for the driver; the watcher itself waits beyond that.
+/// Discovery events queued for the driver. At the limit, the watcher waits for room.
 pub const SIGHTINGS: usize = 256;
 
 /// How long a key probe may take: several round trips across the world, with one lost packet.

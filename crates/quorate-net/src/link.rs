@@ -1,8 +1,8 @@
 //! One connection to a peer, and the lanes on it.
 //!
-//! A link has one stream for control (bidirectional, opened by the dialer, first in priority), one
-//! per direction and group for entries, and one per message for bulk (last in priority). Streams
-//! begin with a tag, so a reader knows what it reads:
+//! A link has one bidirectional control stream, which the dialer opens and which has the highest
+//! priority. Entries use one stream per direction and group. Each bulk message has its own stream,
+//! with the lowest priority. Every stream begins with a tag that identifies its kind:
 //!
 //! ```text
 //! control   1, then frames
@@ -11,12 +11,12 @@
 //! introduction 4, then one frame
 //! ```
 //!
-//! A link begins as an unauthenticated peer's: of its control stream one small frame is read, then
-//! proofs of groups, and nothing else, until the driver says that the peer has proven itself; all
-//! within [`HANDSHAKE_TIMEOUT`], and with a window that holds little more than that first frame.
+//! A link starts unauthenticated. Until the driver reports that the peer has authenticated, only
+//! the control stream is read: one small frame, and then proofs of group keys. The handshake must
+//! finish within [`HANDSHAKE_TIMEOUT`], and its window holds little more than that first frame.
 //!
-//! Whatever is wrong with what a peer sends, its link is closed with a code and words, and nothing
-//! else is touched. Errors inside a task of ours close the link too, and only the link.
+//! Invalid input from a peer closes that peer's link with a code and a reason, and affects nothing
+//! else. An error in one of the link's own tasks also closes only the link.
 
 use std::{
     collections::BTreeMap,
@@ -67,33 +67,34 @@ pub(crate) const INTRODUCTION_TAG: u8 = 4;
 /// Separates the keying material of links from any other use of the TLS session.
 const EXPORTER_LABEL: &[u8] = b"quorate link 1";
 
-/// Why a frame was not queued.
+/// The reason why a frame was not queued.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
-    /// There is no such link any more; its end was or will be told as an event.
+    /// The link is closed. An [`Event::LinkDown`] has reported that, or will.
     #[error("the link is down")]
     Down,
-    /// The frame is empty or larger than its lane allows: an error of the caller.
+    /// The frame is empty or exceeds its lane's limit. This is a bug in the caller.
     #[error("frame of {len} bytes is outside the allowed 1 to {limit}")]
     BadLength {
-        /// Its length.
+        /// The frame's length in bytes.
         len: usize,
-        /// What its lane allows.
+        /// The lane's limit in bytes.
         limit: usize,
     },
-    /// Only control frames may be sent before the peer has proven itself: an error of the caller.
+    /// Only control frames may be sent before the peer has authenticated. This is a bug in the
+    /// caller.
     #[error("the peer is not authenticated")]
     Stranger,
-    /// The peer does not read what it is sent; the link is being closed for it.
+    /// The lane's queue is full because the peer reads too slowly. The link is being closed.
     #[error("the send queue is full: the peer reads too slowly")]
     Slow,
-    /// As many entries lanes as a link may have are open: an error of the caller.
+    /// The link has reached its limit of entries lanes. This is a bug in the caller.
     #[error("the link has {ENTRIES_LANES} entries lanes")]
     TooManyLanes,
 }
 
-/// A link as its senders see it.
+/// The sending side of a link.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) id: LinkId,
@@ -105,25 +106,25 @@ pub(crate) struct Link {
     introductions: Outlet,
     entries: Mutex<BTreeMap<GroupId, Arc<StreamLane>>>,
     proven: AtomicBool,
-    /// Tells the link's task that the peer has proven itself.
+    /// Tells the link's task that the peer has authenticated.
     gate: Mutex<Option<oneshot::Sender<()>>>,
-    /// Why this side closed it, if it did: the first reason stands.
+    /// The first reason for which this side closed the link.
     closing: OnceLock<(Closing, String)>,
-    /// Why it will be closed once its control lane is written.
+    /// The code with which the link is closed once its control lane is written.
     parting: OnceLock<CloseCode>,
 }
 
-/// How a link does.
+/// The statistics of one link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct LinkStats {
     /// The link's number, as in its events.
     pub link: LinkId,
-    /// Who is at the other end.
+    /// The peer at the other end.
     pub peer: PeerId,
-    /// Whether the peer has proven itself.
+    /// Whether the peer has authenticated.
     pub proven: bool,
-    /// The round trip on the path in use, as QUIC estimates it, if there is one.
+    /// QUIC's estimate of the round-trip time on the selected path, if there is one.
     pub round_trip: Option<Duration>,
     /// Bytes of frames that QUIC has not taken yet.
     pub queued: usize,
@@ -145,22 +146,22 @@ pub struct LinkPath {
     pub round_trip: Duration,
 }
 
-/// What a link's own task needs besides the link.
+/// The inputs of a link's task, apart from the link itself.
 pub(crate) struct Startup {
     pub(crate) dialed: bool,
     pub(crate) send: SendStream,
     pub(crate) recv: RecvStream,
     pub(crate) inbox: Inbox,
     pub(crate) tuning: Tuning,
-    /// By when the peer must have proven itself.
+    /// The time by which the peer must have authenticated.
     pub(crate) deadline: Instant,
-    /// The place among the unauthenticated peers, given back when the peer has proven itself.
+    /// Counts the link as unauthenticated. Released once the peer has authenticated.
     pub(crate) handshake_permit: Option<OwnedSemaphorePermit>,
     pub(crate) gate: oneshot::Receiver<()>,
 }
 
 impl Link {
-    /// Makes the link for a connection; the other value opens its gate.
+    /// Creates the link for a connection. The receiver completes when the peer has authenticated.
     pub(crate) fn new(id: LinkId, connection: Connection) -> (Arc<Self>, oneshot::Receiver<()>) {
         let (open, gate) = oneshot::channel();
         let link = Self {
@@ -180,8 +181,8 @@ impl Link {
         (Arc::new(link), gate)
     }
 
-    /// Queues a frame; never waits. A lane over its bound closes the link. Returns the lane if the
-    /// caller has to flush it.
+    /// Queues a frame without waiting. A full lane closes the link. Returns the lane if the caller
+    /// must flush it.
     pub(crate) fn send(
         self: &Arc<Self>,
         lane: Lane,
@@ -215,10 +216,10 @@ impl Link {
         })
     }
 
-    /// Queues an introduction; one that finds no room is left out.
+    /// Queues an introduction, or drops it if the queue is full.
     pub(crate) fn introduce(&self, list: Vec<u8>) {
         if !list.is_empty() && list.len() <= INTRODUCTION {
-            // Without room it is left out: it is a hint.
+            // An introduction is only a hint, so it may be dropped.
             if self.introductions.push(list.into()).is_ok() {
                 self.introductions.wake();
             }
@@ -234,24 +235,23 @@ impl Link {
             .expect("nothing panics while it holds the gate")
             .take();
         if let Some(gate) = gate {
-            // Fails if the link is going down already, which is told as an event.
+            // The send fails only if the link is already closing, which an event reports.
             gate.send(()).unwrap_or_default();
         }
     }
 
-    /// Closes the link now; the first reason stands, and what is queued is lost.
+    /// Closes the link at once. Queued frames are lost, and only the first reason is kept.
     pub(crate) fn close(&self, closing: Closing, reason: String) {
         let (closing, reason) = self.closing.get_or_init(|| (closing, reason));
         self.connection.close(closing.number(), codes::clip(reason));
     }
 
-    /// Closes the link once the peer has what its control lane holds.
+    /// Closes the link once the peer has received all queued control frames.
     pub(crate) fn part(&self, code: CloseCode) {
         self.parting.get_or_init(|| code);
         self.control.end();
     }
 
-    /// Returns how the link does.
     pub(crate) fn stats(&self) -> LinkStats {
         let paths = self.connection.paths();
         let path = paths.iter().find(|path| path.is_selected());
@@ -286,8 +286,8 @@ impl Link {
         })
     }
 
-    /// Tells whether the other end is on this machine: its address is one of the loopback, or that
-    /// of this end.
+    /// Returns true if the other end is on this machine: its address is a loopback address, or
+    /// equals this end's.
     fn is_near(&self) -> bool {
         self.connection.paths().iter().any(|path| {
             let TransportAddr::Ip(remote) = path.remote_addr() else {
@@ -311,7 +311,7 @@ impl Link {
         Ok(material)
     }
 
-    /// Returns a group's entries lane, opened if there is none.
+    /// Returns a group's entries lane, and opens it if necessary.
     fn entries_lane(self: &Arc<Self>, group: GroupId) -> Result<Arc<StreamLane>, SendError> {
         let mut lanes = self
             .entries
@@ -332,7 +332,7 @@ impl Link {
         Ok(lane)
     }
 
-    /// Runs a lane's task; its fault, or its panic, closes the link.
+    /// Spawns a lane's task. An error or a panic in the task closes the link.
     fn spawn(self: &Arc<Self>, task: impl Future<Output = Result<(), Fault>> + Send + 'static) {
         let link = Arc::clone(self);
         self.runtime.spawn(async move {
@@ -343,10 +343,10 @@ impl Link {
         });
     }
 
-    /// Closes the link for what a lane ran into.
+    /// Closes the link because of a lane's fault.
     pub(crate) fn fault(&self, fault: Fault) {
         match fault {
-            // Gone already: its end is being told.
+            // The connection is already closed, and the link's task reports that.
             Fault::Lost => {}
             Fault::Broken(closing, reason) => {
                 debug!(link = self.id.0, peer = ?self.peer, %reason, "closing a link");
@@ -368,8 +368,8 @@ impl Link {
     }
 }
 
-/// Runs a link from its first event to the moment after which it brings no more frames; returns
-/// what ended it.
+/// Runs a link from its `LinkUp` until it delivers no more frames. Returns the close code and the
+/// reason.
 pub(crate) async fn run(link: &Arc<Link>, startup: Startup) -> (Option<CloseCode>, String) {
     let guard = CloseOnPanic(link);
     if let Err(fault) = serve(link, startup).await {
@@ -380,13 +380,13 @@ pub(crate) async fn run(link: &Arc<Link>, startup: Startup) -> (Option<CloseCode
     drop(guard);
     match link.closing.get() {
         Some((closing, reason)) if is_ours(&error) => (closing.core(), reason.clone()),
-        // The peer, or the line, was first.
+        // The peer closed the link first, or the network failed.
         _ => codes::read(&error),
     }
 }
 
-/// Tells whether a connection ended because this side closed it. An endpoint that goes right after
-/// that ends it, too, and may be faster: with an error that says it is this side's.
+/// Returns true if this side closed the connection. If the endpoint is dropped right after the
+/// close, it may end the connection first, with an internal transport error.
 fn is_ours(error: &ConnectionError) -> bool {
     match error {
         ConnectionError::LocallyClosed => true,
@@ -455,7 +455,7 @@ async fn serve(link: &Arc<Link>, startup: Startup) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Writes the control lane, and closes the link afterwards if that is what was asked for.
+/// Writes the control lane, and then closes the link if [`Link::part`] was called.
 async fn control_writer(link: Arc<Link>, send: SendStream) -> Result<(), Fault> {
     writer::control(send, &link.control).await?;
     if let Some(code) = link.parting.get() {
@@ -486,8 +486,8 @@ pub(crate) fn frame_limit(lane: Lane) -> usize {
     }
 }
 
-/// Closes the link if the task that holds it panics: the peer then dials again, which it would
-/// not if a lane were silently dead.
+/// Closes the link if the task that holds this guard panics. The peer then dials again, whereas it
+/// would never notice a lane that died silently.
 struct CloseOnPanic<'a>(&'a Arc<Link>);
 
 impl Drop for CloseOnPanic<'_> {

@@ -75,12 +75,12 @@ struct Inner {
     memory: MemoryNetwork,
     runtime: Handle,
     inbox: Inbox,
-    /// Links by number; looked up, and swept at the end, never iterated to decide.
+    /// The links by id. No decision depends on the iteration order.
     links: DashMap<LinkId, LinkEnd>,
     next_link: AtomicU64,
     handshake_permits: Arc<Semaphore>,
     dials: Arc<Semaphore>,
-    /// Peers that there are to be no links to.
+    /// The peers to which no link is allowed.
     blocked: Blocked,
     stopping: AtomicBool,
     #[cfg(feature = "mesh")]
@@ -237,7 +237,7 @@ impl MemoryTransport {
                 Err(error) => {
                     let error = error.to_owned();
                     let failed = Event::DialFailed { peer, error };
-                    // Nobody to tell: the driver is gone.
+                    // The send fails only if the driver has stopped.
                     transport
                         .inner
                         .inbox
@@ -261,7 +261,7 @@ impl MemoryTransport {
         Ok(())
     }
 
-    /// The link of this number.
+    /// Returns this peer's end of `link`.
     pub(crate) fn link_end(&self, link: LinkId) -> Option<LinkEnd> {
         self.inner.links.get(&link).map(|link_end| link_end.clone())
     }
@@ -335,7 +335,7 @@ impl MemoryTransport {
         }
     }
 
-    /// Draws a link to a peer; its end of it begins to run.
+    /// Creates a link to a peer, and starts the peer's end of it.
     fn connect(&self, peer: PeerId) -> Result<End, &'static str> {
         let memory = &self.inner.memory;
         let other = memory.find(self.inner.network, peer);
@@ -374,7 +374,7 @@ impl MemoryTransport {
         }
     }
 
-    /// Adds a link, unless this peer stops or has barred the other one meanwhile.
+    /// Adds a link, and aborts it if this peer is stopping or has just blocked the other one.
     fn admit(&self, link_end: &LinkEnd) {
         self.inner.links.insert(link_end.link(), link_end.clone());
         self.abort_if_blocked(link_end);
@@ -418,7 +418,7 @@ impl MemoryTransport {
             code,
             reason,
         };
-        // Nobody to tell: the driver is gone.
+        // The send fails only if the driver has stopped.
         self.inner.inbox.end(down).await.unwrap_or_default();
     }
 }
@@ -450,15 +450,15 @@ impl MemoryTransport {
 /// One end of a link, before it runs.
 struct End {
     link_end: LinkEnd,
-    /// Opens when the peer has proven itself.
+    /// Completes when the peer has authenticated.
     gate: oneshot::Receiver<()>,
     exporter: [u8; 32],
     dialed: bool,
-    /// The place among the unauthenticated peers, given back when the peer has proven itself.
+    /// Counts the link as unauthenticated. Released once the peer has authenticated.
     handshake_permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Waits until the peer has proven itself or the link is closed; closes it if that takes too long.
+/// Waits until the peer has authenticated or the link is closed. Closes the link at `deadline`.
 async fn prove(link_end: &LinkEnd, gate: oneshot::Receiver<()>, deadline: Instant) {
     let proof = async {
         tokio::select! {

@@ -45,24 +45,24 @@ use crate::{
     reader::Fault,
 };
 
-/// What both ends share.
+/// The state that both ends share.
 #[derive(Debug)]
 struct MemoryLink {
     ends: [End; 2],
-    /// Which end closed it, and why: the first reason stands.
+    /// The end that closed the link first, and its reason.
     closing: OnceLock<(usize, Closing, String)>,
     over: watch::Sender<bool>,
 }
 
-/// Where a peer gets what the other one sends.
+/// One peer's receiving side of a link.
 #[derive(Debug)]
 struct End {
     link: LinkId,
     owner: PeerId,
     inbox: Inbox,
-    /// Whether the other peer has proven itself to this one.
+    /// Whether the other peer has authenticated to this one.
     proven: AtomicBool,
-    /// Tells the link's task of that.
+    /// Tells the link's task that the other peer has authenticated.
     gate: Mutex<Option<oneshot::Sender<()>>>,
     intake: Mutex<Intake>,
 }
@@ -70,9 +70,9 @@ struct End {
 #[derive(Debug)]
 struct Intake {
     stage: Stage,
-    /// Bytes of an unauthenticated peer's handshake that may pass still.
+    /// The handshake bytes that an unauthenticated peer may still deliver.
     left: usize,
-    /// Sent and not passed on yet, in order.
+    /// Frames and introductions that were sent but not delivered yet, in order.
     waiting: VecDeque<Waiting>,
     /// Whether something was sent since the last flush.
     fresh: bool,
@@ -104,7 +104,7 @@ enum Waiting {
     },
 }
 
-/// A link as the peer at one of its ends sees it.
+/// One peer's handle to a link.
 #[derive(Clone, Debug)]
 pub(crate) struct LinkEnd {
     shared: Arc<MemoryLink>,
@@ -112,14 +112,15 @@ pub(crate) struct LinkEnd {
     side: usize,
 }
 
-/// What one end of a new link is made of.
+/// The parameters of one end of a new link.
 pub(crate) struct Socket {
     pub(crate) link: LinkId,
     pub(crate) owner: PeerId,
     pub(crate) inbox: Inbox,
 }
 
-/// Makes a link between two peers; each way comes with what opens once its peer has proof.
+/// Creates a link between two peers. Each end comes with a receiver that completes when the other
+/// peer has authenticated.
 pub(crate) fn draw(sockets: [Socket; 2]) -> [(LinkEnd, oneshot::Receiver<()>); 2] {
     let [(one, at_one), (other, at_other)] = sockets.map(End::new);
     let shared = Arc::new(MemoryLink {
@@ -163,7 +164,7 @@ impl End {
             .expect("nothing panics while it holds an end of a link")
     }
 
-    /// Passes on what may pass.
+    /// Delivers the waiting frames that the current stage allows.
     fn flush(&self, intake: &mut Intake) -> Result<(), Fault> {
         intake.fresh = false;
         while intake.stage == Stage::Handshake {
@@ -198,7 +199,7 @@ impl End {
 }
 
 impl Intake {
-    /// Appends a frame to what waits; says whether it is the first since the last flush.
+    /// Appends a frame to the waiting ones. Returns true if it is the first since the last flush.
     fn push(&mut self, lane: Lane, frame: Bytes) -> Result<bool, SendError> {
         if self.stage == Stage::Over {
             return Err(SendError::Down);
@@ -231,7 +232,7 @@ impl Intake {
         Ok(!std::mem::replace(&mut self.fresh, true))
     }
 
-    /// Where the bytes of a lane are counted.
+    /// Returns the byte counter of a lane.
     fn kept(&mut self, lane: Lane) -> Result<&Arc<AtomicUsize>, SendError> {
         match lane {
             Lane::Control => Ok(&self.control),
@@ -245,7 +246,8 @@ impl Intake {
         }
     }
 
-    /// Takes the next frame of an unauthenticated peer's handshake, if it came and is not too much.
+    /// Takes the next frame of an unauthenticated peer's handshake, if there is one within the
+    /// limits.
     fn take_handshake(&mut self) -> Result<Option<Waiting>, FrameFault> {
         for (at, waiting) in self.waiting.iter_mut().enumerate() {
             let Waiting::Frames {
@@ -286,7 +288,7 @@ impl Intake {
     }
 }
 
-/// Bytes that a lane may keep.
+/// Returns the limit of a lane's queue, in bytes.
 fn bound(lane: Lane) -> usize {
     match lane {
         Lane::Control => CONTROL_QUEUE,
@@ -314,17 +316,17 @@ impl LinkEnd {
         &self.shared.ends[1 - self.side]
     }
 
-    /// The number that the link has here.
+    /// Returns the link's id on this peer.
     pub(crate) fn link(&self) -> LinkId {
         self.mine().link
     }
 
-    /// Who is at the other end.
+    /// Returns the peer at the other end.
     pub(crate) fn peer(&self) -> PeerId {
         self.other().owner
     }
 
-    /// Sends a frame; never waits. Says whether the caller has to [`Self::flush`] the link.
+    /// Queues a frame without waiting. Returns true if the caller must [`Self::flush`] the link.
     pub(crate) fn send(&self, lane: Lane, frame: Bytes) -> Result<bool, SendError> {
         let (len, limit) = (frame.len(), frame_limit(lane));
         if len == 0 || len > limit {
@@ -341,12 +343,12 @@ impl LinkEnd {
         pushed
     }
 
-    /// Hands over what was sent, as far as the other end lets it pass.
+    /// Delivers the queued frames that the other end's stage allows.
     pub(crate) fn flush(&self) {
         self.shared.change(1 - self.side, |_| {});
     }
 
-    /// Sends where peers can be reached; left out if there is no room, or no proof yet.
+    /// Sends an introduction. Drops it if the queue is full or the peer has not authenticated.
     pub(crate) fn introduce(&self, list: &[u8]) {
         let proven = self.mine().proven.load(Ordering::Acquire);
         if list.is_empty() || list.len() > INTRODUCTION || !proven {
@@ -364,11 +366,11 @@ impl LinkEnd {
         });
     }
 
-    /// Lets pass what the other peer sends from now on: its [`Event::LinkUp`] is queued.
+    /// Starts to deliver the other peer's frames. Called once the [`Event::LinkUp`] is queued.
     pub(crate) fn begin(&self) {
         let proven = &self.mine().proven;
         self.shared.change(self.side, |intake| {
-            // The driver may have been faster.
+            // The driver may already have authenticated the peer.
             match (intake.stage, proven.load(Ordering::Acquire)) {
                 (Stage::Dark, true) => intake.stage = Stage::Open,
                 (Stage::Dark, false) => intake.stage = Stage::Handshake,
@@ -377,7 +379,7 @@ impl LinkEnd {
         });
     }
 
-    /// Lifts the limits on unauthenticated peers from what the other peer sends.
+    /// Marks the other peer as authenticated, which lifts the handshake limits.
     pub(crate) fn authenticate(&self) {
         let end = self.mine();
         end.proven.store(true, Ordering::Release);
@@ -389,21 +391,21 @@ impl LinkEnd {
         let gate = end.gate.lock();
         let gate = gate.expect("nothing panics while it holds the gate").take();
         if let Some(gate) = gate {
-            // Fails if the link is going down already, which is told as an event.
+            // The send fails only if the link is already closing, which an event reports.
             gate.send(()).unwrap_or_default();
         }
     }
 
-    /// Closes the link now; the first reason stands, and what did not pass yet is lost.
+    /// Closes the link at once. Undelivered frames are lost, and only the first reason is kept.
     pub(crate) fn close(&self, closing: Closing, reason: String) {
         self.shared.close(self.side, closing, reason);
     }
 
-    /// Waits until the link is closed; returns why, as this peer is told. From then on nothing
-    /// passes any more.
+    /// Waits until the link is closed, and returns the code and the reason for this peer. Nothing
+    /// is delivered afterwards.
     pub(crate) async fn closed(&self) -> (Option<CloseCode>, String) {
         let mut over = self.shared.over.subscribe();
-        // Fails when nobody is left to close it, and this way is.
+        // The wait cannot fail, because `self` keeps the sender alive.
         over.wait_for(|over| *over).await.map(drop).unwrap_or(());
         match self.shared.closing.get() {
             Some((side, closing, reason)) if *side == self.side => (closing.core(), reason.clone()),
@@ -412,7 +414,6 @@ impl LinkEnd {
         }
     }
 
-    /// Returns how the link does.
     pub(crate) fn stats(&self) -> LinkStats {
         LinkStats {
             link: self.mine().link,
@@ -426,8 +427,8 @@ impl LinkEnd {
 }
 
 impl MemoryLink {
-    /// Changes an end and passes on what may pass then. If that cannot be, or must not, the peer
-    /// at that end closes the link.
+    /// Applies `change` to an end, and delivers what its stage then allows. If the delivery fails
+    /// or breaks a limit, that end closes the link.
     fn change(&self, side: usize, change: impl FnOnce(&mut Intake)) {
         let end = &self.ends[side];
         let passed = {

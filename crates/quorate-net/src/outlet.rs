@@ -1,12 +1,12 @@
 //! The queue of one lane's outgoing frames.
 //!
-//! Whoever sends must never wait: it takes decisions for all links, and one slow peer must not
-//! slow the others. So a lane has a queue bounded in bytes, and a peer that lets it overflow
-//! loses its link. Bytes count until QUIC has taken them.
+//! The sender must never wait, because it drives all links and one slow peer must not delay the
+//! others. A lane therefore has a queue that is bounded in bytes, and a peer that lets the queue
+//! overflow loses its link. Bytes count until QUIC has taken them.
 //!
-//! Small frames are copied together with their lengths while they wait: QUIC then sees one
-//! segment of many frames, where a segment per frame would make it walk a list for each packet.
-//! Large frames are passed on as they are.
+//! Small frames are coalesced with their lengths while they wait. QUIC then sees one segment of
+//! many frames, whereas one segment per frame would make it walk a list for each packet. Large
+//! frames are not copied.
 
 use std::{
     collections::VecDeque,
@@ -25,14 +25,14 @@ pub(crate) enum Framing {
     Bare,
 }
 
-/// The lane's queue is over its bound, or the lane is over.
+/// The reason why a frame was not queued: the queue is full, or the lane has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refused {
     Full,
     Ended,
 }
 
-/// A bounded queue between those who send and the lane's writer.
+/// A bounded queue between the senders and the lane's writer.
 #[derive(Debug)]
 pub(crate) struct Outlet {
     framing: Framing,
@@ -43,7 +43,7 @@ pub(crate) struct Outlet {
 #[derive(Debug, Default)]
 struct Queue {
     blocks: VecDeque<Bytes>,
-    /// Small frames being put together; comes after all `blocks`.
+    /// The block of small frames that is being filled. It follows all `blocks`.
     tail: BytesMut,
     /// Bytes queued, and bytes drained but not yet written.
     bytes: usize,
@@ -63,8 +63,8 @@ impl Outlet {
         }
     }
 
-    /// Appends a frame without waking the writer; never waits. Says whether it is the first since
-    /// the last drain: whoever pushed that one sees to it that the lane is written.
+    /// Appends a frame without waiting and without waking the writer. Returns true if the frame is
+    /// the first since the last drain. The caller must then flush the lane or wake its writer.
     pub(crate) fn push(&self, frame: Bytes) -> Result<bool, Refused> {
         let mut queue = self.lock();
         if queue.ended {
@@ -104,8 +104,8 @@ impl Outlet {
         }
     }
 
-    /// Moves whole blocks, at least one if there is any and about `most` bytes, to `blocks`;
-    /// returns how many bytes that is.
+    /// Moves whole blocks of about `most` bytes in total to `blocks`, and at least one block if any
+    /// is queued. Returns their size in bytes.
     pub(crate) fn drain(&self, blocks: &mut Vec<Bytes>, most: usize) -> usize {
         self.lock().drain(blocks, most)
     }
@@ -132,7 +132,7 @@ impl Outlet {
         self.lock().bytes
     }
 
-    /// Notes that `bytes` of what was drained are written.
+    /// Records that QUIC has taken `bytes` of the drained data.
     pub(crate) fn written(&self, bytes: usize) {
         self.lock().bytes -= bytes;
     }

@@ -134,7 +134,7 @@ impl Tuning {
             .default_path_max_idle_timeout(self.idle.min(PATH_IDLE))
     }
 
-    /// Returns how many streams a proven peer may have open at a time.
+    /// Returns how many streams an authenticated peer may have open at a time.
     pub(crate) fn streams() -> VarInt {
         VarInt::from_u32((ENTRIES_LANES + BULK_STREAMS) as u32)
     }

@@ -1,7 +1,8 @@
-//! From QUIC to the driver's queue.
+//! The readers, which move frames from QUIC streams to the driver's queue.
 //!
-//! One task per stream. A reader takes what has come in one go, cuts it into frames and queues
-//! them together; while the link is over its budget it waits, and QUIC holds the peer back.
+//! Each stream has its own task. A reader takes all available chunks, splits them into frames and
+//! queues the frames together. While the link is over its budget the reader waits, and QUIC applies
+//! backpressure to the peer.
 
 use std::{
     collections::BTreeSet,
@@ -29,30 +30,32 @@ use crate::{
     link::{BULK_TAG, ENTRIES_TAG, INTRODUCTION_TAG, Link, frame_limit},
 };
 
-/// What ends a lane before its time.
+/// The reason why a lane ended early.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Fault {
-    /// The connection is gone; whoever waits for that knows why.
+    /// The connection is closed. The link's task reports the reason.
     Lost,
-    /// Something is wrong that closes the link.
+    /// An error that must close the link.
     Broken(Closing, String),
 }
 
-/// What the streams of one link share.
+/// The state that the readers of one link share.
 struct Shared {
     data: Inlet,
-    /// Groups whose entries lane is open: a second one would make two orders of one.
+    /// The groups with an open entries lane. A second lane would break the order of a group's
+    /// frames.
     lanes: Mutex<BTreeSet<GroupId>>,
-    /// Told when one of them has ended.
+    /// Notified when an entries lane ends.
     ended: Notify,
     bulk: Semaphore,
 }
 
-/// The control lane of a link while its peer is an unauthenticated peer: little of it is read.
+/// The reader of the control lane while the peer is unauthenticated. It reads at most [`HANDSHAKE`]
+/// bytes.
 pub(crate) struct Handshake {
     recv: RecvStream,
     deframer: Deframer,
-    /// What may be read still.
+    /// The bytes that may still be read.
     left: usize,
 }
 
@@ -65,7 +68,7 @@ impl Handshake {
         }
     }
 
-    /// Reads the first frame, and not a byte more.
+    /// Reads exactly the first frame.
     pub(crate) async fn first_frame(&mut self) -> Result<Bytes, Fault> {
         let mut head = [0; HEAD];
         self.recv.read_exact(&mut head).await?;
@@ -75,15 +78,15 @@ impl Handshake {
         Ok(frame.into())
     }
 
-    /// Reads the frames that follow, proofs of more groups, for as long as there may be more; never
-    /// returns at the end of the stream or of what may be read.
+    /// Reads the next frames, which hold proofs for further groups. Never completes once the stream
+    /// has ended or the limit is reached.
     ///
-    /// Cancel-safe: what has come of a frame is kept.
+    /// Cancel-safe: a partial frame is kept.
     pub(crate) async fn frames(&mut self) -> Result<Vec<Bytes>, Fault> {
         let mut frames = Vec::new();
         while frames.is_empty() {
-            // Without room it waits for the proof, which what it has read may hold; who ended its
-            // stream is about to close the link, and says why.
+            // At the limit, wait for the driver: the frames already read may authenticate the peer.
+            // At the end of the stream, wait for the peer's close, which carries the reason.
             let chunk = match self.left {
                 0 => None,
                 left => self.recv.read_chunk(left).await?,
@@ -162,15 +165,15 @@ async fn read_entries(mut recv: RecvStream, shared: &Shared) -> Result<(), Fault
     read
 }
 
-/// Reads one message: only a few at a time, in the order in which the streams came, so that a
-/// peer that begins many and ends none ties up little.
+/// Reads one bulk message. Only a few are read at a time, in the order in which their streams
+/// arrived, so a peer that starts many messages and finishes none uses little memory.
 async fn read_bulk(recv: RecvStream, shared: &Shared) -> Result<(), Fault> {
     let _turn = shared.bulk.acquire().await.map_err(|_| Fault::Lost)?;
     let frame = read_message(recv, frame_limit(Lane::Bulk)).await?;
     Ok(shared.data.deliver(Lane::Bulk, vec![frame]).await?)
 }
 
-/// Reads where peers can be reached.
+/// Reads one introduction.
 async fn read_introduction(recv: RecvStream, shared: &Shared) -> Result<(), Fault> {
     let _turn = shared.bulk.acquire().await.map_err(|_| Fault::Lost)?;
     let list = read_message(recv, INTRODUCTION).await?;
@@ -203,7 +206,7 @@ async fn read_message(mut recv: RecvStream, limit: usize) -> Result<Bytes, Fault
     }
 }
 
-/// Reads frames until the stream ends, which it may between two frames.
+/// Reads frames until the stream ends. The stream may end only between two frames.
 async fn read_lane(
     mut recv: RecvStream,
     mut deframer: Deframer,
@@ -224,10 +227,11 @@ async fn read_lane(
 }
 
 impl Shared {
-    /// Waits until the group's lane before this one has ended.
+    /// Waits until the group's previous lane has ended.
     ///
-    /// The peer knows that we have the end of that one, but not that it was read: two tasks read
-    /// the two streams, and the second may run first. What stays open for longer is a second lane.
+    /// The peer knows that the end of the previous lane has arrived, but not that it was read. Each
+    /// stream has its own task, and the new one may run first. A previous lane that stays open
+    /// beyond [`LANE_END`] is a protocol violation.
     async fn open(&self, group: GroupId) -> Result<(), Fault> {
         let until = Instant::now() + LANE_END;
         loop {

@@ -1,17 +1,17 @@
-//! What comes over a link, read without one: for fuzzing.
+//! The link's decoders, exposed for fuzzing without a connection.
 //!
-//! The same functions as behind a connection. They are no part of what this crate promises.
+//! A real link runs the same functions. They are not part of this crate's stable API.
 
 use bytes::Bytes;
 use quorate_core::PeerId;
 
 use crate::{address::Address, deframer::Deframer, introduction};
 
-/// Cuts what comes on a stream, chunk by chunk, into frames of at most `limit` bytes.
+/// Splits a stream's chunks into frames of at most `limit` bytes.
 ///
 /// # Errors
 ///
-/// Says what is wrong with the stream, which may not end within a frame either.
+/// Describes the framing error. A stream that ends inside a frame is an error too.
 pub fn frames(chunks: impl Iterator<Item = Bytes>, limit: usize) -> Result<Vec<Bytes>, String> {
     let mut deframer = Deframer::new(limit);
     let mut frames = Vec::new();
@@ -24,12 +24,12 @@ pub fn frames(chunks: impl Iterator<Item = Bytes>, limit: usize) -> Result<Vec<B
     Ok(frames)
 }
 
-/// Reads where peers can be reached; nothing if that is not what the message says.
+/// Decodes an introduction. Returns `None` if the message is malformed.
 pub fn introduction(message: &[u8]) -> Option<Vec<(PeerId, Vec<Address>)>> {
     introduction::decode(message)
 }
 
-/// Writes where peers can be reached.
+/// Encodes an introduction.
 pub fn introduce(peers: &[(PeerId, Vec<Address>)]) -> Vec<u8> {
     introduction::encode(peers)
 }

@@ -211,8 +211,8 @@ impl Rendezvous {
         &self,
         group: GroupId,
     ) -> Result<Option<BootstrapLock>, RendezvousError> {
-        // The file stays when the lock is given back: removing it would let two processes lock
-        // two files of one name.
+        // The file stays after the lock is released. Removing it would let two processes lock two
+        // different files of the same name.
         let path = self.dir.join(format!("founder-{group}"));
         let file = open_lock(&path)?;
         match file.try_lock() {
@@ -222,9 +222,9 @@ impl Rendezvous {
         }
     }
 
-    /// Makes what is missing of the directory and checks that it is the user's alone.
+    /// Creates the directory if it is missing, and checks that it is private to the user.
     fn make(&self) -> Result<(), RendezvousError> {
-        // Not what is above the root: it belongs to the system, or to whoever named it.
+        // The root's parents are not checked: they belong to the system or to the caller.
         self.dir.parent().map_or(Ok(()), ensure_private)?;
         ensure_private(&self.dir)
     }
@@ -233,15 +233,16 @@ impl Rendezvous {
         self.dir.join(peer.to_string())
     }
 
-    /// Returns under which name a record is written. Process ids are not enough: in two containers
-    /// that share the directory they are the same, and one process would wait for the other's lock.
+    /// Returns the temporary name under which a record is written. A process id alone is not
+    /// unique: two containers that share the directory can have the same one, and one process would
+    /// then wait for the other's lock.
     fn temporary(&self, peer: PeerId, nth: u64) -> PathBuf {
         let pid = std::process::id();
         self.dir.join(format!(".card-{peer}-{pid}-{nth}"))
     }
 
-    /// Writes a record, locked, under its peer's name, where no living peer's may lie but the one
-    /// that is replaced.
+    /// Writes and locks a record under its peer's name. Fails if a running peer has a record there,
+    /// unless that record is `replaced`.
     fn put(
         &self,
         peer: PeerId,
@@ -257,7 +258,7 @@ impl Rendezvous {
         let temporary = self.temporary(peer, nth);
         let written = self.write(&temporary, &text, peer, replaced);
         if written.is_err() {
-            // It may not have come to exist; the error to tell is the first one.
+            // The file may not exist, and the first error is the one to report.
             fs::remove_file(&temporary).unwrap_or_default();
         }
         written
@@ -291,13 +292,13 @@ impl Rendezvous {
         Ok(file)
     }
 
-    /// Reads a peer's record if the peer lives; sweeps it out if not.
+    /// Reads the record of a running peer. Removes the record if it is stale.
     fn read(&self, peer: PeerId) -> Option<PeerRecord> {
         let path = self.record_path(peer);
-        // A record may be replaced between opening and locking it: then look at the new one.
+        // A record may be replaced between the open and the lock. The loop then tries the new one.
         for _ in 0..REPLACED {
             let mut file = File::open(&path).ok()?;
-            // Shared, so that two who look at once do not take each other for the owner.
+            // A shared lock, so that two readers do not mistake each other for the owner.
             match file.try_lock_shared() {
                 Err(TryLockError::WouldBlock) => return read_record(&mut file),
                 Err(TryLockError::Error(_)) => return None,
@@ -331,7 +332,8 @@ impl Rendezvous {
     }
 }
 
-/// Reads the record at `path` if its owner lives; one that cannot be read says nothing.
+/// Reads the record at `path` if its owner is running. A record that cannot be parsed is returned
+/// as empty.
 fn living(path: &Path) -> Option<PeerRecord> {
     let mut file = File::open(path).ok()?;
     match file.try_lock_shared() {
@@ -340,7 +342,7 @@ fn living(path: &Path) -> Option<PeerRecord> {
     }
 }
 
-/// How often in a row a record is looked at again because it was replaced meanwhile.
+/// The most attempts to read a record that keeps being replaced.
 const REPLACED: usize = 4;
 
 fn read_record(file: &mut File) -> Option<PeerRecord> {
@@ -350,7 +352,7 @@ fn read_record(file: &mut File) -> Option<PeerRecord> {
     text.parse().ok()
 }
 
-/// The user's own place for rendezvous.
+/// Returns the user's default rendezvous root.
 fn default_root() -> PathBuf {
     if let Some(dir) = std::env::var_os("XDG_RUNTIME_DIR").filter(|dir| !dir.is_empty()) {
         return Path::new(&dir).join("quorate");
@@ -369,7 +371,7 @@ fn default_root() -> PathBuf {
     ))
 }
 
-/// Makes a directory for the user alone, or checks that it is one.
+/// Creates a directory that is private to the user, or checks that the existing one is.
 fn ensure_private(path: &Path) -> Result<(), RendezvousError> {
     match make_private(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
@@ -380,9 +382,9 @@ fn ensure_private(path: &Path) -> Result<(), RendezvousError> {
     check(path)
 }
 
-/// Checks that a directory is one for the user alone.
+/// Checks that a directory is private to the user.
 fn check(path: &Path) -> Result<(), RendezvousError> {
-    // Not following links: a link planted by somebody else leads where they like.
+    // Symbolic links are not followed, because another user may have planted one.
     let found = fs::symlink_metadata(path).map_err(failed("inspect", path))?;
     if !found.is_dir() {
         return Err(RendezvousError::Foreign {
@@ -408,8 +410,8 @@ fn check_private(path: &Path, found: &fs::Metadata) -> Result<(), RendezvousErro
             mode,
         });
     }
-    // A file made here tells who we are, which the standard library does not. Only the superuser
-    // can make one in a private directory of somebody else.
+    // The standard library has no `getuid`, so the owner of a file created here gives the user id.
+    // Only the superuser can create a file in another user's private directory.
     let own = open_lock(&path.join(".sweep"))?;
     let own = own.metadata().map_err(failed("inspect", path))?;
     if own.uid() != found.uid() {
@@ -434,7 +436,7 @@ fn make_private(path: &Path) -> io::Result<()> {
     fs::create_dir(path)
 }
 
-/// Elsewhere the directory lies within the user's profile, which is private as it is.
+/// On other platforms the directory is in the user's profile, which is already private.
 #[cfg(not(unix))]
 fn check_private(_: &Path, _: &fs::Metadata) -> Result<(), RendezvousError> {
     Ok(())
@@ -462,7 +464,7 @@ fn failed(act: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Rendezvou
     }
 }
 
-/// Reads a record's file name.
+/// Parses a record's file name.
 fn peer_id(name: &str) -> Option<PeerId> {
     let mut id = [0; 32];
     if name.len() != 64 || !name.is_ascii() {

@@ -49,7 +49,7 @@ use crate::{
 /// The ALPN identifier of Quorate's protocol, which includes its major version.
 pub const ALPN: &[u8] = b"/quorate/1";
 
-/// What is said of a link that is closed without a reason.
+/// The reason text of a link that is closed without a close code.
 pub(crate) const ABORTED: &str = "the link was aborted";
 
 /// The links of one peer over an iroh endpoint, and the protocol handler that accepts them. Clones
@@ -69,12 +69,12 @@ struct Inner {
     quic: QuicTransportConfig,
     runtime: Handle,
     inbox: Inbox,
-    /// Links by number; looked up, and swept at the end, never iterated to decide.
+    /// The links by id. No decision depends on the iteration order.
     links: DashMap<LinkId, Arc<Link>>,
     next_link: AtomicU64,
     handshake_permits: Arc<Semaphore>,
     dials: Arc<Semaphore>,
-    /// Peers that there are to be no links to.
+    /// The peers to which no link is allowed.
     blocked: Blocked,
     stopping: AtomicBool,
     #[cfg(feature = "mesh")]
@@ -212,7 +212,7 @@ impl Transport {
                 Err(_) => format!("no answer within {} s", DIAL_TIME.as_secs_f32()),
             };
             let failed = Event::DialFailed { peer, error };
-            // Nobody to tell: the driver is gone.
+            // The send fails only if the driver has stopped.
             transport
                 .inner
                 .inbox
@@ -371,7 +371,7 @@ impl Transport {
         Ok((connection, send, recv))
     }
 
-    /// Admits a connection that a peer made.
+    /// Admits or refuses an incoming connection.
     async fn admit(&self, connection: Connection) {
         #[cfg(feature = "mesh")]
         if let Some(protocol) = mesh::Protocol::from_alpn(connection.alpn()) {
@@ -419,7 +419,7 @@ impl Transport {
         let id = LinkId(inner.next_link.fetch_add(1, Ordering::Relaxed));
         let (link, gate) = Link::new(id, connection);
         inner.links.insert(id, Arc::clone(&link));
-        // They may have been barred since.
+        // The peer may have been blocked since the last check.
         self.abort_if_blocked(&link);
         if inner.stopping.load(Ordering::Acquire) {
             link.part(CloseCode::Shutdown);
@@ -444,7 +444,7 @@ impl Transport {
             code,
             reason,
         };
-        // Nobody to tell: the driver is gone.
+        // The send fails only if the driver has stopped.
         inner.inbox.end(down).await.unwrap_or_default();
     }
 }
@@ -490,10 +490,10 @@ impl Transport {
     }
 }
 
-/// Frames sent together: what one step of a driver asks for.
+/// Frames that are sent together, such as those of one driver step.
 ///
-/// Frames of one lane share a write, and so packets. They leave when the batch is dropped, so
-/// drop it before waiting for anything.
+/// Frames of one lane share a write, and therefore packets. They are sent when the batch is
+/// dropped, so drop it before waiting for anything.
 #[derive(Debug)]
 #[must_use = "frames are sent through the batch"]
 pub struct Batch<'a> {
@@ -503,7 +503,7 @@ pub struct Batch<'a> {
 }
 
 impl Batch<'_> {
-    /// Adds a frame; as [`Transport::send`], but it leaves with the others.
+    /// As [`Transport::send`], but the frame is sent with the rest of the batch.
     ///
     /// # Errors
     /// The frame was not queued; see [`SendError`].
@@ -526,7 +526,7 @@ impl Drop for Batch<'_> {
 }
 
 impl ProtocolHandler for Transport {
-    /// Runs an incoming link; a panic in it stays in it, since it would end the whole router.
+    /// Runs an incoming link in its own task, because a panic here would end the whole router.
     async fn accept(&self, connection: Connection) -> Result<(), AcceptError> {
         let transport = self.clone();
         let link = self
@@ -563,8 +563,8 @@ async fn accept_control(
     }
 }
 
-/// Says why an endpoint with these sockets has closed. It does not tell, so it is tried out whether
-/// an address is gone.
+/// Explains why an endpoint with these sockets has closed. iroh gives no reason, so this tests
+/// whether each address can still be bound.
 fn why_closed(sockets: &[SocketAddr]) -> String {
     let gone = |socket: &SocketAddr| {
         let error = UdpSocket::bind((socket.ip(), 0)).err()?;

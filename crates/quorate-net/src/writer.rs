@@ -1,13 +1,13 @@
-//! From the lanes' queues to QUIC.
+//! The writers, which move frames from the lanes' queues to QUIC streams.
 //!
-//! Each lane has a task that writes it, so that a lane whose stream the peer does not read waits
-//! alone. But to wake a task for each frame costs more than the frame: mostly the stream has room,
-//! and then the sender itself hands over what has gathered ([`StreamLane::flush`]), in one call
-//! for a whole batch; the task takes over where the stream is full. There is no timer to gather
-//! frames: under load they gather by themselves while QUIC is busy.
+//! Each lane has its own task, so a stream that the peer does not read blocks only its lane. But
+//! waking a task costs more than writing a frame. The stream usually has room, so the sender writes
+//! a whole batch itself ([`StreamLane::flush`]), and the task takes over only when the stream is
+//! full. There is no batching timer: under load, frames accumulate while QUIC is busy.
 //!
-//! Dropping a stream that was not finished would look to the peer like its proper end; every
-//! frame has its length, so the peer sees a frame cut short, and by then the link is closed.
+//! To the peer, an unfinished stream that is dropped looks like a finished one. That is harmless:
+//! every frame carries its length, so the peer detects a truncated frame, and the link is closed by
+//! then.
 
 use std::{
     collections::VecDeque,
@@ -27,7 +27,7 @@ use crate::{
     reader::Fault,
 };
 
-/// Priorities of streams; a higher one is sent first, always.
+/// Stream priorities. They are strict: a higher one is always sent first.
 const CONTROL_PRIORITY: i32 = 10;
 const BULK_PRIORITY: i32 = -10;
 
@@ -38,15 +38,15 @@ pub(crate) struct StreamLane {
     wire: Mutex<Option<Wire>>,
 }
 
-/// The stream, and what was drained for it.
+/// The stream, and the blocks that were drained for it.
 #[derive(Debug)]
 struct Wire {
     stream: SendStream,
     blocks: Vec<Bytes>,
     /// How many of the blocks are written.
     done: usize,
-    /// The stream is full and QUIC will wake the task; nobody else may poll the stream, or that
-    /// wakeup is lost.
+    /// Whether the stream is full, so that QUIC will wake the task. Only the task may poll the
+    /// stream then, or that wakeup is lost.
     blocked: bool,
     task: Waker,
 }
@@ -61,7 +61,7 @@ impl StreamLane {
         }
     }
 
-    /// Queues a frame. Says whether the caller has to [`Self::flush`] the lane, now or soon.
+    /// Queues a frame. Returns true if the caller must [`Self::flush`] the lane, now or soon.
     pub(crate) fn push(&self, frame: Bytes) -> Result<bool, Refused> {
         self.outlet.push(frame)
     }
@@ -76,16 +76,16 @@ impl StreamLane {
         self.outlet.bytes()
     }
 
-    /// Hands over what is queued, as far as the stream has room; the lane's task sees to the
-    /// rest. Never waits.
+    /// Writes as much of the queue as the stream accepts, and leaves the rest to the lane's task.
+    /// Never waits.
     pub(crate) fn flush(&self) {
         let mut wire = match self.wire.try_lock() {
             Ok(wire) => wire,
-            // Somebody is writing, and may have drained the queue before the last push.
+            // Another writer holds the lock, and may have drained the queue before the last push.
             Err(TryLockError::WouldBlock) => return self.outlet.wake(),
             Err(TryLockError::Poisoned(_)) => return,
         };
-        // Without a stream yet, or with a full one, the task will come to it.
+        // If the stream is not open yet or is full, the task writes the frames later.
         let Some(wire) = wire.as_mut().filter(|wire| !wire.blocked) else {
             return;
         };
@@ -178,10 +178,12 @@ pub(crate) async fn entries(connection: Connection, lane: &StreamLane) -> Result
 
 /// Writes bulk messages until the lane ends, each on a stream of its own.
 ///
-/// One after the other, not side by side: they share the line anyway, and the first is whole
-/// sooner. At most `in_flight` bytes (or one message) are unacknowledged at a time: what is on its
-/// way cannot be overtaken, whatever its priority, so this is what bounds how long a control frame
-/// waits; and it leaves room in the send window, without which control could not even be written.
+/// Messages are written one after another. They share the bandwidth anyway, and this way the first
+/// one is complete sooner.
+///
+/// At most `in_flight` bytes, or one message, are unacknowledged at a time. Data in flight cannot
+/// be overtaken at any priority, so this limit bounds the delay of a control frame. It also leaves
+/// room in the send window, without which control frames could not be written at all.
 pub(crate) async fn bulk(
     connection: Connection,
     outlet: &Outlet,

@@ -101,7 +101,7 @@ impl Responder {
         }
     }
 
-    /// Does everything that is due.
+    /// Runs the timers that are due.
     async fn wake(&mut self) {
         if self.rescan_at <= Instant::now() && self.sockets.needs_rescan() {
             self.rescan().await;

@@ -68,7 +68,7 @@ impl Rendezvous {
         }
     }
 
-    /// Leaves a guard, in place of any that the peer has left before.
+    /// Writes a guard, replacing the peer's previous one.
     pub(super) fn remind(
         &self,
         group: GroupId,
@@ -82,7 +82,7 @@ impl Rendezvous {
             _ => {}
         }
         let path = place.join(guard.peer.to_string());
-        // Its peer is in one process at a time, so the name is nobody else's.
+        // A peer runs in one process at a time, so no other process uses this name.
         let temporary = place.join(format!(".{}", guard.peer));
         let directory = guard.directory.as_os_str().as_encoded_bytes();
         let text = [HEAD, directory, b"\n"].concat();
@@ -92,12 +92,12 @@ impl Rendezvous {
         forget_the_oldest(&place).map_err(failed("clean up", &place))
     }
 
-    /// Tells whether the peer's guard is there.
+    /// Returns true if the peer has a guard for `group`.
     pub(super) fn has_guard(&self, group: GroupId, peer: PeerId) -> bool {
         self.guards_of(group).join(peer.to_string()).exists()
     }
 
-    /// Removes a guard, if its peer has left that one last.
+    /// Removes the peer's guard, if it still equals `guard`.
     pub(super) fn forget(
         &self,
         group: GroupId,
@@ -121,7 +121,7 @@ impl Rendezvous {
     }
 }
 
-/// Returns whose guards are there.
+/// Returns the peers that have a guard in `place`.
 fn listed(place: &Path) -> io::Result<Vec<PeerId>> {
     let entries = match fs::read_dir(place) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -134,8 +134,8 @@ fn listed(place: &Path) -> io::Result<Vec<PeerId>> {
     entries.filter_map(peer).collect()
 }
 
-/// Keeps guards from becoming more and more, where each run of a program has a data directory of
-/// its own: the first to go is the one whose peer has not run for the longest.
+/// Bounds the number of guards, which would otherwise grow if each run of a program used a new data
+/// directory. Removes the guards that were written longest ago.
 fn forget_the_oldest(place: &Path) -> io::Result<()> {
     let peers = listed(place)?;
     let surplus = peers.len().saturating_sub(BOOTSTRAP_GUARDS);
@@ -153,7 +153,7 @@ fn forget_the_oldest(place: &Path) -> io::Result<()> {
     oldest.try_for_each(|(_, path)| fs::remove_file(path))
 }
 
-/// Reads a guard; returns its file with it, by which it is known again.
+/// Reads a guard. Also returns its file, with which a later removal can detect a replacement.
 fn read(place: &Path, peer: PeerId) -> Option<(BootstrapGuard, File)> {
     let file = File::open(place.join(peer.to_string())).ok()?;
     let mut text = Vec::new();
@@ -170,7 +170,7 @@ fn path_of(bytes: &[u8]) -> Option<PathBuf> {
     Some(PathBuf::from(std::ffi::OsStr::from_bytes(bytes)))
 }
 
-/// Elsewhere a name that is no text cannot be made from bytes again.
+/// On other platforms, only UTF-8 bytes can be converted back to a path.
 #[cfg(not(unix))]
 fn path_of(bytes: &[u8]) -> Option<PathBuf> {
     std::str::from_utf8(bytes).ok().map(PathBuf::from)

@@ -1,13 +1,13 @@
-//! A peer's record in the rendezvous directory, and what keeps it there.
+//! [`Registration`], which owns a peer's record in the rendezvous directory and restores it.
 //!
-//! The directory may vanish under living peers: systemd removes `$XDG_RUNTIME_DIR` at the user's
-//! last logout, while what was started with `nohup` goes on, and what is old in `/tmp` is cleaned
-//! out. Nobody would find them any more, nor they each other. So whoever watches the directory
-//! looks for the peer's own record first and puts it back, as at a start. That such a directory
-//! does not list somebody says nothing: the others put theirs back at about the same time.
+//! The directory can vanish while peers run. systemd removes `$XDG_RUNTIME_DIR` at the user's last
+//! logout although `nohup` processes continue, and old files in `/tmp` are cleaned up. Those peers
+//! could then no longer be discovered. The watcher therefore checks the peer's own record first,
+//! and recreates it if it is missing. A peer's absence from a recreated directory means nothing,
+//! because the other peers restore their records at about the same time.
 //!
-//! What the peer has left to remind others of its histories is put back with the record, and looked
-//! after once more when the record goes.
+//! The peer's bootstrap guards are restored with the record, and once more when the record is
+//! removed.
 
 use std::{
     collections::BTreeMap,
@@ -21,18 +21,18 @@ use tracing::{info, warn};
 
 use super::{BootstrapGuard, Found, PeerRecord, Rendezvous, RendezvousError, same_file};
 
-/// A peer's record in the directory; dropping it takes the record out.
+/// A peer's record in the directory. Dropping it removes the record.
 #[derive(Debug)]
 pub struct Registration {
     own: Arc<Own>,
 }
 
-/// The record, as its owner shares it with the watch of the directory.
+/// The record, shared between its owner and the directory's watcher.
 #[derive(Debug)]
 pub(super) struct Own {
     rendezvous: Rendezvous,
     pub(super) peer: PeerId,
-    /// Nothing once the owner has gone: then it is not put back.
+    /// `None` once the owner is dropped, so that the record is not restored.
     shown: Mutex<Option<Shown>>,
 }
 
@@ -41,7 +41,7 @@ struct Shown {
     record: PeerRecord,
     /// Holds the record's lock.
     file: File,
-    /// Of which groups the peer has a history, and where.
+    /// The peer's bootstrap guards, by group.
     reminders: BTreeMap<GroupId, BootstrapGuard>,
 }
 
@@ -66,11 +66,11 @@ impl Registration {
         Self { own: Arc::new(own) }
     }
 
-    /// Replaces the record; whoever looks sees the old one or the new one.
+    /// Replaces the record atomically.
     ///
     /// # Errors
-    /// The record is too large, or cannot be written; the old one stays. If that is gone, the new
-    /// one will be put in its place.
+    /// The record is too large or cannot be written, and the old one stays. If the old one vanishes
+    /// later, the new one is restored in its place.
     pub fn update(&mut self, record: &PeerRecord) -> Result<(), RendezvousError> {
         match &mut *self.own.lock() {
             Some(shown) => {
@@ -81,11 +81,11 @@ impl Registration {
         }
     }
 
-    /// Reminds the peers of this machine, also once this one has gone, that it has a history of
-    /// `group` in `directory`, an absolute path.
+    /// Writes a [`BootstrapGuard`], which tells the peers of this machine that `directory` holds a
+    /// history of `group`. The guard outlives this peer. `directory` must be an absolute path.
     ///
     /// # Errors
-    /// The guard cannot be written. It is tried again when the record is put back, or goes.
+    /// The guard cannot be written. The write is retried when the record is restored or removed.
     pub fn remind(&self, group: GroupId, directory: &Path) -> Result<(), RendezvousError> {
         let own = &self.own;
         let mut shown = own.lock();
@@ -98,7 +98,7 @@ impl Registration {
         guarded
     }
 
-    /// Takes back that this peer has a history of `group` in `directory`, whenever that was said.
+    /// Removes this peer's guard for `group` in `directory`, even if an earlier run wrote it.
     ///
     /// # Errors
     /// The guard cannot be removed.
@@ -127,16 +127,16 @@ impl Drop for Registration {
             return;
         };
         let path = own.rendezvous.record_path(own.peer);
-        // Another process of the same peer may have put its record there.
+        // Another process with the same peer id may have replaced the record.
         if same_file(&path, &shown.file) {
-            // A record left behind is stale from now on, and swept by whoever looks.
+            // If this fails, the record is stale, and the next reader removes it.
             fs::remove_file(&path).unwrap_or_default();
         }
     }
 }
 
 impl Own {
-    /// Returns the live peers; nothing if this peer's own record had to be put back.
+    /// Returns the running peers, or `None` if this peer's own record had to be restored.
     pub(super) fn look(&self) -> Result<Option<Vec<Found>>, RendezvousError> {
         if self.put_back()? {
             let directory = self.rendezvous.dir.display();
@@ -146,7 +146,7 @@ impl Own {
         self.rendezvous.scan().map(Some)
     }
 
-    /// Puts the record back if it is gone, and the directory with it; tells whether it was.
+    /// Restores the record, and the directory if necessary. Returns true if the record was missing.
     fn put_back(&self) -> Result<bool, RendezvousError> {
         let mut shown = self.lock();
         let path = self.rendezvous.record_path(self.peer);
@@ -168,7 +168,7 @@ impl Own {
         }
     }
 
-    /// Puts guards back that are gone: old files are cleaned out of some directories.
+    /// Restores missing guards, because some systems clean up old files.
     fn restore_guards(&self, shown: &Shown) {
         for (group, guard) in &shown.reminders {
             if !self.rendezvous.has_guard(*group, self.peer)

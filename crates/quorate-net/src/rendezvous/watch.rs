@@ -1,8 +1,8 @@
-//! Who comes and goes in a rendezvous directory.
+//! Watches a rendezvous directory for peers that appear and disappear.
 //!
-//! It is polled, often while things happen and seldom while nothing does. File notifications
-//! would tell of records that appear and vanish, but not of the lock that a dying process lets go
-//! of, so polling would be needed beside them anyway.
+//! The directory is polled, more often after a change. File notifications would report new and
+//! removed records, but not the lock that a dying process releases, so polling would be needed
+//! anyway.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -20,24 +20,24 @@ use super::{
 };
 use crate::limits::SIGHTINGS;
 
-/// Between two looks while things happen, and while nothing does.
+/// The polling intervals after a change, and while nothing changes.
 const OFTEN: Duration = Duration::from_millis(100);
 const SELDOM: Duration = Duration::from_millis(500);
 
-/// Looks without news after which things are taken to be quiet.
+/// The number of polls without a change after which the longer interval applies.
 const QUIET_LOOKS: u32 = 50;
 
-/// What changed in the directory.
+/// A change in the directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum DiscoveryEvent {
-    /// A peer is there, or says something new of itself.
+    /// A peer has appeared, or its record has changed.
     Found(Found),
     /// A peer is gone.
     Lost(PeerId),
 }
 
-/// What changes in the directory, in order; dropping it ends the watch.
+/// The directory's changes, in order. Dropping it stops the watcher.
 #[derive(Debug)]
 pub struct DiscoveryEvents {
     queue: mpsc::Receiver<DiscoveryEvent>,
@@ -45,7 +45,7 @@ pub struct DiscoveryEvents {
 }
 
 impl DiscoveryEvents {
-    /// Makes the receiving end of what `task` tells.
+    /// Wraps the queue into which `task` sends events.
     pub(crate) fn new(queue: mpsc::Receiver<DiscoveryEvent>, task: AbortHandle) -> Self {
         Self { queue, task }
     }
@@ -63,8 +63,8 @@ impl Drop for DiscoveryEvents {
 }
 
 impl Registration {
-    /// Begins to watch for other peers; all that are there already come first. The record is put
-    /// back if it vanishes, for as long as the watch goes on.
+    /// Starts to watch for other peers, beginning with those that are already running. While the
+    /// watch lasts, this peer's record is restored if it vanishes.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -81,7 +81,7 @@ async fn watch(own: Arc<Own>, tell: mpsc::Sender<DiscoveryEvent>) {
     loop {
         let looking = Arc::clone(&own);
         let looked = spawn_blocking(move || looking.look()).await;
-        // The runtime is going down.
+        // The runtime is shutting down.
         let Ok(looked) = looked else { return };
         let failed = looked.as_ref().err();
         if let Some(error) = failed.filter(|_| !fails) {
@@ -89,9 +89,9 @@ async fn watch(own: Arc<Own>, tell: mpsc::Sender<DiscoveryEvent>) {
         }
         fails = failed.is_some();
         let Ok(Some(seen)) = looked else {
-            // What is known stays: a directory that cannot be listed, or was just made anew, says
-            // nothing of peers. Whoever starts once it can be used again must find the record
-            // before it takes itself to be alone.
+            // Keep the known peers: an unreadable or recreated directory says nothing about them.
+            // Poll often, because a peer that starts once the directory is usable again must find
+            // this record before it concludes that it is alone.
             quiet = 0;
             sleep(OFTEN).await;
             continue;
@@ -107,7 +107,7 @@ async fn watch(own: Arc<Own>, tell: mpsc::Sender<DiscoveryEvent>) {
     }
 }
 
-/// Brings `known` up to date and says what changed.
+/// Updates `known`, and returns the changes.
 pub(crate) fn compare(
     known: &mut BTreeMap<PeerId, PeerRecord>,
     seen: Vec<Found>,
