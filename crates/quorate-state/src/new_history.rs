@@ -93,7 +93,7 @@ impl FirstState {
         let mut tree = builder.finish();
         let epoch = origin.epoch.max(space::epoch(&tree).saturating_add(1));
         space::set_configuration(&mut tree, &configuration);
-        space::set_fate(&mut tree, HistoryStatus::Used);
+        space::set_history_status(&mut tree, HistoryStatus::Used);
         space::set_epoch(&mut tree, epoch);
         // Cursor (1, 1) is reserved for a genesis entry, which this history does not have.
         let term = old.anchor.term.max(Genesis::CURSOR.term);

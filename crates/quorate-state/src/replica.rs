@@ -52,7 +52,7 @@ pub struct Replica {
     state: WriteBehind,
     applied: Cursor,
     /// A copy of the history's status, which the tree stores.
-    fate: HistoryStatus,
+    history_status: HistoryStatus,
     /// A copy of the active machine version, which the tree stores.
     version: u32,
     /// A copy of the tree's epoch, which the driver reads at every turn.
@@ -100,7 +100,7 @@ impl Clone for Replica {
             is_custom: self.is_custom,
             state: self.state.clone(),
             applied: self.applied,
-            fate: self.fate,
+            history_status: self.history_status,
             version: self.version,
             epoch: self.epoch,
             known_map: self.known_map.clone(),
@@ -130,7 +130,7 @@ impl Replica {
             machine,
             state: WriteBehind::new(Tree::new(Salt([0; 32]))),
             applied: Cursor::ZERO,
-            fate: HistoryStatus::Empty,
+            history_status: HistoryStatus::Empty,
             version: Versions::BEGINNING,
             epoch: 0,
             known_map: KnownMap::default(),
@@ -349,7 +349,7 @@ impl Replica {
         self.replace(self.beginning(genesis));
         self.failed = false;
         self.applied = Cursor::ZERO;
-        self.fate = HistoryStatus::Empty;
+        self.history_status = HistoryStatus::Empty;
         self.version = Versions::BEGINNING;
     }
 
@@ -362,7 +362,7 @@ impl Replica {
 
     fn apply_or_fail(&mut self, first: Cursor, entries: &[Entry], wanted: bool) -> StateDone {
         let applied = catch_unwind(AssertUnwindSafe(|| self.apply(first, entries, wanted)));
-        applied.unwrap_or_else(|panic| self.fail(blocking_job::said(panic.as_ref())))
+        applied.unwrap_or_else(|panic| self.fail(blocking_job::panic_message(panic.as_ref())))
     }
 
     fn apply(&mut self, first: Cursor, entries: &[Entry], wanted: bool) -> StateDone {
@@ -381,7 +381,7 @@ impl Replica {
         StateDone::Applied {
             last: self.applied,
             outcomes,
-            fate: self.fate,
+            fate: self.history_status,
             items: self.state.len(),
             bytes: self.state.bytes() + self.jobs.bytes(),
         }
@@ -402,19 +402,19 @@ impl Replica {
             "{cursor} after {}",
             self.applied
         );
-        let fate = match entry.body {
+        let status = match entry.body {
             Body::Dissolve { into } if self.planted.has(Canary::UsedDissolves) => {
                 HistoryStatus::Dissolved { into }
             }
-            _ => self.fate.after(&entry.body),
+            _ => self.history_status.after(&entry.body),
         };
-        if fate != self.fate {
-            self.fate = fate;
-            space::set_fate(self.state.machines_mut(), fate);
+        if status != self.history_status {
+            self.history_status = status;
+            space::set_history_status(self.state.machines_mut(), status);
         }
         match &entry.body {
             Body::Command(_) | Body::Named(_) | Body::Register { .. }
-                if fate.dissolved_into().is_some() =>
+                if status.dissolved_into().is_some() =>
             {
                 Applied::Superseded
             }

@@ -86,7 +86,7 @@ pub(crate) fn is_client_table(key: &[u8]) -> bool {
 }
 
 /// Stores the history's status.
-pub(crate) fn set_fate(tree: &mut Tree, status: HistoryStatus) {
+pub(crate) fn set_history_status(tree: &mut Tree, status: HistoryStatus) {
     let into = status.dissolved_into();
     let encoded = into.as_ref().map_or(&[][..], |into| &into.0[..]);
     tree.insert(&HISTORY_STATUS, encoded)
@@ -94,7 +94,7 @@ pub(crate) fn set_fate(tree: &mut Tree, status: HistoryStatus) {
 }
 
 /// Returns the history's status, or `None` if the stored value is invalid.
-pub(crate) fn fate(tree: &Tree) -> Option<HistoryStatus> {
+pub(crate) fn history_status(tree: &Tree) -> Option<HistoryStatus> {
     let Some(value) = tree.get(&HISTORY_STATUS) else {
         return Some(HistoryStatus::Empty);
     };
@@ -116,14 +116,14 @@ mod tests {
     #[test]
     fn what_has_become_of_a_history_comes_back() {
         let mut tree = Tree::new(Salt([1; 32]));
-        assert_eq!(fate(&tree), Some(HistoryStatus::Empty));
+        assert_eq!(history_status(&tree), Some(HistoryStatus::Empty));
         let into = GenesisId([7; 16]);
         for one in [HistoryStatus::Used, HistoryStatus::Dissolved { into }] {
-            set_fate(&mut tree, one);
-            assert_eq!(fate(&tree), Some(one));
+            set_history_status(&mut tree, one);
+            assert_eq!(history_status(&tree), Some(one));
         }
         tree.insert(&HISTORY_STATUS, &[1; 15]).unwrap();
-        assert_eq!(fate(&tree), None);
+        assert_eq!(history_status(&tree), None);
     }
 
     #[test]

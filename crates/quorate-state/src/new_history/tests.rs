@@ -78,7 +78,7 @@ fn a_new_history_keeps_the_machines_state_and_nothing_of_the_old_group() {
     assert_eq!(tree.salt(), salt(first.genesis));
     assert_eq!(space::configuration(tree).unwrap().members(), [member(2)]);
     assert_eq!(space::machine_version(tree), 2);
-    assert_eq!(space::fate(tree), Some(HistoryStatus::Used));
+    assert_eq!(space::history_status(tree), Some(HistoryStatus::Used));
     assert!(!tree.iter().any(|(key, _)| space::is_client_table(key)));
 
     let next = log(first.genesis, first.state.anchor, vec![command("b")]);

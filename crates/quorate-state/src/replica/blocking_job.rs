@@ -304,12 +304,12 @@ impl Replica {
 fn caught(work: impl FnOnce() -> io::Result<Tree>) -> Result<Tree, String> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(done) => done.map_err(|error| cut_text(&error.to_string())),
-        Err(panic) => Err(said(panic.as_ref())),
+        Err(panic) => Err(panic_message(panic.as_ref())),
     }
 }
 
 /// Returns a panic's message, truncated to `FAILURE_TEXT` bytes.
-pub(super) fn said(panic: &(dyn Any + Send)) -> String {
+pub(super) fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic
         .downcast_ref::<String>()
         .map(String::as_str)

@@ -76,7 +76,8 @@ impl Replica {
     /// Replaces the state with `tree` at `anchor`. Returns `None` if `tree` is not a valid group
     /// state.
     pub(super) fn replace_state_at(&mut self, anchor: Cursor, tree: Tree) -> Option<Restored> {
-        let (Some(configuration), Some(fate)) = (space::configuration(&tree), space::fate(&tree))
+        let (Some(configuration), Some(status)) =
+            (space::configuration(&tree), space::history_status(&tree))
         else {
             // Every valid state has a configuration and a history status. This tree is invalid,
             // even though its digest was accepted.
@@ -86,14 +87,14 @@ impl Replica {
         let restored = Restored {
             anchor,
             configuration,
-            fate,
+            fate: status,
             version: space::machine_version(&tree),
             items: tree.len(),
             bytes: tree.bytes(),
         };
         self.replace(tree);
         self.applied = anchor;
-        self.fate = fate;
+        self.history_status = status;
         self.version = restored.version;
         Some(restored)
     }
