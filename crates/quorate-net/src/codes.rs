@@ -51,16 +51,16 @@ pub(crate) fn read(error: &ConnectionError) -> (Option<CloseCode>, String) {
     let ConnectionError::ApplicationClosed(close) = error else {
         return (None, lost(error));
     };
-    said(close.error_code, &String::from_utf8_lossy(&close.reason))
+    decode_close(close.error_code, &String::from_utf8_lossy(&close.reason))
 }
 
 /// Decodes the close code and the text that the peer sent. Returns the core's code if it is one,
 /// and a message for users.
-pub(crate) fn said(number: VarInt, said: &str) -> (Option<CloseCode>, String) {
+pub(crate) fn decode_close(number: VarInt, text: &str) -> (Option<CloseCode>, String) {
     let number = u32::try_from(number.into_inner()).unwrap_or(u32::MAX);
     let code = CloseCode::from_number(number);
     let reason = match (code, number) {
-        _ if !said.is_empty() => format!("the peer closed the link: {said}"),
+        _ if !text.is_empty() => format!("the peer closed the link: {text}"),
         (Some(code), _) => format!("the peer closed the link: {}", code.reason()),
         (None, 0) => "the peer's endpoint is gone".to_owned(),
         (None, OWN) => "the peer has too many unauthenticated connections".to_owned(),

@@ -150,7 +150,7 @@ pub(crate) struct Charge {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Undelivered {
     /// The driver has stopped.
-    Deaf,
+    DriverGone,
     /// The queue is full, because the driver does not read it.
     Full,
 }
@@ -174,7 +174,7 @@ pub(crate) struct Inlet {
 
 /// The driver has stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Deaf;
+pub(crate) struct DriverGone;
 
 impl Events {
     /// Waits for the next event; `None` once the transport and all its links are gone.
@@ -291,17 +291,20 @@ impl Inbox {
     }
 
     /// Queues an event in the control queue, so that it precedes all frames that are queued later.
-    pub(crate) async fn begin(&self, event: Event) -> Result<(), Deaf> {
+    pub(crate) async fn begin(&self, event: Event) -> Result<(), DriverGone> {
         self.control
             .send(Parcel::Event(event))
             .await
-            .map_err(|_| Deaf)
+            .map_err(|_| DriverGone)
     }
 
     /// Queues an event in the data queue, so that it follows the data frames that were queued
     /// earlier.
-    pub(crate) async fn end(&self, event: Event) -> Result<(), Deaf> {
-        self.data.send(Parcel::Event(event)).await.map_err(|_| Deaf)
+    pub(crate) async fn end(&self, event: Event) -> Result<(), DriverGone> {
+        self.data
+            .send(Parcel::Event(event))
+            .await
+            .map_err(|_| DriverGone)
     }
 
     /// Queues frames that are charged to their lane; never waits.
@@ -356,7 +359,7 @@ impl Inlet {
     /// Queues frames that were read together; waits while the link is over its budget.
     ///
     /// A parcel that exceeds the whole budget waits until all of the budget is free.
-    pub(crate) async fn deliver(&self, lane: Lane, frames: Vec<Bytes>) -> Result<(), Deaf> {
+    pub(crate) async fn deliver(&self, lane: Lane, frames: Vec<Bytes>) -> Result<(), DriverGone> {
         let cost = frames
             .iter()
             .map(|frame| frame.len() + FRAME_OVERHEAD)
@@ -371,7 +374,7 @@ impl Inlet {
         self.queue
             .send(Parcel::Frames(frames))
             .await
-            .map_err(|_| Deaf)
+            .map_err(|_| DriverGone)
     }
 
     /// Queues an introduction whose encoding had `bytes` bytes. Waits while the link is over its
@@ -380,22 +383,22 @@ impl Inlet {
         &self,
         peers: Vec<(PeerId, Vec<Address>)>,
         bytes: usize,
-    ) -> Result<(), Deaf> {
+    ) -> Result<(), DriverGone> {
         let _budget = self.charge(bytes + FRAME_OVERHEAD).await?;
         let link = self.link;
         let event = Event::Introduced { link, peers };
         let parcel = Parcel::Charged { event, _budget };
-        self.queue.send(parcel).await.map_err(|_| Deaf)
+        self.queue.send(parcel).await.map_err(|_| DriverGone)
     }
 
     /// Acquires `bytes` of the budget, or the whole budget if that is smaller.
-    async fn charge(&self, bytes: usize) -> Result<Budget, Deaf> {
+    async fn charge(&self, bytes: usize) -> Result<Budget, DriverGone> {
         let cost = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.most);
         let budget = Arc::clone(&self.budget);
         let permit = budget.acquire_many_owned(cost).await;
         permit
             .map(|_permit| Budget::Read { _permit })
-            .map_err(|_| Deaf)
+            .map_err(|_| DriverGone)
     }
 }
 
@@ -441,7 +444,7 @@ impl Drop for Charge {
 impl<T> From<TrySendError<T>> for Undelivered {
     fn from(error: TrySendError<T>) -> Self {
         match error {
-            TrySendError::Closed(_) => Self::Deaf,
+            TrySendError::Closed(_) => Self::DriverGone,
             TrySendError::Full(_) => Self::Full,
         }
     }

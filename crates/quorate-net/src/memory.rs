@@ -350,7 +350,7 @@ impl MemoryTransport {
         let handshake_permit =
             handshake_permit.map_err(|_| "the peer has too many unauthenticated connections")?;
         let exporter = SecretKey::generate().to_bytes();
-        let [here, there] = memory_link::draw([self.socket(), other.socket()]);
+        let [here, there] = memory_link::pair([self.socket(), other.socket()]);
         let end = |(link_end, gate), handshake_permit: Option<OwnedSemaphorePermit>| End {
             link_end,
             gate,

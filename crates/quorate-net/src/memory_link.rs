@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! stage of an end        frames delivered to its peer
-//! Dark                   none: its LinkUp is not queued yet
+//! NotStarted             none: its LinkUp is not queued yet
 //! Handshake              the first control frame, and the following ones that fit
 //! Held                   none, until the other peer is marked as authenticated
 //! Open                   all
@@ -84,7 +84,7 @@ struct Intake {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    Dark,
+    NotStarted,
     Handshake,
     Held,
     Open,
@@ -121,7 +121,7 @@ pub(crate) struct Socket {
 
 /// Creates a link between two peers. Each end comes with a receiver that completes when the other
 /// peer has authenticated.
-pub(crate) fn draw(sockets: [Socket; 2]) -> [(LinkEnd, oneshot::Receiver<()>); 2] {
+pub(crate) fn pair(sockets: [Socket; 2]) -> [(LinkEnd, oneshot::Receiver<()>); 2] {
     let [(one, at_one), (other, at_other)] = sockets.map(End::new);
     let shared = Arc::new(MemoryLink {
         ends: [one, other],
@@ -145,7 +145,7 @@ impl End {
             proven: AtomicBool::new(false),
             gate: Mutex::new(Some(open)),
             intake: Mutex::new(Intake {
-                stage: Stage::Dark,
+                stage: Stage::NotStarted,
                 left: HANDSHAKE,
                 waiting: VecDeque::new(),
                 fresh: false,
@@ -300,7 +300,7 @@ fn bound(lane: Lane) -> usize {
 impl From<Undelivered> for Fault {
     fn from(why: Undelivered) -> Self {
         let code = match why {
-            Undelivered::Deaf => CloseCode::Shutdown,
+            Undelivered::DriverGone => CloseCode::Shutdown,
             Undelivered::Full => CloseCode::Slow,
         };
         Self::code(code, code.reason().to_owned())
@@ -372,8 +372,8 @@ impl LinkEnd {
         self.shared.change(self.side, |intake| {
             // The driver may already have authenticated the peer.
             match (intake.stage, proven.load(Ordering::Acquire)) {
-                (Stage::Dark, true) => intake.stage = Stage::Open,
-                (Stage::Dark, false) => intake.stage = Stage::Handshake,
+                (Stage::NotStarted, true) => intake.stage = Stage::Open,
+                (Stage::NotStarted, false) => intake.stage = Stage::Handshake,
                 _ => {}
             }
         });
@@ -409,7 +409,7 @@ impl LinkEnd {
         over.wait_for(|over| *over).await.map(drop).unwrap_or(());
         match self.shared.closing.get() {
             Some((side, closing, reason)) if *side == self.side => (closing.core(), reason.clone()),
-            Some((_, closing, reason)) => codes::said(closing.number(), reason),
+            Some((_, closing, reason)) => codes::decode_close(closing.number(), reason),
             None => (None, String::new()),
         }
     }

@@ -22,7 +22,7 @@ use tokio::{
 use crate::{
     codes::Closing,
     deframer::{Deframer, FrameFault, HEAD, checked_len},
-    inbox::{Deaf, Inlet},
+    inbox::{DriverGone, Inlet},
     introduction,
     limits::{
         BULK_READERS, ENTRIES_LANES, HANDSHAKE, HELLO_FRAME, INTRODUCTION, LANE_END, READ_CHUNKS,
@@ -331,8 +331,8 @@ impl From<ConnectionError> for Fault {
     }
 }
 
-impl From<Deaf> for Fault {
-    fn from(_: Deaf) -> Self {
+impl From<DriverGone> for Fault {
+    fn from(_: DriverGone) -> Self {
         Self::code(CloseCode::Shutdown, CloseCode::Shutdown.reason().to_owned())
     }
 }

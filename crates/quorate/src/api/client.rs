@@ -306,7 +306,7 @@ impl<I, O> Future for ClientWrite<I, O> {
             }
             let done = this.write.interpret(answer);
             return Poll::Ready(match done {
-                Err(error) if this.maybe_applied && !is_about_it(&error) => {
+                Err(error) if this.maybe_applied && !is_conclusive(&error) => {
                     Err(WriteError::Unknown)
                 }
                 done => done,
@@ -316,7 +316,7 @@ impl<I, O> Future for ClientWrite<I, O> {
 }
 
 /// Returns true if the error of a retry describes the write as a whole, and not only that attempt.
-fn is_about_it<I>(error: &WriteError<I>) -> bool {
+fn is_conclusive<I>(error: &WriteError<I>) -> bool {
     matches!(
         error,
         WriteError::Unknown
