@@ -1,8 +1,10 @@
-//! Deprecated names of release 0.1.0, kept so that programs written against it still compile.
+//! Deprecated names of earlier releases, kept so that programs written against them still compile.
 //!
 //! Each inner module holds the aliases of one public module, which re-exports them. An enum or a
 //! tuple struct is aliased by `pub use`, because a type alias supports neither `use Enum::*` nor
 //! the tuple constructor. The compiler does not warn about the use of such an alias.
+
+mod entry_points;
 
 pub(crate) mod root {
     #[deprecated(note = "use `Bootstrap`")]

@@ -1,4 +1,4 @@
-//! What a step asks of the outside world.
+//! The outputs of a peer: effects for the driver to execute, and replies.
 
 use bytes::Bytes;
 
@@ -8,8 +8,24 @@ use crate::{
     disk_op::DiskOp,
     event::Event,
     id::{GroupId, LinkId, Member, PeerId},
+    membership::MemberError,
     state_op::StateOp,
 };
+
+/// The outputs of [`Peer::handle`](crate::Peer::handle), which appends to each list.
+///
+/// A driver keeps one value and drains its lists, so that they are allocated only once.
+#[derive(Clone, Hash, Debug, Default)]
+#[non_exhaustive]
+pub struct PeerOutput {
+    /// The effects, which the driver executes in order.
+    pub effects: Effects,
+    /// The replies to [`PeerInput::ChangeMember`] and [`PeerInput::QueryMembers`].
+    ///
+    /// [`PeerInput::ChangeMember`]: crate::PeerInput::ChangeMember
+    /// [`PeerInput::QueryMembers`]: crate::PeerInput::QueryMembers
+    pub member_replies: Vec<(RequestId, Result<(), MemberError>)>,
+}
 
 /// Which of a link's streams a frame travels on.
 ///

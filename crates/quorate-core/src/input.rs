@@ -1,22 +1,127 @@
-//! What the outside world tells a peer.
+//! The inputs of a peer: everything that a driver passes to [`Peer::handle`].
+//!
+//! [`Peer::handle`]: crate::Peer::handle
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     client::{ClientOp, RequestId},
+    cursor::Index,
     disk_op::{DiskError, DiskId},
     effect::{CloseCode, Lane},
     id::{GroupId, GroupKey, LinkId, PeerId},
+    membership::MemberProfile,
+    peer::ChangeRequest,
     profile::GroupProfile,
     state_op::StateDone,
+    time::Time,
     versions::Versions,
 };
 
 #[allow(deprecated)]
 pub use crate::compat::input::*;
 
-/// One thing that happened outside.
+/// One input of [`Peer::handle`](crate::Peer::handle). Nothing else changes a peer.
+#[derive(Clone, Hash, Debug)]
+#[non_exhaustive]
+pub enum PeerInput {
+    /// An event of the network, the disk, a state, a client or the timer.
+    Io(Input),
+    /// No other input is waiting. The peer does the work that the inputs since the last `Settle`
+    /// share: one frame of entries, one disk write, one round of reads.
+    ///
+    /// A driver ends every batch of inputs with this one.
+    Settle,
+    /// The transport's estimate of a link's round-trip time.
+    ///
+    /// A driver reports every link about ten times a second, and groups lengthen their election
+    /// timeouts to fit. Without these reports a group still backs off after failed elections, but
+    /// needs several terms to do so.
+    RoundTrip {
+        /// The link.
+        link: LinkId,
+        /// The estimate.
+        sample: Duration,
+    },
+    /// Bulk data was arriving on a link.
+    ///
+    /// A follower of the peer at the other end postpones its election, for a limited time, because
+    /// the leader's heartbeats may be queued behind that data.
+    BulkTraffic {
+        /// The link.
+        link: LinkId,
+        /// When the data was arriving.
+        at: Time,
+    },
+    /// The free space on the volume that holds the log and the checkpoints.
+    ///
+    /// A driver reports it before it opens groups, and whenever it has changed noticeably. A peer
+    /// that is never told assumes unlimited space and follows its checkpoint policy alone. Cost:
+    /// O(groups).
+    FreeSpace {
+        /// The free bytes.
+        bytes: u64,
+    },
+    /// Sets this peer's name and leader priority in an open group, and announces them.
+    SetMemberProfile {
+        /// The group.
+        group: GroupId,
+        /// The new profile.
+        profile: MemberProfile,
+    },
+    /// Asks the leader to remove, promote or demote a member.
+    ///
+    /// The request gets exactly one reply in [`PeerOutput::member_replies`], which is `Ok` once the
+    /// change is committed.
+    ///
+    /// [`PeerOutput::member_replies`]: crate::PeerOutput::member_replies
+    ChangeMember {
+        /// The group.
+        group: GroupId,
+        /// Identifies the request in its reply.
+        request: RequestId,
+        /// The change.
+        change: ChangeRequest,
+    },
+    /// Asks the leader for the progress of all members.
+    ///
+    /// The request gets exactly one reply in [`PeerOutput::member_replies`], within an election
+    /// timeout. [`GroupView::membership`] then has the result.
+    ///
+    /// [`PeerOutput::member_replies`]: crate::PeerOutput::member_replies
+    /// [`GroupView::membership`]: crate::GroupView::membership
+    QueryMembers {
+        /// The group.
+        group: GroupId,
+        /// Identifies the request in its reply.
+        request: RequestId,
+    },
+    /// Delays log compaction, for example until a backup has stored the entries.
+    ///
+    /// Each hold replaces the group's previous one. It is not durable, and it ends with the group's
+    /// history. The log's share of the [free space](Self::FreeSpace) limits the hold too, so a hold
+    /// never delays a write. An installed snapshot replaces the log regardless.
+    HoldLog {
+        /// The group.
+        group: GroupId,
+        /// The entries after this index are kept.
+        after: Index,
+        /// The size up to which the log may grow for the hold. 0 holds nothing.
+        max_bytes: u64,
+    },
+}
+
+impl From<Input> for PeerInput {
+    #[inline]
+    fn from(input: Input) -> Self {
+        Self::Io(input)
+    }
+}
+
+/// An event of the network, the disk, a state, a client or the timer; see [`PeerInput::Io`].
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Input {

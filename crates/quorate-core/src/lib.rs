@@ -1,9 +1,10 @@
 //! Quorate's protocols as a sans-IO state machine: Raft consensus, bootstrap and state sync.
 //!
 //! A [`Peer`] is one process and contains one Raft instance per group. It has no socket, disk,
-//! clock or source of randomness. A driver passes it [`Input`]s with the current time and executes
-//! the [`Effect`]s that it returns. The same inputs give the same effects, byte for byte, on every
-//! platform, so the simulator and the QUIC driver run the same code.
+//! clock or source of randomness. A driver passes each [`PeerInput`] to [`Peer::handle`] with the
+//! current time, and executes the [`Effect`]s in the [`PeerOutput`]. The same inputs give the same
+//! outputs, byte for byte, on every platform, so the simulator and the QUIC driver run the same
+//! code.
 //!
 //! | Layer | Modules |
 //! |---|---|
@@ -65,7 +66,7 @@ pub use cursor::{Cursor, Index, Term};
 pub use disk_op::{
     DiskError, DiskId, DiskOp, DiskWrite, HardState, LogBase, Recovered, RecoveredGroup,
 };
-pub use effect::{CloseCode, Effect, Effects, Lane};
+pub use effect::{CloseCode, Effect, Effects, Lane, PeerOutput};
 pub use entries::{Entries, LogEntries};
 pub use entry::{Body, ClientSequence, Command, Entry, Genesis, Marker, Requester, SessionCommand};
 pub use event::{Event, GroupEvent, Refusal, Role};
@@ -73,7 +74,7 @@ pub use fate::HistoryStatus;
 pub use id::{
     Digest, GenesisId, GroupId, GroupKey, Incarnation, LinkId, Member, NetworkId, PeerId, SessionId,
 };
-pub use input::{Bootstrap, Input, OpenGroup};
+pub use input::{Bootstrap, Input, OpenGroup, PeerInput};
 pub use membership::{
     Hold, MemberChange, MemberError, MemberName, MemberNameError, MemberProfile, MemberStatus,
     Membership,

@@ -1,8 +1,8 @@
 //! One process: its groups, and the links, handshake and timers that they share.
 //!
 //! The groups also share the numbering of disk operations, and the control frames that batch their
-//! small messages. [`Peer::step`] routes each input to its group, where `raft` handles RequestVote
-//! and AppendEntries and [`crate::sync`] handles snapshots.
+//! small messages. [`Peer::handle`] routes each input to its group, where `raft` handles
+//! RequestVote and AppendEntries and [`crate::sync`] handles snapshots.
 //!
 //! A link carries a group's messages only after the other side has proven the group's key on it.
 //! Every message names the history and the incarnation that it is for. Malformed bytes and protocol
@@ -15,7 +15,6 @@ mod frames;
 mod keys;
 mod link;
 mod log_fetch;
-mod log_hold;
 mod members;
 mod quiescence;
 mod round_trip;
@@ -35,12 +34,13 @@ use crate::{
     canary::Planted,
     client::{ClientOp, Reply, RequestId},
     disk_op::{DiskError, DiskId, Recovered, RecoveredGroup},
-    effect::{CloseCode, Effect, Effects},
+    effect::{CloseCode, Effect, Effects, PeerOutput},
     event::Event,
     group::{Group, Owner, quiescence::QuiescentSets},
     id::{GroupId, LinkId, Member, NetworkId, PeerId},
-    input::{Bootstrap, Input, OpenGroup},
+    input::{Bootstrap, Input, OpenGroup, PeerInput},
     limits,
+    membership::MemberError,
     outbox::Outbox,
     random::Random,
     scratch::Scratch,
@@ -72,13 +72,12 @@ pub struct PeerConfig {
 
 /// The sans-IO state machine of one peer.
 ///
-/// A driver calls [`Peer::step`] for each thing that happened, then [`Peer::settle`] once its
-/// inbox is empty, and executes the effects in order. What a batch of inputs has in common (one
-/// frame of entries, one disk write, one read round) is done by `settle`, so that a busy peer
-/// batches and an idle one does not wait.
+/// A driver calls [`Peer::handle`] for each input, ends a batch of inputs with
+/// [`PeerInput::Settle`], and executes the effects in order. A busy peer therefore batches, and an
+/// idle one does not wait.
 ///
-/// It is plain data: a clone is the same peer at the same point, and equal hashes (with one hasher)
-/// mean equal behaviour from here on, so every way that things can go may be followed.
+/// A peer is plain data. A clone behaves like the original, and so does a peer with an equal hash,
+/// which lets a model checker follow every branch.
 #[derive(Clone, Hash, Debug)]
 pub struct Peer {
     me: Member,
@@ -171,11 +170,62 @@ impl Peer {
         self.me
     }
 
-    /// Takes one input; pushes what must be done at once to `effects`.
-    pub fn step(&mut self, now: Now, input: Input, effects: &mut Effects) {
-        if self.boots.ended {
-            return;
+    /// Handles one input, and appends the resulting effects and replies to `output`.
+    ///
+    /// After [`Effect::EndIncarnation`] the peer ignores every input, except that it refuses
+    /// membership requests.
+    #[inline]
+    pub fn handle(&mut self, now: Now, input: impl Into<PeerInput>, output: &mut PeerOutput) {
+        self.dispatch(now, input.into(), &mut output.effects);
+        if !self.out.member_replies.is_empty() {
+            output.member_replies.append(&mut self.out.member_replies);
         }
+    }
+
+    /// Handles one input, and leaves the replies to membership requests in the outbox.
+    #[inline]
+    pub(crate) fn dispatch(&mut self, now: Now, input: PeerInput, effects: &mut Effects) {
+        match input {
+            PeerInput::ChangeMember {
+                group,
+                request,
+                change,
+            } => self.request_member(now, group, request, Some(change), effects),
+            PeerInput::QueryMembers { group, request } => {
+                self.request_member(now, group, request, None, effects);
+            }
+            _ if self.boots.ended => {}
+            PeerInput::Io(input) => self.on_io(now, input, effects),
+            PeerInput::Settle => self.on_settle(now, effects),
+            PeerInput::RoundTrip { link, sample } => {
+                self.on_round_trip_sample(now, link, sample, effects);
+            }
+            PeerInput::BulkTraffic { link, at } => self.on_bulk_traffic(now, link, at, effects),
+            PeerInput::FreeSpace { bytes } => self.on_free_space(now, bytes, effects),
+            PeerInput::SetMemberProfile { group, profile } => {
+                self.with_group(now, group, effects, |group, out| {
+                    group.set_member_profile(profile, out);
+                });
+            }
+            PeerInput::HoldLog {
+                group,
+                after,
+                max_bytes,
+            } => self.with_group(now, group, effects, |group, out| {
+                if let Some(raft) = &mut group.raft {
+                    raft.hold_log((max_bytes > 0).then_some((after, max_bytes)));
+                }
+                group.compact_log(out);
+            }),
+        }
+    }
+
+    /// Returns the replies to membership requests that [`Self::dispatch`] has left in the outbox.
+    pub(crate) fn drain_member_replies(&mut self) -> Vec<(RequestId, Result<(), MemberError>)> {
+        std::mem::take(&mut self.out.member_replies)
+    }
+
+    fn on_io(&mut self, now: Now, input: Input, effects: &mut Effects) {
         match input {
             Input::Found(peer) => {
                 self.links.found(peer, now.time);
@@ -240,11 +290,8 @@ impl Peer {
         }
     }
 
-    /// Pushes what the inputs since the last call have in common.
-    pub fn settle(&mut self, now: Now, effects: &mut Effects) {
-        if self.boots.ended {
-            return;
-        }
+    /// Does the work that the inputs since the last call share.
+    fn on_settle(&mut self, now: Now, effects: &mut Effects) {
         let mut touched = std::mem::take(&mut self.touched);
         if touched.len() > 1 {
             touched.sort_unstable();
@@ -274,8 +321,8 @@ impl Peer {
         self.flush_control(effects);
     }
 
-    /// Returns the groups that have had an input since their last [`Peer::settle`]. The view of any
-    /// other group is unchanged, apart from [`MemberView::heard`].
+    /// Returns the groups that have had an input since the last [`PeerInput::Settle`]. The view of
+    /// any other group is unchanged, apart from [`MemberView::heard`].
     pub fn unsettled_groups(&self) -> &[GroupId] {
         &self.touched
     }
@@ -293,7 +340,7 @@ impl Peer {
         }
     }
 
-    /// Returns when [`Input::Wake`] is due, if ever, as of the last [`Peer::settle`].
+    /// Returns when [`Input::Wake`] is due, if ever, as of the last [`PeerInput::Settle`].
     #[inline]
     pub fn deadline(&self) -> Option<Time> {
         if self.boots.ended {

@@ -112,7 +112,8 @@ pub struct World {
     pub(crate) healed: BTreeSet<usize>,
     /// Which of the others cannot lead, whatever is believed of them.
     pub(crate) gone: BTreeSet<usize>,
-    pub(crate) effects: quorate_core::Effects,
+    /// An empty buffer, which each turn reuses.
+    pub(crate) output: quorate_core::PeerOutput,
     pub(crate) named: NamedClients,
     pub(crate) tasks: clients::tasks::Tasks,
     ties: Rng,
@@ -249,7 +250,7 @@ impl World {
             calm: false,
             healed: (0..peers).collect(),
             gone: BTreeSet::new(),
-            effects: Vec::new(),
+            output: quorate_core::PeerOutput::default(),
             named: NamedClients::new(seed),
             tasks: clients::tasks::Tasks::default(),
             ties: Rng::new(seed, "ties", u64::MAX),

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use quorate_core::{
     Bootstrap, ClientOp, Effect, Effects, Event, GroupEvent, GroupId, GroupKey, GroupProfile,
     GroupView, Incarnation, Input, Lane, Lineage, LinkId, NetworkId, Now, OpenGroup, Peer,
-    PeerConfig, PeerId, Planted, Recovered, RequestId, Role, StateDone, Time, Versions, Wall,
+    PeerConfig, PeerId, PeerInput, PeerOutput, Planted, Recovered, RequestId, Role, StateDone,
+    Time, Versions, Wall,
 };
 use quorate_state::{Collections, Machine as _, Replica};
 
@@ -166,12 +167,12 @@ impl Node {
 
 /// Has a peer take a batch of inputs.
 pub(crate) fn step(peer: &mut Peer, now: Now, inputs: Vec<Input>) -> Effects {
-    let mut effects = Effects::new();
+    let mut output = PeerOutput::default();
     for input in inputs {
-        peer.step(now, input, &mut effects);
+        peer.handle(now, input, &mut output);
     }
-    peer.settle(now, &mut effects);
-    effects
+    peer.handle(now, PeerInput::Settle, &mut output);
+    output.effects
 }
 
 impl Cluster {

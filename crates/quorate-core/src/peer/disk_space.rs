@@ -19,6 +19,17 @@ use crate::{
 };
 
 impl Peer {
+    /// Handles [`crate::PeerInput::FreeSpace`].
+    pub(super) fn on_free_space(&mut self, now: Now, bytes: u64, effects: &mut Effects) {
+        self.free_space = Some(bytes);
+        for id in self.groups.keys().copied().collect::<Vec<_>>() {
+            self.with_group(now, id, effects, |group, out| {
+                group.free_space = Some(bytes);
+                group.compact_log(out);
+            });
+        }
+    }
+
     pub(super) fn copy_forward(&mut self, now: Now, id: GroupId, effects: &mut Effects) {
         // A copy that does not fit would block every later record, so it may take only a part of
         // the free space. The store asks for several copies at once, which share that space.
@@ -65,24 +76,4 @@ fn copy(closed: &RecoveredGroup, out: &mut Outbox) {
     };
     out.mark("disk.closed_log_copied");
     out.copy_forward(base, closed.entries.clone().into());
-}
-
-impl Peer {
-    /// Reports how many bytes are free on the volume that holds the log and the checkpoints.
-    ///
-    /// A driver calls this like [`Peer::step`], before it opens groups and whenever the value has
-    /// changed noticeably. A peer that is never told assumes unlimited space and follows its
-    /// checkpoint policy alone. Cost: O(groups).
-    pub fn set_free_space(&mut self, now: Now, bytes: u64, effects: &mut Effects) {
-        if self.boots.ended {
-            return;
-        }
-        self.free_space = Some(bytes);
-        for id in self.groups.keys().copied().collect::<Vec<_>>() {
-            self.with_group(now, id, effects, |group, out| {
-                group.free_space = Some(bytes);
-                group.compact_log(out);
-            });
-        }
-    }
 }

@@ -1,14 +1,11 @@
-//! The driver's entry points for member profiles and operator membership requests.
-//!
-//! Each entry point is called like [`Peer::step`], before a [`Peer::settle`]. Every request gets
-//! exactly one reply from [`Peer::take_member_replies`].
+//! Membership requests: the request type, and their routing to a group.
 
 use super::Peer;
 use crate::{
     client::RequestId,
     effect::Effects,
     id::{GroupId, PeerId},
-    membership::{MemberChange, MemberError, MemberProfile},
+    membership::{MemberChange, MemberError},
     time::{Now, Time},
 };
 
@@ -36,52 +33,8 @@ impl ChangeRequest {
 }
 
 impl Peer {
-    /// Sets this peer's name and leader priority in an open group, and announces them.
-    pub fn set_member_profile(
-        &mut self,
-        now: Now,
-        group: GroupId,
-        profile: MemberProfile,
-        effects: &mut Effects,
-    ) {
-        if !self.boots.ended {
-            self.with_group(now, group, effects, |group, out| {
-                group.set_member_profile(profile, out);
-            });
-        }
-    }
-
-    /// Asks the leader to remove, promote or demote a member. The reply is `Ok` once the change is
-    /// committed.
-    pub fn change_member(
-        &mut self,
-        now: Now,
-        group: GroupId,
-        request: RequestId,
-        change: ChangeRequest,
-        effects: &mut Effects,
-    ) {
-        self.request_member(now, group, request, Some(change), effects);
-    }
-
-    /// Asks the leader for the progress of all members. The reply comes within an election timeout,
-    /// and [`super::GroupView::membership`] then has the result.
-    pub fn query_members(
-        &mut self,
-        now: Now,
-        group: GroupId,
-        request: RequestId,
-        effects: &mut Effects,
-    ) {
-        self.request_member(now, group, request, None, effects);
-    }
-
-    /// Returns the replies to membership requests since the last call.
-    pub fn take_member_replies(&mut self) -> Vec<(RequestId, Result<(), MemberError>)> {
-        std::mem::take(&mut self.out.member_replies)
-    }
-
-    fn request_member(
+    /// Passes a membership change to its group, or a query if `change` is `None`.
+    pub(super) fn request_member(
         &mut self,
         now: Now,
         group: GroupId,

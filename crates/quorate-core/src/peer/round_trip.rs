@@ -59,20 +59,15 @@ impl RoundTrip {
 }
 
 impl Peer {
-    /// Reports the transport's estimate of a link's round-trip time.
-    ///
-    /// A driver calls this for every link about ten times a second, like [`Peer::step`] before a
-    /// [`Peer::settle`]. Groups lengthen their election timeouts to fit. Without these reports a
-    /// group still backs off after failed elections, but needs several terms to do so.
-    pub fn report_round_trip(
+    /// Handles [`crate::PeerInput::RoundTrip`].
+    pub(super) fn on_round_trip_sample(
         &mut self,
         now: Now,
         link: LinkId,
         sample: Duration,
         effects: &mut Effects,
     ) {
-        let state = self.links.authenticated_mut(link);
-        let Some(state) = state.filter(|_| !self.boots.ended) else {
+        let Some(state) = self.links.authenticated_mut(link) else {
             return;
         };
         let estimate = &mut state.round_trip;
@@ -87,13 +82,15 @@ impl Peer {
         }
     }
 
-    /// Reports that bulk data was arriving on a link at `at`.
-    ///
-    /// A follower of the peer at the other end postpones its election, for a limited time, because
-    /// the leader's heartbeats may be queued behind that data.
-    pub fn report_bulk_traffic(&mut self, now: Now, link: LinkId, at: Time, effects: &mut Effects) {
-        let state = self.links.authenticated_mut(link);
-        let Some(state) = state.filter(|_| !self.boots.ended) else {
+    /// Handles [`crate::PeerInput::BulkTraffic`].
+    pub(super) fn on_bulk_traffic(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        at: Time,
+        effects: &mut Effects,
+    ) {
+        let Some(state) = self.links.authenticated_mut(link) else {
             return;
         };
         let peer = state.peer;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Body, Boot, Bootstrap, Configuration, Cursor, Effect, Effects, Entry, GenesisId, GroupId,
-    GroupKey, HardState, Input, RecoveredGroup, Term, limits,
+    Body, Boot, Bootstrap, Configuration, Cursor, Effect, Entry, GenesisId, GroupId, GroupKey,
+    HardState, Input, RecoveredGroup, Term, limits,
 };
 
 use crate::common::{Wire, member};
@@ -49,9 +49,7 @@ fn a_log_too_long_to_be_written_once_more_waits_until_its_group_is_opened() {
             recovered.groups.push(log(other(), &[0], bytes));
         });
         wire.quiet();
-        let mut effects = Effects::new();
-        let cold = Input::Cold(other());
-        wire.nodes[0].peer.step(wire.now, cold, &mut effects);
+        let effects = wire.nodes[0].handle(wire.now, Input::Cold(other()));
         let writes = effects.iter().filter(|one| matches!(one, Effect::Disk(_)));
         assert_eq!(writes.count(), copies, "{bytes} bytes");
     }

@@ -16,9 +16,9 @@ use quorate_core::wire::{
 use quorate_core::{
     Applied, Body, Bootstrap, ClientOp, ClientSequence, Command, Cursor, DiskError, DiskWrite,
     Effect, Entry, Event, GroupId, GroupKey, GroupProfile, HistoryStatus, Incarnation, Index,
-    Input, Lane, Lineage, LinkId, Member, NetworkId, Now, OpenGroup, Peer, PeerConfig, PeerId,
-    Planted, Recovered, Remembered, Reply, RequestId, Role, StateDone, StateOp, Time, Versions,
-    Wall, limits,
+    Input, Lane, Lineage, LinkId, Member, MemberError, NetworkId, Now, OpenGroup, Peer, PeerConfig,
+    PeerId, PeerInput, PeerOutput, Planted, Recovered, Remembered, Reply, RequestId, Role,
+    StateDone, StateOp, Time, Versions, Wall, limits,
 };
 
 /// One peer and its state.
@@ -26,6 +26,7 @@ pub struct Node {
     pub peer: Peer,
     pub inbox: VecDeque<Input>,
     pub replies: BTreeMap<RequestId, Reply>,
+    pub member_replies: Vec<Result<(), MemberError>>,
     pub applied: u64,
     pub up: bool,
     /// What took effect, in order.
@@ -40,6 +41,15 @@ pub struct Node {
 }
 
 impl Node {
+    /// Gives the peer one input, and returns its effects without executing them.
+    pub fn handle(&mut self, now: Now, input: impl Into<PeerInput>) -> Vec<Effect> {
+        let mut output = PeerOutput::default();
+        self.peer.handle(now, input, &mut output);
+        let replies = output.member_replies.iter().map(|(_, outcome)| *outcome);
+        self.member_replies.extend(replies);
+        output.effects
+    }
+
     fn apply(&mut self, first: Cursor, entries: &[Entry]) -> StateDone {
         assert_eq!(first.index.0, self.applied + 1, "applied in order");
         let mut outcomes = Vec::new();
@@ -226,6 +236,7 @@ impl Wire {
             peer,
             inbox,
             replies: BTreeMap::new(),
+            member_replies: Vec::new(),
             applied: 0,
             up: true,
             effects: Vec::new(),
@@ -319,12 +330,12 @@ impl Wire {
                     continue;
                 }
                 worked = true;
-                let mut effects = Vec::new();
-                let node = &mut self.nodes[number];
-                for input in inbox {
-                    node.peer.step(self.now, input, &mut effects);
-                }
-                node.peer.settle(self.now, &mut effects);
+                let (node, now) = (&mut self.nodes[number], self.now);
+                let inputs = inbox
+                    .into_iter()
+                    .map(PeerInput::Io)
+                    .chain([PeerInput::Settle]);
+                let effects: Vec<Effect> = inputs.flat_map(|it| node.handle(now, it)).collect();
                 for effect in effects {
                     self.execute(number, effect);
                 }

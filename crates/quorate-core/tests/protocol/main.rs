@@ -7,6 +7,7 @@ mod common;
 mod clients;
 mod closed_groups;
 mod elections;
+mod entry_points;
 mod leading;
 mod log_fetch;
 mod long_ways;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Bootstrap, ChangeRequest, Effects, Incarnation, Input, LearnerReason, Member, MemberChange,
-    MemberError, MemberProfile, Membership, Now, Peer, RequestId, wire::Message,
+    Bootstrap, ChangeRequest, Incarnation, Input, LearnerReason, Member, MemberChange, MemberError,
+    MemberProfile, Membership, PeerInput, RequestId, wire::Message,
 };
 
 use crate::common::{Wire, member};
@@ -25,34 +25,32 @@ fn group(prepare: impl FnOnce(&mut Wire)) -> Wire {
     wire
 }
 
-fn call(wire: &mut Wire, at: usize, call: impl FnOnce(&mut Peer, Now, &mut Effects)) {
-    let mut effects = Effects::new();
-    call(&mut wire.nodes[at].peer, wire.now, &mut effects);
-    assert!(effects.is_empty());
+fn call(wire: &mut Wire, at: usize, input: PeerInput) {
+    assert!(wire.nodes[at].handle(wire.now, input).is_empty());
     wire.nodes[at].inbox.push_back(Input::Wake);
     wire.quiet();
 }
 
 fn reply(wire: &mut Wire, at: usize) -> Result<(), MemberError> {
-    let answered = |wire: &Wire| !wire.nodes[at].peer.clone().take_member_replies().is_empty();
+    let answered = |wire: &Wire| !wire.nodes[at].member_replies.is_empty();
     assert!(wire.run(LONG * 2, answered));
-    wire.nodes[at].peer.take_member_replies()[0].1
+    wire.nodes[at].member_replies.remove(0)
 }
 
 fn ask(wire: &mut Wire, at: usize, change: MemberChange, of: usize) -> Result<(), MemberError> {
     let (group, peer) = (wire.group, member(of as u8).peer);
-    call(wire, at, |core, now, effects| {
-        let request = ChangeRequest::new(change, peer, now.time.after(LONG));
-        core.change_member(now, group, RequestId(1), request, effects);
-    });
+    let input = PeerInput::ChangeMember {
+        group,
+        request: RequestId(1),
+        change: ChangeRequest::new(change, peer, wire.now.time.after(LONG)),
+    };
+    call(wire, at, input);
     reply(wire, at)
 }
 
 fn list(wire: &mut Wire, at: usize) -> Membership {
-    let group = wire.group;
-    call(wire, at, |core, now, effects| {
-        core.query_members(now, group, RequestId(1), effects);
-    });
+    let (group, request) = (wire.group, RequestId(1));
+    call(wire, at, PeerInput::QueryMembers { group, request });
     let answered = reply(wire, at).is_ok();
     let view = wire.nodes[at].peer.view(group).expect("the group is open");
     let membership = view.membership();
@@ -111,9 +109,8 @@ fn a_learner_lists_the_name_and_lag_of_a_dead_voter_and_awaits_its_place() {
     let dead = (leader + 1) % 3;
     let mut profile = MemberProfile::default();
     profile.name = "db".parse().ok();
-    call(&mut wire, dead, |core, now, effects| {
-        core.set_member_profile(now, group, profile, effects);
-    });
+    let input = PeerInput::SetMemberProfile { group, profile };
+    call(&mut wire, dead, input);
     let before = list(&mut wire, 3);
     assert_eq!((before.target_voters, before.awaits_promotion), (3, false));
     assert_eq!(before.members[3].learner, Some(LearnerReason::Enough));

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Bootstrap, ClientOp, CloseCode, Cursor, Effects, Freshness, GroupId, GroupView, Input,
-    MemberProfile, Reply, Role, Time, wire::Message,
+    Bootstrap, ClientOp, CloseCode, Cursor, Freshness, GroupId, GroupView, Input, MemberProfile,
+    PeerInput, Reply, Role, Time, wire::Message,
 };
 
 use crate::common::{Wire, assert_committed};
@@ -323,9 +323,8 @@ fn a_new_priority_moves_the_leader_of_a_quiescent_group() {
     } = idle(|_| {});
     let mut profile = MemberProfile::default();
     profile.leader_priority = 1;
-    let node = &mut wire.nodes[followers[0]];
-    node.peer
-        .set_member_profile(wire.now, wire.group, profile, &mut Effects::new());
+    let (node, group) = (&mut wire.nodes[followers[0]], wire.group);
+    node.handle(wire.now, PeerInput::SetMemberProfile { group, profile });
     node.inbox.push_back(Input::Wake);
     assert!(wire.run(5 * SECOND, |wire| wire.leader() == Some(followers[0])));
     assert_quiesces(&mut wire);
@@ -340,8 +339,7 @@ fn bulk_traffic_postpones_the_election_of_a_quiescent_follower_too() {
         for (link, (a, b)) in it.wire.links.clone() {
             for end in [a, b] {
                 let node = &mut it.wire.nodes[end];
-                node.peer
-                    .report_bulk_traffic(now, link, now.time, &mut Effects::new());
+                node.handle(now, PeerInput::BulkTraffic { link, at: now.time });
                 node.inbox.push_back(Input::Wake);
             }
         }
@@ -355,10 +353,9 @@ fn only_a_round_trip_that_changes_the_timeouts_wakes_a_group() {
         let Idle {
             mut wire, leader, ..
         } = idle(|_| {});
-        let (now, time) = (wire.now, Duration::from_millis(millis));
-        for link in wire.links.keys() {
-            let peer = &mut wire.nodes[leader].peer;
-            peer.report_round_trip(now, *link, time, &mut Effects::new());
+        let (now, sample) = (wire.now, Duration::from_millis(millis));
+        for &link in wire.links.keys() {
+            wire.nodes[leader].handle(now, PeerInput::RoundTrip { link, sample });
         }
         assert_eq!(quiescent(&wire, wire.group), expected);
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{
-    Bootstrap, Effect, Input, Lane, LinkId,
+    Bootstrap, Effect, Input, Lane, LinkId, PeerInput,
     wire::{Capabilities, Control, Message, decode_control, encode_control},
 };
 
@@ -53,10 +53,8 @@ fn failed_elections_back_off_until_a_term_commits() {
 }
 
 /// Gives a peer one input; returns the frames that it sends.
-fn step(wire: &mut Wire, number: usize, input: Input) -> Vec<Bytes> {
-    let mut effects = Vec::new();
-    wire.nodes[number].peer.step(wire.now, input, &mut effects);
-    frames(effects)
+fn step(wire: &mut Wire, number: usize, input: impl Into<PeerInput>) -> Vec<Bytes> {
+    frames(wire.nodes[number].handle(wire.now, input))
 }
 
 fn frames(effects: Vec<Effect>) -> Vec<Bytes> {
@@ -105,12 +103,10 @@ fn an_extension_is_sent_only_to_a_peer_that_announced_it() {
     ] {
         let mut wire = linked(released);
         let other = wire.nodes[1].peer.me().peer;
-        let (peer, mut effects) = (&mut wire.nodes[0].peer, Vec::new());
-        assert_eq!(peer.capabilities(other), Some(shared));
-        for _ in 0..3 {
-            peer.report_round_trip(wire.now, LINK, Duration::from_millis(600), &mut effects);
-        }
-        assert_eq!(frames(effects).len(), sent);
+        assert_eq!(wire.nodes[0].peer.capabilities(other), Some(shared));
+        let (link, sample) = (LINK, Duration::from_millis(600));
+        let report = |_| step(&mut wire, 0, PeerInput::RoundTrip { link, sample });
+        assert_eq!((0..3).flat_map(report).count(), sent);
     }
 }
 
@@ -137,8 +133,8 @@ fn bulk_data_from_the_leader_postpones_an_election_for_a_limited_time() {
         assert!(wire.now.time.since(began) < max * 6, "no election");
         for (link, (a, b)) in wire.links.clone() {
             for end in [a, b] {
-                let (peer, now) = (&mut wire.nodes[end].peer, wire.now);
-                peer.report_bulk_traffic(now, link, now.time, &mut Vec::new());
+                let at = wire.now.time;
+                wire.nodes[end].handle(wire.now, PeerInput::BulkTraffic { link, at });
             }
         }
         wire.now.time = wire.now.time.after(step);

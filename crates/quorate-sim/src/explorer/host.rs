@@ -13,10 +13,10 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::{
-    Bootstrap, ClientOp, Command, Cursor, Effect, Effects, GenesisId, GroupEvent, GroupId,
-    GroupKey, GroupProfile, GroupView, Incarnation, Input, Lane, Lineage, LinkId, Member,
-    NetworkId, Now, OpenGroup, Peer, PeerConfig, PeerId, Recovered, Reply, RequestId, StateOp,
-    Time, Versions, Wall, canary::Planted, wire,
+    Bootstrap, ClientOp, Command, Cursor, Effect, GenesisId, GroupEvent, GroupId, GroupKey,
+    GroupProfile, GroupView, Incarnation, Input, Lane, Lineage, LinkId, Member, NetworkId, Now,
+    OpenGroup, Peer, PeerConfig, PeerId, PeerInput, PeerOutput, Recovered, Reply, RequestId,
+    StateOp, Time, Versions, Wall, canary::Planted, wire,
 };
 use quorate_state::{ClientLimits, Replica};
 
@@ -447,18 +447,18 @@ impl Turn<'_> {
 
     /// Gives the peer an input, lets it settle, and does what it wants.
     fn give(&mut self, input: Input) {
-        let mut effects = Effects::new();
+        let mut output = PeerOutput::default();
         let host = &mut self.outcome.host;
         let now = Now {
             time: host.now,
             wall: Wall(host.now.0 / 1_000_000),
         };
         if let Some(peer) = &mut host.peer {
-            peer.step(now, input, &mut effects);
-            peer.settle(now, &mut effects);
+            peer.handle(now, input, &mut output);
+            peer.handle(now, PeerInput::Settle, &mut output);
         }
         let durable = DurableLog::of(self.outcome.host.model_disk.kept());
-        for effect in effects {
+        for effect in output.effects {
             self.carry_out(effect, &durable);
         }
         let looked = self.look();

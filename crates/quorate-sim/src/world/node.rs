@@ -6,7 +6,8 @@ use std::{
 };
 
 use quorate_core::{
-    Bootstrap, Cursor, GenesisId, Input, LinkId, Member, Peer, PeerId, Reply, Versions,
+    Bootstrap, Cursor, GenesisId, Input, LinkId, Member, MemberError, Peer, PeerId, Reply,
+    RequestId, Versions,
 };
 use quorate_state::{Replica, StateHost};
 
@@ -89,6 +90,8 @@ pub(crate) struct Life {
     pub(crate) peer: Peer,
     pub(crate) clock: Clock,
     pub(crate) inbox: VecDeque<Input>,
+    /// Replies to membership requests, which are delivered at the end of a turn.
+    pub(crate) member_replies: Vec<(RequestId, Result<(), MemberError>)>,
     /// Whether a turn is scheduled.
     pub(crate) awake: bool,
     /// When it will be woken, at the latest; never if `u64::MAX`.

@@ -82,6 +82,7 @@ impl World {
             peer: Peer::new(config, recovered),
             clock,
             inbox: VecDeque::new(),
+            member_replies: Vec::new(),
             awake: false,
             wake: u64::MAX,
             idle_turns: 0,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Effect, Effects, Input, Lane, LinkId, Reply, RequestId};
+use quorate_core::{Effect, Effects, Input, Lane, LinkId, PeerInput, PeerOutput, Reply, RequestId};
 use quorate_store::DiskCompletion;
 
 use super::{
@@ -49,9 +49,9 @@ impl World {
             return;
         }
         let mut idle = true;
-        let mut effects = std::mem::take(&mut self.effects);
-        self.report_links(number, life, &mut effects);
-        self.tell_free_space(number, life, &mut effects);
+        let mut output = std::mem::take(&mut self.output);
+        self.report_links(number, life, &mut output);
+        self.tell_free_space(number, life, &mut output);
         for _ in 0..most {
             let Some(input) = self.nodes[number]
                 .living(life)
@@ -60,10 +60,10 @@ impl World {
                 break;
             };
             idle &= matches!(input, Input::Wake);
-            idle &= self.step(number, life, input, &mut effects) == 0;
+            idle &= self.step(number, life, input, &mut output) == 0;
         }
-        idle &= self.let_settle(number, life, &mut effects) == 0;
-        self.effects = effects;
+        idle &= self.let_settle(number, life, &mut output) == 0;
+        self.output = output;
         self.take_member_replies(number);
         self.end_host_turns(number, life);
         self.poll_expiry(number, life);
@@ -114,14 +114,10 @@ impl World {
     }
 
     /// Tells a peer the free space of its volume, if that has changed.
-    fn tell_free_space(&mut self, number: usize, life: u64, effects: &mut Effects) {
+    fn tell_free_space(&mut self, number: usize, life: u64, output: &mut PeerOutput) {
         let node = &mut self.nodes[number];
-        if let Some(free) = node.disk.take_free_space()
-            && let Some(living) = node.living(life)
-        {
-            let now = living.clock.now(self.at);
-            living.peer.set_free_space(now, free, effects);
-            self.stepped(number, life, effects);
+        if let Some(bytes) = node.disk.take_free_space() {
+            self.handle(number, life, PeerInput::FreeSpace { bytes }, output);
         }
     }
 
@@ -182,28 +178,19 @@ impl World {
         }
     }
 
-    /// Gives a peer one input; carries out what it wants, and says how much that was.
-    ///
-    /// `effects` is room for them: empty before and after.
-    fn step(&mut self, number: usize, life: u64, input: Input, effects: &mut Effects) -> usize {
+    /// Gives a peer one input from its inbox. Returns the number of effects.
+    fn step(&mut self, number: usize, life: u64, input: Input, output: &mut PeerOutput) -> usize {
         if self.violation().is_some() {
             return 0;
         }
         if self.is_for_another_history(number, &input) {
             return 1;
         }
-        let at = self.at;
-        let Some(living) = self.nodes[number].living(life) else {
-            return 0;
-        };
-        let now = living.clock.now(at);
-        self.trace.input(at, number, &input);
-        living.peer.step(now, input, effects);
-        self.stepped(number, life, effects)
+        self.handle(number, life, PeerInput::Io(input), output)
     }
 
     /// Tells a peer the round-trip times and bulk traffic of its links, as the driver does.
-    fn report_links(&mut self, number: usize, life: u64, effects: &mut Effects) {
+    fn report_links(&mut self, number: usize, life: u64, output: &mut PeerOutput) {
         if self.violation().is_some() || !self.network.take_report_due(self.at, number) {
             return;
         }
@@ -211,33 +198,54 @@ impl World {
             return;
         };
         let now = living.clock.now(self.at);
-        for (id, (link, side)) in &living.links {
-            if let Some(time) = self.network.round_trip(self.at, *link, *side) {
-                living.peer.report_round_trip(now, *id, time, effects);
-            }
-            if self.network.is_receiving_bulk(self.at, *link, *side) {
-                living.peer.report_bulk_traffic(now, *id, now.time, effects);
+        for (&link, &(wire, side)) in &living.links {
+            let sample = self.network.round_trip(self.at, wire, side);
+            let round_trip = sample.map(|sample| PeerInput::RoundTrip { link, sample });
+            let is_busy = self.network.is_receiving_bulk(self.at, wire, side);
+            let traffic = is_busy.then_some(PeerInput::BulkTraffic { link, at: now.time });
+            for input in round_trip.into_iter().chain(traffic) {
+                living.peer.handle(now, input, output);
             }
         }
-        self.stepped(number, life, effects);
+        self.stepped(number, life, output);
     }
 
-    /// Lets a peer settle, as [`World::step`] gives it an input.
-    fn let_settle(&mut self, number: usize, life: u64, effects: &mut Effects) -> usize {
+    /// Ends a peer's batch of inputs. Returns the number of effects.
+    fn let_settle(&mut self, number: usize, life: u64, output: &mut PeerOutput) -> usize {
         if self.violation().is_some() {
             return 0;
         }
-        let at = self.at;
+        self.handle(number, life, PeerInput::Settle, output)
+    }
+
+    /// Records an input, gives it to a running peer and executes the effects. Returns their number.
+    ///
+    /// `output` is a buffer, which is empty before and after the call.
+    #[inline]
+    pub(crate) fn handle(
+        &mut self,
+        number: usize,
+        life: u64,
+        input: PeerInput,
+        output: &mut PeerOutput,
+    ) -> usize {
         let Some(living) = self.nodes[number].living(life) else {
             return 0;
         };
-        let now = living.clock.now(at);
-        living.peer.settle(now, effects);
-        self.stepped(number, life, effects)
+        if let PeerInput::Io(input) = &input {
+            self.trace.input(self.at, number, input);
+        }
+        living.peer.handle(living.clock.now(self.at), input, output);
+        self.stepped(number, life, output)
     }
 
-    /// Looks at a peer after a step, and carries out what it wants.
-    pub(crate) fn stepped(&mut self, number: usize, life: u64, effects: &mut Effects) -> usize {
+    /// Checks a peer after an input, and executes the effects. Returns their number.
+    fn stepped(&mut self, number: usize, life: u64, output: &mut PeerOutput) -> usize {
+        if !output.member_replies.is_empty()
+            && let Some(living) = self.nodes[number].living(life)
+        {
+            living.member_replies.append(&mut output.member_replies);
+        }
         let spot = self.spot(number);
         if let Some(living) = self.nodes[number].life.as_ref()
             && let Some(view) = living.peer.view(self.group)
@@ -251,9 +259,9 @@ impl World {
         if !self.beside.is_empty() {
             self.observe_extra_groups(spot);
         }
-        let wanted = effects.len();
+        let wanted = output.effects.len();
         if wanted > 0 {
-            self.carry_out_all(number, life, effects);
+            self.carry_out_all(number, life, &mut output.effects);
         }
         wanted
     }

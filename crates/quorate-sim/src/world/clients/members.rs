@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_core::{
-    ChangeRequest, Effects, Input, MemberChange, MemberError, MemberProfile, Now, Peer, RequestId,
+    ChangeRequest, Input, MemberChange, MemberError, MemberProfile, PeerInput, PeerOutput,
+    RequestId, Time,
 };
 
 use super::operator::LAPSE;
@@ -44,9 +45,10 @@ impl World {
         let ops = &self.member_ops;
         let number = (ops.waiting.len() + ops.replies.len()) as u64;
         let since = self.configurations().len();
-        self.call_peer(peer, |core, now, effects| {
-            let request = ChangeRequest::new(change, id, now.time.after(patience));
-            core.change_member(now, group, RequestId(number), request, effects);
+        self.call_peer(peer, |now| PeerInput::ChangeMember {
+            group,
+            request: RequestId(number),
+            change: ChangeRequest::new(change, id, now.after(patience)),
         })?;
         let what = || format!("p{peer} is asked to {} p{target}", verb(change));
         self.trace.fault(self.at, what);
@@ -67,23 +69,17 @@ impl World {
     pub fn set_leader_priority(&mut self, peer: usize, priority: u32) -> bool {
         let (group, mut profile) = (self.group, MemberProfile::default());
         profile.leader_priority = priority;
-        let set = |core: &mut Peer, now, effects: &mut Effects| {
-            core.set_member_profile(now, group, profile, effects);
-        };
-        self.call_peer(peer, set).is_some()
+        let input = PeerInput::SetMemberProfile { group, profile };
+        self.call_peer(peer, |_| input).is_some()
     }
 
-    /// Calls into a running peer, and schedules the turn in which it settles.
-    fn call_peer(
-        &mut self,
-        number: usize,
-        call: impl FnOnce(&mut Peer, Now, &mut Effects),
-    ) -> Option<()> {
-        let node = self.nodes.get_mut(number).filter(|node| node.paused == 0)?;
-        let living = node.life.as_mut()?;
-        let (life, mut effects) = (living.number, Effects::new());
-        call(&mut living.peer, living.clock.now(self.at), &mut effects);
-        self.stepped(number, life, &mut effects);
+    /// Gives a running peer an input at once, and schedules the turn in which it settles. `input`
+    /// gets the time on the peer's clock.
+    fn call_peer(&mut self, number: usize, input: impl FnOnce(Time) -> PeerInput) -> Option<()> {
+        let node = self.nodes.get(number).filter(|node| node.paused == 0)?;
+        let living = node.life.as_ref()?;
+        let (life, input) = (living.number, input(living.clock.now(self.at).time));
+        self.handle(number, life, input, &mut PeerOutput::default());
         self.give(number, life, Input::Wake);
         Some(())
     }
@@ -91,7 +87,7 @@ impl World {
     /// Takes a peer's replies after its turn, and checks the committed configuration.
     pub(crate) fn take_member_replies(&mut self, number: usize) {
         let living = self.nodes[number].life.as_mut();
-        let replies = living.map(|it| it.peer.take_member_replies());
+        let replies = living.map(|it| std::mem::take(&mut it.member_replies));
         for (request, outcome) in replies.unwrap_or_default() {
             self.finish_member_op(number, request.0, outcome);
         }

@@ -14,7 +14,8 @@
 
 use bytes::Bytes;
 use quorate_core::{
-    Body, CloseCode, Effect, Effects, Event, GroupEvent, Input, Lane, LinkId, Now, Peer, Refusal,
+    Body, CloseCode, Effect, Event, GroupEvent, Input, Lane, LinkId, Now, Peer, PeerInput,
+    PeerOutput, Refusal,
     wire::{
         BulkChunk, Replication, decode_bulk, decode_control, decode_replication, encode_bulk,
         encode_replication,
@@ -210,10 +211,10 @@ fn harm(
     // It goes on, and has not been given something that it is to do for ever.
     for _ in 0..=IDLE_TURNS {
         after.deadline().filter(|due| *due <= now.time)?;
-        let mut done = Effects::new();
-        after.step(now, Input::Wake, &mut done);
-        after.settle(now, &mut done);
-        if !done.is_empty() {
+        let mut done = PeerOutput::default();
+        after.handle(now, Input::Wake, &mut done);
+        after.handle(now, PeerInput::Settle, &mut done);
+        if !done.effects.is_empty() {
             return None;
         }
     }
@@ -273,16 +274,16 @@ impl World {
         };
         let now = living.clock.now(at);
         let mut peer = living.peer.clone();
-        let mut effects = Effects::new();
-        peer.step(now, Input::Frame { link, lane, bytes }, &mut effects);
-        peer.settle(now, &mut effects);
+        let mut output = PeerOutput::default();
+        peer.handle(now, Input::Frame { link, lane, bytes }, &mut output);
+        peer.handle(now, PeerInput::Settle, &mut output);
         // Two peers may have two links: who sends such a frame may lose both.
         let (links, network) = (&living.links, &self.network);
         let is_anothers = |other: LinkId| {
             let end = links.get(&other).copied();
             end.and_then(|(link, side)| network.far_end(link, side)) != from
         };
-        let harm = harm(&living.peer, link, now, peer, &effects, is_anothers);
+        let harm = harm(&living.peer, link, now, peer, &output.effects, is_anothers);
         self.mark("hostile: another message is survived");
         if let Some((invariant, detail)) = harm {
             self.found_at(end.node, invariant, detail);

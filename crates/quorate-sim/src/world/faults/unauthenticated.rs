@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Effect, Effects, Input, Lane, LinkId, Now, Peer, PeerId,
+    Effect, Input, Lane, LinkId, Now, Peer, PeerId, PeerInput, PeerOutput,
     wire::{Control, decode_control},
 };
 
@@ -53,7 +53,7 @@ impl World {
 
 /// Returns what a peer does for a stranger that it must not do.
 fn trust(mut peer: Peer, now: Now, greeting: &[u8]) -> Option<String> {
-    let mut effects = Effects::new();
+    let mut output = PeerOutput::default();
     let up = Input::LinkUp {
         link: LINK,
         peer: PeerId([0xee; 32]),
@@ -61,22 +61,22 @@ fn trust(mut peer: Peer, now: Now, greeting: &[u8]) -> Option<String> {
         invited: false,
         exporter: [0xee; 32],
     };
-    peer.step(now, up, &mut effects);
+    peer.handle(now, up, &mut output);
     let frame = Input::Frame {
         link: LINK,
         lane: Lane::Control,
         bytes: greeting.to_vec().into(),
     };
-    peer.step(now, frame, &mut effects);
-    peer.settle(now, &mut effects);
+    peer.handle(now, frame, &mut output);
+    peer.handle(now, PeerInput::Settle, &mut output);
     let later = Now {
         time: now.time.after(PATIENCE),
         ..now
     };
-    peer.step(later, Input::Wake, &mut effects);
-    peer.settle(later, &mut effects);
+    peer.handle(later, Input::Wake, &mut output);
+    peer.handle(later, PeerInput::Settle, &mut output);
     let mut closed = false;
-    for effect in &effects {
+    for effect in &output.effects {
         match effect {
             Effect::Authenticated(LINK) => {
                 return Some("a replayed key proof is accepted".to_owned());
