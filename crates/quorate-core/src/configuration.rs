@@ -9,6 +9,7 @@ pub(crate) mod holds;
 
 use serde::{Deserialize, Serialize};
 
+use self::holds::Decoded;
 use crate::{
     id::{Member, PeerId},
     limits,
@@ -44,12 +45,12 @@ impl Configuration {
     /// A stored configuration records each [`Hold`] as a pseudo-learner. The configurations in
     /// views and events never contain one.
     pub fn without_holds(&self) -> Self {
-        holds::Holds::split(self.clone()).0
+        Decoded::from_stored(self.clone()).members
     }
 
     /// Returns the hold on `peer` in a stored configuration; see [`Self::without_holds`].
     pub fn stored_hold(&self, peer: PeerId) -> Option<Hold> {
-        holds::Holds::split(self.clone()).1.get(peer)
+        Decoded::from_stored(self.clone()).holds.get(peer)
     }
 
     /// Returns true during a joint change, when a quorum needs a majority of both halves.

@@ -9,8 +9,9 @@
 //! ```
 //!
 //! A hold therefore commits, rolls back, is compacted and reaches snapshots together with its
-//! configuration, and no format changes. Raft separates the holds from the members as soon as it
-//! reads a configuration. A random incarnation is reserved with a probability of 2^-48.
+//! configuration, and no format changes. Raft turns each stored configuration into a [`Decoded`]
+//! as soon as it reads one, and no other type converts between the two forms. A random incarnation
+//! is reserved with a probability of 2^-48.
 //!
 //! Rejected alternative: a new kind of entry. Release 0.1.0 could not read such a log, and the
 //! state's digest would have to cover the new record.
@@ -32,6 +33,32 @@ const DEMOTED: u64 = RESERVED | 0x100;
 const VALUE: u64 = 0xff;
 
 const _: () = assert!(limits::HOLDS as u64 <= VALUE && limits::HOLDS < limits::LEARNERS);
+
+/// A configuration with its members and its holds separated.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Decoded {
+    /// The voters and the learners, without any pseudo-learner.
+    pub(crate) members: Configuration,
+    pub(crate) holds: Holds,
+}
+
+impl Decoded {
+    /// Decodes a configuration from a log entry, a log base or a state.
+    pub(crate) fn from_stored(mut members: Configuration) -> Self {
+        let records = members.learners.extract_if(.., |it| is_reserved(it));
+        let holds = Holds(records.collect());
+        Self { members, holds }
+    }
+
+    /// Returns the form that the log stores.
+    pub(crate) fn to_stored(&self) -> Configuration {
+        let mut stored = self.members.clone();
+        stored.learners.retain(|learner| !is_reserved(learner));
+        stored.learners.extend(&self.holds.0);
+        stored.learners.sort_unstable();
+        stored
+    }
+}
 
 /// The holds of one configuration, as their pseudo-learners.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -59,21 +86,6 @@ fn encode(peer: PeerId, kind: u64, value: usize) -> Member {
 }
 
 impl Holds {
-    /// Splits a stored configuration into its members and its holds.
-    pub(crate) fn split(mut stored: Configuration) -> (Configuration, Self) {
-        let records = stored.learners.extract_if(.., |it| is_reserved(it));
-        let holds = Self(records.collect());
-        (stored, holds)
-    }
-
-    /// Returns the stored form of `members` with these holds.
-    pub(crate) fn store_in(&self, mut members: Configuration) -> Configuration {
-        members.learners.retain(|learner| !is_reserved(learner));
-        members.learners.extend(&self.0);
-        members.learners.sort_unstable();
-        members
-    }
-
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
@@ -156,16 +168,18 @@ mod tests {
         let mut holds = Holds::default();
         holds.demote(member(2).peer, 3);
         holds.remove(member(3).peer);
-        let stored = holds.store_in(members.clone());
+        let decoded = Decoded { members, holds };
+        let stored = decoded.to_stored();
         let incarnations: Vec<u64> = stored.learners.iter().map(|it| it.incarnation.0).collect();
         assert_eq!(
             incarnations,
             [7, 0xffff_ffff_ffff_0103, 0xffff_ffff_ffff_0000]
         );
         assert!(stored.is_valid());
-        let (visible, holds) = Holds::split(stored.clone());
-        assert_eq!((&visible, holds.voter_limit(&visible)), (&members, 3));
-        assert_eq!(holds.store_in(visible), stored);
+        let again = Decoded::from_stored(stored.clone());
+        assert_eq!(again.members, decoded.members);
+        assert_eq!(again.holds.voter_limit(&again.members), 3);
+        assert_eq!(again.to_stored(), stored);
     }
 
     #[test]

@@ -30,7 +30,7 @@ use crate::{
     canary::{Bug, Canary},
     configuration::{
         Configuration,
-        holds::{Holds, is_reserved},
+        holds::{Decoded, Holds, is_reserved},
     },
     entry::{Body, Entry},
     id::{Member, PeerId},
@@ -96,9 +96,9 @@ impl Raft {
                 self.transfer_since = None;
             }
             match self.next_operator_change(now, out) {
-                Some((next, next_holds)) => {
-                    holds = next_holds;
-                    Some(next)
+                Some(next) => {
+                    holds = next.holds;
+                    Some(next.members)
                 }
                 None if self.is_transferring() => return,
                 None => self.next_change(now, out),
@@ -120,11 +120,11 @@ impl Raft {
             }
             next => next,
         };
-        if let Some(next) = next
-            && let stored = holds.store_in(next.clone())
+        if let Some(next) = next.map(|members| Decoded { members, holds })
+            && let stored = next.to_stored()
             && stored.is_valid()
         {
-            out.mark(self.kind_of_change(&next));
+            out.mark(self.kind_of_change(&next.members));
             let body = Body::Configuration(Box::new(stored));
             let term = self.hard_state.term;
             self.append_own(vec![Entry { term, body }], out);

@@ -1,10 +1,13 @@
 //! The configurations in the log (Raft, section 6; dissertation, section 4.1).
 //!
 //! A configuration takes effect when it is appended, and is rolled back when it is truncated.
-//! The holds of a stored configuration are split off here, so no other code takes one for a member.
+//! Stored configurations are decoded here, so no other code takes a hold for a member.
 
 use crate::{
-    configuration::{Configuration, holds::Holds},
+    configuration::{
+        Configuration,
+        holds::{Decoded, Holds},
+    },
     cursor::Index,
     entries::Entries,
     entry::{Body, Entry},
@@ -16,7 +19,7 @@ use crate::{
 /// Never empty; a joiner's first one has no members.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Configurations {
-    history: Vec<(Index, (Configuration, Holds))>,
+    history: Vec<(Index, Decoded)>,
     me: Member,
     /// Whether this peer is a voter of the latest one: asked for after every step.
     votes: bool,
@@ -32,7 +35,7 @@ impl Configurations {
     ) -> Self {
         let votes = at_base.is_voter(me);
         let mut configurations = Self {
-            history: vec![(base, Holds::split(at_base))],
+            history: vec![(base, Decoded::from_stored(at_base))],
             me,
             votes,
         };
@@ -42,11 +45,11 @@ impl Configurations {
 
     /// Returns the latest one and its index.
     pub(crate) fn latest(&self) -> (Index, &Configuration) {
-        let (index, (configuration, _)) = self
+        let (index, latest) = self
             .history
             .last()
             .expect("there is always the one at the base");
-        (*index, configuration)
+        (*index, &latest.members)
     }
 
     /// Tells whether this peer is a voter of the latest one.
@@ -57,26 +60,25 @@ impl Configurations {
     /// Tells whether this peer is a voter of the one before the latest, as far as that is known.
     pub(crate) fn voted(&self) -> bool {
         let before = self.history.iter().rev().nth(1);
-        before.is_some_and(|(_, (configuration, _))| configuration.is_voter(self.me))
+        before.is_some_and(|(_, before)| before.members.is_voter(self.me))
     }
 
     /// Returns the one in effect at `index`.
     pub(crate) fn at(&self, index: Index) -> &Configuration {
-        &self.split_at(index).0
+        &self.decoded_at(index).members
     }
 
     /// Returns the configuration in effect at `index` as the log stores it, with its holds.
     pub(crate) fn stored_at(&self, index: Index) -> Configuration {
-        let (members, holds) = self.split_at(index);
-        holds.store_in(members.clone())
+        self.decoded_at(index).to_stored()
     }
 
     /// Returns the holds of the latest configuration.
     pub(crate) fn holds(&self) -> &Holds {
-        &self.split_at(Index(u64::MAX)).1
+        &self.decoded_at(Index(u64::MAX)).holds
     }
 
-    fn split_at(&self, index: Index) -> &(Configuration, Holds) {
+    fn decoded_at(&self, index: Index) -> &Decoded {
         let after = self.history.partition_point(|(at, _)| *at <= index);
         &self.history[after.saturating_sub(1)].1
     }
@@ -93,7 +95,7 @@ impl Configurations {
             if let Body::Configuration(configuration) = &entry.body {
                 self.history.push((
                     Index(first.0 + offset),
-                    Holds::split((**configuration).clone()),
+                    Decoded::from_stored((**configuration).clone()),
                 ));
             }
         }
@@ -118,6 +120,6 @@ impl Configurations {
     /// Starts anew from a snapshot.
     pub(crate) fn reset(&mut self, base: Index, configuration: Configuration) {
         self.votes = configuration.is_voter(self.me);
-        self.history = vec![(base, Holds::split(configuration))];
+        self.history = vec![(base, Decoded::from_stored(configuration))];
     }
 }

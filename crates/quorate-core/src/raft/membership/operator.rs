@@ -25,7 +25,10 @@ use std::collections::VecDeque;
 
 use super::change::joint;
 use crate::{
-    configuration::{Configuration, holds::Holds},
+    configuration::{
+        Configuration,
+        holds::{Decoded, Holds},
+    },
     cursor::Index,
     id::{Member, PeerId},
     limits,
@@ -154,11 +157,7 @@ impl Raft {
 
     /// Returns the configuration for the first request that can be executed, and refuses the
     /// requests that cannot. The latest configuration is committed and not joint.
-    pub(super) fn next_operator_change(
-        &mut self,
-        now: Time,
-        out: &mut Outbox,
-    ) -> Option<(Configuration, Holds)> {
+    pub(super) fn next_operator_change(&mut self, now: Time, out: &mut Outbox) -> Option<Decoded> {
         let grace = self.profile.election_max;
         let queue = self.operator_queue()?;
         // A requester that has given up stops repeating.
@@ -168,7 +167,7 @@ impl Raft {
         let (mut removes_leader, mut undecided) = (false, false);
         for request in queue.waiting.clone() {
             match self.plan_change(now, request) {
-                Ok((next, _)) if !next.voters.contains(&self.me) => removes_leader = true,
+                Ok(next) if !next.members.voters.contains(&self.me) => removes_leader = true,
                 Ok(next) => {
                     out.mark("operator.change_proposed");
                     let queue = self.operator_queue()?;
@@ -193,11 +192,7 @@ impl Raft {
     }
 
     /// Returns the members and holds after `request`, or the reason to refuse it.
-    fn plan_change(
-        &self,
-        now: Time,
-        request: Request,
-    ) -> Result<(Configuration, Holds), MemberError> {
+    fn plan_change(&self, now: Time, request: Request) -> Result<Decoded, MemberError> {
         let Request { peer, arrived, .. } = request;
         let current = self.configurations.latest().1;
         let mut holds = self.configurations.holds().clone();
@@ -230,7 +225,10 @@ impl Raft {
         if !holds.make_room(current, next.learners.len() + demoted) {
             return Err(MemberError::TooManyLearners);
         }
-        Ok((next, holds))
+        Ok(Decoded {
+            members: next,
+            holds,
+        })
     }
 
     fn plan_removal(
