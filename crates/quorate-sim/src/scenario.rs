@@ -12,6 +12,7 @@ pub(crate) mod generate;
 pub(crate) mod member_op;
 pub(crate) mod network_plan;
 pub(crate) mod operation;
+pub(crate) mod operation_kind;
 pub(crate) mod packet_faults;
 pub(crate) mod permanent;
 pub(crate) mod survivable;

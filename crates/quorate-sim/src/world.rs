@@ -54,6 +54,7 @@ use crate::{
     scenario::{
         Scenario,
         operation::{Action, Operation},
+        operation_kind::OperationKind,
     },
     trace::{Keep, Trace},
     util::{clock::nanos, rng::Rng, violation::Violation},
@@ -70,6 +71,8 @@ pub(crate) const MACHINE: &str = "quorate-simulated";
 #[derive(Debug)]
 pub struct World {
     pub(crate) scenario: Scenario,
+    /// The decoded form of each of the scenario's operations.
+    operation_kinds: Vec<OperationKind>,
     /// The user's machine, if the peers run one.
     pub(crate) tested: Option<Tested>,
     /// The bug that each peer's core is started with.
@@ -255,6 +258,7 @@ impl World {
             tasks: clients::tasks::Tasks::default(),
             ties: Rng::new(seed, "ties", u64::MAX),
             plan_ties: Rng::new(seed, "ties of plans", 0),
+            operation_kinds: scenario.operation_kinds(),
             nodes,
             tested,
             scenario,
@@ -271,7 +275,7 @@ impl World {
         if let Some(narration) = &mut self.trace.narration {
             narration.know(&self.numbers);
         }
-        if self.scenario.has_tasks() {
+        if self.operation_kinds.iter().any(OperationKind::is_task) {
             self.checkers.built_in = BuiltIn::Collections(quorate_core::Planted::default());
             self.checkers.tasks = Some(TaskChecker::new(&self.scenario));
         }
@@ -402,20 +406,13 @@ impl World {
         Some(self.begin(peer, action, patience))
     }
 
-    /// Does an operation of the scenario.
-    fn operate(&mut self, operation: &Operation) {
-        let (peer, patience) = (operation.peer, operation.patience);
-        let action = operation.action.clone();
-        if let Some((change, machine)) = action.member_change().filter(|_| self.tested.is_none()) {
-            let runs_it = |peer: &usize| self.scenario.machine(*peer) == machine;
-            if let Some(target) = (0..self.peers()).find(runs_it) {
-                self.change_member(peer, change, target, patience);
-            }
-            return;
-        }
-        match action.task().filter(|_| self.checkers.tasks.is_some()) {
-            Some(task) => self.start_task(operation, task),
-            None => _ = self.ask_as(operation, action),
+    /// Starts the scenario's operation with this number.
+    fn operate(&mut self, number: usize) {
+        let operation = self.scenario.operations[number].clone();
+        match self.operation_kinds[number].clone() {
+            OperationKind::Client => _ = self.ask_as(&operation, operation.action.clone()),
+            OperationKind::Member(op) => self.start_member_op(&operation, op),
+            OperationKind::Task(task) => self.start_task(&operation, task),
         }
     }
 
@@ -507,8 +504,7 @@ impl World {
             SimEvent::Expiry { peer, life } => self.wake_expiry(peer, life),
             SimEvent::Operation(number) => {
                 if !self.calm {
-                    let operation = self.scenario.operations[number].clone();
-                    self.operate(&operation);
+                    self.operate(number);
                     self.schedule_operation(number + 1);
                 }
             }

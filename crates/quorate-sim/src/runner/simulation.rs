@@ -25,6 +25,7 @@ use crate::{
         generate::swarm::{GenOptions, Kinds},
         network_plan::NetworkPlan,
         operation::{Action, Operation},
+        operation_kind::OperationKind,
     },
     trace::Keep,
     util::{
@@ -213,6 +214,8 @@ impl Simulation {
 
     /// Generates the scenario of a seed, which you can edit and run with [`World::of`].
     ///
+    /// To remove, promote or demote a member, add an operation with [`Action::change_member`].
+    ///
     /// # Errors
     /// See [`SimulationError`].
     pub fn scenario(&self, seed: u64) -> Result<Scenario, SimulationError> {
@@ -322,7 +325,9 @@ impl Simulation {
             trials,
         } = shrink(drawn, violation, run, |trials| trials < self.trials);
         for operation in &mut scenario.operations {
-            if let Action::Command { hex, text } = &mut operation.action {
+            if OperationKind::of(&operation.action, true) == OperationKind::Client
+                && let Action::Command { hex, text } = &mut operation.action
+            {
                 *text = self.tested.describe(hex);
             }
         }

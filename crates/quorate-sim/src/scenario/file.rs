@@ -25,6 +25,7 @@ use super::{
     fault::{Fault, FaultKind},
     network_plan::NetworkPlan,
     operation::{Action, Operation},
+    operation_kind::OperationKind,
     packet_faults::PacketFaults,
     permanent::{self, PermanentFault},
     survivable::{self, Losses},
@@ -573,7 +574,7 @@ fn check_subject(
     subject: Option<&str>,
 ) -> Result<(), ScenarioError> {
     let what = match (&one.action, subject) {
-        (action, None) if action.member_change().is_some() || action.task().is_some() => {
+        (action, _) if OperationKind::of(action, subject.is_some()) != OperationKind::Client => {
             return Ok(());
         }
         (Action::Command { .. }, None) => {

@@ -1,12 +1,20 @@
 //! An operator's membership request as an operation of a scenario.
 //!
-//! The released [`Action`] enum is exhaustive. A scenario without a subject has no commands, so
-//! there an [`Action::Command`] with a text such as `demote 3` stands for a membership request. The
-//! number is a [`super::PeerPlan::machine`], which stays the same when a scenario is shrunk.
+//! The released [`Action`] enum is exhaustive, so an [`Action::Command`] whose bytes are a text
+//! such as `demote 3` stands for the request. The number is a [`super::PeerPlan::machine`], which
+//! stays the same when a scenario is shrunk.
+//!
+//! A user's machine may have a command with the same bytes. In a scenario with a subject, the
+//! command's `text` must therefore be `operator: demote 3`.
+
+use std::fmt;
 
 use quorate_core::MemberChange;
 
 use super::operation::Action;
+
+/// The start of the `text` of an operator's request.
+const MARK: &str = "operator: ";
 
 const VERBS: [(MemberChange, &str); 3] = [
     (MemberChange::Remove, "remove"),
@@ -20,22 +28,48 @@ pub(crate) fn verb(change: MemberChange) -> &'static str {
     found.map_or("change", |(_, verb)| verb)
 }
 
-impl Action {
-    /// Returns the action that requests `change` for the peer on `machine`, in a scenario without a
-    /// subject.
-    pub fn change_member(change: MemberChange, machine: u64) -> Self {
-        let text = format!("{} {machine}", verb(change));
-        let hex = text.clone().into();
-        Self::Command { hex, text }
-    }
+/// An operator's request at one peer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum MemberOp {
+    /// Changes the membership of the peer on this machine.
+    Change(MemberChange, u64),
+}
 
-    /// Reads an action of [`Self::change_member`].
-    pub(crate) fn member_change(&self) -> Option<(MemberChange, u64)> {
-        let Self::Command { hex, .. } = self else {
+impl MemberOp {
+    /// Reads the request in `action`, if there is one.
+    pub(crate) fn decode(action: &Action, needs_mark: bool) -> Option<Self> {
+        let Action::Command { hex, text } = action else {
             return None;
         };
-        let (verb, machine) = str::from_utf8(hex).ok()?.split_once(' ')?;
+        let request = str::from_utf8(hex).ok()?;
+        if needs_mark && text.strip_prefix(MARK) != Some(request) {
+            return None;
+        }
+        let (verb, number) = request.split_once(' ')?;
         let (change, _) = VERBS.iter().find(|(_, it)| *it == verb)?;
-        Some((*change, machine.parse().ok()?))
+        Some(Self::Change(*change, number.parse().ok()?))
+    }
+
+    pub(crate) fn encode(self) -> Action {
+        Action::Command {
+            hex: self.to_string().into(),
+            text: format!("{MARK}{self}"),
+        }
+    }
+}
+
+impl fmt::Display for MemberOp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Change(change, machine) => write!(f, "{} {machine}", verb(*change)),
+        }
+    }
+}
+
+impl Action {
+    /// Returns the action that requests `change` for the peer on `machine`. It works with any state
+    /// machine.
+    pub fn change_member(change: MemberChange, machine: u64) -> Self {
+        MemberOp::Change(change, machine).encode()
     }
 }

@@ -130,10 +130,4 @@ impl Scenario {
             _ => None,
         })
     }
-
-    /// Returns true if an operation is a [`Task`].
-    pub(crate) fn has_tasks(&self) -> bool {
-        let mut actions = self.operations.iter().map(|operation| &operation.action);
-        self.subject.is_none() && actions.any(|action| action.task().is_some())
-    }
 }

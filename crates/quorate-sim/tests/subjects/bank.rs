@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_core::Bootstrap;
+use quorate_core::{Bootstrap, MemberChange};
 use quorate_sim::{
-    Action, ClientResult, Keep, Kinds, Scenario, ScenarioFile, Simulation, Storage, Subject,
-    Transition, World,
+    Action, ClientResult, Keep, Kinds, Operation, Scenario, ScenarioFile, Simulation, Storage,
+    Subject, Transition, World,
 };
 use quorate_state::{ApplyContext, StateMachine, Table, View};
 use serde::{Deserialize, Serialize};
@@ -94,6 +94,28 @@ fn a_planted_bug_is_cut_down_to_one_command_without_faults() {
         let mended = Simulation::of(&subject(true)).replay(&file).unwrap();
         assert_eq!(mended.violations, []);
     }
+}
+
+#[test]
+fn a_scenario_with_a_subject_changes_its_members() {
+    let mut scenario = Scenario::calm(0, Storage::Disk, &[Bootstrap::Expect(3); 3]);
+    scenario.subject = Some("test.bank".to_owned());
+    scenario.safety = Duration::from_secs(10);
+    let changes = [MemberChange::Demote, MemberChange::Promote];
+    for (second, change) in [3, 6].into_iter().zip(changes) {
+        scenario.operations.push(Operation {
+            at: Duration::from_secs(second),
+            peer: 0,
+            action: Action::change_member(change, 2),
+            patience: Duration::from_secs(2),
+            client: None,
+        });
+    }
+    let story = "A voter is demoted and promoted.".to_owned();
+    let file = ScenarioFile { story, scenario }.to_json();
+    let report = Simulation::of(&subject(true)).replay(&file).unwrap();
+    assert_eq!(report.violations, []);
+    assert_eq!(report.marks.get("operator: member changed"), Some(&2));
 }
 
 /// Returns the record in the page of a run without faults.

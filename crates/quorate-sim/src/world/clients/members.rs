@@ -9,7 +9,12 @@ use quorate_core::{
 
 use super::operator::LAPSE;
 use crate::{
-    check::member_changes::MemberChanges, scenario::member_op::verb, util::clock::nanos,
+    check::member_changes::MemberChanges,
+    scenario::{
+        member_op::{MemberOp, verb},
+        operation::Operation,
+    },
+    util::clock::nanos,
     world::World,
 };
 
@@ -31,6 +36,19 @@ impl MemberOps {
 }
 
 impl World {
+    /// Starts an operator's request of the scenario.
+    pub(crate) fn start_member_op(&mut self, operation: &Operation, op: MemberOp) {
+        let (peer, patience) = (operation.peer, operation.patience);
+        match op {
+            MemberOp::Change(change, machine) => {
+                let runs_it = |peer: &usize| self.scenario.machine(*peer) == machine;
+                if let Some(target) = (0..self.peers()).find(runs_it) {
+                    self.change_member(peer, change, target, patience);
+                }
+            }
+        }
+    }
+
     /// Asks `peer` to remove, promote or demote the peer `target`. Returns the request's number, or
     /// `None` if `peer` is down or paused.
     pub fn change_member(
