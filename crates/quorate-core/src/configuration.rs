@@ -60,7 +60,7 @@ impl Configuration {
 
     /// Returns true if `member` is a voter in either half.
     pub fn is_voter(&self, member: Member) -> bool {
-        // A search by halves costs more than a look at each: they are few.
+        // There are so few voters that a linear search is faster than a binary one.
         self.voters.contains(&member) || self.outgoing.contains(&member)
     }
 
@@ -120,7 +120,7 @@ impl Configuration {
     /// (<https://github.com/databendlabs/openraft/issues/1802>).
     pub fn quorum_value<T: Ord + Copy + Default>(&self, mut value: impl FnMut(Member) -> T) -> T {
         let mut reached = |half: &[Member]| {
-            // Room for the largest half there may be: this is asked for every answer.
+            // This runs for every ack, so a valid configuration needs no allocation.
             let mut room = [T::default(); limits::VOTERS];
             let mut more = Vec::new();
             let values = if half.len() <= room.len() {

@@ -27,7 +27,7 @@ pub struct PeerOutput {
     pub member_replies: Vec<(RequestId, Result<(), MemberError>)>,
 }
 
-/// Which of a link's streams a frame travels on.
+/// The stream of a link on which a frame travels.
 ///
 /// Frames of one lane arrive in order; lanes do not wait for each other.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -41,17 +41,18 @@ pub enum Lane {
     Bulk,
 }
 
-/// One thing for the driver to do, in the order in which a step asked for it.
+/// An action for the driver to execute, in the order in which the peer emitted it.
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Effect {
-    /// Connect to a peer; ends in [`crate::Input::LinkUp`] or [`crate::Input::DialFailed`].
+    /// Connect to a peer. The driver answers with [`crate::Input::LinkUp`] or
+    /// [`crate::Input::DialFailed`].
     Dial(PeerId),
-    /// Close a link for a reason that the other side is told; ends in no input.
+    /// Close a link, and send the code to the other side. The driver sends no input for it.
     Close {
-        /// Which link.
+        /// The link.
         link: LinkId,
-        /// Why, for programs.
+        /// The reason.
         code: CloseCode,
     },
     /// The other side has proven a group's key, so the limits on unauthenticated peers are lifted.
@@ -59,44 +60,44 @@ pub enum Effect {
     /// Until then the driver delivers only the control lane and buffers the rest. Entries may
     /// overtake the handshake, and the core ignores what an unauthenticated peer sends.
     Authenticated(LinkId),
-    /// Send a frame; never blocks. A link that cannot keep up goes down.
+    /// Send a frame without blocking. The driver closes a link whose queue is full.
     Send {
-        /// Over which link.
+        /// The link.
         link: LinkId,
-        /// On which lane.
+        /// The lane.
         lane: Lane,
         /// The frame, without the transport's framing.
         frame: Bytes,
     },
     /// Write to the durable log.
     Disk(DiskOp),
-    /// Do something with a group's state.
+    /// Run an operation on a group's state.
     State {
-        /// Whose state.
+        /// The group.
         group: GroupId,
-        /// What to do.
+        /// The operation.
         op: StateOp,
     },
     /// Answer a client.
     Reply {
-        /// Which request.
+        /// The request.
         request: RequestId,
-        /// What became of it.
+        /// The result.
         reply: Reply,
     },
-    /// Have the durable log remember these boots of others, and no others; ends in no input.
+    /// Replace the stored boots of other members with this list. The driver sends no input for it.
     Remember(Vec<(Member, Boot)>),
-    /// End this incarnation durably, then start the peer anew: as the next one, with an empty log.
+    /// End this incarnation durably, and restart the peer as the next one, with an empty log.
     ///
-    /// The last effect of a peer; it does nothing any more.
+    /// The peer emits no effect after this one.
     EndIncarnation,
-    /// Tell the user that something happened.
+    /// Report an event to the application.
     Event(Event),
-    /// Note that a named situation was reached, for the coverage of simulations.
+    /// Count a coverage mark. Only simulations use it.
     Mark(&'static str),
 }
 
-/// The effects of one step, in order.
+/// A list of effects, in order.
 pub type Effects = Vec<Effect>;
 
 /// The reason why a link was closed. Both sides learn it.

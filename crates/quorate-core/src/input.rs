@@ -125,60 +125,61 @@ impl From<Input> for PeerInput {
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_enums, reason = "released")]
 pub enum Input {
-    /// An address of a peer of this network is known: it can be dialed.
+    /// Discovery has found an address of a peer in this network, so the peer can be dialed.
     Found(PeerId),
-    /// The peer's address is gone: it need not be dialed any more.
+    /// The peer's address is no longer known, so the peer is not dialed any more.
     Lost(PeerId),
-    /// A connection to a peer stands; nothing is known of the peer but its key.
+    /// A connection is established. Only the other side's public key is known so far.
     LinkUp {
-        /// The driver's number for it.
+        /// The driver's id for the link.
         link: LinkId,
-        /// Who is at the other end, as TLS says.
+        /// The other side's key, as authenticated by TLS.
         peer: PeerId,
         /// Whether this side dialed.
         dialed: bool,
-        /// Whether the peer is on this machine, or somebody here has told of it by name.
+        /// Whether the peer is on this machine, or the application has named it explicitly.
         invited: bool,
         /// The TLS exporter of the connection, equal at both ends.
         exporter: [u8; 32],
     },
-    /// A connection is gone.
+    /// A connection has closed.
     LinkDown {
-        /// Which.
+        /// Its id.
         link: LinkId,
-        /// Why, if the other side or the driver closed it for a reason of ours.
+        /// The close code, if the other side or the driver gave one.
         code: Option<CloseCode>,
     },
-    /// A dial came to nothing.
+    /// A dial has failed.
     DialFailed(PeerId),
-    /// A frame came.
+    /// A frame has arrived.
     Frame {
-        /// Over which link.
+        /// The link.
         link: LinkId,
-        /// On which lane.
+        /// The lane.
         lane: Lane,
         /// The frame, without the transport's framing.
         bytes: Bytes,
     },
     /// A disk operation finished.
     Disk {
-        /// Which.
+        /// Its id.
         id: DiskId,
-        /// How.
+        /// The result.
         result: Result<(), DiskError>,
     },
-    /// There is no space for what was to be written to the durable log, or there is again.
+    /// The WAL has run out of disk space, or has space again.
     Space {
-        /// Whether there is.
+        /// Whether there is enough space.
         enough: bool,
     },
-    /// The durable log wants a group's once more: its records hold old segments and are few.
+    /// The WAL asks for a group's log to be rewritten, because a few of its records pin old
+    /// segments.
     Cold(GroupId),
-    /// An operation on a group's state was answered.
+    /// An operation on a group's state has completed.
     State {
-        /// Whose state.
+        /// The group.
         group: GroupId,
-        /// The answer.
+        /// The result.
         done: StateDone,
     },
     /// The application opens a group.
@@ -191,20 +192,20 @@ pub enum Input {
     /// the directory shows a live peer with a genesis, the driver withholds the input, because that
     /// peer is a member even while it does not answer. The lock is held until the process exits.
     Founder(GroupId),
-    /// A client asks something of a group.
+    /// A client sends a request to a group.
     Client {
-        /// Of which group.
+        /// The group.
         group: GroupId,
-        /// Names the request in its reply.
+        /// Identifies the request in its reply.
         request: RequestId,
-        /// What it asks.
+        /// The operation.
         op: ClientOp,
     },
-    /// The time that [`crate::Peer::deadline`] named has come.
+    /// The time of [`crate::Peer::deadline`] has come.
     Wake,
 }
 
-/// How the application wants a group to be opened.
+/// The parameters with which the application opens a group.
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct OpenGroup {
@@ -216,7 +217,7 @@ pub struct OpenGroup {
     pub versions: Versions,
     /// The bootstrap mode.
     pub form: Bootstrap,
-    /// Its operational parameters, which may differ between peers.
+    /// The group's timeouts and limits, which may differ between peers.
     pub profile: GroupProfile,
 }
 

@@ -10,15 +10,15 @@ pub(crate) const FIRST_TERMS: std::ops::Range<u64> = 100_000..900_000;
 /// The most voters in one half of a configuration. Larger quorums cost more than they protect.
 pub const VOTERS: usize = 15;
 
-/// Learners of a group: each costs the leader a conversation.
+/// Learners of a group. Each costs the leader a replication stream.
 pub const LEARNERS: usize = 256;
 
-/// How far a term may be ahead of the one known here: more elections than any group will hold, and
-/// few enough that what is left of the numbers cannot be used up.
+/// How far a received term may exceed the local one: more elections than any group will hold, and
+/// too few to exhaust the term numbers.
 pub const TERM_JUMP: u64 = 1 << 32;
 
-/// The last index that a log is taken to reach: a snapshot of a later one is nobody's, and would
-/// leave too few numbers for what comes after it.
+/// The highest index that a snapshot may claim. A higher one would leave too few indexes for later
+/// entries.
 pub const LAST_INDEX: u64 = 1 << 62;
 
 /// Peers of a network that one peer keeps links to.
@@ -28,12 +28,11 @@ pub const PEERS: usize = 1_024;
 /// geostationary satellite link. The cap also limits what a peer can claim.
 pub const ROUND_TRIP: std::time::Duration = std::time::Duration::from_millis(2_500);
 
-/// Boots of one incarnation that are told apart: one that is further ahead of the boot that a peer
-/// remembers is believed.
+/// Boots that an incarnation states. A boot that is further ahead of the stored one is accepted
+/// unchecked.
 pub const LINEAGE: usize = 16;
 
-/// Boots of others that one peer remembers, voters first, then learners, then who was a member
-/// once: as many as it has links to.
+/// Boots of other peers that one peer stores: voters first, then learners, then former members.
 pub const BOOTS: usize = PEERS;
 
 /// Groups one peer takes part in.
@@ -42,7 +41,7 @@ pub const GROUPS: usize = 4_096;
 /// A frame on the control lane: what fits a few packets, so that it never waits long.
 pub const CONTROL_FRAME: usize = 4 << 10;
 
-/// A stranger's first frame: a handshake with a few proofs.
+/// The first frame of an unauthenticated peer: a handshake with a few proofs.
 pub const HELLO_FRAME: usize = 1 << 10;
 
 /// Proofs in a handshake's first frame; more groups are proven after it.
@@ -71,49 +70,48 @@ pub const ENTRIES_FRAME: usize = APPEND_BYTES + COMMAND + (64 << 10);
 /// A frame on the bulk lane: a batch rounded up to a leaf, or a piece, with its proof.
 pub const BULK_FRAME: usize = 4 << 20;
 
-/// Bytes of entries on their way to one follower without an ack: half the connection's window.
+/// Unacknowledged bytes of entries per follower: half the connection's window.
 pub const INFLIGHT_BYTES: usize = 8 << 20;
 
-/// Bytes of entries that a leader begins with, before it knows how long an answer takes: half a
-/// second of a slow link.
+/// The initial window of a replication stream, before any delay is measured: half a second of a
+/// slow link.
 pub const WINDOW_FIRST: usize = 512 << 10;
 
-/// Bytes of entries that may always be on their way: an eighth of a second of a slow link.
+/// The smallest window of a replication stream: an eighth of a second of a slow link.
 pub const WINDOW_LEAST: usize = 128 << 10;
 
-/// Bytes of what a machine answers to a command that came through another peer: what is larger does
-/// not fit into a frame.
+/// Bytes of the outcome of a forwarded command. A larger outcome does not fit into a frame.
 pub const OUTCOME: usize = APPEND_BYTES + COMMAND;
 
-/// Frames of entries on their way to one follower without an ack.
+/// Unacknowledged frames of entries per follower.
 pub const INFLIGHT_FRAMES: usize = 256;
 
-/// Referrals on their way to one follower: enough to keep a few providers busy, and a few megabytes
-/// where their entries wait for those before them.
+/// Unacknowledged delegated appends per follower: enough to keep a few providers busy, while the
+/// entries that arrive out of order take only a few megabytes.
 pub const DELEGATED_APPENDS: usize = 8;
 
-/// Bytes of entries that a peer replays to others within a heartbeat: a few bytes ask for them.
+/// Bytes of entries that a provider serves per heartbeat. A request is tiny, so the reply needs a
+/// rate limit.
 pub const REPLAYED_BYTES: usize = DELEGATED_APPENDS * APPEND_BYTES;
 
-/// Bytes of commands a leader holds without a commit, or that its own disk has not taken, before it
-/// answers Busy.
+/// Bytes of commands that are uncommitted, or not yet durable on the leader, before the leader
+/// answers `Busy`.
 pub const UNCOMMITTED_BYTES: usize = 64 << 20;
 
-/// Other histories of a group that a peer keeps in mind: there are two where a network was split
-/// when the group was founded, hardly ever three.
+/// Other histories of a group that a peer tracks. A bootstrap during a partition creates two, and
+/// rarely three.
 pub const OTHER_HISTORIES: usize = 16;
 
-/// Histories of a group that a peer remembers to have refused, the oldest forgotten first.
+/// Refused histories of a group that a peer remembers; the oldest is dropped first.
 ///
-/// Each stands for one genesis that was proposed where another one held; a group that forms in
-/// peace refuses none.
+/// Each is a genesis that was proposed after the peer had accepted another. An undisturbed
+/// bootstrap refuses none.
 pub const REFUSED: usize = 256;
 
-/// Refusals that wait for the disk, per group; more proposals are not answered until then.
+/// Refusals that wait for the disk, per group. Further proposals get no answer until then.
 pub const REFUSALS_UNDER_WAY: usize = 64;
 
-/// Dissolved histories of a group that a peer remembers; a peer goes from one history to another
-/// once for each time that the group was founded apart.
+/// Dissolved histories of a group that a peer remembers. Each split brain adds one.
 pub const TOMBSTONES: usize = 64;
 
 /// Commands and reads that wait here for a leader or a commit, per group.
@@ -123,8 +121,8 @@ pub const WAITING: usize = 65_536;
 /// peers at their own limits.
 pub const ORDERED: usize = 4 * WAITING;
 
-/// Wishes to hand the lead over that wait here, and as many to leave: what people and programs that
-/// stop ask for, never what clients do in bulk.
+/// Pending requests of each administrative kind, such as leadership transfer or leave. They come
+/// from operators and shutdowns, never in bulk.
 pub const ADMIN_REQUESTS: usize = 64;
 
 /// Removed and demoted peers that a configuration records. They count toward [`LEARNERS`], and the
@@ -146,20 +144,21 @@ pub const APPLY_ENTRIES: usize = 4_096;
 /// Snapshots one peer keeps per group; the oldest idle one goes first.
 pub const SNAPSHOTS: usize = 4;
 
-/// Anchors of which one peer remembers the voters' digests: those of live snapshots, and as many.
+/// Anchors for which a peer remembers the voters' digests: twice the number of live snapshots.
 pub const TALLIES: usize = 2 * SNAPSHOTS;
 
-/// Bytes of log that live snapshots may pin beyond the reserve: what joins must replay at the end.
+/// Bytes of log that live snapshots may pin beyond the retention limit. A joiner needs those
+/// entries after its restore.
 pub const PINNED_BYTES: u64 = 256 << 20;
 
 /// Entries that are dropped from a log at once: some milliseconds' work.
 pub const PRUNED_ENTRIES: u64 = 16_384;
 
-/// Bytes of the longest log that is written once more for the sake of old segments: it goes into
-/// one write, and a peer has thousands of groups.
+/// Bytes of the longest log that is rewritten to free old segments. The copy is one write, and a
+/// peer may have thousands of groups.
 ///
-/// More than the reserve of [`crate::GroupProfile::lan`] and the quarter that it may exceed that
-/// by, so that a longer log is one that a checkpoint makes shorter.
+/// It exceeds the retention of [`crate::GroupProfile::lan`] plus its slack of a quarter, so a
+/// checkpoint can shorten any longer log.
 pub const COPIED_LOG: u64 = 12 << 20;
 
 /// Requesters one marker names; the rest waits for the next.
@@ -168,69 +167,67 @@ pub const REQUESTERS: usize = 64;
 /// Fetches one provider works on for one peer at a time.
 pub const FETCHES_PER_PEER: usize = 16;
 
-/// Fetches a session has under way at one provider: the credit that keeps bulk below half of the
+/// Fetches that a session has in flight at one provider, which keeps bulk data below half of the
 /// connection's window.
 pub const FETCHES_IN_FLIGHT: usize = 4;
 
-/// Bytes of a piece of a large value: the largest part of a snapshot that comes at once or not at
-/// all.
+/// Bytes of one piece of a large value, which is the largest indivisible part of a snapshot.
 pub const PIECE: u64 = 256 << 10;
 
-/// Items one fetch may ask for, whatever it says.
+/// Items that a provider serves for one fetch, whatever the fetch requests.
 pub const FETCH_ITEMS: u64 = 65_536;
 
-/// Bytes one fetch may ask for, whatever it says.
+/// Bytes that a provider serves for one fetch, whatever the fetch requests.
 pub const FETCH_BYTES: u64 = 2 << 20;
 
 /// Bytes of entries after the anchor that a session stages; beyond, it asks for a newer anchor.
 ///
-/// More than a leader holds without a commit: that commit may wait for the very voter that stages,
-/// and no anchor is newer than what is committed.
+/// It exceeds a leader's uncommitted bytes, because their commit may depend on the staging voter,
+/// and an anchor is always committed.
 pub const STAGED_BYTES: usize = 128 << 20;
 
 const _: () = assert!(STAGED_BYTES > UNCOMMITTED_BYTES + COMMAND);
 
-/// Providers one session asks; the leader and the voters find room beyond that.
+/// Providers that one session asks, not counting the leader and the voters.
 pub const PROVIDERS: usize = 64;
 
-/// Other late peers that one session shares the work with: each is told of every chunk.
+/// Other restoring peers with which a session shares the work. Each is told of every chunk.
 pub const SWARM_PEERS: usize = 32;
 
-/// Ranges of which a late peer says that it holds them: about two for each stripe, in a kilobyte.
+/// Ranges that a restoring peer announces: about two per stripe, in one kilobyte.
 pub const HELD_RANGES: usize = 2 * SWARM_PEERS;
 
-/// Anchors one session remembers: what so many providers may keep.
+/// Anchors that one session remembers: as many as all its providers may keep.
 pub const ANCHORS: usize = PROVIDERS * SNAPSHOTS;
 
-/// Bytes one session has asked for and not yet verified, over all providers: what it holds in
-/// memory beside the parts that the state keeps.
+/// Bytes that one session has requested and not yet verified, over all providers. This bounds its
+/// memory, apart from the restored state.
 pub const ASKED_BYTES: u64 = 32 << 20;
 
-/// Fetches a session remembers after their time, so that late answers are still of use.
+/// Timed-out fetches that a session remembers, so that it can still use late answers.
 pub const LATE_FETCHES: usize = 256;
 
 /// Requests for snapshots that wait on a leader; one per peer.
 pub const SNAPSHOT_REQUESTS: usize = PEERS;
 
-/// Reads of snapshots handed to the state at once: enough that it never waits for the next step,
-/// few enough that an apply behind them does not wait long.
+/// Snapshot reads that are queued at the state: enough to keep it busy, and few enough not to delay
+/// an apply.
 pub const READS: usize = 2;
 
-/// Bytes of what a machine said when it failed: a line for people.
+/// Bytes of a failed state machine's error message.
 pub const FAILURE_TEXT: usize = 1 << 10;
 
 const _: () = assert!(HELLO_FRAME <= CONTROL_FRAME);
 const _: () = assert!(APPEND_BYTES < ENTRIES_FRAME && COMMAND < ENTRIES_FRAME);
 const _: () = assert!(FETCH_BYTES < BULK_FRAME as u64);
 
-/// Nodes in an outline: where most of what was looked at is here, the next ones are told in small
-/// steps, a few kilobytes each.
+/// Nodes in an outline while most nodes are found locally, so that each step costs a few kilobytes.
 pub const OUTLINE_NODES: u64 = 256;
 
-/// Nodes in an outline where most is not here: so many at once that few questions are left.
+/// Nodes in an outline while most nodes are missing, so that few requests are needed.
 pub const WIDE_OUTLINE_NODES: u64 = 1_024;
 
-/// Bytes of an outline: its nodes have some forty each, and those beside them count for few.
+/// Bytes of an outline. A node takes about 40 bytes, and the proof adds little.
 pub const OUTLINE_BYTES: u64 = 64 << 10;
 
 /// Bytes of a sketch, which has room for four items of almost 4 KiB. A request for an outline with

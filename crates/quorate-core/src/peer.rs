@@ -56,17 +56,18 @@ pub use crate::raft::status::{FollowerView, LearnerReason};
 #[allow(deprecated)]
 pub use crate::compat::peer::*;
 
-/// What a peer is started with.
+/// The settings with which a peer starts.
 #[derive(Clone, Hash, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct PeerConfig {
-    /// Its public key.
+    /// The peer's public key.
     pub peer: PeerId,
-    /// Its network.
+    /// The peer's network.
     pub network: NetworkId,
-    /// The seed of its random numbers; from the operating system outside of simulations.
+    /// The seed of the peer's random numbers. Outside simulations it comes from the operating
+    /// system.
     pub seed: u64,
-    /// The bug that a simulation planted; nothing else.
+    /// The bug that a simulation has planted. Use the default elsewhere.
     pub planted: Planted,
 }
 
@@ -88,20 +89,21 @@ pub struct Peer {
     keys: Keys,
     links: Links,
     boots: Boots,
-    /// Whether an earlier incarnation of the directory ended: this one founds nothing.
+    /// Whether an earlier incarnation of the data directory has ended. This one then never
+    /// bootstraps.
     succeeds: bool,
-    /// Whether this life was started before.
+    /// Whether this incarnation has been started before.
     restarted: bool,
     has_distinct_terms: bool,
     groups: BTreeMap<GroupId, Group>,
-    /// Groups that were touched since the last settle, each once.
+    /// The groups that have had an input since the last settle, each once.
     touched: Vec<GroupId>,
-    /// When each group is due, as it says of itself.
+    /// The deadline of each group.
     due: TimerQueue,
     quiescent: QuiescentSets,
-    /// Which group each disk operation under way is for.
+    /// The group of each disk operation in progress.
     writing: VecDeque<(DiskId, GroupId)>,
-    /// Whether there is no space for what is to be written.
+    /// Whether the WAL is out of space.
     full: bool,
     /// The free bytes on the volume, if the driver reports them.
     free_space: Option<u64>,
@@ -112,7 +114,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Starts a peer from what its durable log held.
+    /// Starts a peer from the recovered contents of its WAL.
     pub fn new(config: PeerConfig, recovered: Recovered) -> Self {
         let me = Member {
             peer: config.peer,
@@ -165,7 +167,7 @@ impl Peer {
         self
     }
 
-    /// Returns the peer's public key and life.
+    /// Returns the peer's public key and incarnation.
     pub fn me(&self) -> Member {
         self.me
     }
@@ -282,7 +284,7 @@ impl Peer {
         }
     }
 
-    /// Has groups that wait for what there is to see look again.
+    /// Lets the groups that wait for discovery or for handshakes check again.
     fn look_around(&mut self, now: Now, effects: &mut Effects) {
         let looking = |(id, group): (&GroupId, &Group)| group.looks_around().then_some(*id);
         for id in self.groups.iter().filter_map(looking).collect::<Vec<_>>() {
@@ -311,7 +313,7 @@ impl Peer {
             self.boots.due |= news;
             self.settled(id);
         }
-        // Others that were touched meanwhile settle the next time.
+        // Groups that were touched during this loop settle the next time.
         touched.append(&mut self.touched);
         self.touched = touched;
         if !self.groups.is_empty() && self.links.deadline() <= now.time {
@@ -327,7 +329,7 @@ impl Peer {
         &self.touched
     }
 
-    /// Takes note of when a group is due that has settled.
+    /// Updates the deadline of a group that has settled.
     fn settled(&mut self, id: GroupId) {
         let Some(group) = self.groups.get_mut(&id) else {
             return;
@@ -367,10 +369,10 @@ impl Peer {
         self.groups.keys().copied()
     }
 
-    /// Looks into one group; nothing if it is not open here.
+    /// Returns a view of a group, or `None` if it is not open here.
     ///
-    /// Inlined, so that who compares a few fields, as a simulation does after every step, has no
-    /// others made.
+    /// The method is inlined so that a caller who reads a few fields does not pay for the others.
+    /// The simulator calls it after every input.
     #[inline(always)]
     pub fn view(&self, group: GroupId) -> Option<GroupView<'_>> {
         Some(self.groups.get(&group)?.view(&self.quiescent))
@@ -455,7 +457,7 @@ impl Peer {
         if result.is_ok() {
             self.boot_is_taken(id);
         }
-        // Usually the first; they may finish in any order.
+        // Writes may finish in any order, but this is usually the first.
         let place = self.writing.iter().position(|(writing, _)| *writing == id);
         if let Some((_, group)) = place.and_then(|place| self.writing.remove(place)) {
             self.with_group(now, group, effects, |group, out| {
@@ -463,7 +465,7 @@ impl Peer {
             });
         }
         if result.is_err() {
-            // The log is one for all groups, and what it holds is in doubt for each.
+            // All groups share the WAL, so a failed write leaves the contents unknown for each.
             for id in self.groups.keys().copied().collect::<Vec<_>>() {
                 self.with_group(now, id, effects, |group, out| group.on_disk_lost(out));
             }
@@ -509,7 +511,7 @@ impl Peer {
         }
     }
 
-    /// Closes a link that brought what no correct peer sends.
+    /// Closes a link with `code`, and handles its loss.
     fn refuse(&mut self, now: Now, link: LinkId, code: CloseCode, effects: &mut Effects) {
         effects.push(Effect::Close { link, code });
         if let Some(peer) = self.links.get(link).map(|link| link.peer)
@@ -520,7 +522,7 @@ impl Peer {
         self.link_down(now, link, None, effects);
     }
 
-    /// Does what follows when groups were proven on a link.
+    /// Routes a link and informs its groups, after the other side has proven their keys.
     fn greeted(&mut self, now: Now, link: LinkId, greeting: &Greeting, effects: &mut Effects) {
         if greeting.proven.is_empty() {
             return;
@@ -550,7 +552,7 @@ impl Peer {
                 .get(link)
                 .map_or(groups, |link| link.proven.iter().copied().collect());
             if rerouted.restarted {
-                // In what it has not opened again it is not to be found any more.
+                // The restarted peer is absent from the groups that it has not opened again.
                 let opened = self.groups.keys().filter(|id| !groups.contains(id));
                 for id in opened.copied().collect::<Vec<_>>() {
                     self.with_group(now, id, effects, |group, out| {

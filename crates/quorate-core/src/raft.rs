@@ -112,7 +112,7 @@ use crate::{
     versions::Versions,
 };
 
-/// What one group's consensus starts with.
+/// The recovered state and the settings with which a [`Raft`] starts.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct RaftStart {
     pub(crate) me: Member,
@@ -151,14 +151,13 @@ pub(crate) struct Raft {
     leader: Option<Member>,
     leader_contact: Time,
     election_at: Time,
-    /// How long this peer waits for a leader to be heard again before it campaigns, as last drawn.
+    /// The randomized election timeout, in nanoseconds.
     election_wait: u64,
     /// The id of the current leader's replication stream to this peer; 0 if there is none.
     stream_id: u64,
-    /// Up to where the log is known to equal the leader's, in this stream.
+    /// The last index that is known to match the leader's log in this stream.
     matched: Index,
-    /// The leader's commit index when this stream began, or when it said last that this peer
-    /// is behind: what there is to catch up with.
+    /// The leader's commit index at the start of this stream, or in its latest `Behind`.
     catch_up_target: Option<Index>,
     /// The highest read sequence seen in this stream.
     read_seen: u64,
@@ -166,16 +165,16 @@ pub(crate) struct Raft {
     staging: Option<Staging>,
     delegations: Delegations,
     proposals: Proposals,
-    /// What the wall clock showed when this peer last settled: the stamp of entries.
+    /// The wall-clock time of the last settle, with which entries are stamped.
     wall: Wall,
     reads: Reads,
     /// Peers that asked to become learners, by key.
     joins: BTreeMap<PeerId, Member>,
-    /// On the leader: members that want to go, by key.
+    /// On the leader: the members that asked to leave, by key.
     leaves: BTreeMap<PeerId, Leaver>,
-    /// Who has a link to this peer, in its present life.
+    /// The incarnations that have a link to this peer.
     linked: Vec<Member>,
-    /// Those of them that may learn here, and not vote.
+    /// The linked peers that may be learners but not voters.
     untrusted: BTreeSet<PeerId>,
     directory: Directory,
     /// Whether the history's first election skips to a term that depends on the history's id.
@@ -183,54 +182,54 @@ pub(crate) struct Raft {
     member_requests: MemberRequests,
     /// Whether this peer's latest candidacy came from a leadership transfer.
     elected_by_transfer: bool,
-    /// Clients here that wish that somebody else led.
+    /// Local requests for a leadership transfer.
     transfer_requests: Vec<TransferRequest>,
-    /// Clients here that wait until this peer has left.
+    /// Local requests to leave the group.
     leaving: Vec<Waiting>,
-    /// The number of this peer's last wish to leave.
+    /// The number of this peer's latest request to leave.
     leave_request: u64,
     /// Whether this incarnation has left the group.
     left: bool,
     /// Whether a candidate counts this peer as a voter, and only this peer can lead; until a leader
     /// is heard from.
     counted: bool,
-    /// Up to which configuration it is known to be out, since it has left.
+    /// After leaving: the index of the latest configuration that is known to exclude this peer.
     out_upto: Index,
-    /// Since when it has tried, in the lead, to hand over because it has to go.
+    /// When this leader, which must step down, first tried to transfer leadership.
     transfer_since: Option<Time>,
-    /// Set when the leader says that the entries needed here are gone there.
+    /// Set when the leader reports that it has compacted the entries that this peer needs.
     behind: Option<Behind>,
-    /// Up to how many bytes of log the last look for what to drop holds.
+    /// The log size above which compaction is checked again.
     compact_above: u64,
     /// The version of the state machine that commands are applied by.
     active_version: ActiveVersion,
-    /// Bytes of keys and values in the state here, once it has said so.
+    /// The bytes of keys and values in the local state, once they are reported.
     state_bytes: Option<u64>,
     poisoned: Option<&'static str>,
-    /// Whether the log does not bring the state here on: it starts later, or goes on with what
-    /// cannot be run here before it comes to what can. Only a snapshot does.
+    /// Whether only a snapshot can advance the local state. Either the log starts after the state,
+    /// or its next entries need an unsupported version.
     lacks_state: bool,
-    /// Whether it lacks one for good, unless another peer brings it.
+    /// Whether the state is lost, so that only another peer can supply one.
     state_is_gone: bool,
-    /// Whether digests speak against the state here: nothing is ordered for it, or read of it.
+    /// Whether digests show that the local state has diverged. It then serves no writes or reads.
     diverged: bool,
     expiry_at: Time,
     /// Present while link heartbeats stand in for this group's own.
     quiescent: Option<Quiescent>,
 }
 
-/// The leader no longer has the entries that are needed here.
+/// The leader has compacted the entries that this peer needs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Behind {
     /// The leader's first log index.
     pub(crate) first: Index,
 }
 
-/// How often waiting requests are looked through for passed deadlines; their precision.
+/// The interval at which pending requests are checked for expired deadlines.
 const EXPIRY: Duration = Duration::from_millis(50);
 
 impl Raft {
-    /// Starts from what the durable log held, all of it durable.
+    /// Starts as a follower, from a recovered log that is entirely durable.
     pub(crate) fn new(mut start: RaftStart, now: Time) -> Self {
         let first_number = start.random.draw(Purpose::Run) >> 1;
         let (base, configuration) = (start.base.index, start.configuration);
@@ -296,12 +295,12 @@ impl Raft {
         raft
     }
 
-    /// Makes the next campaign start at `at`, because nobody else will be ready earlier.
+    /// Schedules the next campaign for `at`, without waiting for an election timeout.
     pub(crate) fn campaign_at(&mut self, at: Time) {
         self.election_at = at;
     }
 
-    /// Takes the completion of a disk operation.
+    /// Handles the completion of a disk operation.
     pub(crate) fn on_disk(&mut self, now: Time, id: DiskId, failed: bool, out: &mut Outbox) {
         if failed {
             self.poison(
@@ -323,7 +322,7 @@ impl Raft {
         }
     }
 
-    /// Does what is due at `now`.
+    /// Runs the timers that have expired at `now`.
     pub(crate) fn tick(&mut self, now: Time, out: &mut Outbox) {
         if self.poisoned.is_some() {
             return;
@@ -343,10 +342,10 @@ impl Raft {
         }
     }
 
-    /// Sends what the inputs since the last call have in common.
+    /// Sends the messages that the inputs since the last call have made due, in batches.
     ///
-    /// `reachable` tells whether there is a link to a member: what is meant for a leader without
-    /// one waits, so that it is not lost on the way.
+    /// `reachable` returns true if there is a link to a member. Messages for a leader without a
+    /// link are held back, because they would be lost.
     pub(crate) fn settle(
         &mut self,
         now: Now,
@@ -403,13 +402,13 @@ impl Raft {
         self.behind.take()
     }
 
-    /// Takes note of who has a link, and which of those are untrusted.
+    /// Sets the linked members, and the untrusted ones among them.
     pub(crate) fn is_among(&mut self, linked: &[Member], untrusted: &BTreeSet<PeerId>) {
         self.linked = linked.to_vec();
         self.untrusted.clone_from(untrusted);
     }
 
-    /// Takes the names, priorities and capabilities of the group's peers.
+    /// Sets the names, priorities and capabilities of the group's peers.
     pub(crate) fn set_directory(&mut self, directory: &Directory) {
         self.directory.clone_from(directory);
     }
@@ -419,7 +418,7 @@ impl Raft {
         self.configurations.holds().get(peer)
     }
 
-    /// Notes that the link to `member` is new: what was on its way may be lost.
+    /// Handles a new link to `member`. Messages on the previous link may be lost.
     pub(crate) fn on_link(&mut self, now: Time, member: Member) {
         let next = self.log.last().index.next();
         if let RoleState::Leader(leader) = &mut self.role {
@@ -432,7 +431,7 @@ impl Raft {
         }
     }
 
-    /// Notes that `member` has said goodbye: if it led, nobody does, and the next campaign need not
+    /// Handles a graceful shutdown of `member`. If it was the leader, the next campaign does not
     /// wait for an election timeout.
     ///
     /// A campaign at any time is safe; a peer that still hears a leader refuses its pre-vote.
@@ -442,8 +441,8 @@ impl Raft {
         }
         out.mark("raft.leader_said_goodbye");
         self.set_leader(None, out);
-        // One after the other, so that votes are not split; the next one's turn comes if this one's
-        // log cannot win. At random two of them would now and then campaign at one instant.
+        // The voters campaign in a fixed order, one heartbeat apart, because random delays would
+        // sometimes split the vote. The next voter's turn comes if this log cannot win.
         let voters = self.configurations.latest().1.all_voters();
         let others = voters.into_iter().filter(|voter| *voter != member);
         let before = others.take_while(|voter| *voter < self.me).count();
@@ -451,27 +450,25 @@ impl Raft {
         self.election_at = now.after(self.profile.heartbeat.saturating_mul(turns));
     }
 
-    /// Takes note of how large the state is.
+    /// Records the size of the state.
     pub(crate) fn note_state(&mut self, bytes: u64) {
         self.state_bytes = Some(bytes);
     }
 
-    /// Returns whom this peer follows, or itself if it leads.
+    /// Returns the current leader, which may be this peer.
     pub(crate) fn leader(&self) -> Option<Member> {
         self.leader
     }
 
-    /// Returns the hard state.
     pub(crate) fn hard_state(&self) -> HardState {
         self.hard_state
     }
 
-    /// Returns the commit index.
     pub(crate) fn commit(&self) -> Index {
         self.commit
     }
 
-    /// Returns up to where the log is known to equal the leader's; all of it on the leader.
+    /// Returns the last index that is known to match the leader's log.
     pub(crate) fn matched(&self) -> Index {
         if self.is_leader() {
             self.log.last().index
@@ -493,7 +490,6 @@ impl Raft {
         has && self.log.term_at(self.commit) == Some(self.hard_state.term)
     }
 
-    /// Returns the log.
     pub(crate) fn log(&self) -> &Log {
         &self.log
     }
@@ -509,7 +505,7 @@ impl Raft {
         held.then(|| self.configurations.at(cursor.index))
     }
 
-    /// Returns why this peer takes no part any more, if so.
+    /// Returns the reason if the group is poisoned on this peer.
     pub(crate) fn poisoned(&self) -> Option<&'static str> {
         self.poisoned
     }
@@ -532,7 +528,7 @@ impl Raft {
 
     fn write_hard_state(&mut self, out: &mut Outbox) -> DiskId {
         let id = match out.disk.last_mut() {
-            // A new term and the vote in it are one write, not one after the other.
+            // A new term and the vote in it share one write.
             Some((id, DiskWrite::Ballot(last))) => {
                 *last = self.hard_state;
                 *id
@@ -543,20 +539,19 @@ impl Raft {
         id
     }
 
-    /// Tells whether this peer may ask for votes: one that can be needed, with a log, that has not
-    /// left.
+    /// Returns true if this peer may request votes.
     fn may_campaign(&self) -> bool {
         !self.left && self.disk.lets_campaign() && !self.log.is_empty() && self.can_be_needed()
     }
 
-    /// Tells whether this peer votes, as far as it knows, or may be needed all the same.
+    /// Returns true if this peer is a voter by its own log, or may be the only peer that can win.
     fn can_be_needed(&self) -> bool {
         let may_not_be = self.configurations.latest().0 > self.commit
             && !self.planted.has(Canary::RemovedIsSilent);
         self.configurations.votes() || self.counted || (may_not_be && self.configurations.voted())
     }
 
-    /// Raises the commit index to `commit`, as far as the log is known to equal the leader's.
+    /// Raises the commit index to `commit`, but not beyond the entries that match the leader's.
     fn raise_commit(&mut self, commit: Index) {
         self.catch_up_target.get_or_insert(commit);
         let matched = self.known_to_match();

@@ -1,34 +1,31 @@
-//! Whose directory was copied: what peers remember of each other's boots, and what they do when one
-//! states a boot that the remembered one rules out.
+//! Detection of copied and restored data directories, by the boots that peers remember of each
+//! other.
 //!
-//! A voter whose directory came back in an older state would break promises that it no longer
-//! knows. So each peer remembers, durably, the latest boot of every member of its groups, and a
-//! link to a member whose boot does not continue that one carries nothing: the other side is told
-//! which boot is known ([`Control::Disowned`]), and what it sends is not read. Nothing that a copy
-//! says is ever counted by a peer that remembers.
+//! A voter whose directory returns in an older state would break promises that it has forgotten.
+//! Each peer therefore stores the latest boot of every member of its groups. If a member's boot
+//! does not continue the stored one, the link is *barred*: the other side is sent the stored boot
+//! ([`Control::Disowned`]), and its messages are ignored.
 //!
-//! | here | on | does |
-//! |---|---|---|
-//! | a peer | a boot that continues what is remembered | takes the link |
-//! | a peer | a member that talks to its own boot | makes durable that it is taken, tells all |
-//! | a peer | a member's boot that is taken | remembers it |
-//! | a peer | one that does not | bars the link, tells the other side, closes it later |
-//! | the other side | being told, by who has proven a key | counts the word, closes the link |
-//! | the other side | the word of enough | ends its incarnation, durably; the next one joins |
+//! | Event | Reaction |
+//! |---|---|
+//! | the other side's boot continues the stored one | use the link |
+//! | a member first talks to this peer | durably mark this boot as *taken*, and tell all |
+//! | a member's boot is taken | store it |
+//! | the other side's boot does not continue it | bar the link, send `Disowned`, close later |
+//! | `Disowned` from an authenticated peer | count the report, and close the link |
+//! | enough reports | end this incarnation durably; the next one joins |
 //!
-//! **Whose word is enough.** One member that lies must not make healthy peers throw their memory
-//! away. A word counts only from a voter, only if it names a boot that this one does not continue,
-//! and only until the same voter talks to this peer again. The incarnation ends when, in each group
-//! open here in which it is a member, a quorum that this peer is no part of has given its word. So
-//! liars need a quorum, which could remove the peer anyway; and nobody ends who could not be
-//! replaced: of two voters neither ends the other, since then nothing could be decided any more.
-//! Short of that a disowned peer waits, and says by whom it was refused; its operator may empty the
-//! directory. What one liar can do is not to talk to somebody, as it always could.
+//! **Enough reports.** One lying member must not make healthy peers discard their data. A report
+//! counts only from a voter, only if it names a boot that this one does not continue, and only
+//! until that voter talks to this peer again. The incarnation ends when, in each group of which it
+//! is a member, a quorum without this peer has reported it. Such a quorum could remove the peer
+//! anyway, and can replace it. Of two voters, neither can end the other. With fewer reports the
+//! peer waits and says who refused it, and its operator may empty the directory.
 //!
-//! What this does not cover, beside what [`crate::boot`] says: nobody waits until a boot is taken
-//! and remembered, which takes a write here, a message, and a write there; and a voter that never
-//! met the later boot believes the copy. It detects; copying the directory of a peer that goes on
-//! stays forbidden.
+//! **Limits**, in addition to those in [`crate::boot`]. No peer waits until a boot is taken and
+//! stored, which takes two writes and a message. A voter that never met the later boot believes the
+//! copy. This is only detection, so copying the directory of a peer that keeps running remains
+//! forbidden.
 
 use std::collections::BTreeMap;
 
@@ -52,11 +49,11 @@ use crate::{
 pub(crate) struct Boots {
     lineage: Lineage,
     remembered: BTreeMap<Member, Boot>,
-    /// Which boot of this incarnation others say they know, if this one does not continue it.
-    words: BTreeMap<Member, Boot>,
-    /// The write by which the present boot is taken.
+    /// For each voter that has sent `Disowned`, the boot of this incarnation that it has stored.
+    reports: BTreeMap<Member, Boot>,
+    /// The write that marks the present boot as taken.
     taking: Option<DiskId>,
-    /// Whether somebody has come whose boot is not remembered yet.
+    /// Whether a member's boot may need to be stored.
     pub(super) due: bool,
     /// Whether this incarnation is over.
     pub(super) ended: bool,
@@ -67,7 +64,7 @@ impl Boots {
         Self {
             lineage,
             remembered: remembered.into_iter().collect(),
-            words: BTreeMap::new(),
+            reports: BTreeMap::new(),
             taking: None,
             due: false,
             ended: false,
@@ -80,21 +77,21 @@ impl Boots {
         (!stated.continues(known)).then_some(known)
     }
 
-    /// Takes note that a member talks to this peer, whatever it said before.
+    /// Withdraws the report of a member that talks to this peer again.
     pub(super) fn is_talked_to(&mut self, from: Member) {
-        if !self.words.is_empty() {
-            self.words.remove(&from);
+        if !self.reports.is_empty() {
+            self.reports.remove(&from);
         }
     }
 
-    /// Takes note of a link that carries messages.
-    fn has_come(&mut self) {
+    /// Schedules an update of the stored boots.
+    fn schedule_update(&mut self) {
         self.due = true;
     }
 
-    /// Tells whether those who have given their word could decide without `me`.
+    /// Returns true if the voters that have sent `Disowned` are a quorum without `me`.
     fn is_disowned_in(&self, me: Member, configuration: &Configuration) -> bool {
-        configuration.quorum(|voter| voter != me && self.words.contains_key(&voter))
+        configuration.quorum(|voter| voter != me && self.reports.contains_key(&voter))
     }
 }
 
@@ -109,12 +106,12 @@ impl Peer {
         self.boots.remembered.get(&member).copied()
     }
 
-    /// Tells whether this incarnation is over: the peer does nothing any more.
+    /// Returns true if this incarnation has ended. The peer then ignores all inputs.
     pub fn has_ended(&self) -> bool {
         self.boots.ended
     }
 
-    /// Has the present boot taken, if it is not, once a member of a group talks to this peer.
+    /// Marks the present boot as taken when a member of a group first talks to this peer.
     #[inline]
     pub(super) fn take_boot(&mut self, now: Now, id: GroupId, from: Member, effects: &mut Effects) {
         if self.boots.lineage.is_taken() || self.boots.taking.is_some() {
@@ -131,7 +128,7 @@ impl Peer {
         }
     }
 
-    /// Tells the others that the present boot is taken, if that is what was written.
+    /// Announces that the present boot is taken, if `id` is the write that marked it.
     pub(super) fn boot_is_taken(&mut self, id: DiskId) {
         if self.boots.taking == Some(id) {
             self.boots.lineage.take();
@@ -139,22 +136,22 @@ impl Peer {
         }
     }
 
-    /// Takes the word of the other side of a link that its boot is taken.
+    /// Handles the other side's announcement that its boot is taken.
     pub(super) fn on_taken(&mut self, id: LinkId) -> Result<(), CloseCode> {
         if !self.links.on_taken(id) {
             return Err(CloseCode::Misbehaved);
         }
-        self.boots.has_come();
+        self.boots.schedule_update();
         Ok(())
     }
 
-    /// Bars a link whose other side is a copy; tells whether it did.
+    /// Bars a link if its other side is a copy. Returns true if it did.
     pub(super) fn bars(&mut self, id: LinkId, effects: &mut Effects) -> bool {
         let stated = self.links.stated(id);
         let known = stated.and_then(|(member, stated)| self.boots.rules_out(member, stated));
         let known = known.filter(|_| !self.planted.has(Canary::CopyBelieved));
         let Some(known) = known else {
-            self.boots.has_come();
+            self.boots.schedule_update();
             return false;
         };
         effects.push(Effect::Mark("boots.link_barred"));
@@ -165,7 +162,7 @@ impl Peer {
         true
     }
 
-    /// Takes the word of the other side of a link that this boot is not the latest.
+    /// Handles the other side's report that this boot is not the latest.
     pub(super) fn on_disowned(
         &mut self,
         now: Now,
@@ -180,7 +177,7 @@ impl Peer {
             return Err(CloseCode::Misbehaved);
         };
         if link.is_barred() {
-            // Nothing that a copy says is ever counted.
+            // A copy's reports never count.
             return Ok(());
         }
         if self.boots.lineage.continues(known) {
@@ -196,14 +193,14 @@ impl Peer {
         let members = self.groups.values().filter_map(|group| group.raft.as_ref());
         let mut members = members.map(|raft| raft.configuration().1);
         if members.any(|configuration| configuration.is_voter(from)) {
-            self.boots.words.insert(from, known);
-            self.judge_words(effects);
+            self.boots.reports.insert(from, known);
+            self.end_if_disowned(effects);
         }
         Ok(())
     }
 
-    /// Ends this incarnation, if enough have given their word.
-    fn judge_words(&mut self, effects: &mut Effects) {
+    /// Ends this incarnation if enough voters have reported it.
+    fn end_if_disowned(&mut self, effects: &mut Effects) {
         let me = self.me;
         let of_mine = |raft: &Raft| {
             let configuration = raft.configuration().1;
@@ -212,7 +209,7 @@ impl Peer {
         };
         let rafts = self.groups.values().filter_map(|group| group.raft.as_ref());
         let mut judged: Vec<bool> = rafts.filter_map(of_mine).collect();
-        // With the incarnation goes all that it has, also of groups that are not open here.
+        // Ending the incarnation also discards the groups that are not open.
         let closed = self.recovered.values().map(RecoveredGroup::members);
         let closed = closed.filter(|members| members.contains(me));
         judged.extend(closed.map(|members| self.boots.is_disowned_in(me, &members)));
@@ -231,7 +228,7 @@ impl Peer {
         effects.push(Effect::EndIncarnation);
     }
 
-    /// Has the boots of members remembered, if some are new.
+    /// Stores the members' boots if any has changed.
     pub(super) fn remember_boots(&mut self, effects: &mut Effects) {
         if !std::mem::take(&mut self.boots.due) {
             return;
@@ -249,8 +246,8 @@ impl Peer {
                 next.insert(member, boot);
             }
         }
-        // Nor is anybody forgotten without need: a copy of a voter that was let go could be counted
-        // by whoever has not heard of that.
+        // Former members are kept while there is room, because a peer that has missed a voter's
+        // removal could still count its copy.
         for (member, boot) in &self.boots.remembered {
             if next.len() < limits::BOOTS {
                 next.entry(*member).or_insert(*boot);

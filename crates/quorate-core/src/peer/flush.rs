@@ -1,8 +1,8 @@
-//! Turns what groups ask for into effects.
+//! Conversion of a group's outputs into effects.
 //!
-//! A call into a group leaves its wishes in [`crate::outbox::Outbox`]; they become effects at once,
-//! in a fixed order of kinds. Small messages wait on their link for the end of the turn instead, so
-//! that those of all groups share frames.
+//! A call into a group leaves its outputs in [`crate::outbox::Outbox`]. They become effects at
+//! once, in a fixed order of kinds. Small messages instead wait on their link until the peer
+//! settles, so that the messages of all groups share frames.
 
 use crate::{
     disk_op::DiskOp,
@@ -22,7 +22,7 @@ use super::Peer;
 impl Peer {
     /// Sends the small messages that wait on the links.
     pub(super) fn flush_control(&mut self, effects: &mut Effects) {
-        if self.links.speaks() {
+        if self.links.has_queued() {
             self.flush_outboxes(effects);
         }
         move_all(&mut self.extensions, effects, |(link, frame)| {
@@ -48,7 +48,7 @@ impl Peer {
         self.scratch.give_bytes(room);
     }
 
-    /// Turns the wishes of one group into effects.
+    /// Turns the outputs of one group into effects.
     pub(super) fn flush(
         &mut self,
         group: GroupId,
@@ -75,7 +75,7 @@ impl Peer {
         });
     }
 
-    /// Addresses what one group has for others.
+    /// Addresses a group's messages, frames and chunks, and puts them on their links.
     fn address_all(&mut self, group: GroupId, genesis: Option<GenesisId>, effects: &mut Effects) {
         let out = &mut self.out;
         let none = GenesisId([0; 16]);
@@ -143,7 +143,7 @@ impl Peer {
     }
 }
 
-/// Moves wishes to the effects; most calls into a group have none of most kinds.
+/// Moves outputs to `effects`. Most lists are empty after most calls.
 #[inline]
 fn move_all<T>(pending: &mut Vec<T>, effects: &mut Effects, effect: impl FnMut(T) -> Effect) {
     if !pending.is_empty() {

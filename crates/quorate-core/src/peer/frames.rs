@@ -1,8 +1,8 @@
-//! What comes over links: whose it is, and which group it is for.
+//! Decoding of received frames, and their routing to groups.
 //!
-//! Bytes that cannot be read, or that no correct peer sends, close the link they came over and
-//! change nothing else. What a correct peer may send to a life that is over, or of a group that it
-//! has not proven here, is passed over.
+//! A malformed frame or a protocol violation closes its link and changes nothing else. A message
+//! for an earlier incarnation, or for a group that is not proven on the link, is ignored, because a
+//! correct peer may send one.
 
 use bytes::Bytes;
 
@@ -19,7 +19,7 @@ use crate::{
 };
 
 impl Peer {
-    /// Takes a frame that came over a link.
+    /// Handles a received frame.
     pub(super) fn on_frame(
         &mut self,
         now: Now,
@@ -89,7 +89,8 @@ impl Peer {
         }
     }
 
-    /// Returns who sent a message, if it is for this life and its group is proven on the link.
+    /// Returns the sender of a message, if the message is for this incarnation and its group is
+    /// proven on the link.
     pub(super) fn sender(&self, link: LinkId, address: Address) -> Option<Member> {
         let from = self.links.get(link)?;
         let mine = address.to == self.me.incarnation || self.planted.has(Canary::KeyIsIdentity);

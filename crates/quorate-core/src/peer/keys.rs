@@ -1,8 +1,8 @@
-//! The keys of the groups opened here, and what proves them to the other side of a link.
+//! The keys of the open groups, and the proofs of those keys in a handshake.
 //!
-//! A proof comes with a label: a hash of what people call the group and of what runs in it. It
-//! tells which proof is of which group, so that one costs a hash only if it may be right, and
-//! that two sides mean the same group and have different keys, which is worth a word of its own.
+//! Each proof has a label, which is a hash of the group's name and its machine's name. The receiver
+//! verifies only proofs with a matching label. A matching label with a wrong proof means that the
+//! two sides have different keys for one group, which has its own close code.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::{
     wire::Proof,
 };
 
-/// Who speaks for this peer in a handshake.
+/// The identity that this peer states in a handshake.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Identity {
     pub(crate) me: Member,
@@ -29,7 +29,7 @@ pub(crate) struct Keys {
     groups: BTreeMap<GroupId, Labelled>,
 }
 
-/// A key, and what it is looked for by.
+/// A group's key and its label.
 #[derive(Clone, Hash, Debug)]
 struct Labelled {
     key: GroupKey,
@@ -39,16 +39,16 @@ struct Labelled {
 /// The TLS session of one link, as this side sees it.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct TlsSession {
-    /// Keying material that both ends know, and nobody else.
+    /// Keying material that only the two ends know.
     pub(crate) exporter: [u8; 32],
     /// Whether this side dialed.
     pub(crate) dialed: bool,
 }
 
-/// What a proof is worth to one group; of several the greatest counts.
+/// The result of checking a proof against one group. Of several results, the greatest counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Verdict {
-    /// It is of another group.
+    /// The proof is for another group.
     Other,
     /// The other side means this group, and has another key.
     Wrong,
@@ -64,7 +64,7 @@ impl Keys {
         self.groups.insert(group, Labelled { key, label });
     }
 
-    /// Tells whether anybody who knows the group's name can make its key.
+    /// Returns true if the group's key can be derived from its name.
     pub(crate) fn is_public(&self, group: GroupId) -> bool {
         let labelled = self.groups.get(&group);
         labelled.is_some_and(|labelled| labelled.key.is_public())
@@ -75,7 +75,7 @@ impl Keys {
         self.groups.keys().copied()
     }
 
-    /// Returns what proves one group to the other side, if it is opened here.
+    /// Returns this side's proof for `group`, if the group is open.
     pub(crate) fn proof(&self, group: GroupId, tls: &TlsSession) -> Option<Proof> {
         let Labelled { key, label } = self.groups.get(&group)?;
         Some(Proof {
@@ -84,7 +84,7 @@ impl Keys {
         })
     }
 
-    /// Judges what the other side says to prove.
+    /// Checks a proof of the other side against `group`.
     pub(crate) fn judge(&self, group: GroupId, tls: &TlsSession, proof: &Proof) -> Verdict {
         let Some(Labelled { key, label }) = self.groups.get(&group) else {
             return Verdict::Other;

@@ -1,19 +1,17 @@
-//! The links of one peer: who is at the other end, what was proven, which of two survives, when to
-//! dial.
+//! The links of one peer: handshakes, the choice between duplicate links, and dialing.
 //!
-//! Handshake: each side sends one `Hello` at once, with proofs of the keys of its groups, bound to
-//! the TLS session and to the side that sends. Until a proof of a group that both run has come, the
-//! other side is a stranger: nothing but its handshake is read. Proofs of more groups than a hello
-//! holds, and of groups opened later, follow as `Prove`.
+//! **Handshake.** Each side sends one `Hello` at once, with proofs of its groups' keys. A proof is
+//! bound to the TLS session and to its sender. Until the other side has proven a shared group, it
+//! is unauthenticated and only its handshake is read. Proofs that do not fit into the `Hello`, and
+//! those of groups opened later, follow as `Prove`.
 //!
-//! Two peers that dial each other at once have two links. The one dialed by the lower key survives;
-//! both sides see both links and decide alike. Of two links dialed by the same side, or of two
-//! lives of the peer, the newer survives: the older one belongs to a process or path that is gone.
+//! **Duplicates.** Two peers that dial each other at once have two links. Both sides keep the one
+//! that the lower key dialed. If one side dialed both, or the peer has restarted, the newer link is
+//! kept, because the older one belongs to a process or path that is gone.
 //!
-//! What is on its way on the link that loses still counts: an outcome that a client waits for is
-//! sent once, and what became of a forward whose answer is lost nobody knows. So of two links to
-//! one life of a peer the loser is *superseded*: nothing more is sent on it, what comes is read,
-//! and it is closed when all that was sent before has had the time to arrive.
+//! Messages in flight on the other link still matter: the outcome of a forwarded command is sent
+//! only once, and its loss makes the write's result unknown. That link is therefore *superseded*.
+//! Nothing more is sent on it, but it is read until earlier messages have had time to arrive.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,18 +34,18 @@ use crate::{
 };
 
 /// How long the peer with the higher key waits for the other one to dial.
-const POLITENESS: Duration = Duration::from_millis(60);
-/// The first pause before a lost or failed dial is repeated; it doubles up to the last.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LAST_PAUSE: Duration = Duration::from_secs(2);
-/// The last pause where each link has ended without a proof: the two have no group in common.
+const DIAL_DELAY: Duration = Duration::from_millis(60);
+/// The first backoff after a failed dial or a lost link. It doubles up to [`MAX_BACKOFF`].
+const FIRST_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// The maximum backoff for a peer whose links end without a proof, and so shares no group.
 const UNAUTHENTICATED_BACKOFF: Duration = Duration::from_secs(60);
 
-/// How long a stranger may take to prove a group's key.
+/// How long an unauthenticated peer may take to prove a group's key.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a superseded link is still read: a round trip of a slow way, for what was sent on it
-/// and for the other side to know the link that survives.
+/// How long a superseded link is still read. A round trip of a slow link lets its messages arrive,
+/// and lets the other side choose the same link.
 const DRAINING: Duration = Duration::from_secs(1);
 
 /// One connection.
@@ -55,44 +53,43 @@ const DRAINING: Duration = Duration::from_secs(1);
 pub(crate) struct Link {
     pub(crate) peer: PeerId,
     tls: TlsSession,
-    /// Whether the other side is on this machine, or was told of here.
+    /// Whether the other side is on this machine, or the application has named it explicitly.
     pub(crate) invited: bool,
     up_at: Time,
-    /// The other side's life, once it has said hello.
+    /// The other side's incarnation, from its `Hello`.
     pub(crate) incarnation: Option<Incarnation>,
-    /// The other side's boots, once it has said hello.
+    /// The other side's boots, from its `Hello`.
     lineage: Option<Lineage>,
-    /// Whether the other side is a copy: nothing but its handshake is read.
+    /// Whether the other side runs from a copied directory. Only its handshake is then read.
     barred: bool,
-    /// Since when another link to the same life carries what is said.
+    /// When another link to the same incarnation replaced this one.
     superseded: Option<Time>,
-    /// Proofs that came, also of groups not opened here yet.
+    /// The received proofs, including those of groups that are not open here yet.
     proofs: Vec<Proof>,
-    /// Groups both sides have.
+    /// The groups whose key the other side has proven.
     pub(crate) proven: BTreeSet<GroupId>,
     /// The capabilities that both sides have; none before the other side's `Hello`.
     pub(crate) capabilities: Capabilities,
     pub(crate) round_trip: RoundTrip,
-    /// Messages that wait for the end of the step.
+    /// The messages that are sent when the peer settles.
     outbox: Vec<Control>,
 }
 
-/// What a handshake message did.
+/// The result of a handshake message.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Greeting {
-    /// Groups that are proven by it.
+    /// The groups that the message has proven.
     pub(crate) proven: Vec<GroupId>,
     /// Whether they are the first ones on this link.
     pub(crate) first: bool,
 }
 
 impl Link {
-    /// Tells whether the link carries nothing, and is closed after a while.
+    /// Returns true if the link is unauthenticated or barred, and so will time out.
     fn is_idle(&self) -> bool {
         self.proven.is_empty() || self.barred
     }
 
-    /// Tells whether the link was barred.
     pub(crate) fn is_barred(&self) -> bool {
         self.barred
     }
@@ -106,7 +103,7 @@ impl Link {
         self.is_idle().then_some((ends, CloseCode::Stranger))
     }
 
-    /// Judges the proofs from the one at `since` on, for some groups.
+    /// Checks the proofs from position `since` on against `groups`.
     fn check(
         &mut self,
         keys: &Keys,
@@ -133,7 +130,7 @@ impl Link {
                 Some(Verdict::Other) | None => {}
             }
         }
-        // Who has more groups than a hello holds proves others yet.
+        // After a full `Hello`, more proofs may follow.
         if self.proven.is_empty() && wrong && self.proofs.len() < limits::HELLO_PROOFS {
             return Err(CloseCode::WrongKey);
         }
@@ -150,7 +147,7 @@ struct Known {
     dialing: bool,
     dial_at: Time,
     pause: Duration,
-    /// Whether it has said hello, or failed to, since its address is known.
+    /// Whether the peer has sent a `Hello`, or a dial has failed, since its address became known.
     answered: bool,
 }
 
@@ -162,26 +159,25 @@ pub(crate) struct Links {
     /// The link that carries messages to a peer: authenticated, and the survivor.
     routes: BTreeMap<PeerId, LinkId>,
     known: BTreeMap<PeerId, Known>,
-    /// When the next dial is due, and the next link is to be closed, as of the last change: asked
-    /// after every step, while links change rarely.
+    /// The times of the next dial and of the next link timeout. They are cached, because every step
+    /// reads them and links rarely change.
     dial_at: Time,
     overdue_at: Time,
-    /// Whether a message waits on a link: asked at the end of every turn, and mostly none does.
-    speaks: bool,
+    /// Whether any link has queued messages. Cached, because every settle reads it.
+    has_queued: bool,
 }
 
-/// What happened to a peer's route.
+/// The result of [`Links::route`].
 #[derive(Clone, Copy, Hash, Debug)]
 pub(crate) struct Rerouted {
-    /// The peer and its life.
     pub(crate) member: Member,
-    /// A link to close at once: to a life that is gone, or one that was superseded before another.
+    /// A link to close at once: one to an earlier process, or an earlier superseded one.
     pub(crate) close: Option<LinkId>,
     /// Whether there was no route before.
     pub(crate) new: bool,
     /// Whether the route changed at all.
     pub(crate) changed: bool,
-    /// Whether it led to another start of the peer before.
+    /// Whether the previous route led to an earlier process of the peer.
     pub(crate) restarted: bool,
 }
 
@@ -203,12 +199,12 @@ impl Links {
             known: BTreeMap::new(),
             dial_at: Time::NEVER,
             overdue_at: Time::NEVER,
-            speaks: false,
+            has_queued: false,
         }
     }
 
-    /// Looks what is due next; whatever changes links, or who is known, ends with it.
-    fn plan(&mut self) {
+    /// Recomputes the cached fields. Every change to `links` or `known` must end with this call.
+    fn refresh(&mut self) {
         let linked = self.linked();
         let dials = self
             .known
@@ -218,10 +214,10 @@ impl Links {
         self.dial_at = dials.min().unwrap_or(Time::NEVER);
         let ends = self.links.values().filter_map(Link::overdue_at);
         self.overdue_at = ends.map(|(at, _)| at).min().unwrap_or(Time::NEVER);
-        self.speaks = self.links.values().any(|link| !link.outbox.is_empty());
+        self.has_queued = self.links.values().any(|link| !link.outbox.is_empty());
     }
 
-    /// Takes note of a new connection and greets.
+    /// Registers a new connection, and queues the `Hello`.
     pub(crate) fn up(&mut self, now: Time, id: LinkId, new: NewLink, keys: &Keys) {
         let NewLink {
             peer,
@@ -272,10 +268,10 @@ impl Links {
         }));
         link.outbox.extend(more.into_iter().map(Control::Prove));
         self.links.insert(id, link);
-        self.plan();
+        self.refresh();
     }
 
-    /// Takes the other side's greeting.
+    /// Handles the other side's `Hello`.
     pub(crate) fn on_hello(
         &mut self,
         id: LinkId,
@@ -299,11 +295,11 @@ impl Links {
             known.answered = true;
         }
         let greeting = link.check(keys, keys.groups(), 0);
-        self.plan();
+        self.refresh();
         greeting
     }
 
-    /// Takes the proof of one more group.
+    /// Handles the proof of one more group.
     pub(crate) fn on_prove(
         &mut self,
         id: LinkId,
@@ -317,14 +313,15 @@ impl Links {
         }
         link.proofs.push(proof);
         let greeting = link.check(keys, keys.groups(), link.proofs.len() - 1)?;
-        // Strangers may send thousands of proofs that prove nothing.
+        // An unauthenticated peer may send thousands of useless proofs.
         if !greeting.proven.is_empty() {
-            self.plan();
+            self.refresh();
         }
         Ok(greeting)
     }
 
-    /// Proves a group that is opened now on every link, and checks what was proven before.
+    /// Sends the proof of a newly opened group on every link, and checks the proofs received
+    /// earlier.
     pub(crate) fn open(&mut self, group: GroupId, keys: &Keys) -> Vec<(LinkId, Greeting)> {
         let mut greetings = Vec::new();
         for (id, link) in &mut self.links {
@@ -334,13 +331,13 @@ impl Links {
                 greetings.push((*id, greeting));
             }
         }
-        // Who had no group in common with this peer may have one now.
+        // A peer that shared no group may share this one.
         for known in self.known.values_mut() {
-            if known.pause > LAST_PAUSE {
-                (known.pause, known.dial_at) = (FIRST_PAUSE, Time(0));
+            if known.pause > MAX_BACKOFF {
+                (known.pause, known.dial_at) = (FIRST_BACKOFF, Time(0));
             }
         }
-        self.plan();
+        self.refresh();
         greetings
     }
 
@@ -379,7 +376,7 @@ impl Links {
         };
         self.routes.insert(member.peer, survivor);
         if let Some(known) = self.known.get_mut(&member.peer) {
-            known.pause = FIRST_PAUSE;
+            known.pause = FIRST_BACKOFF;
         }
         Some(Rerouted {
             member,
@@ -390,7 +387,7 @@ impl Links {
         })
     }
 
-    /// Says nothing more on a link; returns the one of that peer that was superseded before.
+    /// Stops sending on a link. Returns the previous superseded link to the same peer.
     fn supersede(&mut self, loser: LinkId, now: Time) -> Option<LinkId> {
         let peer = self.links.get(&loser)?.peer;
         let before = |(_, link): &(&LinkId, &Link)| link.peer == peer && link.superseded.is_some();
@@ -398,11 +395,11 @@ impl Links {
         if let Some(link) = self.links.get_mut(&loser) {
             link.superseded = Some(now);
         }
-        self.plan();
+        self.refresh();
         before.filter(|before| *before != loser)
     }
 
-    /// Forgets a link; returns the member that has no route any more because of it.
+    /// Removes a link. Returns the member whose route it was, if any.
     pub(crate) fn down(&mut self, id: LinkId, now: Time, random: &mut Random) -> Option<Member> {
         let link = self.links.remove(&id)?;
         let routed = self.routes.get(&link.peer) == Some(&id);
@@ -414,11 +411,11 @@ impl Links {
             let most = if strange {
                 UNAUTHENTICATED_BACKOFF
             } else {
-                LAST_PAUSE
+                MAX_BACKOFF
             };
             self.dial_later(link.peer, now, most, random);
         }
-        self.plan();
+        self.refresh();
         let incarnation = link.incarnation?;
         routed.then_some(Member {
             peer: link.peer,
@@ -426,7 +423,7 @@ impl Links {
         })
     }
 
-    /// Takes note of a peer that can be dialed.
+    /// Registers a peer that can be dialed.
     pub(crate) fn found(&mut self, peer: PeerId, now: Time) {
         if peer == self.identity.me.peer || self.known.len() >= limits::PEERS {
             return;
@@ -434,22 +431,22 @@ impl Links {
         let wait = if self.identity.me.peer < peer {
             Duration::ZERO
         } else {
-            POLITENESS
+            DIAL_DELAY
         };
         let greeted = |link: &Link| link.peer == peer && link.incarnation.is_some();
         let answered = self.links.values().any(greeted);
         self.known.entry(peer).or_insert(Known {
             dialing: false,
             dial_at: now.after(wait),
-            pause: FIRST_PAUSE,
+            pause: FIRST_BACKOFF,
             answered,
         });
-        self.plan();
+        self.refresh();
     }
 
-    /// Tells whether a peer with a known address has neither said hello nor failed to.
+    /// Returns true while a peer with a known address has neither sent a `Hello` nor failed.
     ///
-    /// What it says tells whether it runs a group; where it stands in one follows at once.
+    /// The `Hello` shows whether the peer runs a group, and its announcement follows at once.
     pub(crate) fn awaits_answers(&self) -> bool {
         self.known.values().any(|known| !known.answered)
     }
@@ -457,16 +454,16 @@ impl Links {
     /// Stops dialing a peer whose address is gone.
     pub(crate) fn lost(&mut self, peer: PeerId) {
         self.known.remove(&peer);
-        self.plan();
+        self.refresh();
     }
 
-    /// Takes note of a dial that came to nothing.
+    /// Schedules another attempt after a failed dial.
     pub(crate) fn dial_failed(&mut self, peer: PeerId, now: Time, random: &mut Random) {
         if let Some(known) = self.known.get_mut(&peer) {
             known.dialing = false;
         }
-        self.dial_later(peer, now, LAST_PAUSE, random);
-        self.plan();
+        self.dial_later(peer, now, MAX_BACKOFF, random);
+        self.refresh();
     }
 
     fn dial_later(&mut self, peer: PeerId, now: Time, most: Duration, random: &mut Random) {
@@ -499,7 +496,7 @@ impl Links {
                 due.push(*peer);
             }
         }
-        self.plan();
+        self.refresh();
         due
     }
 
@@ -517,12 +514,12 @@ impl Links {
         self.overdue_at
     }
 
-    /// Returns when [`Links::due`] has something.
+    /// Returns when the next dial is due.
     pub(crate) fn deadline(&self) -> Time {
         self.dial_at
     }
 
-    /// Returns who is at the other end of a link, and the boots it has stated.
+    /// Returns the member at the other end of a link, and the boots that it has stated.
     pub(crate) fn stated(&self, id: LinkId) -> Option<(Member, &Lineage)> {
         let link = self.links.get(&id)?;
         let member = Member {
@@ -532,13 +529,13 @@ impl Links {
         Some((member, link.lineage.as_ref()?))
     }
 
-    /// Makes a link carry nothing any more but `message`; returns who is at its other end.
+    /// Bars a link, with `message` as its last message. Returns the peer at the other end.
     pub(crate) fn bar(&mut self, id: LinkId, message: Control) -> Option<PeerId> {
         let link = self.links.get_mut(&id)?;
         link.barred = true;
         link.outbox.push(message);
         let peer = link.peer;
-        self.plan();
+        self.refresh();
         Some(peer)
     }
 
@@ -550,19 +547,19 @@ impl Links {
         lineage.is_taken().then(|| lineage.present())
     }
 
-    /// Takes the word of the other side that its boot is taken; tells whether it has stated one.
+    /// Marks the other side's boot as taken. Returns false if it has not stated one.
     pub(crate) fn on_taken(&mut self, id: LinkId) -> bool {
         let link = self.links.get_mut(&id);
         let lineage = link.and_then(|link| link.lineage.as_mut());
         lineage.map(Lineage::take).is_some()
     }
 
-    /// Says on every link, and on those to come, that the boot of this peer is taken.
+    /// Announces on every current and future link that this peer's boot is taken.
     pub(crate) fn say_taken(&mut self) {
         self.identity.lineage.take();
         for link in self.links.values_mut().filter(|link| !link.barred) {
             link.outbox.push(Control::Taken);
-            self.speaks = true;
+            self.has_queued = true;
         }
     }
 
@@ -583,7 +580,7 @@ impl Links {
         self.reaches(link, member, group).then_some(id)
     }
 
-    /// Has a message wait on the link to `member`, if one carries messages of `group`.
+    /// Queues a message on the link to `member`, if `group` is proven on it.
     pub(crate) fn say(
         &mut self,
         member: Member,
@@ -595,7 +592,7 @@ impl Links {
         };
         if let Some(link) = self.links.get_mut(&id) {
             link.outbox.push(message());
-            self.speaks = true;
+            self.has_queued = true;
         }
     }
 
@@ -610,14 +607,14 @@ impl Links {
         self.routes.get(&peer).copied()
     }
 
-    /// Tells whether a message waits on a link.
-    pub(crate) fn speaks(&self) -> bool {
-        self.speaks
+    /// Returns true if any link has queued messages.
+    pub(crate) fn has_queued(&self) -> bool {
+        self.has_queued
     }
 
-    /// Gives the messages that wait on every link to `send`; their room is kept for the next ones.
+    /// Passes each link's queued messages to `send`. The queues keep their capacity.
     pub(crate) fn empty_outboxes(&mut self, mut send: impl FnMut(LinkId, &[Control])) {
-        self.speaks = false;
+        self.has_queued = false;
         for (id, link) in &mut self.links {
             if !link.outbox.is_empty() {
                 send(*id, &link.outbox);

@@ -8,9 +8,10 @@ use std::collections::BTreeSet;
 
 use crate::{id::GroupId, time::Time};
 
-/// The groups that are due at some time.
+/// The groups that have a deadline.
 ///
-/// Invariant: the first one comes before all others, and there are no others without it.
+/// Invariant: `first` is earlier than every entry of `others`, and is `None` only if `others` is
+/// empty.
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct TimerQueue {
     first: Option<(Time, GroupId)>,
@@ -65,7 +66,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// It answers as a plain set does, whatever is moved where.
+        /// The queue behaves like an ordered set under any sequence of moves.
         #[test]
         fn the_first_is_always_the_first(
             moves in prop::collection::vec((0_u8..4, 0_u64..6), 0..60),

@@ -1,6 +1,6 @@
-//! Planted bugs of the consensus that take more than a line; see [`crate::canary`].
+//! Planted Raft bugs that need more than a line of code; see [`crate::canary`].
 //!
-//! Nothing in here runs unless a simulation planted it.
+//! No bug takes effect unless a simulation has planted it.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::{
     time::Time,
 };
 
-/// Match indexes kept in an order of their own, as a planted bug does.
+/// Match indexes that stay sorted across updates, for [`Canary::Openraft1802`].
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct PlantedProgress {
     values: Vec<(Member, Index)>,
@@ -22,11 +22,10 @@ pub(super) struct PlantedProgress {
 }
 
 impl PlantedProgress {
-    /// Takes a new match index; returns what a quorum has reached.
+    /// Records a match index, and returns the index that a quorum seems to have reached.
     ///
-    /// Values above what is reached are meant to be in descending order, so that a prefix of them
-    /// that is a quorum has reached its last value. But a voter is moved to its place only when it
-    /// comes from below.
+    /// The values above `reached` should be in descending order, so that a prefix that is a quorum
+    /// has reached its last value. The bug is that a voter is moved only when it passes `reached`.
     fn update(&mut self, voters: &[Member], member: Member, value: Index) -> Index {
         self.values.retain(|(known, _)| voters.contains(known));
         let place = self.values.iter().position(|(known, _)| *known == member);
@@ -56,8 +55,7 @@ impl PlantedProgress {
 }
 
 impl Raft {
-    /// Tells whether a bug is planted by which a leader commits what it must not, or not what it
-    /// must.
+    /// Returns true if a planted bug changes the commit rule.
     pub(super) fn misjudges(&self) -> bool {
         [
             Canary::QuorumOffByOne,
@@ -72,9 +70,9 @@ impl Raft {
         .any(|bug| self.planted.has(bug))
     }
 
-    /// Returns the commit index that a planted bug takes for reached, if one is planted.
+    /// Returns the commit index by a planted commit rule, if there is one.
     ///
-    /// `matched` tells up to where a member is known to hold the leader's log durably.
+    /// `matched` returns a member's durable match index.
     pub(super) fn misjudged_commit(
         &self,
         now: Time,
@@ -112,8 +110,8 @@ impl Raft {
         None
     }
 
-    /// Returns the configuration that votes are counted by: the latest one; with the bug, the last
-    /// that is known to be committed, if there is one.
+    /// Returns the configuration by which votes are counted: the latest one. With the bug, it is
+    /// the last committed one that has voters.
     pub(super) fn counted(&self) -> &Configuration {
         let latest = self.configurations.latest().1;
         if !self.planted.has(Canary::ConfigurationCountsLate) {
@@ -142,8 +140,7 @@ impl Raft {
             .collect()
     }
 
-    /// Returns what a leader that keeps its match indexes in order commits; see
-    /// [`PlantedProgress`].
+    /// Returns the commit index by [`PlantedProgress`], if that bug is planted.
     pub(super) fn commit_in_order(&mut self) -> Option<Index> {
         if !self.planted.has(Canary::Openraft1802) {
             return None;
@@ -177,7 +174,8 @@ impl Raft {
         Some(reached)
     }
 
-    /// Returns the member whose answer it is taken for: with a bug, another life of the peer.
+    /// Returns the member to which a response is credited. With a bug, that may be another
+    /// incarnation of the sender.
     pub(super) fn answer_of(&self, from: Member) -> Member {
         let by_key = self.planted.has(Canary::RaftRs571) || self.planted.has(Canary::KeyIsIdentity);
         let configuration = self.configurations.latest().1;
@@ -187,7 +185,7 @@ impl Raft {
         configuration.life_of(from.peer).unwrap_or(from)
     }
 
-    /// With the bug, answers that came before a round do not count for it, however it is numbered.
+    /// With the bug, resets the followers' read confirmations at the start of a round.
     pub(super) fn forget_confirmations(&mut self) {
         if let RoleState::Leader(leader) = &mut self.role
             && self.planted.has(Canary::Etcd20418)
@@ -198,7 +196,7 @@ impl Raft {
         }
     }
 
-    /// Makes a term durable that was heard of; with the bug, takes it for durable at once.
+    /// Writes a new term. With the bug, the term counts as durable without a write.
     pub(super) fn write_term(&mut self, out: &mut Outbox) {
         if self.planted.has(Canary::TermNotWritten) {
             self.durable_hard_state.1 = self.hard_state;
@@ -207,7 +205,7 @@ impl Raft {
         }
     }
 
-    /// Returns up to where a follower may believe that its log is the leader's; with the bug, all.
+    /// Returns the last index that matches the leader's log. With the bug, the whole log counts.
     pub(super) fn known_to_match(&self) -> Index {
         if self.planted.has(Canary::CommitPastMatch) {
             self.log.last().index
@@ -235,10 +233,10 @@ impl Raft {
     }
 }
 
-/// The rounds of reads by the question that each was begun for, as a planted bug keeps them.
+/// The read round of each ReadIndex request, for [`Canary::Etcd20418`].
 ///
-/// A question that comes again goes under the number of its first round, so that whatever still
-/// arrives of that one confirms it, and all that waits with it.
+/// A repeated request reuses the number of its first round. A late response to that round then
+/// confirms it, and every read that is batched with it.
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct Contexts {
     rounds: BTreeMap<(Member, u64), u64>,
@@ -246,7 +244,7 @@ pub(super) struct Contexts {
 }
 
 impl Contexts {
-    /// Returns the number of a round that is begun for these questions.
+    /// Returns the number of a new round for the requests `asked`.
     pub(super) fn number(&mut self, asked: impl Iterator<Item = (Member, u64)>, next: u64) -> u64 {
         let mut number = next;
         for question in asked.filter(|_| self.planted.has(Canary::Etcd20418)) {

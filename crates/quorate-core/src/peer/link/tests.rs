@@ -1,4 +1,4 @@
-//! What a handshake comes to, message by message.
+//! Tests of the handshake, message by message.
 
 use super::*;
 use crate::{
@@ -18,7 +18,8 @@ struct Side {
 }
 
 impl Side {
-    /// A peer that has opened these groups: names of keys, their secrets, and machines.
+    /// Creates a peer with these open groups, each given by its key's name, its secret and its
+    /// machine.
     fn new(number: u8, groups: &[(&str, u8, &str)]) -> Self {
         let mut lineage = Lineage::unborn();
         lineage.boot(u64::from(number));
@@ -41,7 +42,7 @@ impl Side {
         side
     }
 
-    /// Opens a group; returns what became of the link.
+    /// Opens a group, and returns the effect on the link.
     fn open(&mut self, name: &str, secret: u8, machine: &str) -> Vec<Greeting> {
         let key = GroupKey::secret(name, [secret; 32]);
         let group = key.group_id(machine);
@@ -72,7 +73,7 @@ impl Side {
         self.links.up(Time(1), id, new, &self.keys);
     }
 
-    /// Has a link to `other` prove the group that both have, and routes by it.
+    /// Completes the handshake of a link to `other`, and routes by it.
     fn meet(&mut self, id: LinkId, other: &mut Self, dialed: bool, now: Time) -> Rerouted {
         let (me, them) = (self.number(), other.number());
         self.up_as(id, them, dialed);
@@ -90,7 +91,7 @@ impl Side {
         self.links.identity.me.peer.0[0]
     }
 
-    /// Returns what it has said since the last call.
+    /// Returns the messages sent since the last call.
     fn said(&mut self) -> Vec<Control> {
         let mut said = Vec::new();
         self.links
@@ -98,7 +99,7 @@ impl Side {
         said
     }
 
-    /// Hears messages of a handshake; returns how many groups they prove.
+    /// Receives handshake messages, and returns how many groups they prove.
     fn hear(&mut self, messages: Vec<Control>) -> Result<usize, CloseCode> {
         let mut proven = 0;
         for message in messages {
@@ -113,7 +114,7 @@ impl Side {
     }
 }
 
-/// Links two peers; returns what `one` makes of what `other` says.
+/// Links two peers, and returns the result of the handshake at `one`.
 fn heard(one: &mut Side, other: &mut Side) -> Result<usize, CloseCode> {
     one.up(2, true);
     other.up(1, false);
@@ -186,7 +187,7 @@ fn a_link_that_loses_is_read_until_what_was_sent_on_it_has_come() {
             one.links.overdue(second(3)),
             [(loser, CloseCode::Duplicate)]
         );
-        // Once more, before that: only the latest one is waited for.
+        // Another duplicate arrives first. Only the latest superseded link is drained.
         let third = one.meet(LinkId(3), &mut other, true, second(2));
         assert_eq!(third.close, Some(loser));
     }
@@ -203,12 +204,12 @@ fn a_superseded_link_is_no_link_for_whoever_dials() {
     assert!(one.links.due(Time(1 << 40)).is_empty());
     assert!(one.links.down(LinkId(2), Time(4), &mut random).is_some());
     assert_eq!(one.links.due(Time(1 << 40)), [peer]);
-    // And its end is nobody's.
+    // Closing that link removes no route.
     assert!(one.links.down(LinkId(1), Time(5), &mut random).is_none());
 }
 
 #[test]
-fn a_link_to_a_life_that_is_gone_is_closed_at_once() {
+fn a_link_to_an_incarnation_that_is_gone_is_closed_at_once() {
     let (mut one, mut other) = pair();
     one.meet(LinkId(1), &mut other, true, Time(1));
     let mut again = Side::new(2, &[("red", 1, "map")]);

@@ -47,19 +47,19 @@ use crate::{
     wire::Message,
 };
 
-/// What the leader knows of the members' health.
+/// The leader's view of the members' health.
 pub(in crate::raft) struct Health<'a> {
-    /// Learners that are caught up, stable and heard from just now, the steadiest first.
+    /// The learners that are caught up and responsive, longest stable first.
     pub(in crate::raft) ready: &'a [Member],
-    /// Voters that have been gone for longer than the profile allows.
+    /// The voters that have been silent for longer than the profile allows.
     pub(in crate::raft) gone: &'a [Member],
 }
 
 impl Raft {
-    /// Takes the wish of a peer to become a learner: its own, or one that a member vouches for.
+    /// Handles a request to join as a learner, from the peer itself or forwarded by a member.
     ///
-    /// A peer that does not lead passes a wish on, but only at first hand: among peers that take
-    /// each other for the leader it would travel for ever.
+    /// A follower forwards only a direct request. A request could otherwise circle between peers
+    /// that take each other for the leader.
     pub(in crate::raft) fn on_join(&mut self, from: Member, member: Member, out: &mut Outbox) {
         let first_hand = from == member;
         if self.is_leader() {
@@ -132,7 +132,7 @@ impl Raft {
         }
     }
 
-    /// Names the change from the latest configuration to `next`, for simulations.
+    /// Returns the coverage mark for the change from the latest configuration to `next`.
     fn kind_of_change(&self, next: &Configuration) -> &'static str {
         let (index, now) = self.configurations.latest();
         let older = |one: &Member| {
@@ -161,7 +161,7 @@ impl Raft {
         }
     }
 
-    /// Returns the configuration to go to from one that is not joint.
+    /// Returns the next automatic change. The latest configuration is not joint.
     fn next_change(&mut self, now: Time, out: &mut Outbox) -> Option<Configuration> {
         if let Some(next) = self.next_removal(now, out) {
             return Some(next);
@@ -184,8 +184,8 @@ impl Raft {
             })
     }
 
-    /// Returns the configuration without the learners that have been gone for very long, if there
-    /// are any: every peer that dies without a word would hold a place among them for ever.
+    /// Returns the configuration without the learners that have long been silent, if there are any.
+    /// Crashed peers would otherwise fill the learner limit.
     fn forget_learners(&self, now: Time) -> Option<Configuration> {
         let RoleState::Leader(leader) = &self.role else {
             return None;
@@ -201,23 +201,23 @@ impl Raft {
         (next != *self.configurations.latest().1).then_some(next)
     }
 
-    /// Tells whether a learner has what its leader has, but for what is on its way.
+    /// Returns true if a learner lacks no more entries than may be in flight.
     fn is_caught_up(&self, learner: &Progress) -> bool {
         learner.mode == Mode::Replicate && self.log.last().index.since(learner.matched) <= CAUGHT_UP
     }
 
-    /// Tells whether a learner is heard just now, and has been for a while.
+    /// Returns true if a learner has answered recently, and without a pause for a while.
     ///
-    /// Without a link it has died a moment ago, or its next life has linked: a vote for it could
-    /// leave the group without a majority. Two heartbeats, as the answer to the last one may still
-    /// be on its way.
+    /// A learner without a link has just died or has a new incarnation, and its promotion could
+    /// cost the quorum. Two heartbeats are allowed because the answer to the last one may be in
+    /// flight.
     pub(in crate::raft) fn is_steady(&self, now: Time, member: Member, learner: &Progress) -> bool {
         self.linked.contains(&member)
             && now.since(learner.last_contact) <= self.profile.heartbeat * 2
             && now.since(learner.stable_since) >= self.profile.heartbeat * STEADY_BEATS
     }
 
-    /// Returns the learners that may vote, the steadiest first.
+    /// Returns the learners that may be promoted, longest stable first.
     pub(in crate::raft) fn ready_learners(&self, now: Time) -> Vec<Member> {
         let RoleState::Leader(leader) = &self.role else {
             return Vec::new();
@@ -288,7 +288,7 @@ impl Raft {
         }
     }
 
-    /// Notes for people why each learner does not vote.
+    /// Records why each learner is not a voter, for status reports.
     fn judge_learners(&mut self, now: Time, out: &mut Outbox) {
         let RoleState::Leader(leader) = &self.role else {
             return;
@@ -328,8 +328,8 @@ impl Raft {
         }
     }
 
-    /// Returns how long a voter must be silent to be gone. Between two heartbeats everybody is
-    /// silent, however little patience is asked for.
+    /// Returns the silence after which a voter is replaced. It is at least an election timeout,
+    /// because every voter is silent between two heartbeats.
     fn voter_timeout(&self) -> Duration {
         self.profile.replace_after.max(self.profile.election_max)
     }
@@ -352,14 +352,13 @@ impl Raft {
     }
 }
 
-/// How many entries a learner may lack and still count as caught up: what is on its way.
+/// The entries that a learner may lack and still count as caught up, since some are in flight.
 const CAUGHT_UP: u64 = 1_024;
 
-/// For how many heartbeats a learner must have been heard without a pause.
+/// The heartbeats that a learner must answer without a pause before it is promoted.
 const STEADY_BEATS: u32 = 4;
 
-/// A learner that is silent this many times as long as a voter that is replaced is let go; when it
-/// is back it asks to join.
+/// A learner is removed after this multiple of the voters' timeout. It rejoins when it returns.
 const FORGET_AFTER: u32 = 4;
 
 /// Returns the configuration that a joint one leads to, in which a demoted voter is a learner.
@@ -381,7 +380,7 @@ fn has_old_incarnation(configuration: &Configuration, member: Member) -> bool {
     voters.iter().any(|voter| voter.peer == member.peer)
 }
 
-/// Adds those of `joins` that are not members yet; an older learner life of each goes.
+/// Adds the new members in `joins` as learners, each in place of its older learner incarnation.
 ///
 /// A voter's new incarnation is admitted first. At the learner limit it replaces another learner,
 /// because the voter could otherwise never return.
@@ -421,12 +420,12 @@ pub(in crate::raft) fn change_voters(
     health: &Health<'_>,
 ) -> Option<Configuration> {
     let voters = &configuration.voters;
-    // A new life takes the place of its old one.
-    let reborn = health.ready.iter().find_map(|new| {
+    // A new incarnation replaces its old one.
+    let restarted = health.ready.iter().find_map(|new| {
         let old = voters.iter().find(|voter| voter.peer == new.peer)?;
         Some((*old, *new))
     });
-    if let Some((old, new)) = reborn {
+    if let Some((old, new)) = restarted {
         return Some(joint(configuration, &[old], &[new]));
     }
     let fresh: Vec<Member> = health
@@ -445,14 +444,14 @@ pub(in crate::raft) fn change_voters(
     None
 }
 
-/// Returns by how many `voters` grow to the next odd number.
+/// Returns the distance from `voters` to the next odd number.
 fn growth(voters: usize) -> usize {
     if voters.is_multiple_of(2) { 1 } else { 2 }
 }
 
-/// Builds the joint configuration that lets `leave` go and `enter` in.
+/// Returns the joint configuration that removes the voters `leave` and promotes `enter`.
 ///
-/// Who leaves is no member any more once the change is through; when it is back it asks to join.
+/// A removed voter does not become a learner. It asks to join when it returns.
 pub(in crate::raft) fn joint(
     configuration: &Configuration,
     leave: &[Member],
@@ -495,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_life_of_a_voter_finds_a_place_among_the_learners() {
+    fn a_new_incarnation_of_a_voter_finds_a_place_among_the_learners() {
         let mut full = Configuration {
             voters: (0..3).map(|peer| member(peer, 1)).collect(),
             outgoing: Vec::new(),
@@ -504,10 +503,10 @@ mod tests {
                 .collect(),
         };
         full.learners.sort_unstable();
-        let (reborn, new) = (member(2, 2), member(5, 1));
+        let (restarted, new) = (member(2, 2), member(5, 1));
         assert_eq!(admit(&full, [new].into_iter(), limits::LEARNERS), None);
-        let next = admit(&full, [new, reborn].into_iter(), limits::LEARNERS).unwrap();
+        let next = admit(&full, [new, restarted].into_iter(), limits::LEARNERS).unwrap();
         assert_eq!(next.learners.len(), limits::LEARNERS);
-        assert!(next.learners.contains(&reborn) && !next.learners.contains(&new));
+        assert!(next.learners.contains(&restarted) && !next.learners.contains(&new));
     }
 }

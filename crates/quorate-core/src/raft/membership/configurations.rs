@@ -16,12 +16,12 @@ use crate::{
 
 /// The configuration at the log's base and those after it, by index.
 ///
-/// Never empty; a joiner's first one has no members.
+/// The list is never empty. A joiner's first configuration has no members.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Configurations {
     history: Vec<(Index, Decoded)>,
     me: Member,
-    /// Whether this peer is a voter of the latest one: asked for after every step.
+    /// Whether this peer is a voter of the latest configuration. Cached, because every step asks.
     votes: bool,
 }
 
@@ -43,7 +43,7 @@ impl Configurations {
         configurations
     }
 
-    /// Returns the latest one and its index.
+    /// Returns the latest configuration and its index.
     pub(crate) fn latest(&self) -> (Index, &Configuration) {
         let (index, latest) = self
             .history
@@ -52,18 +52,18 @@ impl Configurations {
         (*index, &latest.members)
     }
 
-    /// Tells whether this peer is a voter of the latest one.
+    /// Returns true if this peer is a voter of the latest configuration.
     pub(crate) fn votes(&self) -> bool {
         self.votes
     }
 
-    /// Tells whether this peer is a voter of the one before the latest, as far as that is known.
+    /// Returns true if this peer is known to be a voter of the previous configuration.
     pub(crate) fn voted(&self) -> bool {
         let before = self.history.iter().rev().nth(1);
         before.is_some_and(|(_, before)| before.members.is_voter(self.me))
     }
 
-    /// Returns the one in effect at `index`.
+    /// Returns the configuration in effect at `index`.
     pub(crate) fn at(&self, index: Index) -> &Configuration {
         &self.decoded_at(index).members
     }
@@ -83,8 +83,8 @@ impl Configurations {
         &self.history[after.saturating_sub(1)].1
     }
 
-    /// Notes the configurations among `entries`, the first of which has index `first`; returns
-    /// whether there was one.
+    /// Records the configurations among `entries`, which start at `first`. Returns true if there
+    /// was one.
     pub(crate) fn note(&mut self, first: Index, entries: &Entries) -> bool {
         !entries.are_plain() && self.collect(first, entries)
     }
@@ -103,7 +103,7 @@ impl Configurations {
         self.history.len() > before
     }
 
-    /// Drops those after `last`; returns whether there was one.
+    /// Drops the configurations after `last`. Returns true if there was one.
     pub(crate) fn truncate(&mut self, last: Index) -> bool {
         let before = self.history.len();
         self.history.retain(|(index, _)| *index <= last);
@@ -111,13 +111,13 @@ impl Configurations {
         self.history.len() < before
     }
 
-    /// Drops those that are no longer in effect at `base`.
+    /// Drops the configurations that are no longer in effect at `base`.
     pub(crate) fn compact_log(&mut self, base: Index) {
         let after = self.history.partition_point(|(at, _)| *at <= base);
         self.history.drain(..after.saturating_sub(1));
     }
 
-    /// Starts anew from a snapshot.
+    /// Replaces all configurations with that of a snapshot.
     pub(crate) fn reset(&mut self, base: Index, configuration: Configuration) {
         self.votes = configuration.is_voter(self.me);
         self.history = vec![(base, Decoded::from_stored(configuration))];

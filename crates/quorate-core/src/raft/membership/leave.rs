@@ -82,8 +82,8 @@ use crate::{
     wire::Message,
 };
 
-/// For how many election timeouts a leader that has to go tries to hand over: one transfer, the
-/// pause after it, and a second one.
+/// The election timeouts for which a departing leader tries to transfer leadership: one transfer,
+/// the pause after it, and a second transfer.
 const TRANSFER_TIMEOUTS: u32 = 3;
 
 /// A client that waits until this peer has left.
@@ -94,12 +94,12 @@ pub(in crate::raft) struct Waiting {
     deadline: Time,
 }
 
-/// A member that wants to go, as the leader knows it.
+/// The leader's record of a member that asked to leave.
 #[derive(Clone, Copy, Hash, Debug)]
 pub(in crate::raft) struct Leaver {
     member: Member,
     number: u64,
-    /// When it last said so.
+    /// When the member last repeated its request.
     asked: Time,
 }
 
@@ -113,8 +113,8 @@ pub(in crate::raft) struct Removal {
 }
 
 impl Raft {
-    /// Tells a new leader at once if this peer leaves: one that leaves, too, would hand the lead
-    /// over, and get it back before either was asked, over and over.
+    /// Sends a pending leave request to a new leader at once. Two leaving peers would otherwise
+    /// pass leadership back and forth before either had the other's request.
     pub(in crate::raft) fn tell_leader_of_leave(&self, leader: Member, out: &mut Outbox) {
         if self.is_leaving() {
             let (member, number) = (self.me, self.leave_request);
@@ -128,12 +128,12 @@ impl Raft {
         }
     }
 
-    /// Returns the number of this peer's last wish to leave.
+    /// Returns the number of this peer's latest request to leave.
     pub(crate) fn leave_request(&self) -> u64 {
         self.leave_request
     }
 
-    /// Takes a client's wish that this peer leave.
+    /// Queues a client's request that this peer leave.
     pub(crate) fn leave(
         &mut self,
         request: RequestId,
@@ -159,34 +159,34 @@ impl Raft {
         }
     }
 
-    /// Tells whether a client waits until this peer has left.
+    /// Returns true if a request to leave is pending.
     pub(crate) fn is_leaving(&self) -> bool {
         !self.leaving.is_empty()
     }
 
-    /// Tells whether this peer has left, in this incarnation.
+    /// Returns true if this incarnation has left.
     pub(crate) fn has_left(&self) -> bool {
         self.left
     }
 
-    /// Tells whether the group ended with this peer, which was its last voter.
+    /// Returns true if this peer dissolved the group as its last voter.
     pub(crate) fn has_ended(&self) -> bool {
         self.left && self.out_upto == Index(u64::MAX)
     }
 
-    /// Tells whether this peer has left and was let in again, as far as it knows.
+    /// Returns true if this peer has left, and a later configuration contains it again.
     fn is_member_again(&self) -> bool {
         let (index, configuration) = self.configurations.latest();
         self.left && index > self.out_upto && configuration.contains(self.me)
     }
 
-    /// Tells whether the group must be asked to let this peer go.
+    /// Returns true if this peer must ask the leader to remove it.
     pub(crate) fn wants_out(&self) -> bool {
         let led = self.left && self.leader.is_some();
         (self.is_leaving() || led) && !self.is_leader()
     }
 
-    /// On a leader that leaves: hands over, or ends with the group.
+    /// On a leaving leader: transfers leadership, or dissolves the group as its last voter.
     pub(in crate::raft) fn pursue_leave(&mut self, now: Time, out: &mut Outbox) {
         if self.leaving.is_empty() || !self.is_established_leader() {
             return;
@@ -204,17 +204,17 @@ impl Raft {
             return;
         }
         if !self.replacements(now).is_empty() {
-            // The next change gives one of them the seat.
+            // The next change replaces this leader with one of the learners.
             return;
         }
-        let hopeful = self.someone_may_take_over(now);
+        let may_be_replaced = self.someone_may_take_over(now);
         let mut dissolved = false;
         self.leaving.retain(|leaver| {
             dissolved |= leaver.dissolve;
-            if !leaver.dissolve && !hopeful {
+            if !leaver.dissolve && !may_be_replaced {
                 out.reply(leaver.request, Reply::LastVoter);
             }
-            leaver.dissolve || hopeful
+            leaver.dissolve || may_be_replaced
         });
         if dissolved {
             out.mark("leave.dissolved");
@@ -222,7 +222,7 @@ impl Raft {
         }
     }
 
-    /// Tells whether a learner is heard that may vote and does not want to go: it may yet be ready.
+    /// Returns true if a responsive learner is eligible to vote, and so may yet become ready.
     fn someone_may_take_over(&self, now: Time) -> bool {
         let RoleState::Leader(leader) = &self.role else {
             return false;
@@ -236,8 +236,7 @@ impl Raft {
         })
     }
 
-    /// Ends this peer's part in the group, of which no configuration up to `upto` has it; its
-    /// clients are told.
+    /// Completes the leave and answers its clients. The configuration at `upto` excludes this peer.
     fn finish_leave(&mut self, now: Time, upto: Index, out: &mut Outbox) {
         self.out_upto = self.out_upto.max(upto);
         let first = !std::mem::replace(&mut self.left, true);
@@ -253,7 +252,7 @@ impl Raft {
         }
     }
 
-    /// Answers those whose deadline has passed.
+    /// Fails the leave requests whose deadline has passed.
     pub(in crate::raft) fn expire_leaving(&mut self, now: Time, out: &mut Outbox) {
         self.leaving.retain(|leaver| {
             if leaver.deadline <= now {
@@ -263,16 +262,16 @@ impl Raft {
         });
     }
 
-    /// Answers everybody who waits until this peer has left, for the last time.
+    /// Answers every pending leave request with `reply`.
     pub(in crate::raft) fn close_leaving(&mut self, reply: &Reply, out: &mut Outbox) {
         for leaver in std::mem::take(&mut self.leaving) {
             out.reply(leaver.request, reply.clone());
         }
     }
 
-    /// Takes the wish of `member` to go: its own, or one that a voter vouches for.
+    /// Handles a request to remove `member`, from the member itself or forwarded by a voter.
     ///
-    /// A peer that does not lead passes a wish on, but only at first hand.
+    /// A follower forwards only a direct request.
     pub(in crate::raft) fn on_leave(
         &mut self,
         now: Time,
@@ -325,7 +324,7 @@ impl Raft {
         }
     }
 
-    /// On the leader: tells those that wanted to go that they are out, once that is committed.
+    /// On the leader: sends `Left` to the members whose removal is committed.
     pub(in crate::raft) fn release(&mut self, out: &mut Outbox) {
         let (index, configuration) = self.configurations.latest();
         if index > self.commit || self.leaves.is_empty() {
@@ -351,14 +350,16 @@ impl Raft {
         });
     }
 
-    /// Takes a leader's word that `member` is out.
+    /// Handles a leader's confirmation that a member is removed.
     ///
-    /// It counts only if it answers the wish that this peer has now, is about a configuration later
-    /// than any that has this peer in it, and comes from a voter, as far as voters are known here.
-    /// A configuration of its own without this peer, which only it may have, is none to be later
-    /// than, if the word is of a later term.
-    /// The word of a leader of an older term, or an answer to an earlier wish, may be about a time
-    /// before this peer was let in.
+    /// A confirmation from an older term, or for an earlier request, may predate this peer's
+    /// admission. It therefore counts only if all of these hold:
+    ///
+    /// - It answers this peer's current request.
+    /// - It comes from the leader or a voter, as far as this peer knows any.
+    /// - Its configuration is later than any that contains this peer. The index of a local
+    ///   configuration without this peer does not matter if its term is older, because that entry
+    ///   may exist only here.
     pub(in crate::raft) fn on_left(
         &mut self,
         now: Time,
@@ -398,8 +399,8 @@ impl Raft {
         }
     }
 
-    /// On the leader: forgets wishes that were not repeated for long, and returns the
-    /// configuration that lets the next of the others go.
+    /// On the leader: drops the requests that are no longer repeated, and returns the configuration
+    /// for the next removal.
     pub(in crate::raft) fn next_removal(
         &mut self,
         now: Time,
@@ -409,27 +410,24 @@ impl Raft {
         self.leaves
             .retain(|_, leaver| now.since(leaver.asked) < lapse);
         let (_, configuration) = self.configurations.latest();
-        let transfer_requests = self.leaves.values().map(|leaver| leaver.member);
+        let leavers = self.leaves.values().map(|leaver| leaver.member);
         let learners = &configuration.learners;
-        if transfer_requests
-            .clone()
-            .any(|member| learners.contains(&member))
-        {
+        if leavers.clone().any(|member| learners.contains(&member)) {
             let mut next = configuration.clone();
             next.learners
-                .retain(|learner| !transfer_requests.clone().any(|member| member == *learner));
+                .retain(|learner| !leavers.clone().any(|member| member == *learner));
             return Some(next);
         }
-        // One that has to stay for now holds up nobody else.
-        let voters = transfer_requests.filter(|member| configuration.voters.contains(member));
+        // A voter that cannot be removed yet does not block the others.
+        let voters = leavers.filter(|member| configuration.voters.contains(member));
         let mut voters = voters.peekable();
         if voters.peek().is_some() {
             return voters.find_map(|leaver| self.without(now, leaver, out));
         }
-        let heirs = !self.replacements(now).is_empty();
-        let alone = configuration.voters == [self.me] && heirs;
+        let has_replacement = !self.replacements(now).is_empty();
+        let alone = configuration.voters == [self.me] && has_replacement;
         let tried = self.has_transfer_timed_out(now);
-        let useless = heirs && tried && self.cannot_serve() && !self.another_serves(now);
+        let useless = has_replacement && tried && self.cannot_serve() && !self.another_serves(now);
         let own = useless || (self.is_leaving() && (alone || tried));
         let next = own.then(|| self.without(now, self.me, out)).flatten();
         if next.is_some() && useless {
@@ -440,26 +438,26 @@ impl Raft {
         next
     }
 
-    /// Returns the joint configuration that lets a voter go, if those who remain can decide and one
-    /// of them has the state; a learner that is ready takes its seat.
+    /// Returns the joint configuration without `leaver`, if the remaining voters have a quorum and
+    /// the state. A ready learner replaces `leaver`.
     fn without(&self, now: Time, leaver: Member, out: &mut Outbox) -> Option<Configuration> {
         let (_, configuration) = self.configurations.latest();
         let enter: Vec<Member> = self.replacements(now).into_iter().take(1).collect();
         let next = super::change::joint(configuration, &[leaver], &enter);
-        let lives = |member: &&Member| **member == self.me || self.is_heard(now, **member);
-        let living = || next.voters.iter().filter(lives);
-        if !living().any(|member| self.has_state(*member)) {
+        let is_responsive = |member: &&Member| **member == self.me || self.is_heard(now, **member);
+        let responsive = || next.voters.iter().filter(is_responsive);
+        if !responsive().any(|member| self.has_state(*member)) {
             out.mark("leave.waits_for_a_state");
             return None;
         }
-        if self.may_serve(leaver) && !living().any(|member| self.serves(*member)) {
+        if self.may_serve(leaver) && !responsive().any(|member| self.serves(*member)) {
             out.mark("leave.waits_for_who_runs_the_version");
             return None;
         }
-        (living().count() > next.voters.len() / 2).then_some(next)
+        (responsive().count() > next.voters.len() / 2).then_some(next)
     }
 
-    /// Returns the learners that may take a voter's seat now, the steadiest first.
+    /// Returns the learners that may replace a voter now, longest stable first.
     pub(super) fn replacements(&self, now: Time) -> Vec<Member> {
         let voters = &self.configurations.latest().1.voters;
         let mut ready = self.ready_learners(now);
@@ -467,7 +465,7 @@ impl Raft {
         ready
     }
 
-    /// On a leader that has to go: hands over to anybody that votes, if anybody may be handed to.
+    /// On a leader that must step down: starts a transfer to any eligible voter.
     pub(in crate::raft) fn transfer_before_leave(&mut self, now: Time, out: &mut Outbox) {
         self.transfer_since.get_or_insert(now);
         if self.start_transfer(now, None, out).is_err() {
@@ -475,7 +473,7 @@ impl Raft {
         }
     }
 
-    /// Tells whether this leader has tried for long enough to hand over before it goes.
+    /// Returns true if this leader has tried to transfer leadership for [`TRANSFER_TIMEOUTS`].
     pub(in crate::raft) fn has_transfer_timed_out(&self, now: Time) -> bool {
         let timeout = self.profile.election_max * TRANSFER_TIMEOUTS;
         self.transfer_since
@@ -484,10 +482,9 @@ impl Raft {
 
     /// On the leader: steps down once a configuration is committed in which it does not vote.
     ///
-    /// And not before an entry of its own term is: one that was elected only because the others
-    /// lack what its log ends with has to bring them that. The others are told of the commit, and
-    /// the one that has most of the log to campaign at once: courtesies, without which an election
-    /// timeout does the same.
+    /// The leader first commits an entry of its own term, because it may have been elected only to
+    /// replicate the end of its log. It then announces the commit and sends `TimeoutNow` to the
+    /// most advanced voter. Both messages only save an election timeout.
     pub(in crate::raft) fn retire(&mut self, now: Time, out: &mut Outbox) {
         let (index, configuration) = self.configurations.latest();
         if index > self.commit || self.configurations.votes() || !self.is_established_leader() {
@@ -506,13 +503,13 @@ impl Raft {
         }
         out.mark("raft.removed_leader_steps_down");
         self.become_follower(now, Cause::Removed, term, None, out);
-        // A learner that had to be elected is a member still, and goes on asking to be let go.
+        // A learner that had to be elected is still a member, and keeps asking to be removed.
         if self.is_leaving() && !learns {
             self.finish_leave(now, index, out);
         }
     }
 
-    /// Tells whether a member has the state of the group, or makes it of its log.
+    /// Returns true if `member` has the state, or can build it from its log.
     pub(super) fn has_state(&self, member: Member) -> bool {
         if member == self.me {
             return !self.lacks_state;
@@ -524,8 +521,8 @@ impl Raft {
         other.is_some_and(|other| !other.stateless)
     }
 
-    /// Tells whether a member could answer clients if it led: it has the state and runs what is in
-    /// effect, as far as that is known.
+    /// Returns true if `member` is known to have the state and to run the active version, and so
+    /// could serve clients as the leader.
     pub(super) fn serves(&self, member: Member) -> bool {
         let runs = match &self.role {
             _ if member == self.me => !self.is_version_unsupported(),
@@ -538,7 +535,7 @@ impl Raft {
         runs && self.has_state(member)
     }
 
-    /// As [`Self::serves`], but true also of who has not said yet which versions it runs.
+    /// Like [`Self::serves`], but also true of a member that has not reported its versions yet.
     pub(super) fn may_serve(&self, member: Member) -> bool {
         let RoleState::Leader(leader) = &self.role else {
             return false;
@@ -548,20 +545,19 @@ impl Raft {
         self.serves(member) || (unsaid && self.has_state(member))
     }
 
-    /// Tells whether this leader could answer nobody, now or later.
+    /// Returns true if this leader cannot serve clients, and will not recover by itself.
     pub(in crate::raft) fn cannot_serve(&self) -> bool {
         self.state_is_gone || self.stays_version_unsupported()
     }
 
-    /// Tells whether a voter that was heard from just now could answer clients, other than this
-    /// peer.
+    /// Returns true if another responsive voter could serve clients.
     pub(in crate::raft) fn another_serves(&self, now: Time) -> bool {
         let voters = self.configurations.latest().1.all_voters();
         let mut others = voters.into_iter().filter(|voter| *voter != self.me);
         others.any(|voter| self.is_heard(now, voter) && self.serves(voter))
     }
 
-    /// Tells whether a member was heard from just now.
+    /// Returns true if `member` has answered within two heartbeats.
     fn is_heard(&self, now: Time, member: Member) -> bool {
         let RoleState::Leader(leader) = &self.role else {
             return false;

@@ -39,17 +39,17 @@ use crate::{
     wire::Message,
 };
 
-/// A transfer under way, on the leader.
+/// A transfer in progress, on the leader.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct LeaderTransfer {
     target: Member,
-    /// When it is called off.
+    /// When the transfer is cancelled.
     until: Time,
-    /// When the target is told to campaign, again.
+    /// When the next `TimeoutNow` is due.
     call_at: Time,
 }
 
-/// A client's wish that somebody else lead.
+/// A client's request for a leadership transfer.
 #[derive(Clone, Hash, Debug)]
 pub(in crate::raft) struct TransferRequest {
     request: RequestId,
@@ -57,20 +57,20 @@ pub(in crate::raft) struct TransferRequest {
     deadline: Time,
     /// The first leader that was known while the client waited.
     from: Option<Member>,
-    /// When the leader is told of the wish, again.
+    /// When the request is next sent to the leader.
     ask_at: Time,
 }
 
-/// Why a wish cannot be fulfilled.
+/// The reason why a transfer is refused.
 pub(in crate::raft) enum Impossible {
-    /// Whoever was named is no voter.
+    /// The named peer is not a voter.
     NotVoter,
     /// There is no other voter.
     LastVoter,
 }
 
 impl Raft {
-    /// Takes a client's wish that somebody else lead.
+    /// Queues a client's request for a transfer.
     pub(crate) fn transfer(
         &mut self,
         request: RequestId,
@@ -93,7 +93,7 @@ impl Raft {
         }
     }
 
-    /// Answers the wishes that are fulfilled, or cannot be; has the leader told of the others.
+    /// Answers the requests that are fulfilled or refused, and sends the others to the leader.
     pub(in crate::raft) fn drive_transfer_requests(&mut self, now: Time, out: &mut Outbox) {
         let Some(leader) = self.leader.filter(|_| !self.transfer_requests.is_empty()) else {
             return;
@@ -130,7 +130,7 @@ impl Raft {
         self.transfer_requests = transfer_requests;
     }
 
-    /// Answers those whose deadline has passed.
+    /// Fails the transfer requests whose deadline has passed.
     pub(in crate::raft) fn expire_transfer_requests(&mut self, now: Time, out: &mut Outbox) {
         self.transfer_requests.retain(|pending| {
             if pending.deadline <= now {
@@ -140,14 +140,14 @@ impl Raft {
         });
     }
 
-    /// Answers everybody who wishes, for the last time.
+    /// Answers every pending transfer request with `reply`.
     pub(in crate::raft) fn close_transfer_requests(&mut self, reply: &Reply, out: &mut Outbox) {
         for pending in std::mem::take(&mut self.transfer_requests) {
             out.reply(pending.request, reply.clone());
         }
     }
 
-    /// On the leader: takes the wish of a client of another peer.
+    /// On the leader: handles a transfer request from another peer.
     pub(in crate::raft) fn on_transfer(
         &mut self,
         now: Time,
@@ -156,7 +156,7 @@ impl Raft {
         to: Option<PeerId>,
         out: &mut Outbox,
     ) {
-        // A wish that was about the leader of another term is not about this one.
+        // A request from another term was meant for another leader.
         let current = self.is_leader() && term == self.hard_state.term && to != Some(self.me.peer);
         if !current || !self.configurations.latest().1.contains(from) {
             return;
@@ -167,7 +167,7 @@ impl Raft {
         }
     }
 
-    /// Takes the leader's word that a wish cannot be fulfilled.
+    /// Handles the leader's refusal of a transfer.
     pub(in crate::raft) fn on_transfer_refused(
         &mut self,
         from: Member,
@@ -191,7 +191,8 @@ impl Raft {
         });
     }
 
-    /// On the leader: begins to hand over, if nothing speaks against it just now.
+    /// On the leader: starts a transfer if a target is eligible now. `Ok` does not mean that one
+    /// has started, so callers try again.
     pub(in crate::raft) fn start_transfer(
         &mut self,
         now: Time,
@@ -215,14 +216,14 @@ impl Raft {
         }
         let fit = |voter: &Member| {
             let progress = leader.followers.get(voter)?;
-            // Who wants to go itself is of use only to whoever names it, or can answer nobody.
+            // A leaving voter is a target only if it was named, or if this leader cannot serve.
             let needed = to.is_some() || self.lacks_state || self.cannot_serve();
             let stays = needed || !self.leaves.contains_key(&voter.peer);
             let is_recent = now.since(progress.last_contact) < self.profile.election_min;
             let runs = to.is_some() || self.runs_what_is_in_effect(progress);
             let able = runs && !progress.stateless;
             let fit = stays && is_recent && able && progress.mode == Mode::Replicate;
-            // Who could not take over the last time may have a reason that nobody else has.
+            // Another voter is preferred to the last target that failed.
             let fresh = leader.failed_transferee != Some(*voter);
             fit.then_some((fresh, progress.matched, std::cmp::Reverse(*voter)))
         };
@@ -251,7 +252,7 @@ impl Raft {
         Ok(())
     }
 
-    /// On the leader: moves a transfer on; tells whether one is under way.
+    /// On the leader: advances the transfer. Returns true while one is in progress.
     pub(in crate::raft) fn drive_transfer(&mut self, now: Time, out: &mut Outbox) -> bool {
         let term = self.hard_state.term;
         let last = self.log.last().index;
@@ -283,12 +284,12 @@ impl Raft {
         true
     }
 
-    /// Tells whether this peer leads and is handing over: it appends nothing then.
+    /// Returns true if this leader is transferring leadership, and so appends nothing.
     pub(in crate::raft) fn is_transferring(&self) -> bool {
         self.transferee().is_some()
     }
 
-    /// Returns to whom this leader is handing over.
+    /// Returns the target of the transfer in progress.
     pub(crate) fn transferee(&self) -> Option<Member> {
         match &self.role {
             RoleState::Leader(leader) => leader.leader_transfer.as_ref().map(|one| one.target),
@@ -298,7 +299,7 @@ impl Raft {
 }
 
 impl LeaderTransfer {
-    /// Returns when [`Raft::drive_transfer`] has something to do.
+    /// Returns when [`Raft::drive_transfer`] must cancel the transfer.
     pub(in crate::raft) fn deadline(&self) -> Time {
         self.until
     }

@@ -59,11 +59,12 @@ impl Raft {
                 progress.check_for_loss();
                 let away = now.since(progress.last_contact) >= while_away;
                 if away && matches!(progress.mode, Mode::Stage(_)) {
-                    // Its anchor is forgotten, too.
+                    // The snapshot that the follower was restoring has expired too.
                     out.mark("staging.silent_for_too_long");
                     progress.fall_behind(last);
                 }
-                // Nothing is kept for it from now on: look again, also if the log grows no more.
+                // The follower no longer pins entries, so compaction may proceed even if the log
+                // does not grow.
                 self.compact_above = 0;
             }
         }
@@ -166,14 +167,15 @@ impl Raft {
         self.confirm_reads(out);
     }
 
-    /// Tells whether the committed entries after `matched` cost more to ship than the whole state.
+    /// Returns true if the committed entries after `matched` are larger than the whole state.
     fn state_is_cheaper(&self, matched: Index) -> bool {
         let Some(state_bytes) = self.state_bytes.filter(|_| !self.profile.needs_whole_log()) else {
             return false;
         };
         // A marker, offers and an install cost something too: short gaps are always replayed.
         let budget = state_bytes.max(REPLAY_ALWAYS_BYTES);
-        // Never more than the state here holds: a leader may have lost it.
+        // Only entries that the local state contains count, because a leader may have lost its
+        // state.
         let held = self.commit.min(self.active_version.upto);
         let place = |index: Index| usize::try_from(index.since(self.log.base().index)).ok();
         let (Some(first), Some(end)) = (place(matched), place(held)) else {
@@ -191,7 +193,7 @@ impl Raft {
         })
     }
 
-    /// Has a follower restore although the log still has what it needs.
+    /// Tells a follower to restore a snapshot, although the log has the entries that it needs.
     fn leave_behind(&mut self, member: Member, out: &mut Outbox) {
         let last = self.log.last().index;
         let RoleState::Leader(leader) = &mut self.role else {
@@ -206,7 +208,8 @@ impl Raft {
         self.say_behind(member, stream_id, out);
     }
 
-    /// Sends entries again to a follower that was to restore and has all that the state here has.
+    /// Resumes replication to a follower that was told to restore, but whose state is as recent as
+    /// the leader's.
     pub(crate) fn replay(&mut self, to: Member, after: Cursor, out: &mut Outbox) {
         if !self.log.matches(after) {
             return;
@@ -222,7 +225,7 @@ impl Raft {
         }
     }
 
-    /// Tells a follower again that it is behind.
+    /// Sends `Behind` to a follower.
     pub(in crate::raft) fn say_behind(&self, to: Member, stream_id: u64, out: &mut Outbox) {
         let (term, first, commit) = (self.hard_state.term, self.log.first(), self.commit);
         out.send(
@@ -271,8 +274,8 @@ impl Raft {
         }
     }
 
-    /// Returns the last index of this log that may equal what ends at `hint` and is before
-    /// `previous`.
+    /// Returns the last index before `previous` at which this log may match a log that ends at
+    /// `hint`.
     fn common_with(&self, hint: Cursor, previous: Cursor) -> Index {
         let mut index = hint
             .index
@@ -287,7 +290,7 @@ impl Raft {
     }
 }
 
-/// What a leader sends entries with.
+/// The leader's state that building an append needs.
 struct AppendSender<'a> {
     now: Time,
     term: Term,
@@ -295,12 +298,12 @@ struct AppendSender<'a> {
     read: u64,
     append_timeout: Duration,
     log: &'a Log,
-    /// For a planted bug.
+    /// Ignores the window; for a planted bug.
     unbounded: bool,
 }
 
 impl AppendSender<'_> {
-    /// Sends one member what its window has room for.
+    /// Sends appends to one member until its window is full.
     fn send(&self, member: Member, progress: &mut Progress, out: &mut Outbox) {
         let (term, commit, read) = (self.term, self.commit, self.read);
         let last = self.log.last().index;

@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Raft {
-    /// Raises the commit index to what a quorum holds durably, of this term.
+    /// Raises the commit index to the last entry of this term that a quorum holds durably.
     pub(in crate::raft) fn advance_commit(&mut self, now: Time, out: &mut Outbox) {
         let in_order = self.commit_in_order();
         let RoleState::Leader(leader) = &self.role else {
@@ -37,7 +37,7 @@ impl Raft {
             }
         };
         if leader.furthest <= self.commit && configuration.voters.len() > 1 && !self.misjudges() {
-            // A majority of several is somebody else at least, who does not have it.
+            // A majority of several voters includes a follower, and no follower has more.
             debug_assert!(configuration.quorum_value(matched) <= self.commit);
             return;
         }
@@ -51,7 +51,7 @@ impl Raft {
         let own_term = self.log.term_at(reached) == Some(self.hard_state.term)
             || self.planted.has(Canary::FigureEight);
         if !own_term {
-            // Figure 8: a quorum has it, and it may still be overwritten.
+            // Figure 8: an entry of an earlier term can be overwritten although a quorum has it.
             out.mark("raft.earlier_term_waits_for_own");
             return;
         }
@@ -74,7 +74,7 @@ impl Raft {
         }
     }
 
-    /// Notes, for simulations, how a configuration came to be committed.
+    /// Emits the coverage marks for a committed joint configuration.
     fn mark_committed(&self, now: Time, out: &mut Outbox) {
         let (_, configuration) = self.configurations.latest();
         let RoleState::Leader(leader) = &self.role else {

@@ -50,17 +50,17 @@ use crate::{
     wire::{DelegatedAppend, Message, Replayed, Replication, encode_entry, put_varint},
 };
 
-/// What a peer was referred to, and what it has sent to others who were.
+/// A follower's pending delegated appends, and its rate limit as a provider.
 #[derive(Clone, Hash, Debug, Default)]
 pub(in crate::raft) struct Delegations {
-    /// By the index before them; with the entries, once they have come.
+    /// The pending appends by their previous index, each with its entries once they have arrived.
     open: BTreeMap<Index, (DelegatedAppend, Option<Entries>)>,
-    /// Since when bytes sent to others are counted, and how many they are.
+    /// The start of the rate limit's window, and the bytes served in it.
     served: (Time, usize),
 }
 
 impl Delegations {
-    /// Forgets what is open: the leader sends entries itself, or is another one.
+    /// Drops the pending appends, because the leader has changed or sends the entries itself.
     #[inline]
     pub(in crate::raft) fn forget(&mut self) {
         if !self.open.is_empty() {
@@ -70,8 +70,8 @@ impl Delegations {
 }
 
 impl Raft {
-    /// On the leader: has others fill the gap of a follower whose log was just compared, if that is
-    /// worth a round trip more.
+    /// On the leader: after a successful probe, delegates the follower's gap if it is large enough
+    /// to justify another round trip.
     pub(in crate::raft) fn consider_delegating(&mut self, member: Member) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -112,14 +112,15 @@ impl Raft {
         }
     }
 
-    /// Returns the next delegated append for `member`, to one of those who have committed so much.
+    /// Returns the next delegated append for `member`. `providers` has each candidate's commit
+    /// index.
     fn next_delegation(
         &mut self,
         now: Time,
         member: Member,
         providers: &[(Member, Index)],
     ) -> Option<DelegatedAppend> {
-        // There is twice the way to go.
+        // A delegated append takes two round trips.
         let append_timeout = self.append_timeout() * 2;
         let RoleState::Leader(leader) = &mut self.role else {
             return None;
@@ -153,7 +154,7 @@ impl Raft {
         })
     }
 
-    /// Takes a delegated append: asks for its entries.
+    /// Handles a delegated append by requesting its entries from the provider.
     pub(in crate::raft) fn on_delegated_append(
         &mut self,
         now: Time,
@@ -180,7 +181,8 @@ impl Raft {
         out.send(delegated.provider, Message::FetchEntries { previous, last });
     }
 
-    /// Sends a member committed entries, or none if they are not here or too much was sent of late.
+    /// Sends committed entries to a member. The reply is empty if this peer lacks them or is over
+    /// its rate limit.
     pub(in crate::raft) fn on_fetch_entries(
         &mut self,
         now: Time,
@@ -211,7 +213,7 @@ impl Raft {
         out.frame(from, Replication::Replayed(replayed));
     }
 
-    /// Takes entries from whom this peer was referred to, and appends those whose turn it is.
+    /// Handles a provider's entries, and appends the pending appends that are complete, in order.
     pub(in crate::raft) fn on_replayed(
         &mut self,
         from: Member,
@@ -255,7 +257,7 @@ impl Raft {
         }
     }
 
-    /// Has the leader send the entries itself: those up to `last` are not to be had from others.
+    /// Rejects the delegation up to `last`, so that the leader sends the entries itself.
     fn give_up_delegations(&mut self, last: Cursor, out: &mut Outbox) {
         self.delegations.forget();
         if let Some(leader) = self.leader {
@@ -264,7 +266,7 @@ impl Raft {
     }
 }
 
-/// Returns what stands for these entries at this place of a log.
+/// Returns the hash of `entries` and of their position in the log.
 fn hash(previous: Cursor, entries: &Entries) -> Digest {
     let mut encoded = Vec::with_capacity(entries.bytes());
     put_varint(&mut encoded, previous.term.0);

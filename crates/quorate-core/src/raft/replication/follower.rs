@@ -26,7 +26,7 @@ use crate::{
 impl Raft {
     /// Checks the term of a leader's message. Returns true if the sender leads the current term.
     ///
-    /// Only the current leader's messages put off a campaign, and a vote that is given does.
+    /// Only a message of the current leader or a granted vote resets the election timer.
     pub(in crate::raft) fn accept_leader(
         &mut self,
         now: Time,
@@ -42,7 +42,7 @@ impl Raft {
             && self.role() == Role::Follower
             && self.leader.is_none();
         if term < self.hard_state.term && !unchecked {
-            // Tells a leader that was deposed so, by the term alone.
+            // The term in this reject makes a deposed leader step down.
             out.mark("raft.deposed_leader_told");
             let last = self.log.last();
             let term = self.hard_state.term;
@@ -58,7 +58,7 @@ impl Raft {
             return false;
         }
         if self.is_leader() && term == self.hard_state.term {
-            // Two leaders of one term cannot be; whoever says so is not to be followed.
+            // A term has only one leader, so this claim is false.
             out.mark("raft.second_leader_of_a_term");
             return false;
         }
@@ -86,7 +86,7 @@ impl Raft {
         true
     }
 
-    /// Takes a heartbeat; it is always answered.
+    /// Handles a heartbeat, which is always acknowledged.
     pub(in crate::raft) fn on_heartbeat(
         &mut self,
         now: Time,
@@ -104,7 +104,7 @@ impl Raft {
         }
     }
 
-    /// Takes the news of a commit; whoever has the entries has acknowledged them already.
+    /// Handles a commit notice. It needs no ack, because the entries were acknowledged before.
     pub(in crate::raft) fn on_committed(
         &mut self,
         now: Time,
@@ -119,7 +119,7 @@ impl Raft {
         }
     }
 
-    /// Takes the leader's word that it no longer has what is needed here.
+    /// Handles the leader's notice that this peer must restore a snapshot.
     pub(in crate::raft) fn on_behind(
         &mut self,
         now: Time,
@@ -152,7 +152,7 @@ impl Raft {
         self.take_entries(from, append.previous, append.entries, append.commit, out);
     }
 
-    /// Takes entries of the leader's log: stages them behind an anchor, or puts them into this one.
+    /// Appends the leader's entries to the log, or stages them during a restore.
     pub(in crate::raft) fn take_entries(
         &mut self,
         from: Member,
@@ -162,11 +162,11 @@ impl Raft {
         out: &mut Outbox,
     ) {
         if self.disk.is_full() || self.append_room() == 0 {
-            // They will be sent again; what waits to be written must not grow meanwhile.
+            // The leader will resend them. The write queue must not grow meanwhile.
             out.mark("disk.no_space_for_entries");
             return;
         }
-        // A log that holds the anchor takes what follows it: only the state is restored.
+        // A log that contains the anchor needs no staging, because only the state is restored.
         let held = |staging: &Staging| self.log.matches(staging.anchor());
         let apart = !self.staging.as_ref().is_some_and(held);
         if let Some(staging) = self.staging.as_mut().filter(|_| apart) {
@@ -215,11 +215,12 @@ impl Raft {
         }
         self.matched = self.matched.max(end);
         self.raise_commit(commit);
-        // What is being written is acknowledged when that is done: an ack now would say nothing.
+        // Entries that are still being written are acknowledged when the write completes.
         self.ack_due |= self.log.durable().index() >= self.matched;
     }
 
-    /// Drops the entries after `keep`, unless something committed is among them.
+    /// Truncates the log after `keep`. Returns false, and refuses, if that would drop a committed
+    /// entry.
     fn drop_after(&mut self, keep: Index, from: Member, out: &mut Outbox) -> bool {
         if keep < self.commit {
             out.mark("raft.committed_truncation_refused");
@@ -236,7 +237,7 @@ impl Raft {
         true
     }
 
-    /// Returns how many of the entries after `previous` are here already.
+    /// Returns how many of the entries after `previous` the log already has.
     fn first_new(&self, previous: Cursor, entries: &Entries) -> usize {
         if previous.index == self.log.last().index {
             return 0;
@@ -263,15 +264,11 @@ impl Raft {
             .unwrap_or(usize::MAX)
             .min(entries.len());
         let rest = entries.slice(known..entries.len());
-        if rest.is_empty() && previous.index.0 + (known as u64) < base.index.0 {
-            // Everything sent lies below the base: as if nothing had been sent after it.
-            return (base, rest);
-        }
         (base, rest)
     }
 
-    /// Says where to look for the last common entry: at the end of this log, or before the term
-    /// that conflicts (section 5.3, the optimisation at its end).
+    /// Rejects an append. The hint is the end of this log, or the entry before the conflicting term
+    /// (the optimization at the end of section 5.3).
     pub(in crate::raft) fn reject(&mut self, to: Member, previous: Cursor, out: &mut Outbox) {
         let last = self.log.last();
         let hint = match self.log.term_at(previous.index) {
@@ -297,8 +294,7 @@ impl Raft {
         );
     }
 
-    /// Sends the ack that is due, once the term it speaks of is durable, and what is for the
-    /// leader to order.
+    /// Sends a due ack once its term is durable, and forwards proposals and reads to the leader.
     pub(in crate::raft) fn settle_follower(
         &mut self,
         now: Time,
@@ -350,14 +346,14 @@ impl Raft {
         }
     }
 
-    /// Tells the user of the configuration that is now in effect.
+    /// Emits the event for a new latest configuration.
     pub(in crate::raft) fn configuration_changed(&mut self, out: &mut Outbox) {
         let (index, configuration) = self.configurations.latest();
         out.event(GroupEvent::ConfigurationChanged {
             configuration: configuration.clone(),
             committed: index <= self.commit,
         });
-        // A member that is out campaigns no more; one that became a voter may.
+        // A peer that is no longer a voter stops campaigning.
         if self.role() != Role::Leader && !self.can_be_needed() {
             self.change_role(Cause::NotVoter, out);
         }

@@ -36,7 +36,7 @@ impl Raft {
             })
     }
 
-    /// Tells those of the latest commit that do not know of it.
+    /// Sends the commit index to the followers that have not been told it.
     pub(in crate::raft) fn tell_commit(&mut self, out: &mut Outbox) {
         let (term, commit) = (self.hard_state.term, self.commit);
         let RoleState::Leader(leader) = &mut self.role else {
@@ -58,7 +58,7 @@ impl Raft {
         }
     }
 
-    /// Sends heartbeats to all.
+    /// Sends a heartbeat to every follower.
     pub(in crate::raft) fn broadcast_heartbeat(&mut self, now: Time, out: &mut Outbox) {
         let (term, commit, read) = (self.hard_state.term, self.commit, self.reads.sequence());
         let behind_every = self.profile.heartbeat * 4;
@@ -78,7 +78,7 @@ impl Raft {
                     read,
                 },
             );
-            // Who stages nothing any more says so when it is sent something.
+            // An empty append makes a follower that has stopped staging send a reject.
             if let Some(staged) = progress.silent_stage(last)
                 && progress.behind_due(now, behind_every)
                 && let Some(before) = self.log.term_at(staged)
@@ -113,8 +113,8 @@ impl Raft {
     }
 }
 
-/// Returns the next multiple of `every` after `now`: groups of one peer beat together and share
-/// frames.
+/// Returns the next multiple of `every` after `now`, so that the heartbeats of a peer's groups
+/// share frames.
 pub(crate) fn aligned(now: Time, every: Duration) -> Time {
     let every = u64::try_from(every.as_nanos()).unwrap_or(u64::MAX).max(1);
     Time((now.0 / every).saturating_add(1).saturating_mul(every))

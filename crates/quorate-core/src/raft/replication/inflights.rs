@@ -27,7 +27,7 @@ use crate::{cursor::Index, limits, time::Time};
 /// The longest wait for an answer.
 const MAX_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// For how long the quickest answer counts, at least.
+/// The interval at which the base delay is measured again.
 const EPOCH: Duration = Duration::from_secs(10);
 
 /// The window of one replication stream.
@@ -35,42 +35,43 @@ const EPOCH: Duration = Duration::from_secs(10);
 pub(crate) struct Inflights {
     flights: VecDeque<Inflight>,
     bytes: usize,
-    /// How many bytes may be on their way.
+    /// The window: the bytes that may be in flight.
     size: usize,
-    /// From where on it grows slowly.
-    calm: usize,
+    /// The window size above which growth is slow; TCP's slow-start threshold.
+    threshold: usize,
     /// The highest index that was ever sent.
     highest: Index,
-    /// Up to where answers say no more than that the window was too large, which is known.
+    /// Responses up to this index do not resize the window, because they predate its last
+    /// reduction.
     judged: Index,
-    /// The quickest answer of this epoch and of the one before.
+    /// The fastest response of this epoch and of the previous one.
     quickest: [Duration; 2],
     epoch: Time,
-    /// When what is on its way counts as lost.
+    /// When the appends in flight time out.
     resend_at: Time,
-    /// How long the next wait for an answer is.
+    /// The current timeout.
     append_timeout: Duration,
-    /// Since when the next answer is waited for, sent again or not.
+    /// When the wait for the next response began. A retransmission does not reset it.
     waiting_since: Option<Time>,
 }
 
-/// One append on its way.
+/// One unacknowledged append.
 #[derive(Clone, Copy, Hash, Debug)]
 struct Inflight {
     last: Index,
     bytes: usize,
-    /// When it was sent; nothing if its entries were sent before.
+    /// When the append was sent, or `None` for a retransmission.
     sent: Option<Time>,
 }
 
 impl Inflights {
-    /// Starts with nothing on its way, and little room.
+    /// Creates an empty window of the initial size.
     pub(crate) fn new(now: Time) -> Self {
         Self {
             flights: VecDeque::new(),
             bytes: 0,
             size: limits::WINDOW_FIRST,
-            calm: limits::INFLIGHT_BYTES,
+            threshold: limits::INFLIGHT_BYTES,
             highest: Index(0),
             judged: Index(0),
             quickest: [Duration::MAX; 2],
@@ -81,8 +82,8 @@ impl Inflights {
         }
     }
 
-    /// Begins anew on another link: what was learnt of the old one says nothing of this one, and
-    /// its late answers are known as such.
+    /// Resets the window size and the base delay for a new link. Responses to earlier appends give
+    /// no sample.
     pub(crate) fn relink(&mut self, now: Time) {
         let mut flights = std::mem::take(&mut self.flights);
         for flight in &mut flights {
@@ -98,7 +99,6 @@ impl Inflights {
         };
     }
 
-    /// Tells whether nothing is on its way.
     pub(crate) fn is_empty(&self) -> bool {
         self.flights.is_empty()
     }
@@ -108,23 +108,23 @@ impl Inflights {
         self.flights.iter().any(|flight| flight.last == index)
     }
 
-    /// Tells whether another append may be sent.
+    /// Returns true if another append may be sent.
     pub(crate) fn has_room(&self) -> bool {
         self.flights.len() < limits::INFLIGHT_FRAMES && self.bytes < self.size
     }
 
-    /// Returns how many appends are on their way, and the bytes of their entries.
+    /// Returns the number of appends in flight, and the bytes of their entries.
     pub(crate) fn in_flight(&self) -> (usize, usize) {
         (self.flights.len(), self.bytes)
     }
 
-    /// Returns how many bytes of entries an append may have: a part of the window, so that answers
-    /// come while it is used.
+    /// Returns the size limit of one append. It is a fraction of the window, so that responses
+    /// arrive while the window is in use.
     pub(crate) fn append(&self) -> usize {
         (self.size / 4).min(limits::APPEND_BYTES)
     }
 
-    /// Notes that entries up to `last` were sent.
+    /// Records an append that ends at `last`. `least` is the minimum timeout.
     pub(crate) fn sent(&mut self, last: Index, bytes: usize, now: Time, least: Duration) {
         let sent = (last > self.highest).then_some(now);
         self.highest = self.highest.max(last);
@@ -137,7 +137,7 @@ impl Inflights {
         }
     }
 
-    /// Notes an answer that covers everything up to `upto`.
+    /// Records a response that acknowledges the entries up to `upto`.
     pub(crate) fn answered(&mut self, upto: Index, now: Time, least: Duration) {
         let (mut bytes, mut newest) = (0, None);
         while self
@@ -149,9 +149,9 @@ impl Inflights {
             bytes += newest.map_or(0, |flight| flight.bytes);
         }
         if let Some(newest) = newest {
-            self.judge(newest, bytes, now, least);
+            self.resize(newest, bytes, now, least);
             self.bytes -= bytes;
-            self.learn(now, least);
+            self.adapt_timeout(now, least);
             self.resend_at = now.after(self.append_timeout);
         }
         if self.flights.is_empty() {
@@ -160,38 +160,38 @@ impl Inflights {
         }
     }
 
-    /// Notes that a probe was answered, and forgets it.
+    /// Records the response to a probe, and empties the window.
     pub(crate) fn proven(&mut self, now: Time, least: Duration) {
-        self.learn(now, least);
+        self.adapt_timeout(now, least);
         self.waiting_since = None;
         self.clear();
     }
 
-    /// Forgets what is on its way.
+    /// Forgets the appends in flight.
     pub(crate) fn clear(&mut self) {
         self.flights.clear();
         self.bytes = 0;
         self.resend_at = Time::NEVER;
     }
 
-    /// Waits for the entries in flight once more, for the current timeout.
+    /// Restarts the timer for the appends in flight, with the current timeout.
     pub(crate) fn restart_timer(&mut self, now: Time) {
         if !self.flights.is_empty() {
             self.resend_at = now.after(self.append_timeout);
         }
     }
 
-    /// Forgets how long answers took: the last one may have waited for a peer that was away.
-    pub(crate) fn unlearn(&mut self) {
+    /// Resets the timeout, because the last sample may include the follower's downtime.
+    pub(crate) fn reset_timeout(&mut self) {
         self.append_timeout = Duration::ZERO;
     }
 
-    /// Forgets that an answer is waited for.
-    pub(crate) fn wait_no_more(&mut self) {
+    /// Ends the current wait without taking a sample.
+    pub(crate) fn stop_waiting(&mut self) {
         self.waiting_since = None;
     }
 
-    /// Tells whether what is on its way counts as lost; waits twice as long the next time.
+    /// Returns true if the timer has expired. The timeout then doubles, and the window shrinks.
     pub(crate) fn timed_out(&mut self, now: Time) -> bool {
         if now < self.resend_at {
             return false;
@@ -203,9 +203,8 @@ impl Inflights {
         true
     }
 
-    /// Makes the window larger or smaller after an answer to `bytes` of what is on its way, which
-    /// took as long as `newest` did.
-    fn judge(&mut self, newest: Inflight, bytes: usize, now: Time, least: Duration) {
+    /// Resizes the window after a response that acknowledges `bytes`, up to the append `newest`.
+    fn resize(&mut self, newest: Inflight, bytes: usize, now: Time, least: Duration) {
         let Some(sent) = newest.sent else {
             return;
         };
@@ -213,7 +212,7 @@ impl Inflights {
         if now.since(self.epoch) > EPOCH {
             self.epoch = now;
             self.quickest = [took, self.quickest[0]];
-            self.calm = self.calm.max(self.size);
+            self.threshold = self.threshold.max(self.size);
             self.size = limits::WINDOW_LEAST;
             self.judged = self.highest;
         }
@@ -224,7 +223,7 @@ impl Inflights {
         }
         if took - quickest <= least / 2 {
             let used = self.bytes >= self.size / 2;
-            let grow = if self.size < self.calm {
+            let grow = if self.size < self.threshold {
                 bytes
             } else {
                 bytes / 8
@@ -240,12 +239,12 @@ impl Inflights {
 
     fn shrink(&mut self) {
         self.size = (self.size / 2).max(limits::WINDOW_LEAST);
-        self.calm = self.size;
+        self.threshold = self.size;
         self.judged = self.highest;
     }
 
-    /// Learns from an answer how long the next one may take; never less than `least`.
-    fn learn(&mut self, now: Time, least: Duration) {
+    /// Adapts the timeout to a response. The timeout is never below `least`.
+    fn adapt_timeout(&mut self, now: Time, least: Duration) {
         let took = self.waiting_since.map(|since| now.since(since));
         let twice = took.unwrap_or_default() * 2;
         self.append_timeout = (self.append_timeout / 2)

@@ -38,13 +38,13 @@ pub(crate) struct Staging {
     due: bool,
 }
 
-/// What became of entries that were offered for staging.
+/// The result of offering entries for staging.
 pub(crate) enum Stage {
-    /// They are staged, or were before, or leave a gap that will be sent again.
+    /// The entries are staged, or were dropped after a gap and will be resent.
     Taken,
-    /// There is no room: a newer anchor is needed.
+    /// The staging buffer is full, so a newer anchor is needed.
     Full,
-    /// They do not belong behind the anchor.
+    /// The entries start before the anchor.
     NotMine,
 }
 
@@ -59,7 +59,6 @@ impl Staging {
         }
     }
 
-    /// Returns the anchor.
     pub(in crate::raft) fn anchor(&self) -> Cursor {
         self.anchor
     }
@@ -83,7 +82,7 @@ impl Staging {
         }
     }
 
-    /// Takes `entries`, which follow `previous`, if they follow the anchor.
+    /// Stages `entries`, which follow `previous`, unless they start before the anchor.
     pub(in crate::raft) fn take(&mut self, previous: Cursor, entries: &[Entry]) -> Stage {
         if previous.index < self.anchor.index {
             return Stage::NotMine;
@@ -104,19 +103,19 @@ impl Staging {
         }
     }
 
-    /// Returns up to where entries are staged, if that is to be said.
+    /// Returns the last staged index if a `Staged` message is due.
     pub(in crate::raft) fn take_due(&mut self) -> Option<Index> {
         std::mem::take(&mut self.due).then(|| self.last().index)
     }
 }
 
 impl Raft {
-    /// Returns how many bytes of entries are staged behind an anchor.
+    /// Returns the bytes of the staged entries.
     pub(crate) fn staged_bytes(&self) -> usize {
         self.staging.as_ref().map_or(0, |staging| staging.bytes)
     }
 
-    /// Stages what follows `anchor` from now on, and asks the leader for it.
+    /// Starts staging the entries after `anchor`, and asks the leader for them.
     pub(crate) fn stage_from(&mut self, anchor: Cursor, out: &mut Outbox) {
         if self
             .staging
@@ -137,19 +136,19 @@ impl Raft {
         }
     }
 
-    /// Stops staging: the restore was given up.
+    /// Stops staging, because the restore was abandoned.
     pub(crate) fn stop_staging(&mut self) {
         self.staging = None;
     }
 
-    /// Returns the anchor behind which entries are staged, and how many are.
+    /// Returns the anchor and the number of staged entries.
     pub(crate) fn staged(&self) -> Option<(Cursor, u64)> {
         self.staging
             .as_ref()
             .map(|staging| (staging.anchor, staging.entries.len() as u64))
     }
 
-    /// Starts staging anew: another stream may order other entries after the anchor.
+    /// Restarts staging, because a new stream may have other entries after the anchor.
     pub(in crate::raft) fn restage(&mut self, out: &mut Outbox) {
         if let Some(anchor) = self.staging.as_ref().map(|staging| staging.anchor) {
             self.staging = None;
@@ -157,11 +156,11 @@ impl Raft {
         }
     }
 
-    /// Puts a restored snapshot under the log: one critical section.
+    /// Makes a restored snapshot the base of the log, in one step.
     ///
-    /// If the log holds the anchor, what follows it stays; otherwise the log is dropped and the
-    /// staged entries become it. Returns false, and changes nothing, if the anchor is not ahead of
-    /// the log's base.
+    /// If the log contains the anchor, the entries after it stay. Otherwise the staged entries
+    /// replace the log. Returns false, and installs nothing, if the anchor is not after the log's
+    /// base.
     pub(crate) fn install_snapshot(
         &mut self,
         anchor: Cursor,
@@ -215,14 +214,14 @@ impl Raft {
         true
     }
 
-    /// Goes on behind a state that a checkpoint held: what led to it was committed.
+    /// Resumes from a checkpoint at `anchor`, up to which all entries are committed.
     ///
-    /// A log that does not hold the anchor ends before it, or holds what came to nothing, and is
-    /// replaced as by a restored snapshot. Returns false, and changes nothing, if this peer leads
-    /// with such a log: a leader's has all that was ever committed.
+    /// A log without the anchor is too short or has uncommitted entries there, and is replaced as
+    /// for a snapshot. Returns false if this peer leads with such a log, because a leader has every
+    /// committed entry.
     ///
-    /// A checkpoint may have got to the disk before the hard state of its term did: whoever has
-    /// applied entries of a term has heard of the term.
+    /// A checkpoint can become durable before the hard state of its term. The peer has seen that
+    /// term, since it applied entries of it.
     pub(crate) fn resume(
         &mut self,
         now: Time,
@@ -240,7 +239,7 @@ impl Raft {
             return !self.is_leader() && self.install_snapshot(anchor, configuration.clone(), out);
         }
         self.commit = self.commit.max(anchor.index);
-        // A leader counted what it took for uncommitted when it was elected.
+        // A leader's count of uncommitted bytes depends on the commit index.
         self.count_uncommitted();
         if self.stream_id != 0 {
             self.matched = self.matched.max(anchor.index);
@@ -248,7 +247,7 @@ impl Raft {
         true
     }
 
-    /// On the leader: streams what follows `anchor` to a follower that restores from it.
+    /// On the leader: streams the entries after `anchor` to a follower that restores from it.
     pub(in crate::raft) fn on_stage_from(
         &mut self,
         now: Time,
@@ -260,8 +259,8 @@ impl Raft {
         if self.accept_reply(now, from, stream, out).is_none() {
             return;
         }
-        // Whether the anchor is committed is not known to every leader at once; whoever restores
-        // asks for that apart.
+        // A new leader may not know yet that the anchor is committed. The follower checks that
+        // separately.
         let good = self.log.matches(anchor);
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -278,7 +277,7 @@ impl Raft {
         }
     }
 
-    /// On the leader: entries up to `upto` are staged; that is flow control, not an ack.
+    /// On the leader: handles `Staged`, which only opens the window and is not an ack.
     pub(in crate::raft) fn on_staged(
         &mut self,
         now: Time,
@@ -335,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn who_installs_that_it_votes_no_more_campaigns_no_more() {
+    fn a_peer_stops_campaigning_when_a_snapshot_makes_it_a_learner() {
         let first = Entry {
             term: Term(1),
             body: Body::Configuration(Box::new(configuration([1, 2, 3], &[]))),
@@ -367,7 +366,7 @@ mod tests {
     fn what_is_staged_is_bounded() {
         let anchor = Cursor::new(Term(1), Index(4));
         let mut staging = Staging::new(anchor, 0);
-        // They share their bytes: it is counted what they would take.
+        // The clones share one buffer, but each counts at its full size.
         let entry = Entry {
             term: Term(1),
             body: Body::Command(vec![0; 1 << 20].into()),

@@ -29,35 +29,35 @@ use crate::{
     time::Time,
 };
 
-/// What a leader keeps.
+/// The leader's volatile state.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Leader {
-    /// The first entry of its term.
+    /// The index of the first entry of this term.
     pub(crate) first: Index,
-    /// What it knows of every other member.
+    /// The replication progress of every other member.
     pub(crate) followers: BTreeMap<Member, Progress>,
-    /// No other member is known to match beyond this.
+    /// An upper bound on the followers' match indexes.
     pub(in crate::raft) furthest: Index,
-    /// Of which configuration, by its index, the streams are.
+    /// The index of the configuration that `followers` reflects.
     tracked_configuration: Option<Index>,
-    /// Whether any follower may be being referred to others.
+    /// Whether a follower may be in [`Mode::Delegate`].
     pub(in crate::raft) delegates: bool,
     heartbeat_at: Time,
-    /// Whether somebody has asked to join since the membership was looked at.
+    /// Whether a join request has arrived since the last membership check.
     pub(in crate::raft) asked_to_join: bool,
-    /// When a joiner need not wait for the next heartbeat.
+    /// The earliest time at which a joiner is admitted without waiting for a heartbeat.
     admits_at: Time,
-    /// When followers that have nothing to receive are told of a newer commit.
+    /// When idle followers are sent the new commit index.
     pub(in crate::raft) notice_at: Time,
     /// Bytes of entries that are not committed.
     pub(crate) uncommitted: usize,
-    /// The transfer under way.
+    /// The leadership transfer in progress.
     pub(in crate::raft) leader_transfer: Option<LeaderTransfer>,
-    /// When the next one may begin.
+    /// When the next transfer may start.
     pub(in crate::raft) transfer_after: Time,
-    /// To whom the last one was that came to nothing.
+    /// The target of the last transfer that failed.
     pub(in crate::raft) failed_transferee: Option<Member>,
-    /// Why learners do not vote, as of the last look at the membership.
+    /// Why each learner is not a voter, as of the last membership check.
     pub(in crate::raft) learners: BTreeMap<Member, LearnerReason>,
     pub(in crate::raft) operator: OperatorQueue,
     pub(in crate::raft) priority: PriorityTimers,
@@ -97,10 +97,10 @@ impl Leader {
             .min(leader_transfer.map_or(Time::NEVER, LeaderTransfer::deadline))
     }
 
-    /// Probes anew: what was on its way over an older link may be lost.
+    /// Probes `member` again, because appends on its previous link may be lost.
     ///
-    /// The stream begins anew, as `run`: the follower may have been started anew, from a disk
-    /// that lost what it had acknowledged.
+    /// The stream restarts as `stream_id` with no match, because the follower may have restarted
+    /// from a disk that lost acknowledged entries.
     pub(in crate::raft) fn relink(
         &mut self,
         now: Time,
@@ -126,7 +126,7 @@ impl Leader {
 }
 
 impl Raft {
-    /// Counts what of the log is not committed: entries of earlier terms too.
+    /// Recounts the uncommitted bytes, including those of earlier terms.
     pub(in crate::raft) fn count_uncommitted(&mut self) {
         let bytes = self.log.bytes_between(self.commit, self.log.last().index);
         if let RoleState::Leader(leader) = &mut self.role {
@@ -183,7 +183,7 @@ impl Raft {
         }
     }
 
-    /// Does what is due: commit notices, heartbeats, check-quorum, changes of the configuration.
+    /// Runs the leader's timers: commit notices, check-quorum, heartbeats and membership changes.
     pub(in crate::raft) fn tick_leader(&mut self, now: Time, out: &mut Outbox) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -217,8 +217,8 @@ impl Raft {
         self.count_idle_heartbeat(now);
     }
 
-    /// Lets in who has just asked to join: the first at once, and those who come right after it
-    /// together, at the next heartbeat.
+    /// Admits the first joiner at once. Joiners that follow within a heartbeat are admitted
+    /// together, at the next one.
     fn admit(&mut self, now: Time, out: &mut Outbox) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -229,7 +229,7 @@ impl Raft {
         }
     }
 
-    /// Orders what waits, starts a read round, and sends what the windows allow.
+    /// Appends the waiting proposals, starts a read round, and sends what the windows allow.
     pub(in crate::raft) fn settle_leader(&mut self, now: Time, out: &mut Outbox) {
         self.pursue_leave(now, out);
         self.admit(now, out);
@@ -259,7 +259,7 @@ impl Raft {
         self.retire(now, out);
     }
 
-    /// Returns what is known here of another member.
+    /// On the leader: returns the progress of another member.
     pub(crate) fn followed(&self, member: Member) -> Option<FollowerView> {
         let RoleState::Leader(leader) = &self.role else {
             return None;
@@ -272,7 +272,7 @@ impl Raft {
         })
     }
 
-    /// Returns the most appends, and the most bytes of entries, on their way to one member.
+    /// Returns the highest number of appends, and of bytes, in flight to any one member.
     pub(crate) fn in_flight(&self) -> (usize, usize) {
         let RoleState::Leader(leader) = &self.role else {
             return (0, 0);
@@ -281,8 +281,8 @@ impl Raft {
         each.fold((0, 0), |most, one| (most.0.max(one.0), most.1.max(one.1)))
     }
 
-    /// Returns when another member was last heard in this consensus, if that is known here: on the
-    /// leader all that it converses with, elsewhere the leader.
+    /// Returns when `member` was last heard. The leader knows that for every follower, and a
+    /// follower only for the leader.
     pub(crate) fn last_contact(&self, member: Member) -> Option<Time> {
         match &self.role {
             RoleState::Leader(leader) => leader.followers.get(&member).map(|one| one.last_contact),

@@ -35,52 +35,50 @@ use crate::{
     versions::Versions,
 };
 
-/// What a leader knows of one follower.
+/// The leader's state for one follower.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Progress {
-    /// Names this stream in answers.
+    /// The id that the follower repeats in each response.
     pub(crate) stream_id: u64,
-    /// How entries are sent.
     pub(crate) mode: Mode,
     /// The next index to send.
     pub(crate) next: Index,
-    /// Up to where the follower's log equals the leader's, durably.
+    /// The last index that the follower holds durably and that matches the leader's log.
     pub(crate) matched: Index,
     /// The highest read sequence the follower has confirmed.
     pub(crate) read: u64,
-    /// Whether it said that it never wants to vote.
+    /// Whether the follower is a reader, which never votes.
     pub(crate) reader: bool,
-    /// Whether it said last that only a snapshot can bring its state on.
+    /// Whether the follower last reported that only a snapshot can advance its state.
     pub(crate) stateless: bool,
-    /// Which versions of the state machine it runs, once it has said so in this stream.
+    /// The state machine versions that the follower has reported in this stream.
     pub(crate) versions: Option<Versions>,
     /// When the follower was last heard; at first, when the stream began.
     pub(crate) last_contact: Time,
-    /// Whether it was ever heard: a new leader has heard nobody yet.
+    /// Whether the follower has answered this leader at all.
     pub(crate) spoke: bool,
-    /// Since when it has been heard without a pause; for judging whether it is stable.
+    /// Since when the follower has answered without a pause.
     pub(crate) stable_since: Time,
-    /// The commit index it was last told.
+    /// The commit index that was last sent.
     pub(crate) told_commit: Index,
-    /// The cursor that the last append was to follow.
+    /// The `previous` cursor of the last append.
     pub(crate) probed: Cursor,
-    /// Up to where it has staged entries behind its anchor.
+    /// The last index that the follower has staged.
     staged: Index,
     /// Whether the next append is an empty one that checks for lost entries.
     check_due: bool,
     /// The last index that such a check has asked about while the follower stages.
     checked: Index,
-    /// When it was last told that it is behind.
+    /// When `Behind` was last sent.
     told_behind: Time,
-    /// Up to where it matched when it fell behind.
+    /// The match index at the time when the follower fell behind.
     behind_at: Index,
-    /// The leader's last index when it was last told that it is behind; for a planted bug.
+    /// The leader's last index when `Behind` was last sent; for a planted bug.
     pub(crate) requested: Index,
-    /// Up to where it was last to be referred to others.
+    /// The end of the last gap that was delegated.
     delegated_upto: Index,
-    /// To whom it was referred last.
+    /// The provider of the last delegated append.
     pub(crate) provider: Option<Member>,
-    /// What is on its way.
     inflights: Inflights,
 }
 
@@ -90,15 +88,15 @@ const PROBE_BYTES: usize = 16 << 10;
 /// How entries are sent to a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Mode {
-    /// Looking for the last common entry.
+    /// The leader searches for the last matching entry.
     Probe,
-    /// Streaming.
+    /// The leader pipelines appends.
     Replicate,
-    /// Others send it the committed entries up to this one.
+    /// Other members send the committed entries up to this index.
     Delegate(Index),
-    /// The entries it needs are gone here; it must restore.
+    /// The follower must restore a snapshot.
     Behind,
-    /// It restores from the anchor; what follows is streamed to be staged.
+    /// The follower restores the snapshot at this anchor, and stages the entries after it.
     Stage(Cursor),
 }
 
@@ -131,12 +129,12 @@ impl Progress {
         }
     }
 
-    /// Tells whether an append is to be sent now, by a leader whose log ends at `last`.
+    /// Returns true if an append is due. The leader's log ends at `last`.
     pub(crate) fn is_due(&self, last: Index) -> bool {
         self.check_due || ((self.next <= last || self.mode == Mode::Probe) && self.has_room())
     }
 
-    /// Tells whether another append may be sent now.
+    /// Returns true if the mode and the window allow another append.
     pub(crate) fn has_room(&self) -> bool {
         match self.mode {
             Mode::Probe => self.inflights.is_empty(),
@@ -145,12 +143,12 @@ impl Progress {
         }
     }
 
-    /// Tells whether nothing is on its way.
+    /// Returns true if no append is in flight.
     pub(crate) fn is_idle(&self) -> bool {
         self.inflights.is_empty()
     }
 
-    /// Returns how many appends are on their way, and the bytes of their entries.
+    /// Returns the number of appends in flight, and the bytes of their entries.
     pub(crate) fn in_flight(&self) -> (usize, usize) {
         self.inflights.in_flight()
     }
@@ -169,7 +167,7 @@ impl Progress {
         !self.check_due && (self.mode != Mode::Probe || bytes <= 2 * PROBE_BYTES)
     }
 
-    /// Notes that entries up to `last` were sent.
+    /// Records an append that ends at `last`.
     pub(crate) fn sent(&mut self, last: Index, bytes: usize, now: Time, append_timeout: Duration) {
         if std::mem::take(&mut self.check_due) && self.mode != Mode::Probe {
             self.checked = last;
@@ -179,7 +177,7 @@ impl Progress {
         self.inflights.sent(last, bytes, now, append_timeout);
     }
 
-    /// Begins anew, as `run`, on another link.
+    /// Starts a new stream on a new link.
     pub(crate) fn relink(&mut self, stream_id: u64, now: Time) {
         self.stream_id = stream_id;
         self.read = 0;
@@ -187,7 +185,7 @@ impl Progress {
         self.inflights.relink(now);
     }
 
-    /// Forgets what is on its way and goes on from `next` in `mode`.
+    /// Forgets the appends in flight, and continues from `next` in `mode`.
     pub(crate) fn restart(&mut self, mode: Mode, next: Index) {
         self.mode = mode;
         self.next = next;
@@ -196,12 +194,12 @@ impl Progress {
         self.inflights.clear();
     }
 
-    /// Tells whether what is on its way counts as lost; waits twice as long the next time.
+    /// Returns true if the appends in flight have timed out; see [`Inflights::timed_out`].
     pub(crate) fn timed_out(&mut self, now: Time) -> bool {
         self.inflights.timed_out(now)
     }
 
-    /// Notes that the follower was heard; a pause longer than `pause` ends its stability.
+    /// Records a response. A silence longer than `pause` restarts `stable_since`.
     pub(crate) fn note_contact(&mut self, now: Time, pause: Duration) {
         if now.since(self.last_contact) > pause {
             self.stable_since = now;
@@ -210,8 +208,7 @@ impl Progress {
         self.spoke = true;
     }
 
-    /// Takes an ack: moves the match forward, and on to streaming where that proves a match; tells
-    /// whether that was after a restore.
+    /// Handles an ack. Returns true if the ack shows that a restore has completed.
     pub(crate) fn acked(
         &mut self,
         matched: Index,
@@ -224,8 +221,8 @@ impl Progress {
             Mode::Replicate => {
                 self.inflights.answered(matched, now, append_timeout);
                 if matched < self.matched && self.is_idle() {
-                    // It has begun this stream anew, for it heard an older one in between.
-                    // What it matched before it counts no more, and so takes no commit.
+                    // A delayed message of an older stream has reset the follower's match index.
+                    // Without a new probe, it could not advance its commit index.
                     self.restart(Mode::Probe, self.matched.next());
                 }
                 return false;
@@ -240,7 +237,7 @@ impl Progress {
             }
             Mode::Probe => !self.is_idle() && matched >= self.probed.index,
             Mode::Stage(anchor) => matched >= anchor.index,
-            // It restored without having been streamed to.
+            // The follower has restored without staging.
             Mode::Behind => matched >= base && matched > self.behind_at,
         };
         let restored = proven && self.mode != Mode::Probe;
@@ -265,17 +262,17 @@ impl Progress {
         }
     }
 
-    /// Has others send what is missing up to `upto`; false if that was tried for this gap.
+    /// Delegates the entries up to `upto`. Returns false if that was already tried for this gap.
     pub(crate) fn delegate(&mut self, upto: Index) -> bool {
         let untried = self.matched >= self.delegated_upto;
         if untried {
             (self.mode, self.delegated_upto) = (Mode::Delegate(upto), upto);
-            self.inflights.unlearn();
+            self.inflights.reset_timeout();
         }
         untried
     }
 
-    /// Returns up to where it is referred to others, if another delegated append may be sent now.
+    /// Returns the end of the delegated gap, if another delegated append may be sent now.
     pub(crate) fn to_delegate(&self) -> Option<Index> {
         let room = self.inflights.has_room() && self.in_flight().0 < limits::DELEGATED_APPENDS;
         match self.mode {
@@ -284,7 +281,7 @@ impl Progress {
         }
     }
 
-    /// Goes on with appends, once what it was referred to is acknowledged.
+    /// Returns to normal appends once the delegated ones are acknowledged.
     pub(crate) fn stop_delegating(&mut self) {
         self.mode = match self.is_idle() {
             true => Mode::Replicate,
@@ -292,19 +289,19 @@ impl Progress {
         };
     }
 
-    /// Streams what follows `anchor`, to be staged.
+    /// Starts streaming the entries after `anchor`, for staging.
     pub(crate) fn stage(&mut self, anchor: Cursor) {
         self.staged = anchor.index;
         self.restart(Mode::Stage(anchor), anchor.index.next());
     }
 
-    /// Returns up to where it has staged, if nothing is on its way of what follows an anchor.
+    /// Returns the last staged index, if the follower is staging and nothing is left to send.
     pub(crate) fn silent_stage(&self, last: Index) -> Option<Index> {
         let silent = matches!(self.mode, Mode::Stage(_)) && self.is_idle() && self.next > last;
         silent.then_some(self.staged)
     }
 
-    /// Takes note of what is staged.
+    /// Handles a `Staged` response.
     pub(crate) fn staged(&mut self, upto: Index, now: Time, append_timeout: Duration) {
         if matches!(self.mode, Mode::Stage(_)) {
             // An answer without progress means that the follower has dropped an append after a gap.
@@ -317,11 +314,11 @@ impl Progress {
         }
     }
 
-    /// Stops sending: the entries it needs are gone.
+    /// Stops sending entries, because the follower must restore a snapshot.
     pub(crate) fn fall_behind(&mut self, last: Index) {
         self.behind_at = self.matched;
         self.requested = last;
-        self.inflights.wait_no_more();
+        self.inflights.stop_waiting();
         self.restart(Mode::Behind, self.next);
     }
 
@@ -338,7 +335,7 @@ impl Progress {
         self.check_due = true;
     }
 
-    /// Tells whether it should be told again that it is behind.
+    /// Returns true, at most once per `every`, if `Behind` should be repeated.
     pub(crate) fn behind_due(&mut self, now: Time, every: Duration) -> bool {
         let due = now.since(self.told_behind) >= every;
         if due {

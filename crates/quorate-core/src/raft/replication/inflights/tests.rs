@@ -1,4 +1,4 @@
-//! How much may be on its way, for how long, and what answers do to both.
+//! Tests of the window size and the timeout.
 
 use super::*;
 
@@ -48,13 +48,13 @@ fn a_slow_link_is_given_as_long_as_it_was_seen_to_take() {
     let mut now = Time(1);
     one.sent(Index(9), 10, now, MAX_TIMEOUT);
     one.sent(Index(20), 10, now, MAX_TIMEOUT);
-    // Sent again or not, the answer has taken from the first time on.
+    // The sample counts from the first transmission.
     assert!(one.timed_out(now.after(MAX_TIMEOUT)));
     now = now.after(slow);
     one.answered(Index(9), now, MAX_TIMEOUT);
     assert!(!one.timed_out(Time(now.after(slow * 2).0 - 1)));
     assert!(one.timed_out(now.after(slow * 2)));
-    // Quick answers make it quick again.
+    // Fast responses shorten the timeout again.
     for index in 20..30 {
         one.answered(Index(index), now, MAX_TIMEOUT);
         one.sent(Index(index + 1), 10, now, MAX_TIMEOUT);
@@ -62,19 +62,19 @@ fn a_slow_link_is_given_as_long_as_it_was_seen_to_take() {
     assert!(one.timed_out(now.after(MAX_TIMEOUT)));
 }
 
-/// A way that carries `rate` bytes a second, `delay` there and back, to a follower that answers at
-/// once; a leader that always has more to send.
+/// A link of `rate` bytes per second with a round trip of `delay`. The follower answers at once,
+/// and the leader always has more to send.
 struct Way {
     inflights: Inflights,
     now: Time,
     rate: u64,
     delay: Duration,
     last: u64,
-    /// When the way is free.
+    /// When the link is next idle.
     free: Time,
-    /// Answers on their way.
+    /// The responses in flight.
     answers: VecDeque<(Time, Index)>,
-    /// The longest that something sent has waited for the way.
+    /// The longest queueing delay so far.
     queue: Duration,
 }
 
@@ -92,7 +92,7 @@ impl Way {
         }
     }
 
-    /// Sends for as long as that; returns how many bytes were answered.
+    /// Sends for the given time, and returns the acknowledged bytes.
     fn run(&mut self, time: Duration) -> u64 {
         let end = self.now.after(time);
         let mut answered = 0;
@@ -116,7 +116,7 @@ impl Way {
             }
             let before = self.inflights.bytes;
             self.now = at;
-            // Nothing is lost here, but that is not known at once.
+            // Nothing is lost, but the leader cannot know that yet.
             let early = self.inflights.timed_out(at) && at.since(Time(1)) > Duration::from_secs(1);
             assert!(!early, "taken for lost after {at:?}");
             self.inflights.answered(upto, at, MAX_TIMEOUT);
@@ -130,7 +130,7 @@ fn a_slow_way_is_kept_busy_and_what_comes_last_does_not_wait_for_long() {
     for (rate, delay) in [(1 << 20, 1), (1 << 20, 80), (10 << 20, 1), (10 << 20, 100)] {
         let mut way = Way::new(rate, millis(delay));
         way.run(Duration::from_secs(2));
-        // Also when the quickest answer has been learnt anew.
+        // This also holds after the base delay was measured again.
         for _ in 0..5 {
             let seconds = 9;
             let answered = way.run(Duration::from_secs(seconds));
@@ -165,7 +165,7 @@ fn an_answer_to_what_was_sent_twice_tells_no_delay() {
     assert_eq!(one.quickest[0], millis(50));
 }
 
-/// A window that has grown as far as it goes.
+/// Returns a window of the maximum size.
 fn large() -> (Inflights, Time) {
     let mut way = Way::new(1 << 30, millis(20));
     way.run(millis(500));
@@ -200,10 +200,10 @@ fn who_is_gone_for_long_has_its_window_halved_once_and_the_next_link_begins_anew
     assert_eq!(one.size, limits::INFLIGHT_BYTES / 2);
     one.relink(now);
     assert_eq!(
-        (one.size, one.calm),
+        (one.size, one.threshold),
         (limits::WINDOW_FIRST, limits::INFLIGHT_BYTES)
     );
-    // What it has lost is sent once more, and is judged like anything else.
+    // The lost entries are resent, and give samples like any others.
     one.sent(Index(1), limits::WINDOW_FIRST, now, MAX_TIMEOUT);
     one.answered(Index(1), now.after(millis(1)), MAX_TIMEOUT);
     assert_eq!(one.size, 2 * limits::WINDOW_FIRST);
@@ -222,7 +222,7 @@ fn a_way_that_became_longer_is_known_once_the_window_is_least() {
     assert_eq!(one.size, limits::INFLIGHT_BYTES);
 }
 
-/// Writes little for some time; returns when that ends.
+/// Makes a few small writes, and returns the time after them.
 fn write(one: &mut Inflights, mut now: Time, count: u32) -> Time {
     for _ in 0..count {
         let next = Index(one.highest.0 + 1);
@@ -238,7 +238,7 @@ fn write(one: &mut Inflights, mut now: Time, count: u32) -> Time {
 fn few_small_writes_say_nothing_of_what_a_window_may_be() {
     let (mut one, now) = large();
     write(&mut one, now, 500);
-    assert_eq!(one.calm, limits::INFLIGHT_BYTES);
+    assert_eq!(one.threshold, limits::INFLIGHT_BYTES);
     let mut new = empty();
     write(&mut new, Time(1), 40);
     assert_eq!(new.size, limits::WINDOW_FIRST);

@@ -1,11 +1,11 @@
-//! What answers do to one stream.
+//! Tests of how responses change a follower's progress.
 
 use super::*;
 use crate::cursor::Term;
 
 const MAX_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// A stream that streams, with nothing on its way.
+/// Returns a progress in `Replicate` mode with no append in flight.
 fn streaming() -> Progress {
     let mut one = Progress::new(7, Index(5), Time(1));
     one.restart(Mode::Replicate, Index(5));
@@ -19,7 +19,7 @@ fn a_probe_is_one_append_at_a_time() {
     one.probed = Cursor::new(Term(1), Index(4));
     one.sent(Index(4), 0, Time(1), MAX_TIMEOUT);
     assert!(!one.has_room());
-    // An answer from before the probe proves nothing of it.
+    // An ack from before the probe proves no match.
     one.acked(Index(3), Index(0), Time(2), MAX_TIMEOUT);
     assert_eq!(one.mode, Mode::Probe);
     one.acked(Index(4), Index(0), Time(3), MAX_TIMEOUT);
@@ -89,7 +89,7 @@ fn a_follower_that_begins_its_conversation_anew_is_asked_again() {
     let mut one = streaming();
     one.acked(Index(9), Index(0), Time(1), MAX_TIMEOUT);
     one.sent(Index(10), 10, Time(2), MAX_TIMEOUT);
-    // On their way are entries that it will answer, and this was sent before it had them.
+    // This ack was sent before the entries in flight arrived.
     one.acked(Index(0), Index(0), Time(3), MAX_TIMEOUT);
     assert_eq!(one.mode, Mode::Replicate);
     one.acked(Index(10), Index(0), Time(4), MAX_TIMEOUT);
