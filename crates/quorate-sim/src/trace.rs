@@ -13,12 +13,12 @@ pub(crate) mod timeline;
 use std::fmt::Write as _;
 
 use quorate_core::{
-    Applied, Body, ClientOp, DiskOp, DiskWrite, Effect, Entry, Input, Lane, Recalled, Remembered,
-    Reply, StateDone, StateOp, wire,
+    Applied, Body, ClientOp, DiskOp, DiskWrite, Effect, Entry, Input, Lane, PeerInput, Recalled,
+    Remembered, Reply, StateDone, StateOp, wire,
 };
 
 use self::{narrate::Narration, timeline::Timeline};
-use crate::util::hash::Rolling;
+use crate::util::{clock::nanos, hash::Rolling};
 
 /// What a run records in addition to its trace hash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -99,12 +99,14 @@ impl Trace {
         }
     }
 
-    /// Takes an input of a peer.
-    pub(crate) fn input(&mut self, at: u64, peer: usize, input: &Input) {
+    /// Records an input of a peer.
+    pub(crate) fn input(&mut self, at: u64, peer: usize, input: &PeerInput) {
         if let Some(narration) = &mut self.narration {
             narration.input(at, peer, input);
         }
-        self.record(|timeline| timeline.input(at, peer, input));
+        if let PeerInput::Io(input) = input {
+            self.record(|timeline| timeline.input(at, peer, input));
+        }
         self.want(at, peer, input);
         self.hash.word(at);
         self.hash.word(peer as u64);
@@ -158,7 +160,22 @@ impl Trace {
         }
     }
 
-    fn hash_input(&mut self, input: &Input) {
+    /// Hashes the frequent inputs by their fields, and the others by their `Debug` text.
+    fn hash_input(&mut self, input: &PeerInput) {
+        let hash = &mut self.hash;
+        match input {
+            PeerInput::Io(input) => self.hash_io(input),
+            PeerInput::Settle => hash.word(9),
+            PeerInput::RoundTrip { link, sample } => {
+                for word in [10, link.0, nanos(*sample)] {
+                    hash.word(word);
+                }
+            }
+            input => hash_text(hash, input),
+        }
+    }
+
+    fn hash_io(&mut self, input: &Input) {
         let hash = &mut self.hash;
         match input {
             Input::Frame { link, lane, bytes } => {
@@ -386,10 +403,35 @@ mod tests {
     use super::*;
 
     #[test]
+    fn measurements_and_the_end_of_a_batch_are_part_of_the_trace() {
+        let round_trip = |millis| PeerInput::RoundTrip {
+            link: LinkId(1),
+            sample: std::time::Duration::from_millis(millis),
+        };
+        let free_space = |bytes| PeerInput::FreeSpace { bytes };
+        let inputs = [
+            PeerInput::Settle,
+            round_trip(1),
+            round_trip(2),
+            free_space(1),
+            free_space(2),
+        ];
+        let hashes = inputs.iter().map(|input| {
+            let mut trace = Trace::new(Keep::Nothing, 1);
+            trace.input(1, 0, input);
+            trace.hash()
+        });
+        assert_eq!(
+            std::collections::BTreeSet::from_iter(hashes).len(),
+            inputs.len()
+        );
+    }
+
+    #[test]
     fn a_different_byte_shows_from_its_event_on() {
         let run = |byte: u8| {
             let mut trace = Trace::new(Keep::Hashes, 1);
-            trace.input(1, 0, &Input::Found(PeerId([1; 32])));
+            trace.input(1, 0, &Input::Found(PeerId([1; 32])).into());
             trace.input(
                 2,
                 0,
@@ -397,7 +439,8 @@ mod tests {
                     link: LinkId(1),
                     lane: Lane::Control,
                     bytes: Bytes::from(vec![byte; 100]),
-                },
+                }
+                .into(),
             );
             trace.effect(2, 0, &Effect::Dial(PeerId([2; 32])));
             trace

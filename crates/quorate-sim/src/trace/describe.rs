@@ -7,11 +7,14 @@
 use bytes::Bytes;
 use quorate_core::{
     Body, ClientOp, DiskWrite, Effect, Entry, Event, Freshness, GroupEvent, Input, Lane, LinkId,
-    RequestId, StateDone, StateOp, Verdict,
+    PeerInput, RequestId, StateDone, StateOp, Verdict,
     wire::{self, Control, Message, Replication},
 };
 
-use crate::util::text::{Text, counted, list, text};
+use crate::{
+    scenario::member_op::verb,
+    util::text::{Text, counted, list, text},
+};
 
 /// Entries of a batch that are described one by one.
 const ENTRIES: usize = 4;
@@ -43,6 +46,26 @@ pub(crate) fn input(input: &Input, remote: &dyn Fn(LinkId) -> String) -> String 
         Input::Client { request, op, .. } => text!("<- {} {}", request, op),
         Input::Wake => "timer fires".to_owned(),
     }
+}
+
+/// Describes a request of an operator or a backup. Returns `None` for other inputs, because
+/// measurements are too frequent to show.
+pub(crate) fn request(input: &PeerInput) -> Option<String> {
+    Some(match input {
+        PeerInput::SetMemberProfile { profile, .. } => {
+            format!("<- leader priority {}", profile.leader_priority)
+        }
+        PeerInput::ChangeMember { change, .. } => {
+            format!("<- {} {}", verb(change.change), change.peer.text())
+        }
+        PeerInput::QueryMembers { .. } => "<- list members".to_owned(),
+        PeerInput::HoldLog {
+            after, max_bytes, ..
+        } => {
+            format!("<- hold the log after {}, up to {max_bytes} bytes", after.0)
+        }
+        _ => return None,
+    })
 }
 
 /// Describes an effect. `remote` names the other end of a link.

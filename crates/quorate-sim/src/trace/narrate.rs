@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::{Effect, Input, LinkId, PeerId};
+use quorate_core::{Effect, Input, LinkId, PeerId, PeerInput};
 
 use super::describe;
 use crate::util::text::Text;
@@ -140,7 +140,13 @@ impl Narration {
         lines
     }
 
-    pub(crate) fn input(&mut self, at: u64, peer: usize, input: &Input) {
+    pub(crate) fn input(&mut self, at: u64, peer: usize, input: &PeerInput) {
+        let PeerInput::Io(input) = input else {
+            if let Some(text) = describe::request(input) {
+                self.record(at, peer, &text);
+            }
+            return;
+        };
         match input {
             Input::Wake => return,
             Input::LinkUp {

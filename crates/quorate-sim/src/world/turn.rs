@@ -204,6 +204,7 @@ impl World {
             let is_busy = self.network.is_receiving_bulk(self.at, wire, side);
             let traffic = is_busy.then_some(PeerInput::BulkTraffic { link, at: now.time });
             for input in round_trip.into_iter().chain(traffic) {
+                self.trace.input(self.at, number, &input);
                 living.peer.handle(now, input, output);
             }
         }
@@ -232,9 +233,7 @@ impl World {
         let Some(living) = self.nodes[number].living(life) else {
             return 0;
         };
-        if let PeerInput::Io(input) = &input {
-            self.trace.input(self.at, number, input);
-        }
+        self.trace.input(self.at, number, &input);
         living.peer.handle(living.clock.now(self.at), input, output);
         self.stepped(number, life, output)
     }
