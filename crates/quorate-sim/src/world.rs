@@ -411,7 +411,7 @@ impl World {
         let operation = self.scenario.operations[number].clone();
         match self.operation_kinds[number].clone() {
             OperationKind::Client => _ = self.ask_as(&operation, operation.action.clone()),
-            OperationKind::Member(op) => self.start_member_op(&operation, op),
+            OperationKind::Operator(request) => self.start_request(&operation, request),
             OperationKind::Task(task) => self.start_task(&operation, task),
         }
     }

@@ -1,4 +1,4 @@
-//! An operator's membership request as an operation of a scenario.
+//! An operator's request as an operation of a scenario.
 //!
 //! The released [`Action`] enum is exhaustive, so an [`Action::Command`] whose bytes are a text
 //! such as `demote 3` stands for the request. The number is a [`super::PeerPlan::machine`], which
@@ -30,12 +30,20 @@ pub(crate) fn verb(change: MemberChange) -> &'static str {
 
 /// An operator's request at one peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum MemberOp {
+pub(crate) enum OperatorRequest {
     /// Changes the membership of the peer on this machine.
     Change(MemberChange, u64),
+    /// Lists the members.
+    ListMembers,
+    /// Sets the peer's leader priority until its next restart.
+    Priority(u32),
+    /// Keeps the entries after the peer's commit index, up to this size of the log in bytes.
+    HoldLog(u64),
+    /// Limits the peer's volume to this size in bytes.
+    Volume(u64),
 }
 
-impl MemberOp {
+impl OperatorRequest {
     /// Reads the request in `action`, if there is one.
     pub(crate) fn decode(action: &Action, needs_mark: bool) -> Option<Self> {
         let Action::Command { hex, text } = action else {
@@ -45,9 +53,16 @@ impl MemberOp {
         if needs_mark && text.strip_prefix(MARK) != Some(request) {
             return None;
         }
-        let (verb, number) = request.split_once(' ')?;
-        let (change, _) = VERBS.iter().find(|(_, it)| *it == verb)?;
-        Some(Self::Change(*change, number.parse().ok()?))
+        Some(match request.split_once(' ')? {
+            ("list", "members") => Self::ListMembers,
+            ("priority", priority) => Self::Priority(priority.parse().ok()?),
+            ("hold-log", bytes) => Self::HoldLog(bytes.parse().ok()?),
+            ("volume", bytes) => Self::Volume(bytes.parse().ok()?),
+            (verb, machine) => {
+                let (change, _) = VERBS.iter().find(|(_, it)| *it == verb)?;
+                Self::Change(*change, machine.parse().ok()?)
+            }
+        })
     }
 
     pub(crate) fn encode(self) -> Action {
@@ -58,10 +73,14 @@ impl MemberOp {
     }
 }
 
-impl fmt::Display for MemberOp {
+impl fmt::Display for OperatorRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Change(change, machine) => write!(f, "{} {machine}", verb(*change)),
+            Self::ListMembers => f.write_str("list members"),
+            Self::Priority(priority) => write!(f, "priority {priority}"),
+            Self::HoldLog(bytes) => write!(f, "hold-log {bytes}"),
+            Self::Volume(bytes) => write!(f, "volume {bytes}"),
         }
     }
 }
@@ -70,6 +89,6 @@ impl Action {
     /// Returns the action that requests `change` for the peer on `machine`. It works with any state
     /// machine.
     pub fn change_member(change: MemberChange, machine: u64) -> Self {
-        MemberOp::Change(change, machine).encode()
+        OperatorRequest::Change(change, machine).encode()
     }
 }

@@ -3,14 +3,14 @@
 //! The released [`Action`] enum is exhaustive, so operator requests and tasks are stored inside an
 //! [`Action::Command`]. A run decodes each operation once, when it starts.
 
-use super::{Scenario, member_op::MemberOp, operation::Action, task::Task};
+use super::{Scenario, member_op::OperatorRequest, operation::Action, task::Task};
 
 /// The meaning of an operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum OperationKind {
     /// A client's request, which is the action itself.
     Client,
-    Member(MemberOp),
+    Operator(OperatorRequest),
     Task(Task),
 }
 
@@ -18,8 +18,8 @@ impl OperationKind {
     /// Decodes an action. In a scenario with a subject, a command is for the user's machine unless
     /// it is marked as an operator's request.
     pub(crate) fn of(action: &Action, has_subject: bool) -> Self {
-        if let Some(op) = MemberOp::decode(action, has_subject) {
-            return Self::Member(op);
+        if let Some(op) = OperatorRequest::decode(action, has_subject) {
+            return Self::Operator(op);
         }
         let task = (!has_subject).then(|| action.task()).flatten();
         task.map_or(Self::Client, Self::Task)
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn an_unmarked_command_belongs_to_the_subject_if_there_is_one() {
-        let removal = OperationKind::Member(MemberOp::Change(MemberChange::Remove, 3));
+        let removal = OperationKind::Operator(OperatorRequest::Change(MemberChange::Remove, 3));
         let unmarked = Action::Command {
             hex: "remove 3".into(),
             text: "remove 3".to_owned(),

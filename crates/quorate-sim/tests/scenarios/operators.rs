@@ -1,6 +1,6 @@
 //! Operators remove, promote and demote members, and set leader priorities.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use quorate_core::{
     Bootstrap, CheckpointPolicy, Hold, LearnerReason,
@@ -286,13 +286,15 @@ fn leadership_follows_priority_and_respects_a_manual_transfer_for_a_minute() {
 fn membership_changes_hold_under_faults() {
     let seeds = 4;
     for family in [AnyFamily::RemoveMembers, AnyFamily::ChangeVoters] {
-        let mut changed = 0;
+        let (mut changed, mut marks) = (0, BTreeSet::new());
         for seed in 0..seeds {
             let scenario = family.draw(seed, SHORT.0, SHORT.1);
             let report = run_scenario(scenario, SHORT.1, Keep::LastEvents(40));
             assert!(report.violations.is_empty(), "{}: {report}", family.name());
             changed += report.marks.get("operator: member changed").unwrap_or(&0);
+            marks.extend(report.marks.into_keys());
         }
+        assert!(marks.contains("operator: members listed") && marks.contains("operator: log held"));
         assert!(changed >= seeds, "{}: {changed} changes", family.name());
     }
 }

@@ -1,5 +1,8 @@
 //! The generator of scenarios in which operators remove, promote and demote members under faults.
 //!
+//! The operators also list members, set priorities, hold logs and limit volumes, so these scenarios
+//! contain every kind of [`quorate_core::PeerInput`].
+//!
 //! The peers have disks and no fault destroys data. An operator may shrink the group to one voter,
 //! and no group survives the loss of that voter's log.
 
@@ -14,6 +17,7 @@ use super::{
 use crate::{
     scenario::{
         Scenario, Storage,
+        member_op::OperatorRequest,
         operation::{Action, Operation, OperationPlan},
     },
     util::rng::Rng,
@@ -73,6 +77,32 @@ pub(super) fn draw(
         });
         at += millis(rng, 20, 3_000);
     }
+    add_other_requests(&mut scenario);
     scenario.operations.sort_by_key(|operation| operation.at);
     scenario
+}
+
+/// Adds the requests that change no member. They have their own random stream, so they do not
+/// change the rest of the scenario.
+fn add_other_requests(scenario: &mut Scenario) {
+    let rng = &mut Rng::new(scenario.seed, "operator requests", 0);
+    let mut at = millis(rng, 100, 2_000);
+    while at < scenario.safety {
+        let request = match rng.below(6) {
+            0 => OperatorRequest::Priority(rng.below(3) as u32),
+            1 => OperatorRequest::HoldLog(rng.scaled(1 << 10, 4 << 20)),
+            2 => OperatorRequest::HoldLog(0),
+            // A volume stays limited in the liveness phase, so it must have room for the state.
+            3 => OperatorRequest::Volume(rng.scaled(64 << 20, 1 << 30)),
+            _ => OperatorRequest::ListMembers,
+        };
+        scenario.operations.push(Operation {
+            at,
+            peer: rng.index(scenario.peers.len()),
+            action: request.encode(),
+            patience: Duration::from_secs(1),
+            client: None,
+        });
+        at += millis(rng, 20, 3_000);
+    }
 }

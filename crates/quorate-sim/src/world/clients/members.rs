@@ -1,6 +1,9 @@
-//! Simulated operators who remove, promote and demote members, and set leader priorities.
+//! Simulated operators who change and list members, set leader priorities and hold logs.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use quorate_core::{
     ChangeRequest, Input, MemberChange, MemberError, MemberProfile, PeerInput, PeerOutput,
@@ -11,7 +14,7 @@ use super::operator::LAPSE;
 use crate::{
     check::member_changes::MemberChanges,
     scenario::{
-        member_op::{MemberOp, verb},
+        member_op::{OperatorRequest, verb},
         operation::Operation,
     },
     util::clock::nanos,
@@ -23,6 +26,8 @@ use crate::{
 pub(crate) struct MemberOps {
     /// The peer at which each unanswered request waits.
     waiting: BTreeMap<u64, usize>,
+    /// The unanswered requests that only list the members.
+    queries: BTreeSet<u64>,
     replies: BTreeMap<u64, Result<(), MemberError>>,
     checker: MemberChanges,
     /// Until when a leader may still execute a request that nobody repeats.
@@ -30,6 +35,10 @@ pub(crate) struct MemberOps {
 }
 
 impl MemberOps {
+    fn next_number(&self) -> u64 {
+        (self.waiting.len() + self.replies.len()) as u64
+    }
+
     pub(crate) fn waiting(&self) -> impl Iterator<Item = usize> {
         self.waiting.values().copied()
     }
@@ -37,16 +46,39 @@ impl MemberOps {
 
 impl World {
     /// Starts an operator's request of the scenario.
-    pub(crate) fn start_member_op(&mut self, operation: &Operation, op: MemberOp) {
+    pub(crate) fn start_request(&mut self, operation: &Operation, request: OperatorRequest) {
         let (peer, patience) = (operation.peer, operation.patience);
-        match op {
-            MemberOp::Change(change, machine) => {
+        match request {
+            OperatorRequest::Change(change, machine) => {
                 let runs_it = |peer: &usize| self.scenario.machine(*peer) == machine;
                 if let Some(target) = (0..self.peers()).find(runs_it) {
                     self.change_member(peer, change, target, patience);
                 }
             }
+            OperatorRequest::ListMembers => _ = self.list_members(peer),
+            OperatorRequest::Priority(priority) => _ = self.set_leader_priority(peer, priority),
+            OperatorRequest::HoldLog(max_bytes) => _ = self.hold_log(peer, max_bytes),
+            OperatorRequest::Volume(bytes) => self.set_volume(peer, bytes),
         }
+    }
+
+    fn list_members(&mut self, peer: usize) -> Option<()> {
+        let (group, request) = (self.group, RequestId(self.member_ops.next_number()));
+        self.call_peer(peer, |_| PeerInput::QueryMembers { group, request })?;
+        self.member_ops.waiting.insert(request.0, peer);
+        self.member_ops.queries.insert(request.0);
+        Some(())
+    }
+
+    fn hold_log(&mut self, peer: usize, max_bytes: u64) -> Option<()> {
+        let (group, after) = (self.group, self.view(peer)?.commit);
+        self.call_peer(peer, |_| PeerInput::HoldLog {
+            group,
+            after,
+            max_bytes,
+        })?;
+        self.mark("operator: log held");
+        Some(())
     }
 
     /// Asks `peer` to remove, promote or demote the peer `target`. Returns the request's number, or
@@ -60,8 +92,7 @@ impl World {
     ) -> Option<u64> {
         let (group, id) = (self.group, self.nodes.get(target)?.peer);
         let term = self.view(peer)?.ballot.term;
-        let ops = &self.member_ops;
-        let number = (ops.waiting.len() + ops.replies.len()) as u64;
+        let number = self.member_ops.next_number();
         let since = self.configurations().len();
         self.call_peer(peer, |now| PeerInput::ChangeMember {
             group,
@@ -126,6 +157,15 @@ impl World {
     }
 
     fn finish_member_op(&mut self, peer: usize, request: u64, outcome: Result<(), MemberError>) {
+        self.member_ops.waiting.remove(&request);
+        self.member_ops.replies.insert(request, outcome);
+        // A second reply to a query reaches the checker, which reports it.
+        if self.member_ops.queries.remove(&request) {
+            return self.mark(match outcome {
+                Ok(()) => "operator: members listed",
+                Err(_) => "operator: members not listed",
+            });
+        }
         self.mark(match outcome {
             Ok(()) => "operator: member changed",
             Err(MemberError::Unavailable | MemberError::Closed) => "operator: change unanswered",
@@ -133,10 +173,8 @@ impl World {
         });
         let terms = (0..self.peers()).filter_map(|peer| Some(self.view(peer)?.ballot.term));
         let (term, committed) = (terms.max().unwrap_or_default(), self.configurations());
-        let ops = &mut self.member_ops;
-        ops.waiting.remove(&request);
-        ops.replies.insert(request, outcome);
-        let result = ops.checker.answered(request, outcome, term, &committed);
+        let checker = &mut self.member_ops.checker;
+        let result = checker.answered(request, outcome, term, &committed);
         self.checkers.note(self.spot(peer), result);
     }
 }
