@@ -23,7 +23,7 @@ use crate::limits::{LIVES, ROUNDS};
 pub(crate) struct Node {
     pub(crate) peer: Peer,
     replica: Replica,
-    pub(crate) inbox: VecDeque<Input>,
+    inbox: VecDeque<PeerInput>,
 }
 
 /// A frame that a peer has sent.
@@ -68,7 +68,7 @@ pub(crate) fn live(recovered: Recovered) {
             return;
         };
         now = at(due.max(now.time));
-        node.inbox.push_back(Input::Wake);
+        node.push(Input::Wake);
     }
 }
 
@@ -108,8 +108,13 @@ impl Node {
         Self {
             peer: Peer::new(config, recovered),
             replica: Replica::new(Arc::new(Collections)),
-            inbox: VecDeque::from([Input::Open(Box::new(open))]),
+            inbox: VecDeque::from([Input::Open(Box::new(open)).into()]),
         }
+    }
+
+    /// Queues an input for the next turn.
+    pub(crate) fn push(&mut self, input: impl Into<PeerInput>) {
+        self.inbox.push_back(input.into());
     }
 
     /// Returns what the peer knows of the group.
@@ -126,7 +131,7 @@ impl Node {
     pub(crate) fn turn(
         &mut self,
         now: Now,
-        mut step: impl FnMut(&mut Peer, Vec<Input>) -> Effects,
+        mut step: impl FnMut(&mut Peer, Vec<PeerInput>) -> Effects,
     ) -> Effects {
         let mut outside = Effects::new();
         for _ in 0..ROUNDS {
@@ -145,7 +150,7 @@ impl Node {
         match effect {
             Effect::Disk(op) => {
                 let (id, result) = (op.id, Ok(()));
-                self.inbox.push_back(Input::Disk { id, result });
+                self.push(Input::Disk { id, result });
             }
             Effect::State { group, op } => {
                 let done = self.replica.execute(op);
@@ -153,7 +158,7 @@ impl Node {
                     panic!("the machine failed: {text}");
                 }
                 let done = done.map(|done| Input::State { group, done });
-                self.inbox.extend(done);
+                self.inbox.extend(done.map(PeerInput::Io));
             }
             Effect::Event(Event::Group {
                 event: GroupEvent::Poisoned { reason },
@@ -166,7 +171,7 @@ impl Node {
 }
 
 /// Has a peer take a batch of inputs.
-pub(crate) fn step(peer: &mut Peer, now: Now, inputs: Vec<Input>) -> Effects {
+pub(crate) fn step(peer: &mut Peer, now: Now, inputs: Vec<PeerInput>) -> Effects {
     let mut output = PeerOutput::default();
     for input in inputs {
         peer.handle(now, input, &mut output);
@@ -208,7 +213,7 @@ impl Cluster {
         self.links.insert(link, (from, to));
         for (end, far, dialed) in [(from, to, true), (to, from, false)] {
             let up = up(link, self.nodes[far].peer.me().peer, dialed);
-            self.nodes[end].inbox.push_back(up);
+            self.nodes[end].push(up);
         }
         link
     }
@@ -217,7 +222,7 @@ impl Cluster {
     pub(crate) fn ask(&mut self, number: usize, op: ClientOp) {
         let (group, request) = (group(), RequestId(self.now.time.0));
         let input = Input::Client { group, request, op };
-        self.nodes[number].inbox.push_back(input);
+        self.nodes[number].push(input);
     }
 
     /// Lets time pass until something is so.
@@ -241,7 +246,7 @@ impl Cluster {
             let due = due.min().unwrap_or(self.now.time);
             self.now = at(due.max(self.now.time.after(Duration::from_micros(10))));
             for node in &mut self.nodes {
-                node.inbox.push_back(Input::Wake);
+                node.push(Input::Wake);
             }
         }
         let now = self.now;
@@ -273,13 +278,12 @@ impl Cluster {
                 (link, Input::LinkDown { link, code })
             }
             Effect::Dial(peer) => {
-                let inbox = &mut self.nodes[from].inbox;
-                return inbox.push_back(Input::DialFailed(peer));
+                return self.nodes[from].push(Input::DialFailed(peer));
             }
             _ => return,
         };
         if let Some(to) = self.far(link, from) {
-            self.nodes[to].inbox.push_back(input);
+            self.nodes[to].push(input);
         }
     }
 

@@ -15,6 +15,7 @@ mod call;
 mod catalog;
 mod cluster;
 mod disk;
+mod driver_input;
 mod limits;
 mod link;
 mod machine;

@@ -9,6 +9,7 @@ use quorate_core::{Effect, Effects, Input, Lane, LinkId, RequestId, Time};
 
 use crate::{
     cluster::{at, group, step, up},
+    driver_input,
     limits::{PEER, TOLD, WAKES, WAKES_AT_ONCE},
     scene::{Scene, scenes, write},
     script::{self, Step},
@@ -60,14 +61,19 @@ impl Play {
                 let (group, op) = (group(), write(bytes, self.scene.now.time));
                 let request = RequestId(0);
                 let input = Input::Client { group, request, op };
-                self.scene.node.inbox.push_back(input);
+                self.scene.node.push(input);
                 return self.turn(length);
+            }
+            script::DRIVER => {
+                let input = driver_input::decode(&bytes, link, self.scene.now.time);
+                self.scene.node.push(input);
+                return self.turn(0);
             }
             _ => return self.link_again(),
         };
         if self.open {
             let frame = Input::Frame { link, lane, bytes };
-            self.scene.node.inbox.push_back(frame);
+            self.scene.node.push(frame);
             self.turn(length);
         }
     }
@@ -76,12 +82,12 @@ impl Play {
         let (link, code) = (self.scene.link, None);
         if self.open {
             let down = Input::LinkDown { link, code };
-            self.scene.node.inbox.push_back(down);
+            self.scene.node.push(down);
         }
         // No other link of the scene has such a number.
         self.scene.link = LinkId((link.0 + 1).max(1 << 32));
         let up = up(self.scene.link, self.scene.from, false);
-        self.scene.node.inbox.push_back(up);
+        self.scene.node.push(up);
         self.open = true;
         self.turn(0);
     }
@@ -102,7 +108,7 @@ impl Play {
             };
             assert!(at_once < WAKES_AT_ONCE, "it wants to be woken for ever");
             self.scene.now = at(due.max(self.scene.now.time));
-            self.scene.node.inbox.push_back(Input::Wake);
+            self.scene.node.push(Input::Wake);
             self.turn(0);
         }
         self.scene.now = at(end);
@@ -135,7 +141,7 @@ impl Play {
                 }
                 Effect::Dial(peer) => {
                     let failed = Input::DialFailed(*peer);
-                    self.scene.node.inbox.push_back(failed);
+                    self.scene.node.push(failed);
                 }
                 _ => {}
             }

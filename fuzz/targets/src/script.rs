@@ -1,13 +1,17 @@
-//! What happens to a peer, one thing after the other, as bytes.
+//! The format of the `peer` target's input: a scene and a list of steps.
 //!
 //! ```text
 //! scene:1  step...
 //! step     kind:1  length:2  bytes
-//!
-//! 0 a control frame comes over the link      3 nanoseconds, in four bytes, pass
-//! 1 an entries frame                         4 a client of the peer writes this
-//! 2 a bulk frame                             5 the link goes, and comes again
 //! ```
+//!
+//! | Kind | Step | Bytes |
+//! |---|---|---|
+//! | 0, 1, 2 | a frame arrives on the control, entries or bulk lane | the frame |
+//! | 3 | time passes | nanoseconds, in four bytes |
+//! | 4 | a client of the peer writes | the value |
+//! | 5 | the link closes, and a new one opens | none |
+//! | 6 | the driver reports a measurement or passes a request | see [`crate::driver_input`] |
 
 use bytes::Bytes;
 
@@ -18,7 +22,8 @@ pub(crate) const ENTRIES: u8 = 1;
 pub(crate) const BULK: u8 = 2;
 pub(crate) const TIME: u8 = 3;
 pub(crate) const WRITE: u8 = 4;
-pub(crate) const KINDS: u8 = 6;
+pub(crate) const DRIVER: u8 = 6;
+pub(crate) const KINDS: u8 = 7;
 
 /// One thing that happens.
 #[derive(Clone)]
@@ -67,10 +72,21 @@ pub(crate) fn vary(input: &[u8], other: &[u8], dice: &mut Dice) -> Vec<u8> {
             0 => drop(steps.remove(at)),
             1 => steps.insert(dice.below(steps.len()), step),
             2 => steps.extend(others.get(dice.below(others.len())).cloned()),
+            3 => steps.insert(at, driver_step(dice)),
             _ => steps[at].bytes = vary_bytes(&step, &others, dice),
         }
     }
     write(scene, &steps)
+}
+
+/// Draws a step of the driver, since the recorded samples contain none.
+fn driver_step(dice: &mut Dice) -> Step {
+    let length = 1 + dice.below(10);
+    let bytes = (0..length).map(|_| dice.below(256) as u8).collect();
+    Step {
+        kind: DRIVER,
+        bytes,
+    }
 }
 
 /// Changes what a frame says, and seldom for whom it is.
