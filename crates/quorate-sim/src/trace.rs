@@ -1,10 +1,9 @@
 //! The trace of a run: one rolling hash over everything that goes into and comes out of every peer.
 //!
-//! Two runs of one seed must do the same, byte for byte, in any process on any platform; the hash
-//! says whether they did. A recorded trace keeps the hash after each event, so that two runs that
-//! differ name the first event in which they do. What people read of a run (the last events of each
-//! peer) is written only when a run is told to narrate: text for millions of events would cost more
-//! than the run, and a failing run can simply be run again.
+//! Two runs of one seed must be identical in any process on any platform, and the hash shows
+//! whether they are. A trace can keep the hash after each event, to find the first event in which
+//! two runs differ. The event diagram is recorded only on request, because text for millions of
+//! events would cost more than repeating a failing run.
 
 pub(crate) mod describe;
 pub(crate) mod narrate;
@@ -45,7 +44,7 @@ pub(crate) struct Trace {
     hashes: Option<Vec<u64>>,
     pub(crate) narration: Option<Narration>,
     pub(crate) timeline: Option<Box<Timeline>>,
-    /// The event that is told, by its number, and what it was.
+    /// The number and the dump of the event that [`Keep::Event`] selects.
     wanted: Option<(u64, String)>,
     scratch: Vec<u8>,
 }
@@ -90,7 +89,7 @@ impl Trace {
         self.wanted.as_ref().map(|(_, text)| text.as_str())
     }
 
-    /// Keeps what happens now, if it is what is wanted.
+    /// Dumps the current event if [`Keep::Event`] selects it.
     fn want(&mut self, at: u64, peer: usize, what: &dyn std::fmt::Debug) {
         if let Some((event, text)) = &mut self.wanted
             && *event == self.events
@@ -114,7 +113,7 @@ impl Trace {
         self.close();
     }
 
-    /// Takes an effect of a peer.
+    /// Records an effect of a peer.
     pub(crate) fn effect(&mut self, at: u64, peer: usize, effect: &Effect) {
         if let Some(narration) = &mut self.narration {
             narration.effect(at, peer, effect);
@@ -126,7 +125,7 @@ impl Trace {
         self.close();
     }
 
-    /// Takes something that was done to a peer.
+    /// Records an action of the simulator on a peer, such as a crash.
     pub(crate) fn note(&mut self, at: u64, peer: usize, what: &str) {
         if let Some(narration) = &mut self.narration {
             narration.note(at, peer, what);
@@ -139,7 +138,7 @@ impl Trace {
         self.close();
     }
 
-    /// Tells of something that goes wrong, or of its end; what it does shows in the events.
+    /// Adds the start or the end of a fault to the diagram. The hash covers only its consequences.
     pub(crate) fn fault(&mut self, at: u64, what: impl FnOnce() -> String) {
         if let Some(narration) = &mut self.narration {
             narration.fault(at, &what());
@@ -368,7 +367,7 @@ fn hash_disk(hash: &mut Rolling, scratch: &mut Vec<u8>, op: &DiskOp) {
     }
 }
 
-/// Takes in what came of an entry.
+/// Hashes the result of applying an entry.
 pub(crate) fn hash_applied(hash: &mut Rolling, applied: &Applied) {
     match applied {
         Applied::Outcome(outcome) => {
@@ -383,7 +382,7 @@ pub(crate) fn hash_applied(hash: &mut Rolling, applied: &Applied) {
     }
 }
 
-/// Takes an entry in.
+/// Hashes an entry.
 pub(crate) fn hash_entry(hash: &mut Rolling, scratch: &mut Vec<u8>, entry: &Entry) {
     hash.word(entry.term.0);
     if let Body::Command(command) = &entry.body {

@@ -1,8 +1,7 @@
 //! The simulated world: machines, network, clients and checkers on one queue of events.
 //!
-//! Everything happens at a time and, where several things happen at one instant, in an order drawn
-//! from the seed. Nothing in here decides anything for a peer: inputs go in, effects come out, and
-//! what they ask for is done as badly as the scenario says.
+//! Events at the same instant run in an order drawn from the seed. The world decides nothing for a
+//! peer: it delivers inputs, and executes effects with the delays and faults of the scenario.
 
 pub(crate) mod checkpoints;
 pub(crate) mod clients;
@@ -93,27 +92,27 @@ pub struct World {
     pub(crate) beside: Vec<ExtraGroupState>,
     pub(crate) marks: BTreeMap<&'static str, u64>,
     pub(crate) faults: BTreeMap<&'static str, u64>,
-    /// Faults that were not carried out.
+    /// The number of skipped faults.
     pub(crate) left_out: u64,
     pub(crate) heard: Option<Vec<ObservedEvent>>,
     pub(crate) fault_ends: BTreeMap<u64, FaultEnd>,
     pub(crate) next_fault_end: u64,
-    /// Operators' wishes that wait for an answer.
+    /// The unanswered requests to transfer leadership, leave or stop.
     pub(crate) admin_ops: BTreeMap<u64, AdminOp>,
     pub(crate) next_admin_op: u64,
     pub(crate) granted: BTreeMap<u64, Reply>,
     pub(crate) member_ops: clients::members::MemberOps,
-    /// Disks as they once were.
+    /// The copied data directories.
     pub(crate) images: BTreeMap<u64, Image>,
-    /// Who was copied, while the copy may not know of it.
+    /// The running copy of a data directory, until it has been disowned.
     pub(crate) live_clone: Option<LiveClone>,
     /// When a process was killed last.
     pub(crate) killed_at: u64,
     pub(crate) lock: Lock,
     pub(crate) calm: bool,
-    /// Which peers are well once faults end: all, or a quorum.
+    /// The peers whose faults end in the liveness phase: all, or a quorum.
     pub(crate) healed: BTreeSet<usize>,
-    /// Which of the others cannot lead, whatever is believed of them.
+    /// The peers that stay broken and cannot lead, even if others still follow them.
     pub(crate) gone: BTreeSet<usize>,
     /// An empty buffer, which each turn reuses.
     pub(crate) output: quorate_core::PeerOutput,
@@ -123,11 +122,11 @@ pub struct World {
     plan_ties: Rng,
 }
 
-/// One thing that is to happen.
+/// An event on the queue.
 #[derive(Debug)]
 pub(crate) enum SimEvent {
     Network(NetworkEvent),
-    /// A peer takes what is in its inbox.
+    /// A peer handles its inbox.
     Turn {
         peer: usize,
         life: u64,
@@ -153,7 +152,7 @@ pub(crate) enum SimEvent {
     Checkpoint(HostId),
     /// A blocking job finishes.
     Job(HostId, Box<BlockingJob>),
-    /// A peer is told something from outside.
+    /// An input reaches a peer's inbox.
     Tell {
         peer: usize,
         life: u64,
@@ -172,7 +171,7 @@ pub(crate) enum SimEvent {
         which: usize,
         number: usize,
     },
-    /// A named client does what it planned.
+    /// A client with idempotency keys takes its next step.
     Named(Plan),
     /// The lock clients take their next steps.
     Tasks,
@@ -181,7 +180,7 @@ pub(crate) enum SimEvent {
         peer: usize,
         life: u64,
     },
-    /// Somebody may take the lock that picks the founder.
+    /// A peer may take the bootstrap lock.
     Lock,
 }
 
@@ -425,7 +424,7 @@ impl World {
         }
     }
 
-    /// Puts something on the queue.
+    /// Schedules an event.
     pub(crate) fn schedule(&mut self, at: u64, sim_event: SimEvent) {
         let tie = match sim_event.peer() {
             Some(peer) => self.nodes[peer].rng.ties.draw(),
@@ -435,7 +434,7 @@ impl World {
         self.queue.push(at.max(self.at), tie, sim_event);
     }
 
-    /// Puts what the network wants on the queue.
+    /// Schedules the events that the network has produced.
     pub(crate) fn schedule_network(&mut self) {
         if self.later.is_empty() {
             return;
@@ -573,7 +572,7 @@ impl World {
             return;
         };
         let Some(life) = self.nodes[end.node].living(end.life) else {
-            // It died while it was being dialed.
+            // The peer died during the dial.
             self.network
                 .close(self.at, link, side, None, &mut self.later);
             return;
@@ -598,8 +597,8 @@ impl World {
 }
 
 impl SimEvent {
-    /// Tells whether the scenario has it happen; what the network does must not be re-rolled when
-    /// the scenario is cut down.
+    /// Returns true if the scenario lists this event. Such events break ties with their own random
+    /// stream, so shrinking a scenario does not change the network's draws.
     fn is_planned(&self) -> bool {
         matches!(
             self,
@@ -612,7 +611,7 @@ impl SimEvent {
         )
     }
 
-    /// Returns the peer at which it happens, if at one.
+    /// Returns the peer at which the event happens, if there is one.
     fn peer(&self) -> Option<usize> {
         match self {
             Self::Turn { peer, .. }
@@ -656,7 +655,7 @@ impl World {
     pub(crate) fn of_tested(tested: Tested, mut scenario: Scenario, keep: Keep) -> Self {
         let name = || tested.name().to_owned();
         scenario.subject.get_or_insert_with(name);
-        // The machine runs what it says, at every start.
+        // Every start runs the versions that the machine declares.
         let runs = Versions::new(tested.machine().versions());
         for plan in &mut scenario.peers {
             plan.reads = runs.into_iter().collect();
@@ -664,7 +663,7 @@ impl World {
         Self::build(scenario, Some(tested), keep)
     }
 
-    /// Says so if the peers do not run what the scenario is of.
+    /// Records a violation if the peers do not run the scenario's subject.
     pub(crate) fn check_subject(&mut self) {
         let here = self.tested.as_ref().map(Tested::name);
         let wanted = self.scenario.subject.as_deref();

@@ -30,10 +30,10 @@ impl World {
         self.heard.as_deref().unwrap_or_default()
     }
 
-    /// Takes a situation that a peer has reached.
+    /// Handles a peer's coverage mark.
     pub(crate) fn take_mark(&mut self, number: usize, name: &'static str) {
         self.mark(name);
-        // A mark does not say of which group it is.
+        // A mark does not name its group.
         if name == "provider.marker_too_late"
             && self.beside.is_empty()
             && let Some(view) = self.view(number)
@@ -44,7 +44,7 @@ impl World {
         }
     }
 
-    /// Hears an event; a process that is poisoned is ended by whoever runs it.
+    /// Checks and records an event. A poisoned process is restarted, as a supervisor would.
     pub(crate) fn take_event(&mut self, number: usize, event: Event) {
         self.judge_blame(number, &event);
         self.judge_digests(number, &event);
@@ -96,7 +96,7 @@ impl World {
         self.mark(name);
     }
 
-    /// Looks at what a peer makes of digests.
+    /// Checks a peer's events about digests.
     fn judge_digests(&mut self, number: usize, event: &Event) {
         let Event::Group { group, event } = event else {
             return;
@@ -122,7 +122,7 @@ impl World {
         }
     }
 
-    /// Takes an event that a peer tells its user.
+    /// Records an event for [`World::observed_events`].
     pub(crate) fn hear(&mut self, peer: usize, event: Event) {
         if let Some(heard) = &mut self.heard {
             heard.push(ObservedEvent {

@@ -1,20 +1,20 @@
 //! The liveness phase: after the faults end, the cluster must recover on its own within a bound.
 //!
-//! A run that only looks for wrong answers is content with a cluster that answers nothing. So after
-//! the safety phase a quorum is healed, and the rest stays broken
-//! ([`crate::world::liveness::heal`]): within a bound those who are well must agree on one leader,
-//! hold the same state, and have no session and no request left; then each must carry out a fresh
-//! write and a linearizable read. After that all are healed, and the same is demanded of all, and
-//! as many voters as the profile wants. A group that had a split brain must have one history again,
-//! unless both have user commands: then all that holds for each of the two, and every peer says
-//! that they are in conflict.
+//! Safety checks alone would pass a cluster that answers nothing. After the safety phase a quorum
+//! is therefore healed, while the other peers stay broken ([`crate::world::liveness::heal`]).
+//! Within a bound, the healed peers must agree on a leader, hold the same state, and have no
+//! session or request left. Each must then complete a new write and a linearizable read.
 //!
-//! Faults have ended once the last frame that they made late has arrived: a second copy of a
-//! handshake still costs a link, and what was asked over it is not known.
+//! Next all peers are healed and must do the same, and the group must reach the profile's number of
+//! voters. After a split brain one history must remain. If both have user commands, the
+//! requirements apply to each, and every peer must report the conflict.
 //!
-//! The bound counts election timeouts, plus the waits of the profile that may lawfully be sat out
-//! once: an offer that does not come, a dead voter that is replaced, a state that is loaded. What
-//! some have and others lack takes the time that the network needs for it.
+//! Faults count as ended once the last delayed frame has arrived, because a duplicated handshake
+//! still closes a link and leaves its requests unknown.
+//!
+//! The bound is a number of election timeouts, plus each wait that the profile allows once: for a
+//! missing offer, for the replacement of a dead voter, and for loading a state. It also includes
+//! the time to transfer the backlog.
 
 pub(crate) mod heal;
 
@@ -29,7 +29,7 @@ use crate::{
     util::{text::text, violation::Found},
 };
 
-/// Election timeouts within which one leader must stand.
+/// Election timeouts within which a leader must be elected.
 const LEADER_TIMEOUTS: u32 = 20;
 
 /// Election timeouts within which all must have converged, beyond the waits of the profile.
@@ -64,7 +64,7 @@ impl World {
         }
     }
 
-    /// Demands that those who are healed are led, converge, and serve.
+    /// Requires the healed peers to elect a leader, converge and serve requests.
     fn settle_down(&mut self) {
         let astray = self.network.astray_until().saturating_sub(self.at);
         self.run_for(Duration::from_nanos(astray).max(self.overhang()));
@@ -101,8 +101,8 @@ impl World {
         }
     }
 
-    /// Returns for how long an operation may still hang that a fault has delayed by more than a
-    /// client waits; the bounds have room for shorter ones.
+    /// Returns how long an operation may still be delayed by a fault that outlasts a client's
+    /// timeout. The bounds allow for shorter delays.
     fn overhang(&self) -> Duration {
         let ends = self
             .scenario
@@ -120,8 +120,7 @@ impl World {
         ends.max().unwrap_or_default().saturating_sub(self.now())
     }
 
-    /// Returns how long the network takes for the entries that one peer has and another may lack:
-    /// before they are there nothing is decided.
+    /// Returns the time to transfer the entries that a peer may lack. Nothing commits before that.
     fn backlog(&self) -> Duration {
         let views = || self.healed.iter().filter_map(|peer| self.view(*peer));
         let known = views().map(|view| view.commit).min().unwrap_or_default();
@@ -136,13 +135,13 @@ impl World {
         Duration::from_millis(bytes * 1_000 / self.scenario.network.rate.max(1))
     }
 
-    /// Returns how long a state takes to be loaded where that takes longest.
+    /// Returns the longest time that any peer needs to load a state.
     fn slowest_load(&self) -> Duration {
         let plans = self.scenario.peers.iter().map(|plan| plan.load_delay);
         plans.max().unwrap_or_default()
     }
 
-    /// Demands that clients with names are served, too, where there is one history.
+    /// Requires clients with idempotency keys to be served too, if there is one history.
     fn serve_clients(&mut self, limit: Duration) {
         if self.tested.is_some() {
             self.serve_registrations(limit);
@@ -154,12 +153,11 @@ impl World {
         }
     }
 
-    /// Waits until the peers are one settled group; the operator meanwhile starts one peer after
-    /// another anew, each of which may take `limit`: with the newest binary, if it could not be
-    /// spared before, or because it has left, which is for the rest of its life.
+    /// Waits until the peers have converged. Meanwhile the operator restarts, one at a time, each
+    /// peer that runs an old binary or has left. Each restart may take `limit`.
     ///
-    /// While a wish to leave may still be granted nothing is settled, whatever it looks like: who
-    /// is let go may come back as a learner whose binary is too old to vote.
+    /// The group has not converged while a leave may still take effect, because the removed peer
+    /// may return as a learner whose binary is too old to vote.
     fn converges(&mut self, limit: Duration) -> bool {
         for _ in 0..=self.peers() * 2 {
             let due = |world: &Self| world.old_binary().or_else(|| world.left_over());
@@ -181,14 +179,13 @@ impl World {
         false
     }
 
-    /// Demands a fresh write and a linearizable read through each peer that is healed.
+    /// Requires a new write and a linearizable read to succeed through each healed peer.
     ///
-    /// A leader whose disk stays slow or full gives the lead up when that shows, at the first
-    /// write: of what was on its way to it nobody knows what became, so beside such a peer clients
-    /// ask once more.
+    /// A leader whose disk stays slow or full steps down at the first write, which leaves that
+    /// write's outcome unknown. Clients therefore retry once while a peer stays broken.
     fn serve(&mut self, limit: Duration) {
         let [write, read] = fresh();
-        // A user's machine is asked for nothing that its scenario does not hold.
+        // A user's machine gets only the commands of its scenario.
         let write = Some(write).filter(|_| self.tested.is_none());
         for action in write.into_iter().chain([read]) {
             let all: Vec<usize> = self.healed.iter().copied().collect();
@@ -216,8 +213,8 @@ impl World {
         }
     }
 
-    /// Asks for one thing through each of these peers; returns through whom it was not done, and
-    /// what was told there.
+    /// Submits `action` through each peer. Returns the peers at which it failed, with their
+    /// results.
     fn ask_through(
         &mut self,
         peers: &[usize],
@@ -243,7 +240,7 @@ impl World {
     /// Returns the reason why the peers have not converged, or `None` if they have.
     pub fn divided(&self) -> Option<String> {
         let sides = self.sides();
-        // Who cannot run what the log holds does not know whether its history is used.
+        // A peer that cannot apply its log does not know whether its history has user commands.
         let silent = |peer: &&usize| !self.is_in_conflict(**peer) && !self.stays_too_old(**peer);
         if sides.len() > 1
             && let Some(peer) = self.healed.iter().find(silent)
@@ -273,7 +270,7 @@ impl World {
         sides.values().find_map(|side| self.divided_side(side))
     }
 
-    /// Returns what keeps the peers of one history from being settled.
+    /// Returns the reason why the peers of one history have not converged.
     fn divided_side(&self, side: &[usize]) -> Option<String> {
         let Some(leader) = self.leader_of(side) else {
             let stands = |peer: &usize| {
@@ -326,7 +323,7 @@ impl World {
         sides
     }
 
-    /// Tells whether a peer says that there is another history that does not mix with its own.
+    /// Returns true if a peer reports a conflict with another history.
     fn is_in_conflict(&self, peer: usize) -> bool {
         self.view(peer)
             .is_some_and(|view| view.history_status().is_used() && !view.conflicts().is_empty())
@@ -338,25 +335,25 @@ impl World {
         self.sides().values().all(led)
     }
 
-    /// Returns the leader that the peers of one history follow, if it can lead: that one has just
-    /// been cut off, say, they do not know yet.
+    /// Returns the leader that the peers of one history follow, unless a fault keeps it from
+    /// leading. Its followers may not have noticed that yet.
     fn leader_of(&self, side: &[usize]) -> Option<usize> {
         let leader = self.leader_among(side)?;
         (!self.gone.contains(&leader)).then_some(leader)
     }
 
-    /// Tells whether the voters are not yet those that the profile wants, of so many peers.
+    /// Returns true if the group lacks the voters that the profile wants for this number of peers.
     ///
-    /// While some stay broken nobody is demanded in their place, only that no former life of one
-    /// that is healed still votes.
+    /// A peer that stays broken need not be replaced. Only the old incarnations of healed peers
+    /// must.
     fn lacks_voters(&self, view: &GroupView<'_>, peers: usize, readers: usize) -> Option<String> {
         let lives = |voter: &Member| match self.numbers.get(&voter.peer) {
             Some(number) if self.healed.contains(number) => self.member(*number) == Some(*voter),
             _ => true,
         };
         let voters = &view.configuration.voters;
-        // Where two histories stay side by side, the next life of a dead voter may be in the other
-        // one: then its seat waits for a learner that wants to vote.
+        // A dead voter's next incarnation may be in the other history. Its replacement then needs
+        // an eligible learner.
         let wants = |learner: &Member| {
             let number = self.numbers.get(&learner.peer);
             number.is_some_and(|number| !self.nodes[*number].plan.reader)
@@ -379,8 +376,7 @@ impl World {
         (voters.len() < wanted).then(|| format!("{} voters of {wanted}", voters.len()))
     }
 
-    /// Returns the requests without an answer that can have one, each with its peer: what somebody
-    /// was asked who stays broken can not.
+    /// Returns the unanswered requests at healed peers, each with its peer.
     fn outstanding(&self) -> Vec<(usize, usize)> {
         let mut outstanding = self.checkers.clients.outstanding();
         outstanding.retain(|(number, peer)| {
@@ -390,7 +386,7 @@ impl World {
         outstanding
     }
 
-    /// Says who is healed.
+    /// Describes the healed peers, for a violation.
     fn healed_scope(&self) -> &'static str {
         if self.all_are_healed() {
             "the cluster"
@@ -443,19 +439,19 @@ impl World {
         }
     }
 
-    /// Notes something that does not hold and belongs to no single peer.
+    /// Records a violation that belongs to no single peer.
     pub(crate) fn found(&mut self, invariant: &'static str, detail: String) {
         self.found_at(usize::MAX, invariant, detail);
     }
 
-    /// Notes something that does not hold at one peer.
+    /// Records a violation at one peer.
     pub(crate) fn found_at(&mut self, peer: usize, invariant: &'static str, detail: String) {
         let spot = self.spot(peer);
         self.checkers.note(spot, Err(Found::new(invariant, detail)));
     }
 }
 
-/// Returns the write and the read that a cluster which has come back must carry out.
+/// Returns the write and the read that a recovered cluster must complete.
 pub(crate) fn fresh() -> [Action; 2] {
     let write = Action::Insert {
         key: FRESH_KEY,
@@ -468,8 +464,7 @@ pub(crate) fn fresh() -> [Action; 2] {
     [write, read]
 }
 
-/// Says how one peer differs from the leader, if it does; one that is `too_old` has the log and not
-/// all of the state.
+/// Describes how a peer differs from the leader, if it does. A `too_old` peer needs only the log.
 pub(crate) fn differs(
     leader: &GroupView<'_>,
     view: &GroupView<'_>,

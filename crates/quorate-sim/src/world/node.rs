@@ -35,33 +35,33 @@ pub(crate) struct Node {
     pub(crate) kept: Kept,
     /// How often the peer was started.
     pub(crate) lives: u64,
-    /// The life it is in, while it runs.
+    /// The running process, if any.
     pub(crate) life: Option<Life>,
-    /// How many faults keep it from running on.
+    /// The number of faults that currently pause the process.
     pub(crate) paused: u32,
-    /// After how many more effects it dies, and for how long.
+    /// A planned crash: the effects that are still executed, and the downtime.
     pub(crate) doomed: Option<(u64, Duration)>,
-    /// Until when it may be let go.
+    /// Until when a leave request of this peer may still take effect.
     pub(crate) leaving_until: u64,
-    /// The life in which it was told that it has left.
+    /// The incarnation that was told that it has left.
     pub(crate) left: Option<Member>,
     pub(crate) slow_disk: Option<DurationRange>,
-    /// How long it is away if its machine fails too often.
+    /// The downtime after the state machine has failed often enough to poison the group.
     pub(crate) fails_for: Option<Duration>,
-    /// When its disk has failed: whether the power fails too, and how long the peer is away.
+    /// After a disk failure: whether the power fails too, and the downtime.
     pub(crate) failing: Option<(bool, Duration)>,
-    /// What the end that is coming loses.
+    /// The unsynced data that the next crash loses.
     pub(crate) loses: Loses,
     pub(crate) slow_steps: Option<DurationRange>,
     pub(crate) late_reports: Option<DurationRange>,
     /// Whether every checkpoint write fails.
     pub(crate) checkpoints_fail: bool,
-    /// What it makes of what it sends.
+    /// How the peer corrupts the frames that it sends.
     pub(crate) hostile: Hostile,
     pub(crate) rng: NodeRng,
 }
 
-/// The machine's random numbers, by what they are for.
+/// The machine's random streams, one per purpose.
 #[derive(Debug)]
 pub(crate) struct NodeRng {
     pub(crate) steps: Rng,
@@ -80,7 +80,7 @@ pub(crate) struct NodeRng {
     pub(crate) beside: Rng,
 }
 
-/// One start of a peer.
+/// One run of a peer's process, from its start to its end.
 #[derive(Debug)]
 pub(crate) struct Life {
     pub(crate) number: u64,
@@ -94,14 +94,14 @@ pub(crate) struct Life {
     pub(crate) member_replies: Vec<(RequestId, Result<(), MemberError>)>,
     /// Whether a turn is scheduled.
     pub(crate) awake: bool,
-    /// When it will be woken, at the latest; never if `u64::MAX`.
+    /// The time of the next scheduled wake-up; `u64::MAX` if there is none.
     pub(crate) wake: u64,
-    /// Turns in a row that changed nothing and did not end the wish for another one.
+    /// Consecutive turns that had no effect and left the peer's deadline in the past.
     pub(crate) idle_turns: u32,
     pub(crate) next_link: u64,
     /// Number and side of each link in the network.
     pub(crate) links: BTreeMap<LinkId, (u64, usize)>,
-    /// What it has of each group: of the one that the scenario is about, then of those beside it.
+    /// The state of each group: the main group first, then the extra groups.
     pub(crate) hosted: Vec<Hosted>,
     /// Whether the end of a sync is scheduled.
     pub(crate) writing: bool,
@@ -198,7 +198,7 @@ impl Node {
         }
     }
 
-    /// Makes the machine beside the others on which a copied directory is started.
+    /// Creates the spare machine, on which a copied directory is started.
     pub(crate) fn twin(scenario: &Scenario) -> Self {
         let plan = PeerPlan::calm(Bootstrap::Join);
         let disk = Disk::new(scenario.storage, plan.segment_bytes, scenario.bug.into());
@@ -210,7 +210,7 @@ impl Node {
         )
     }
 
-    /// Returns the life with this number, while it lasts.
+    /// Returns the process with this number, if it is still running.
     pub(crate) fn living(&mut self, life: u64) -> Option<&mut Life> {
         self.life.as_mut().filter(|one| one.number == life)
     }
@@ -233,7 +233,7 @@ impl Node {
     }
 }
 
-/// Derives a peer's key, so that the order of the keys is another one in each run.
+/// Derives a peer's key from the seed, so that the order of the keys differs between runs.
 pub(crate) fn peer_id(seed: u64, machine: u64) -> PeerId {
     let mut rng = Rng::new(seed, "key", machine);
     let mut key = [0; 32];

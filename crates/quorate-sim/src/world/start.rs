@@ -119,16 +119,16 @@ impl World {
         let node = &self.nodes[number];
         if node.lives == 1 {
             node.plan.form
-        } else if node.kept.emptied || !self.founders_remember(number) {
-            // Whoever puts a new disk in knows that there is a group to join; and whoever starts
-            // the last founder that knows of nothing, all others having left, say, does, too.
+        } else if node.kept.emptied || !self.cannot_bootstrap_again(number) {
+            // An operator who replaces a disk knows that the group exists. So does one who restarts
+            // the last initial peer after all others have left.
             Bootstrap::Join
         } else {
             node.plan.again
         }
     }
 
-    /// Starts the store of a peer's disk; if that cannot be used just now, somebody will try again.
+    /// Recovers a peer's log. If the disk is unusable now, the start is retried later.
     fn recover(&mut self, number: usize, nonce: u64) -> Option<Recovered> {
         let node = &mut self.nodes[number];
         match node.disk.open(nonce, &mut node.rng.lives) {

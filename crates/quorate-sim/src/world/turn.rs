@@ -18,14 +18,14 @@ use crate::{
     util::{clock::nanos, violation::Spot},
 };
 
-/// Turns in a row, at most, in which a peer that asked to be woken at once does nothing.
+/// The most consecutive turns in which an overdue peer may do nothing.
 pub(crate) const IDLE_TURNS: u32 = 3;
 
 /// Inputs that a peer takes before it settles, at most.
 const TURN_INPUTS: u64 = 32;
 
 impl World {
-    /// Names the present moment at a peer.
+    /// Returns the current time and event number at a peer, for a violation.
     pub(crate) fn spot(&self, peer: usize) -> Spot {
         Spot {
             at: self.at,
@@ -34,11 +34,11 @@ impl World {
         }
     }
 
-    /// Lets a peer take what is in its inbox.
+    /// Runs one turn: a batch of inputs from the peer's inbox, and a settle.
     pub(crate) fn turn(&mut self, number: usize, life: u64) {
         let node = &mut self.nodes[number];
         let paused = node.paused > 0;
-        // How much has gathered before a driver looks is a matter of chance.
+        // The size of a driver's batch is random.
         let most = node.rng.steps.between(1, TURN_INPUTS);
         let delay = node.step_delay();
         let Some(living) = node.living(life) else {
@@ -134,7 +134,7 @@ impl World {
         }
         let due = living.peer.deadline();
         if paused || due.is_none_or(|due| living.clock.now(at).time < due) {
-            // A deadline that has moved, or that nobody looks at.
+            // The deadline has moved, or the peer is paused.
             self.plan_wake(number, life);
             return;
         }
@@ -252,7 +252,7 @@ impl World {
         {
             self.trace
                 .record(|timeline| timeline.observe(spot.at, number, self.group, &view));
-            // Moved, and so made as a whole only here.
+            // The move makes the compiler build the whole view only in this branch.
             self.checkers.observe(spot, &{ view });
         }
         if !self.beside.is_empty() {
@@ -276,7 +276,7 @@ impl World {
             self.trace.effect(self.at, number, &effect);
             self.carry_out(number, life, effect);
             if self.nodes[number].living(life).is_none() {
-                // An answer was the last thing that it was kept for.
+                // The effect has ended the process.
                 break;
             }
         }
@@ -338,7 +338,7 @@ impl World {
         }
     }
 
-    /// Lets a peer have what came on a link before the other side had proven itself.
+    /// Delivers the frames that arrived on a link before the other side authenticated.
     fn open_gate(&mut self, number: usize, life: u64, id: LinkId) {
         let early = (self.nodes[number].living(life))
             .and_then(|living| living.links.get(&id).copied())
@@ -396,7 +396,7 @@ impl World {
         }
     }
 
-    /// Counts a named situation.
+    /// Counts a coverage mark.
     pub(crate) fn mark(&mut self, name: &'static str) {
         *self.marks.entry(name).or_insert(0) += 1;
     }
@@ -454,7 +454,7 @@ impl World {
     }
 
     fn finish_disk(&mut self, number: usize, life: u64, done: Vec<DiskCompletion>) {
-        // Also where no operation of the peer waits for what failed: the process sees to its disk.
+        // A failed disk ends the process even if no operation of the core waits for it.
         if self.nodes[number].disk.has_failed() && self.checkers.disk_failed(number) {
             self.each_extra_group(|checkers| {
                 checkers.disk_failed(number);
@@ -471,7 +471,7 @@ impl World {
             let node = &mut self.nodes[number];
             match node.late_reports {
                 None => self.give(number, life, input),
-                // Each by itself, so that they overtake each other.
+                // Each completion has its own delay, so completions are reordered.
                 Some(span) => {
                     let late = nanos(node.rng.reports.span(span));
                     self.tell(self.at + late, number, life, input);

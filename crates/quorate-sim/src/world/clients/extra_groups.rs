@@ -1,14 +1,12 @@
 //! Extra groups that share the processes, links and disks of the main group.
 //!
-//! What groups share is where one can harm another: a frame with the heartbeats of all, a sync that
-//! all wait for, segments that the last entries of a quiet group keep from being freed, the logs of
-//! groups that are not open. So some runs have one or two groups more. Every checker looks at them
-//! as at the first one, and once all is healed they must have come back, too. Little happens in
-//! them, for what is quiet is in the way, and peers open them some time after each start.
+//! Groups can harm each other through what they share: heartbeat frames, fsyncs, segments that an
+//! idle group pins, and the logs of groups that are not open. Some runs therefore have one or two
+//! extra groups. All checkers and the liveness phase apply to them. They are mostly idle, and peers
+//! open them some time after each start.
 //!
-//! Which losses a cluster survives is judged for the first group only
-//! ([`crate::world::faults::atlas`]); others have other voters. So in these runs no fault takes
-//! anything that was synced.
+//! Survivability is judged only for the main group ([`crate::world::faults::atlas`]), and extra
+//! groups have other voters. No fault destroys synced data in these runs.
 
 use std::time::Duration;
 
@@ -59,14 +57,14 @@ impl ExtraGroupState {
         made.collect()
     }
 
-    /// Returns the first thing that did not hold.
+    /// Returns the first violation.
     pub(crate) fn violation(&self) -> Option<&Violation> {
         self.checkers.violation.as_ref()
     }
 }
 
 impl World {
-    /// Returns the place of a group: 0 of the one that the scenario is about, then the others.
+    /// Returns the position of a group: 0 for the main group, then the extra groups.
     pub(crate) fn place_of(&self, group: GroupId) -> usize {
         let beside = self.beside.iter().position(|one| one.group == group);
         beside.map_or(0, |number| number + 1)
@@ -78,14 +76,14 @@ impl World {
         beside.map_or(self.group, |one| one.group)
     }
 
-    /// Tells the checkers of these groups what those of the first one are told.
+    /// Calls `tell` on the checkers of each extra group.
     pub(crate) fn each_extra_group(&mut self, mut tell: impl FnMut(&mut Checkers)) {
         for one in &mut self.beside {
             tell(&mut one.checkers);
         }
     }
 
-    /// Looks at what has become of a peer in these groups.
+    /// Checks a peer's view of each extra group.
     pub(crate) fn observe_extra_groups(&mut self, spot: Spot) {
         let Some(living) = self.nodes[spot.peer].life.as_ref() else {
             return;
@@ -170,7 +168,7 @@ impl World {
         Some(operation)
     }
 
-    /// Takes what the client of such an operation is told.
+    /// Handles the reply to an operation in an extra group.
     pub(crate) fn answered_extra_group(
         &mut self,
         number: usize,
@@ -190,8 +188,8 @@ impl World {
         }
     }
 
-    /// Demands of each of these groups, once everything is mended, what is demanded of the first:
-    /// one leader, one state, and fresh writes and reads through every peer.
+    /// Requires each extra group to have one leader and one state, and to serve a write and a read
+    /// through every peer.
     pub(crate) fn settle_extra_group(&mut self) {
         let profile = &self.scenario.profile;
         let limit = self.scenario.election_timeout() * 80 + profile.replace_after * 3 + PATIENCE;
@@ -212,7 +210,7 @@ impl World {
         }
     }
 
-    /// Demands that one thing is done through every peer.
+    /// Requires `action` to succeed through every peer.
     fn serve_extra_group(&mut self, which: usize, action: &Action) {
         let timeout = self.scenario.client_timeout(PATIENCE);
         let peers = 0..self.peers();
@@ -264,7 +262,7 @@ impl World {
         }
     }
 
-    /// Returns what keeps the peers from being settled in one of these groups.
+    /// Returns the reason why the peers have not converged in an extra group.
     fn divided_extra_group(&self, which: usize) -> Option<String> {
         let views = || (0..self.peers()).map(|peer| (peer, self.view_extra_group(which, peer)));
         if let Some((peer, _)) = views().find(|(_, view)| view.is_none()) {

@@ -1,9 +1,8 @@
 //! Simulated operators, who request leadership transfers, leaves and graceful shutdowns.
 //!
-//! They ask through the same queue as clients, under numbers of their own, and each of them is
-//! answered once, or its peer dies first. Who was told that its peer has left may switch it off
-//! for good, whatever it kept in memory, so that is what happens here: once it is told, no
-//! survivability is asked for, and the cluster must do without it.
+//! Their requests use the clients' queue, with their own range of numbers. Each gets one reply,
+//! unless its peer dies first. A peer that was told that it has left may be switched off for good,
+//! so the simulator does that without checking survivability.
 
 use std::time::Duration;
 
@@ -15,16 +14,16 @@ use crate::{
     world::{World, faults::inject::FaultEnd},
 };
 
-/// Where the numbers of operators' requests begin; clients' are far below.
+/// The first request number of operators, far above those of clients.
 pub(crate) const ADMIN_OPS: u64 = 1 << 62;
 
 /// How long a peer that stops gracefully waits for the group.
 const STOP_PATIENCE: Duration = Duration::from_millis(1_800);
 
-/// For how long a leader may still act on a wish that nobody repeats.
+/// How long a leader may still act on a request that is no longer repeated.
 pub(super) const LAPSE: Duration = Duration::from_millis(2_500);
 
-/// What an operator waits for.
+/// An operator's unanswered request.
 #[derive(Clone, Debug)]
 pub(crate) struct AdminOp {
     peer: usize,
@@ -36,18 +35,18 @@ pub(crate) struct AdminOp {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum What {
-    /// Somebody else is to lead.
+    /// A leadership transfer, to this peer or to any.
     Transfer(Option<usize>),
-    /// The peer is to leave.
+    /// A leave.
     Leave { dissolve: bool },
-    /// The peer is to leave, and is switched off for so long once it has.
+    /// A leave, after which the peer is down for this long.
     LeaveFor(Duration),
-    /// The peer is to stop, for so long, when its time is over or all that could be done is done.
+    /// A graceful stop with this downtime, once the request is answered or has timed out.
     Stop(Duration),
 }
 
 impl AdminOp {
-    /// Tells whether its peer is this one.
+    /// Returns true if the request was made at `peer`.
     pub(crate) fn is_at(&self, peer: usize) -> bool {
         self.peer == peer
     }
@@ -80,7 +79,7 @@ impl World {
 
     /// Stops a peer gracefully, as a driver does it, and starts it again after `away`.
     ///
-    /// A peer with a disk keeps its seat and only hands the lead over.
+    /// A peer with a disk stays a member, and only transfers leadership.
     pub(crate) fn stop_for(&mut self, peer: usize, away: Duration) {
         if self.scenario.storage == Storage::Disk || self.may_leave(peer) {
             self.send_admin_op(peer, What::Stop(away), STOP_PATIENCE);
@@ -131,11 +130,11 @@ impl World {
         Some(number)
     }
 
-    /// Tells whether the group can do without a peer that leaves now: with memory only, not while
-    /// somebody else has just lost its memory and still counts, or is about to.
+    /// Returns true if the group survives that a peer leaves now. Without disks, no other voter may
+    /// have just lost its data or be about to.
     fn may_leave(&mut self, peer: usize) -> bool {
         let survives = match self.scenario.storage {
-            Storage::Disk => self.spares_seat(peer),
+            Storage::Disk => self.spares_member(peer),
             Storage::Memory => {
                 let grace = nanos(self.scenario.election_timeout() * 2);
                 let calm = self.at >= self.killed_at.saturating_add(grace)
@@ -149,25 +148,25 @@ impl World {
         survives
     }
 
-    /// Tells whether somebody may still be let go: with memory only, nobody else may die then.
+    /// Returns true if a peer may still be removed. Without disks, no other peer may die then.
     pub(crate) fn is_shrinking(&self) -> bool {
         self.scenario.storage == Storage::Memory && self.is_anyone_leaving()
     }
 
-    /// Tells whether a wish to leave may still be granted.
+    /// Returns true if a leave request may still take effect.
     pub(crate) fn is_anyone_leaving(&self) -> bool {
         let mut healed = self.healed.iter();
         healed.any(|peer| self.at < self.nodes[*peer].leaving_until)
     }
 
-    /// Returns how many wishes at peers that are well wait for an answer.
+    /// Returns the number of unanswered requests at healed peers.
     pub(crate) fn admin_ops(&self) -> usize {
         let peers = self.admin_ops.values().map(|admin_op| admin_op.peer);
         let peers = peers.chain(self.member_ops.waiting());
         peers.filter(|peer| self.healed.contains(peer)).count()
     }
 
-    /// Takes the answer to a wish.
+    /// Handles the reply to an operator's request.
     pub(crate) fn admin_op_done(&mut self, number: usize, request: u64, reply: Reply) {
         let Some(admin_op) = self.admin_ops.remove(&request) else {
             let detail = text!("request {request} gets a second reply: {}", reply);
@@ -198,7 +197,7 @@ impl World {
         }
         match what {
             What::LeaveFor(away) if done => {
-                // Not at once: a peer that has left is still there for a moment, and stays out.
+                // The peer keeps running for a moment, and must stay out of the group.
                 let rest = self.nodes[peer].rng.operator.below(400);
                 self.end_fault_after(
                     Duration::from_millis(rest),
@@ -206,10 +205,10 @@ impl World {
                 );
             }
             What::Stop(away) => {
-                // With memory only, a peer that goes without having left is one that dies: the
-                // leader may just be letting somebody else go.
+                // Without a disk, stopping without having left is a crash, and the leader may be
+                // removing another peer.
                 let free = match self.scenario.storage {
-                    Storage::Memory => done && leaves && self.founders_remember(peer),
+                    Storage::Memory => done && leaves && self.cannot_bootstrap_again(peer),
                     Storage::Disk => self.outlives(peer),
                 };
                 if free {
@@ -222,12 +221,12 @@ impl World {
         }
     }
 
-    /// Whoever is told that it has left must not be in its history's committed configuration.
+    /// Checks that a peer that was told that it has left is not in its history's committed
+    /// configuration.
     ///
-    /// A peer that has no history yet gives up no seat; the group may list it as a learner that it
-    /// asked to be before it was started again. So may another history which it has asked. And who
-    /// has left, or was let go since it wished to, may be a learner again by a late question of its
-    /// own, and not know yet: it never votes, and gives that seat up, too.
+    /// A peer may still be listed as a learner. Without a history, it may have asked to join before
+    /// its restart, or have asked another history. After its removal, a delayed join request may
+    /// have added it again. Such a learner never votes, and leaves again.
     fn check_left(&mut self, peer: usize, member: Member, since: usize) {
         let again = self.nodes[peer].left.replace(member) == Some(member);
         let here = self.view(peer).and_then(|view| view.genesis);
@@ -254,14 +253,14 @@ impl World {
         }
     }
 
-    /// Ends a peer that was told that it may go, if it is still the same life; it comes back.
+    /// Stops a peer that has left, unless it has restarted since, and restarts it after `away`.
     pub(crate) fn stop_left(&mut self, peer: usize, member: Member, away: Duration) {
         if self.member(peer) == Some(member) {
             self.say_goodbye(peer, away);
         }
     }
 
-    /// Ends a peer that says so to all it has links to, and starts it again after `away`.
+    /// Stops a peer with a `Shutdown` on each link, and restarts it after `away`.
     fn say_goodbye(&mut self, peer: usize, away: Duration) {
         self.end(peer, "stops", Some(CloseCode::Shutdown));
         let away = if self.calm { Duration::ZERO } else { away };

@@ -1,10 +1,10 @@
 //! Simulated clients that use idempotency keys, and retry until they know the outcome.
 //!
-//! Each is registered through some peer, numbers its commands, keeps several under way, and tries
-//! each again through another peer when it hears nothing, or nothing definite. Some ask twice at
-//! once, some ask again though they know the answer, and some say of each command that they will
-//! not repeat any before it. One that has expired registers anew. What they are told, each time, is
-//! for the checkers to judge.
+//! Each client registers through some peer, numbers its commands, and keeps several in flight. It
+//! retries through another peer after a timeout or an unknown outcome. Some clients send two
+//! attempts at once, some repeat a command whose outcome they know, and some declare with each
+//! command that they will repeat no earlier one. An expired client registers again. The checkers
+//! judge every reply.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -52,7 +52,7 @@ pub(crate) enum Plan {
 #[derive(Debug)]
 pub(crate) struct NamedClients {
     clients: Vec<Client>,
-    /// What was asked and not answered: by whom, at which peer.
+    /// The unanswered requests, each with its plan and its peer.
     tries: BTreeMap<u64, (Plan, usize)>,
     next_try: u64,
     /// The operations that are not settled.
@@ -63,7 +63,7 @@ pub(crate) struct NamedClients {
 /// One client.
 #[derive(Debug)]
 struct Client {
-    /// For when and where it asks to be registered.
+    /// Draws the time and the peer of each registration.
     rng: Rng,
     /// Its id: a history, and the index of its registration there.
     id: Option<(GenesisId, Index)>,
@@ -75,7 +75,8 @@ struct Client {
     open: BTreeSet<u64>,
     /// Operations that wait until it is registered.
     waiting: Vec<usize>,
-    /// Whether it says of each command that it will not repeat any before it; one in four does.
+    /// Whether each command declares that no earlier one will be repeated. One client in four does
+    /// that.
     hasty: bool,
 }
 
@@ -83,7 +84,8 @@ struct Client {
 #[derive(Debug)]
 struct Job {
     client: usize,
-    /// For when and where it is tried; its own, so that leaving one out re-rolls no other.
+    /// Draws the time and the peer of each attempt. Each job has its own stream, so that removing
+    /// one changes no other.
     rng: Rng,
     /// The client's id and the command's number.
     name: Option<((GenesisId, Index), u64)>,
@@ -128,7 +130,7 @@ impl NamedClients {
         number
     }
 
-    /// Returns the dice of a plan.
+    /// Returns the random stream of a plan.
     fn rng(&mut self, plan: Plan) -> Option<&mut Rng> {
         match plan {
             Plan::Register(client) => self.clients.get_mut(client).map(|one| &mut one.rng),
@@ -160,7 +162,7 @@ impl World {
         while named.clients.len() <= client {
             named.add_client();
         }
-        // An operation is known by when, where and who, which leaving others out does not change.
+        // The stream depends on the time, the client and the peer, which shrinking does not change.
         let mark = self.at ^ ((client as u64) << 56) ^ ((peer as u64) << 48);
         let mut rng = Rng::new(named.seed, "named operation", mark);
         let repeats = [0, 0, 0, 1, 3][rng.index(5)];
@@ -227,10 +229,9 @@ impl World {
         }
     }
 
-    /// Demands that a fresh client is registered through each peer that is well, or beside peers
-    /// that stay broken at the second try, where the limits of the client table leave room for it:
-    /// a write that changes nothing of a user's machine, so that nothing is found but what the
-    /// scenario's commands did.
+    /// Requires a new client to register through each healed peer, if the client table has room.
+    /// One retry is allowed while a peer stays broken. A registration is a write that does not
+    /// reach a user's machine, so it cannot cause a violation of the subject.
     pub(crate) fn serve_registrations(&mut self, limit: Duration) {
         if self.scenario.client_limits != ClientLimits::default() {
             return;
@@ -246,7 +247,7 @@ impl World {
         }
     }
 
-    /// Registers a new client through each of these peers; returns through whom it is not.
+    /// Registers a new client through each peer. Returns the peers at which that failed.
     fn register_through(&mut self, peers: &[usize], limit: Duration) -> Vec<usize> {
         let mut fresh = Vec::new();
         for peer in peers {
@@ -320,7 +321,7 @@ impl World {
         }
     }
 
-    /// Has a client ask again to be registered, or give up what waits for it.
+    /// Retries a client's registration, or fails the operations that wait for it.
     fn not_registered(&mut self, client: usize) {
         let state = &mut self.named.clients[client];
         state.refused += 1;
@@ -345,7 +346,7 @@ impl World {
         }
     }
 
-    /// Gives an operation its name and tries it, now and then through two peers at once.
+    /// Gives an operation its idempotency key and sends it, sometimes through two peers at once.
     fn name_and_try(&mut self, operation: usize, peer: usize) {
         let named = &mut self.named;
         let Some(job) = named.jobs.get_mut(&operation) else {
@@ -409,7 +410,7 @@ impl World {
         let patience = job.patience;
         let plan = Plan::Try(operation);
         if !self.request(plan, peer, patience, Asking::Write(command)) {
-            // Nobody is there: nothing was sent.
+            // The peer is down, so nothing was sent.
             self.again(operation);
         }
     }
@@ -504,8 +505,7 @@ impl World {
         true
     }
 
-    /// Returns how many questions of named clients wait for an answer of a peer that is well: of
-    /// one that asks to be registered no operation need know.
+    /// Returns the number of unanswered requests at healed peers, including registrations.
     pub(crate) fn tries(&self) -> usize {
         let peers = self.named.tries.values().map(|(_, peer)| peer);
         peers.filter(|peer| self.healed.contains(peer)).count()
@@ -523,7 +523,7 @@ impl World {
         })
     }
 
-    /// One request of an operation is over without a definite answer: another one follows.
+    /// Retries an operation whose attempt has ended without a definite result.
     fn again(&mut self, operation: usize) {
         let calm = self.calm;
         if let Some(job) = self.named.jobs.get(&operation)
@@ -568,7 +568,7 @@ impl World {
         }
     }
 
-    /// Takes the death of a peer: what was asked of it is answered no more.
+    /// Ends the attempts that waited at a peer that has died.
     pub(crate) fn named_died(&mut self, peer: usize) {
         let lost: Vec<u64> = self
             .named

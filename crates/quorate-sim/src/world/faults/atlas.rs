@@ -1,28 +1,26 @@
 //! The fault atlas, which decides which peers may lose synced data without costing the quorum.
 //!
-//! A cluster survives the loss of a disk as long as, in every configuration that may decide, a
-//! majority of voters has all it ever acknowledged: it shares a voter with every quorum that
-//! committed something, and can elect a leader by itself. So damage is done to a peer only if such
-//! a majority remains without it, and without those that were damaged before and are not whole
-//! again, and without one whose directory was copied. A disk that is merely out of reach (its peer
-//! is down) is whole.
+//! A peer is *whole* if it still has everything that it acknowledged, even while it is down. A
+//! cluster survives data loss as long as whole voters are a majority of every configuration that
+//! may decide. That majority overlaps every quorum that has committed an entry, and can elect a
+//! leader. A peer is therefore damaged only if such a majority remains without it, without the
+//! peers that have not recovered from earlier damage, and without a peer whose directory was
+//! copied.
 //!
-//! Whoever leaves takes a whole log along, at a moment that the group chooses: a voter that the
-//! leader has just heard from may have lost its own since. So among those that stay the whole ones
-//! must outnumber the others, from the wish on until it has lapsed. Who is asked first does not
-//! matter: damage is left out while somebody leaves, and a leave while somebody is damaged.
+//! A leaving peer takes its log away at a time that the group chooses, and a voter that the leader
+//! has just heard may have lost its data since. From a leave request until it lapses, whole voters
+//! must therefore be a majority of those that stay. Damage is skipped during a leave, and a leave
+//! is skipped while a peer is damaged.
 //!
-//! A learner that is not whole counts like a voter: the leader may have heard from it just before,
-//! and give it a vote.
+//! A damaged learner counts like a voter, because the leader may have just heard it and promote it.
 //!
-//! While a copy of a directory is at large nobody else loses anything or leaves. It is refused by
-//! those who remember a later start of its original, and ends only by their word, which it may not
-//! be able to weigh: with a log that has no beginning it knows no voters. A peer that comes back as
-//! somebody else would believe it.
+//! While a copied directory is running, no other peer loses data or leaves. Only peers that
+//! remember a later boot of the original refuse the copy, and a new incarnation would believe it.
+//! The copy may be unable to end itself, because an empty log names no voters.
 //!
-//! A log that was restored begins behind a snapshot, and the state is in memory: whoever has such a
-//! log is nobody's source of the state once it ends. So a voter that has the state, or a log to
-//! make it of, stays, for everybody whose log begins no later than that one ends.
+//! A restored log starts after a snapshot, and its state may be only in memory, so it is no source
+//! of the state after a restart. For every peer, a voter must remain that has the state or a
+//! complete log, and whose log reaches the start of that peer's log.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -33,21 +31,21 @@ use crate::{
     world::World,
 };
 
-/// What a machine's disk is known to hold, whether its peer runs or not.
+/// The known contents of a machine's disk, also while its peer is down.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Kept {
-    /// The life whose log it is.
+    /// The incarnation that owns the log.
     pub(crate) member: Option<Member>,
-    /// Its log, when its peer ended.
+    /// The log at the time when the peer ended.
     log: Option<LastLog>,
-    /// Whether it was emptied: its peer has forgotten what it was part of.
+    /// Whether the disk was erased.
     pub(crate) emptied: bool,
-    /// What had been committed when it was damaged, until it is there again.
+    /// The commit index at the time of the damage, until the peer is whole again.
     hurt: Option<Index>,
 }
 
 impl Kept {
-    /// Takes note that nothing is left.
+    /// Records that the disk was erased.
     pub(crate) fn empty(&mut self) {
         *self = Self {
             emptied: true,
@@ -55,15 +53,15 @@ impl Kept {
         };
     }
 
-    /// Takes note of what the log ended with; a peer that ends before it has opened the group, of
-    /// which nothing is known then, leaves the log as it was.
+    /// Records the log of a peer that ends. `None` means that the peer never opened the group, so
+    /// its log is unchanged.
     pub(crate) fn ended(&mut self, log: Option<LastLog>) {
         if log.is_some() {
             self.log = log;
         }
     }
 
-    /// Returns what had been committed when it was damaged, until it is whole again.
+    /// Returns the commit index at the time of the damage, until the peer is whole again.
     pub(crate) fn hurt(&self) -> Option<Index> {
         self.hurt
     }
@@ -79,7 +77,7 @@ impl Kept {
         Some((log.last, &log.configuration))
     }
 
-    /// Takes note of the life that a disk was started as; another one has nothing to be made whole.
+    /// Records the incarnation that has started. A new incarnation has no damage to recover from.
     pub(crate) fn renew(&mut self, member: Member) {
         if self.member != Some(member) {
             *self = Self {
@@ -91,7 +89,7 @@ impl Kept {
     }
 }
 
-/// Which history a log is of, where it begins and ends, and with which configuration.
+/// The history, the range and the last configuration of a log.
 #[derive(Clone, Debug)]
 pub(crate) struct LastLog {
     genesis: Option<GenesisId>,
@@ -112,20 +110,18 @@ impl LastLog {
     }
 }
 
-/// Who has what it acknowledged, and who may be let go.
+/// The whole peers, and the peers that may be removed.
 struct VoterHealth {
-    /// Each with the history that it takes part in: elsewhere it is of no use, whatever was agreed
-    /// before it went there.
+    /// The whole peers, each with its history. A peer counts only in its own history.
     whole: Vec<(Member, Option<GenesisId>)>,
-    /// Whether there are several: who takes part in none may go to any.
+    /// Whether there are several histories. A peer without one may then join any.
     several: bool,
     hurt: Vec<Member>,
     leaving: Vec<Member>,
 }
 
 impl VoterHealth {
-    /// Tells whether a configuration, of `history` if that is known, can decide, whoever of those
-    /// that leave is let go.
+    /// Returns true if a configuration keeps a whole quorum, whichever leaving peers are removed.
     fn survives(&self, configuration: &Configuration, history: Option<GenesisId>) -> bool {
         let is_whole = |one: &Member| {
             let here = |home: GenesisId| history.is_none_or(|history| history == home);
@@ -174,18 +170,18 @@ impl World {
         self.trace.note(at, number, "is damaged");
     }
 
-    /// Tells whether the cluster survives that a peer loses what it had synced.
+    /// Returns true if the cluster survives the loss of a peer's synced data.
     pub(crate) fn spares(&mut self, number: usize) -> bool {
         self.keeps_majority(Some(number), None)
     }
 
-    /// Tells whether the cluster survives that a peer leaves, with what it has synced.
-    pub(crate) fn spares_seat(&mut self, number: usize) -> bool {
+    /// Returns true if the cluster survives that a peer leaves.
+    pub(crate) fn spares_member(&mut self, number: usize) -> bool {
         self.keeps_majority(None, Some(number))
     }
 
-    /// Tells whether, in every configuration that may decide, those who are whole and stay
-    /// outnumber those who are not whole, when one more loses what it had synced or leaves.
+    /// Returns true if whole voters stay a majority of every configuration that may decide, after
+    /// `loses` has lost its data and `leaves` has left.
     fn keeps_majority(&mut self, loses: Option<usize>, leaves: Option<usize>) -> bool {
         for peer in 0..self.peers() {
             self.note_whole(peer);
@@ -218,7 +214,7 @@ impl World {
         };
         let deciding = |peer: usize| match self.view(peer).filter(|view| view.genesis.is_some()) {
             Some(view) => standing.survives(view.configuration, view.genesis),
-            // Down, or started and not yet where it was: paused, say.
+            // The peer is down, or has not opened the group yet.
             None => {
                 let known = self.nodes[peer].kept.configuration();
                 let founding = member(peer).and_then(|one| self.checkers.founding(peer, one));
@@ -242,10 +238,10 @@ impl World {
         }
     }
 
-    /// Tells whether somebody can still bring the state to all of a history when a peer that takes
-    /// part in it ends, with its log or without.
+    /// Returns true if every peer of a history still has a source of the state after this peer
+    /// ends, with or without its log.
     pub(crate) fn keeps_state(&self, number: usize, with_log: bool) -> bool {
-        // One that was started and has not opened the group has what it ended with.
+        // A peer that has not opened the group yet has the log with which it ended.
         let log = match self.view(number) {
             Some(view) => Some(LastLog::of(&view)),
             None => self.nodes[number].kept.log.clone(),
@@ -258,8 +254,8 @@ impl World {
         })
     }
 
-    /// Tells whether one of `peers` votes in a history and can bring its state to all the others of
-    /// them, if one ends, with its log or without.
+    /// Returns true if a voter among `peers` can supply the state to all the others after one peer
+    /// ends, with or without its log.
     pub(crate) fn has_source(
         &self,
         genesis: GenesisId,
@@ -286,7 +282,7 @@ impl World {
         })
     }
 
-    /// Tells whether the state of a history can be made of a voter's log alone, for everybody.
+    /// Returns true if some voter's log alone can supply the state to every peer of a history.
     pub(crate) fn has_whole_log(&self, genesis: GenesisId, voters: &[Member]) -> bool {
         let logs = self.logs_of(genesis, &self.healed);
         let begins = logs.iter().map(|(_, log)| log.base).max();
@@ -315,15 +311,14 @@ impl World {
             .collect()
     }
 
-    /// Tells whether those who expect each other could not found the group once more, beside the
-    /// history that lives, if this peer ended now and forgot that it takes part in it. One that has
-    /// seen that history founds nothing, whether it takes part or not.
+    /// Returns true if the initial peers cannot bootstrap a second history after this peer has lost
+    /// its data. A peer that has seen the existing history never bootstraps.
     ///
-    /// No rule keeps founders in memory from that if so many of them start anew at once that they
-    /// are complete before any of them sees a member: then there are two, until they meet.
-    pub(crate) fn founders_remember(&self, number: usize) -> bool {
+    /// The protocol cannot prevent that if enough peers without disks restart at once and find each
+    /// other before any member.
+    pub(crate) fn cannot_bootstrap_again(&self, number: usize) -> bool {
         let Some(living) = self.checkers.living_one() else {
-            // Who alone is to found must not forget that before it has.
+            // The only peer that may bootstrap must not lose its data before it has done so.
             let plan = &self.nodes[number].plan;
             let once = plan.form == Bootstrap::Alone && plan.again == Bootstrap::Join;
             return !once || self.checkers.committed() > Genesis::CURSOR.index;
@@ -340,7 +335,7 @@ impl World {
         counts.iter().all(|count| counts.len() < *count)
     }
 
-    /// Tells whether a peer that has forgotten everything can only find the history it was in.
+    /// Returns true if a peer without data can only rejoin the history that it was in.
     fn has_one_history(&self) -> bool {
         let started = self.nodes[..self.peers()].iter().all(|node| node.lives > 0);
         started && self.histories() == 1
@@ -352,13 +347,13 @@ impl World {
         all.collect::<BTreeSet<_>>().len()
     }
 
-    /// Takes note of a damaged peer that is whole again.
+    /// Clears the damage of a peer that is whole again.
     pub(crate) fn note_whole(&mut self, number: usize) {
         let Some(hurt) = self.nodes[number].kept.hurt else {
             return;
         };
-        // A peer may have found out that its log lacks nothing, and not know that any more after a
-        // crash: then nobody can be elected by its vote but who has what it may once have had.
+        // A peer may have lifted its vote floor, and have it again after a crash. It then votes
+        // only for a log that has everything that it may have lost.
         let member = self.nodes[number].kept.member;
         let limited = member.is_some_and(|member| self.checkers.lacks_its_end(member));
         let whole = !limited

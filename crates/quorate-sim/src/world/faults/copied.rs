@@ -1,12 +1,13 @@
 //! Faults that clone a data directory or restore an old copy of it.
 //!
-//! Which such faults a cluster survives: the copy has forgotten what its original promised since,
-//! so nobody may count what it says. A peer believes it if it has not heard, or has forgotten, of a
-//! later boot of the original. So a disk is copied while its peer dies, and the copy is started
-//! only once the peer is back and every other one runs and remembers, durably, that it is; and only
-//! where a quorum stands without it, since the peer comes back as somebody else; and none of them
-//! may forget until it has ended (see [`crate::world::faults::atlas`]). What is left out is what
-//! the protocol does not claim to survive.
+//! A copy has forgotten the promises that its original has made since, and only a peer that
+//! remembers a later boot refuses it. The protocol does not claim to survive more than this:
+//!
+//! - The disk is copied while its peer is down.
+//! - The copy starts only after the original has restarted, and every other peer runs and has
+//!   stored that boot.
+//! - A quorum exists without the copied peer, which returns as a new incarnation.
+//! - No peer loses data until the copy has ended; see [`crate::world::faults::atlas`].
 
 use std::time::Duration;
 
@@ -16,18 +17,18 @@ use quorate_store::MemoryFiles;
 use super::inject::FaultEnd;
 use crate::{check::Synced, env::vault::Vault, scenario::Storage, world::World};
 
-/// A disk as it once was.
+/// A copy of a disk.
 #[derive(Debug)]
 pub(crate) struct Image {
     peer: usize,
     member: Member,
     boot: Boot,
     files: (MemoryFiles, Vault),
-    /// What it held for sure.
+    /// The synced contents.
     book: Synced,
     /// The members that the peer knew.
     configuration: Configuration,
-    /// How long the copy runs on another machine; in the peer's place if nothing.
+    /// How long the copy runs on the spare machine. With `None`, it replaces the original.
     beside: Option<Duration>,
 }
 
@@ -106,7 +107,8 @@ impl World {
         self.start(machine);
     }
 
-    /// Tells whether everybody knows of a later boot of a copy's original, and can do without it.
+    /// Returns true if every peer has stored a later boot of the original, and a quorum exists
+    /// without it.
     fn disowns(&self, image: &Image) -> bool {
         let Some(life) = self.nodes[image.peer].life.as_ref() else {
             return false;
@@ -133,7 +135,7 @@ impl World {
                 .all(|view| replaceable(view.configuration))
     }
 
-    /// Starts a peer anew whose incarnation has ended.
+    /// Restarts a peer whose incarnation has ended.
     pub(crate) fn begin_anew(&mut self, number: usize) {
         self.mark("copy: its incarnation has ended");
         self.end(number, "ends its incarnation", None);
@@ -143,7 +145,7 @@ impl World {
         self.start(number);
     }
 
-    /// Takes the machine beside the others away.
+    /// Shuts the spare machine down.
     pub(crate) fn unplug(&mut self) {
         let twin = self.nodes.len() - 1;
         self.end(twin, "is unplugged", None);
@@ -151,8 +153,8 @@ impl World {
         self.live_clone = None;
     }
 
-    /// Has an operator take the machine beside the others away, and empty a directory that was
-    /// brought back and has not found out that it is disowned.
+    /// Shuts the spare machine down, and erases a restored directory that has not ended its
+    /// incarnation, as an operator would.
     pub(crate) fn clear_copies(&mut self) {
         let Some(copy) = self.live_clone else {
             return;

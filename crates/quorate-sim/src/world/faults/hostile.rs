@@ -1,16 +1,12 @@
 //! Faults that make a peer send corrupt frames and wrong chunks.
 //!
-//! Members that vote are trusted with the order of entries: a leader that lies about what is
-//! committed is outside of what any such group survives. But no peer may crash, block or corrupt
-//! another one with bytes: what cannot be read costs the link it came over, and what a provider
-//! says of a snapshot is believed only as far as it proves itself. So what a hostile peer sends is
-//! either unreadable, or a chunk that is not of the snapshot, or replayed entries that are not the
-//! log's. What an alteration happens to leave readable, and another message, does not arrive: a
-//! copy of the receiver takes it, and is thrown away. It has to survive it: to go on, within its
-//! bounds, with its groups and its other links.
+//! Voters are trusted not to lie about the log, but no bytes may crash, block or corrupt a peer. A
+//! hostile peer therefore sends undecodable frames, wrong snapshot chunks and wrong delegated
+//! entries. If a corrupted frame still decodes as another message, it is delivered only to a
+//! throwaway clone of the receiver. That clone must keep running within its limits, with its groups
+//! and its other links.
 //!
-//! And nobody else pays: a link is closed for what was sent over it, and a provider set aside for a
-//! wrong chunk, only if that peer was hostile.
+//! A peer may close a link or set a provider aside only if the other side was hostile.
 
 use bytes::Bytes;
 use quorate_core::{
@@ -32,14 +28,14 @@ use crate::{
 /// Bytes of nonsense in a frame, at most.
 const NONSENSE: u64 = 2_048;
 
-/// What a hostile peer makes of what it sends.
+/// How a hostile peer corrupts what it sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Hostile {
     /// How many frames of a million are garbled.
     pub(crate) garbles: u32,
-    /// How many chunks of a million are others than were asked for.
+    /// How many chunks of a million are wrong.
     pub(crate) lies: u32,
-    /// Whether it ever was.
+    /// Whether the peer has ever been hostile.
     pub(crate) was: bool,
 }
 
@@ -49,12 +45,12 @@ impl Hostile {
         (self.garbles, self.was) = (chance, true);
     }
 
-    /// Begins to make this many chunks of a million others.
+    /// Begins to replace this many chunks of a million with wrong ones.
     pub(crate) fn lie(&mut self, chance: u32) {
         (self.lies, self.was) = (chance, true);
     }
 
-    /// Ends it; what is on its way still arrives.
+    /// Ends the fault. Frames in flight still arrive.
     pub(crate) fn end(&mut self) {
         (self.garbles, self.lies) = (0, 0);
     }
@@ -76,7 +72,7 @@ impl Hostile {
         let readable = match lane {
             Lane::Control => decode_control(&garbled).is_ok(),
             Lane::Entries(_) => decode_replication(garbled.clone()).is_ok(),
-            // A chunk may say what it likes.
+            // Any chunk may arrive, because the receiver verifies it.
             Lane::Bulk => false,
         };
         match readable {
@@ -86,12 +82,12 @@ impl Hostile {
     }
 }
 
-/// What a hostile peer has made of a frame.
+/// The result of corrupting a frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Altered {
-    /// This goes out.
+    /// A frame that is sent.
     Goes(Bytes),
-    /// Another message, which must not arrive.
+    /// A frame that decodes as another message, and must not be delivered.
     Readable(Bytes),
 }
 
@@ -103,7 +99,7 @@ fn garble(frame: &[u8], rng: &mut Rng) -> Bytes {
         1 => bytes.extend(nonsense(rng)),
         2 => bytes = nonsense(rng).collect(),
         3 => bytes.clear(),
-        // A number that says that very much follows.
+        // A huge length prefix.
         4 => {
             let at = rng.index(bytes.len().max(1));
             let most = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
@@ -115,7 +111,7 @@ fn garble(frame: &[u8], rng: &mut Rng) -> Bytes {
     bytes.into()
 }
 
-/// Puts one of the greatest numbers in the place of a number.
+/// Replaces a number with an extreme one.
 fn exaggerate(bytes: &mut Vec<u8>, rng: &mut Rng) {
     let from = rng.index(bytes.len().max(1));
     let length = bytes.iter().skip(from).position(|byte| *byte < 0x80);
@@ -126,7 +122,7 @@ fn exaggerate(bytes: &mut Vec<u8>, rng: &mut Rng) {
     bytes.splice(from..to, most);
 }
 
-/// Makes another chunk of a chunk's frame; nothing if it is none.
+/// Returns the frame with a wrong chunk, or `None` if it is not a chunk.
 fn lie(frame: &Bytes, rng: &mut Rng) -> Option<Bytes> {
     let sent = decode_bulk(frame.clone()).ok()?;
     let mut chunk = sent.chunk.to_vec();
@@ -140,7 +136,7 @@ fn lie(frame: &Bytes, rng: &mut Rng) -> Option<Bytes> {
     Some(encode_bulk(&BulkChunk { chunk, ..sent }))
 }
 
-/// Makes other entries of those that are replayed, by `chance`; nothing if it is another frame.
+/// Corrupts delegated entries with probability `chance`. Returns `None` for other frames.
 fn other_entries(frame: &Bytes, chance: u32, rng: &mut Rng) -> Option<Bytes> {
     let Ok((address, Replication::Replayed(mut sent))) = decode_replication(frame.clone()) else {
         return None;
@@ -163,7 +159,7 @@ fn nonsense(rng: &mut Rng) -> impl Iterator<Item = u8> + '_ {
     (0..length).map(|_| rng.below(256) as u8)
 }
 
-/// Turns one bit around.
+/// Flips one bit.
 fn flip(bytes: &mut [u8], rng: &mut Rng) {
     let at = rng.index(bytes.len().max(1));
     if let Some(byte) = bytes.get_mut(at) {
@@ -171,7 +167,7 @@ fn flip(bytes: &mut [u8], rng: &mut Rng) {
     }
 }
 
-/// Returns what harm a frame over a link has done to `after`, which was as `before`.
+/// Returns the violation, if any, that a frame on `link` has caused between `before` and `after`.
 fn harm(
     before: &Peer,
     link: LinkId,
@@ -208,7 +204,7 @@ fn harm(
             return Some(found.parts());
         }
     }
-    // It goes on, and has not been given something that it is to do for ever.
+    // The frame must not leave the peer with a timer that fires without end.
     for _ in 0..=IDLE_TURNS {
         after.deadline().filter(|due| *due <= now.time)?;
         let mut done = PeerOutput::default();
@@ -262,7 +258,7 @@ impl World {
         Some(Sent { frame, garbled })
     }
 
-    /// Has a copy of who is at the other end of a link take a frame.
+    /// Delivers a frame to a clone of the peer at the other end of a link.
     fn try_out(&mut self, link: u64, side: usize, lane: Lane, bytes: Bytes) {
         let Some(end) = self.network.end(link, 1 - side) else {
             return;
@@ -277,7 +273,7 @@ impl World {
         let mut output = PeerOutput::default();
         peer.handle(now, Input::Frame { link, lane, bytes }, &mut output);
         peer.handle(now, PeerInput::Settle, &mut output);
-        // Two peers may have two links: who sends such a frame may lose both.
+        // The sender may have two links to the peer, and may lose both.
         let (links, network) = (&living.links, &self.network);
         let is_anothers = |other: LinkId| {
             let end = links.get(&other).copied();
@@ -290,7 +286,7 @@ impl World {
         }
     }
 
-    /// Looks at a link that a peer closes.
+    /// Checks that a peer closes a link only for a good reason.
     pub(crate) fn judge_close(&mut self, number: usize, link: LinkId, code: CloseCode) {
         let life = self.nodes[number].life.as_ref();
         let end = life.and_then(|life| life.links.get(&link).copied());
@@ -299,7 +295,7 @@ impl World {
             return;
         };
         self.mark("hostile: a link is closed for it");
-        // Who loses a greeting, or brings it twice, is blamed, too: links of QUIC do neither.
+        // A lost or duplicated `Hello` is blamed on its sender too, because QUIC causes neither.
         let weather = code == CloseCode::Misbehaved && self.network.was_foul();
         if !self.nodes[far].hostile.was && !weather {
             let detail = text!("the link to the correct peer {far} is closed: {}", code);
@@ -307,7 +303,7 @@ impl World {
         }
     }
 
-    /// Looks at a provider that a peer sets aside.
+    /// Checks that a peer sets only a hostile provider aside.
     pub(crate) fn judge_blame(&mut self, number: usize, event: &Event) {
         if let Event::Group {
             event:

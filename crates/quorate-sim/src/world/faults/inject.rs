@@ -1,8 +1,8 @@
 //! Starts and ends faults.
 //!
-//! A fault that the cluster could not survive is left out and counted: a run in which a majority of
-//! voters has lost its memory proves nothing. Whether it is survivable is judged from outside, by
-//! every configuration that any living log holds.
+//! A fault that the cluster could not survive is skipped and counted, because a run in which a
+//! majority of voters has lost its data proves nothing. Survivability is judged by every
+//! configuration in any remaining log.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -49,7 +49,7 @@ pub(crate) enum FaultEnd {
 }
 
 impl FaultEnd {
-    /// Returns the peer that stays as it is while this is not carried out, if it is about one.
+    /// Returns the peer that stays broken until this event, if there is one.
     pub(crate) fn peer(&self) -> Option<usize> {
         match self {
             Self::Start(peer)
@@ -61,7 +61,7 @@ impl FaultEnd {
             | Self::Full(peer)
             | Self::Unreadable(peer)
             | Self::Hostile(peer) => Some(*peer),
-            // Whose disk is lost has ended; only that it starts again is left out.
+            // The peer ends in any case. Only its restart can be skipped.
             Self::DiskLost(..) => None,
             Self::Partition(_)
             | Self::PacketFaults
@@ -131,7 +131,7 @@ impl World {
         }
     }
 
-    /// Takes note that a fault is not carried out, and why.
+    /// Counts a skipped fault, with the reason.
     pub(crate) fn leave_out(&mut self, why: &'static str) {
         self.left_out += 1;
         self.trace.fault(self.at, || skipped(why).to_owned());
@@ -199,7 +199,7 @@ impl World {
         }
     }
 
-    /// Slows a machine down; else an operator does something.
+    /// Injects a fault that slows a machine down, and passes other kinds on.
     fn slow_down(&mut self, kind: FaultKind) {
         match kind {
             FaultKind::SlowDisk { peer, delay, lasts } => {
@@ -238,7 +238,7 @@ impl World {
         }
     }
 
-    /// Has an operator do something.
+    /// Injects an operator's action.
     fn have_operator(&mut self, kind: FaultKind) {
         match kind {
             FaultKind::Transfer { peer, to, patience } => {
@@ -263,7 +263,7 @@ impl World {
         }
     }
 
-    /// Has something go wrong with a disk.
+    /// Injects a disk fault.
     fn harm_disk(&mut self, kind: FaultKind) {
         if self.scenario.storage == Storage::Memory {
             return self.leave_out("fault left out: no disk");
@@ -312,13 +312,13 @@ impl World {
         self.nodes[number].disk.fail(fails);
     }
 
-    /// Has a peer's machine fail, if the cluster can do without that peer's state; with a disk also
-    /// so often that the peer is poisoned.
+    /// Makes a peer's state machine panic, if the cluster can spare that state. With a disk, it may
+    /// panic often enough to poison the group.
     fn fail_machine(&mut self, number: usize, times: u32, away: Duration) {
         let memory = self.scenario.storage == Storage::Memory;
-        // Armed before there is a group, all machines could fail at its first entry.
+        // Before the group exists, the fault could hit every peer at the first entry.
         let here = self.view(number).is_some_and(|view| view.genesis.is_some());
-        // Whoever is let go meanwhile may be the last one that has the state.
+        // A peer that is leaving may be the last one with the state.
         let spared = self.lacks_state(number) || self.is_shrinking();
         if !here || spared || !self.outlives(number) {
             return self.leave_out("fault left out: not survivable");
@@ -333,7 +333,7 @@ impl World {
         }
     }
 
-    /// Has a process end that is poisoned because its machine fails, and start again.
+    /// Restarts a process whose state machine has poisoned its group.
     pub(crate) fn poisoned(&mut self, number: usize) {
         let node = &mut self.nodes[number];
         let Some(away) = node.fails_for.take() else {
@@ -347,7 +347,7 @@ impl World {
         self.end_fault_after(Duration::from_millis(1), FaultEnd::DiskLost(number, life));
     }
 
-    /// Tells whether a peer has lost its state, also if it has not heard of that, or is about to.
+    /// Returns true if a peer has lost its state or is about to, whether or not it has noticed.
     pub(crate) fn lacks_state(&self, number: usize) -> bool {
         let failing = self.nodes[number].life.as_ref();
         failing.is_some_and(|life| life.failures.are_due() || life.replica().has_failed())
@@ -376,7 +376,7 @@ impl World {
         self.end_fault_after(away, FaultEnd::Start(number));
     }
 
-    /// Makes the way between two peers slow, both ways.
+    /// Throttles the path between two peers in both directions.
     fn throttle(&mut self, one: usize, other: usize, rate: u64, lasts: Duration) {
         self.network.set_rate(self.at, one, other, Some(rate));
         self.network.set_rate(self.at, other, one, Some(rate));
@@ -414,10 +414,10 @@ impl World {
         true
     }
 
-    /// Tells whether the cluster can do without what a peer forgets when it ends now.
+    /// Returns true if the cluster survives the loss of what a peer forgets when it ends now.
     pub(crate) fn outlives(&self, number: usize) -> bool {
         match self.scenario.storage {
-            Storage::Memory => self.survives_without(number) && self.founders_remember(number),
+            Storage::Memory => self.survives_without(number) && self.cannot_bootstrap_again(number),
             Storage::Disk => !self.alone_with_genesis(number) && self.keeps_state(number, true),
         }
     }
@@ -463,11 +463,11 @@ impl World {
     /// Tells whether a majority of voters, in every configuration that may decide, keeps its
     /// memory when this peer dies.
     ///
-    /// The leader may have heard from learners just before they died, and give as many of them a
-    /// vote as make the number of voters odd again.
+    /// The leader may promote learners that have just died, as many as make the number of voters
+    /// odd.
     pub(crate) fn survives_without(&self, number: usize) -> bool {
-        // Whoever went to another history keeps nothing of this one, and where there are several,
-        // who is in none yet may go to any.
+        // A peer in another history keeps nothing of this one, and a peer without a history may
+        // join any.
         let several = self.histories() > 1;
         let kept: Vec<(Member, Option<GenesisId>)> = self
             .healed
@@ -533,7 +533,7 @@ impl World {
         ways
     }
 
-    /// Returns the ways from the rest to one side.
+    /// Returns the `(from, to)` pairs from the other peers into `side`.
     pub(crate) fn ways_into(&self, side: &[usize]) -> Vec<(usize, usize)> {
         let rest = (0..self.peers()).filter(|peer| !side.contains(peer));
         rest.flat_map(|from| side.iter().map(move |to| (from, *to)))
@@ -591,7 +591,7 @@ impl World {
         }
     }
 
-    /// Tells every other peer something of this one.
+    /// Gives every other peer an input about this peer.
     fn tell_others(&mut self, number: usize, input: impl Fn(quorate_core::PeerId) -> Input) {
         let peer = self.nodes[number].peer;
         for other in 0..self.peers() {

@@ -1,9 +1,7 @@
 //! The fault `power-loss-all`, in which all machines lose power at once.
 //!
-//! What each of them had synced is there afterwards, and nothing that was acknowledged may rest on
-//! anything else. No memory survives it, so a state that nobody could make again from a log would
-//! be gone: where the log of no whole voter begins at the beginning, or none reaches as far as all
-//! the others need it, the fault is left out.
+//! Only synced data survives, so every acknowledged write must rest on it. The fault is skipped if
+//! the state could not be rebuilt for every peer from the log of a whole voter.
 
 use std::time::Duration;
 
@@ -13,10 +11,9 @@ use super::inject::FaultEnd;
 use crate::{env::disk::Loses, scenario::Storage, world::World};
 
 impl World {
-    /// Has the power of all machines fail; they start again after `away`, each `apart` later than
-    /// the one before.
+    /// Cuts the power of all machines. They restart after `away`, at intervals of `apart`.
     pub(crate) fn fail_power(&mut self, away: Duration, apart: Duration) {
-        if !self.survives_darkness() {
+        if !self.survives_power_loss() {
             return self.leave_out("fault left out: not survivable");
         }
         self.mark("power: fails everywhere at once");
@@ -32,8 +29,8 @@ impl World {
         }
     }
 
-    /// Tells whether what is synced is enough to go on from.
-    fn survives_darkness(&self) -> bool {
+    /// Returns true if the synced data suffices to recover the group.
+    fn survives_power_loss(&self) -> bool {
         let founded = self.checkers.committed() > Genesis::CURSOR.index;
         let Some(living) = self.checkers.living_one().filter(|_| founded) else {
             return false;
@@ -43,7 +40,7 @@ impl World {
         }
         let orderly = (0..self.peers()).all(|peer| {
             let node = &self.nodes[peer];
-            // Whoever comes back first and is in no history sees none, and would found one.
+            // A peer without a history that restarts first would bootstrap a second one.
             let founds =
                 matches!(node.plan.again, Bootstrap::Auto { .. }) && !self.comes_back(peer);
             node.kept.hurt().is_none() && self.at >= node.leaving_until && !founds

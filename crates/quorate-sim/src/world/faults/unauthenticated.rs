@@ -1,10 +1,9 @@
 //! Simulated unauthenticated peers, which lack the group key and replay recorded key proofs.
 //!
-//! Whoever reaches a peer's address can open a link to it, so what a peer does for such a peer must
-//! be next to nothing: it greets, waits a moment for a proof, and closes the link. What proves a
-//! key in one session must be worth nothing in another. Each greeting that a hostile peer sends is
-//! therefore also brought, by somebody else and over another link, to a copy of the receiver; the
-//! copy is thrown away, since a peer that is turned away leaves nothing for a run to show.
+//! Anybody who can reach a peer can open a link. The peer must only send its `Hello`, wait briefly
+//! for a proof, and close the link. A proof from one TLS session must be worthless in another. Each
+//! `Hello` of a hostile peer is therefore replayed on another link, to a throwaway clone of the
+//! receiver.
 
 use std::time::Duration;
 
@@ -18,14 +17,14 @@ use crate::{
     world::World,
 };
 
-/// The stranger's link; no peer has had so many.
+/// The unauthenticated link, whose id no real link reaches.
 const LINK: LinkId = LinkId(u64::MAX);
 
-/// Longer than a peer waits for a stranger to prove something.
+/// Longer than the handshake timeout.
 const PATIENCE: Duration = Duration::from_secs(6);
 
 impl World {
-    /// Has a stranger repeat a greeting that was sent over a link to who received it.
+    /// Replays a `Hello` to its receiver, from an unauthenticated peer.
     pub(crate) fn eavesdrop(&mut self, link: u64, side: usize, frame: &[u8]) {
         let greets = |message: &Control| matches!(message, Control::Hello(_));
         if !decode_control(frame).is_ok_and(|messages| messages.iter().any(greets)) {
@@ -39,7 +38,7 @@ impl World {
             return;
         };
         if living.peer.has_ended() {
-            // It was told so just now, and takes nothing more: its process closes all links.
+            // The incarnation has just ended, and its process closes all links.
             return;
         }
         let (now, peer) = (living.clock.now(at), living.peer.clone());
@@ -51,7 +50,7 @@ impl World {
     }
 }
 
-/// Returns what a peer does for a stranger that it must not do.
+/// Describes the violation if a peer trusts the replayed `Hello`.
 fn trust(mut peer: Peer, now: Now, greeting: &[u8]) -> Option<String> {
     let mut output = PeerOutput::default();
     let up = Input::LinkUp {

@@ -1,19 +1,20 @@
 //! Ends the faults, first for a quorum while the permanent faults persist, and then for all peers.
 //!
-//! Who may stay broken is judged as the atlas judges damage: those who are healed must be able to
-//! decide by themselves. So in the last configuration that was committed, and in every one that is
-//! the last in a log that has all that is committed, a majority of each half is *fit*: healed, with
-//! all that it ever acknowledged (on its disk, or in the memory of a process that lives), not about
-//! to leave, and able to run what is in effect. And one of them has the state, or a log to make it
-//! of. Then every committed entry is on a fit voter's log, one of them has the longest log among
-//! those whose votes are needed, and nothing of the rest is. It stays so if the group grows by
-//! learners that break just when they are to vote, or that have no space for what makes them
-//! voters, or if such a learner takes the place of a voter that has only just come back: leaders do
-//! not know.
+//! A peer may stay broken only if the healed peers have a quorum without it. A voter is *fit* if it
+//! is healed, still has everything that it acknowledged, is not leaving, and runs the active
+//! version. These conditions must hold:
 //!
-//! Peers that are in no history are down when they are broken: cut off together they might found a
-//! second one, as in any partition. Groups with a split brain are healed as a whole, for what
-//! must become of them depends on all.
+//! - Fit voters are a majority of each half of the last committed configuration, and of the last
+//!   configuration in every log that has all committed entries.
+//! - One fit voter has the state, or a log from which to build it.
+//! - Both remain true if the leader promotes learners that are broken or out of space, also in
+//!   place of a voter that has only just returned. The leader cannot know about either.
+//!
+//! Every committed entry is then in a fit voter's log, and one fit voter can win an election.
+//!
+//! A broken peer without a history is stopped, because several of them could bootstrap a second
+//! history in their partition. A group with a split brain is healed as a whole, because its
+//! resolution depends on all peers.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +29,7 @@ use crate::{
     world::{World, faults::inject::FaultEnd, node::Life},
 };
 
-/// How long a disk that stays slow takes.
+/// The latency of a disk that stays slow.
 const SLOW: DurationRange = DurationRange::micros(200_000, 2_000_000);
 
 impl World {
@@ -40,10 +41,10 @@ impl World {
         self.repair_healed();
     }
 
-    /// Ends the faults of all peers but those that the scenario has stay broken, as far as the
-    /// others can do without them; tells whether any does.
+    /// Ends all faults except the scenario's permanent ones that leave a quorum. Returns true if a
+    /// peer stays broken.
     pub(crate) fn heal_quorum(&mut self) -> bool {
-        // Whose disk is lost has nothing any more that could be counted on.
+        // A peer whose disk has failed cannot be counted on.
         let lost = |_: &u64, lift: &mut FaultEnd| matches!(lift, FaultEnd::DiskLost(..));
         for (_, lift) in self.fault_ends.extract_if(.., lost).collect::<Vec<_>>() {
             self.end_fault(lift);
@@ -68,14 +69,13 @@ impl World {
         self.healed.len() == self.peers()
     }
 
-    /// Returns who stays broken: of those that the scenario names each without which the others can
-    /// decide.
+    /// Returns the scenario's permanent faults that leave a quorum.
     fn stay_broken(&mut self) -> Vec<PermanentFault> {
         let mut broken = Vec::new();
         let Some(living) = self.checkers.living_one() else {
             return broken;
         };
-        // A voter that is about to go may be one that those who are healed cannot do without.
+        // The healed peers may need a voter that is about to leave.
         if self.scenario.apart || self.live_clone.is_some() || self.is_anyone_leaving() {
             return broken;
         }
@@ -95,7 +95,7 @@ impl World {
         broken
     }
 
-    /// Tells whether these peers can decide without the others.
+    /// Returns true if `healed` has a quorum without the other peers.
     fn decide(&self, healed: &BTreeSet<usize>, living: GenesisId) -> bool {
         let fit: Vec<Member> = healed
             .iter()
@@ -115,9 +115,9 @@ impl World {
             && self.has_source(living, &committed.all_voters(), healed, None)
     }
 
-    /// Returns the last configuration of each log that has all that is committed: of the others'
-    /// nothing comes, for nobody votes for them. Also of logs that are to stay broken: what they
-    /// have sent may still arrive.
+    /// Returns the last configuration of each log that has all committed entries, since no other
+    /// log can win an election. Logs of broken peers count too, because their appends may still
+    /// arrive.
     fn logs_that_count(&self, living: GenesisId) -> Vec<Configuration> {
         let committed = self.checkers.committed();
         let disk = self.scenario.storage == Storage::Disk;
@@ -135,8 +135,8 @@ impl World {
         (0..self.peers()).filter_map(of).collect()
     }
 
-    /// Tells whether the fit voters decide also once the voters have grown by learners that were
-    /// heard until just now, and stay broken.
+    /// Returns true if the fit voters remain a quorum after the leader has promoted broken learners
+    /// that it heard until just now.
     fn outlives_growth(
         &self,
         committed: &Configuration,
@@ -150,8 +150,8 @@ impl World {
         !grows || self.broken_learners(committed, healed) == 0 || fit > (voters.len() + enter) / 2
     }
 
-    /// Tells whether the fit voters decide also once a leader has put learners that stay broken in
-    /// the places of those that it has missed for long, and that are only just healed.
+    /// Returns true if the fit voters remain a quorum after a leader has replaced long-absent, just
+    /// healed voters with broken learners.
     fn outlives_replacement(
         &self,
         committed: &Configuration,
@@ -162,7 +162,7 @@ impl World {
             let heard = self.heard_by(leader)?;
             let missed = fit.iter().filter(|member| !heard.contains(member));
             let missed = missed.filter(|one| committed.is_voter(**one)).count();
-            // One that hears nobody any more still leads for a moment, and misses everybody.
+            // A deaf leader still leads for a moment, and takes every voter for absent.
             Some(missed + usize::from(!healed.contains(&leader)))
         };
         let missed = (0..self.peers()).filter_map(missed_by).max().unwrap_or(0);
@@ -172,7 +172,7 @@ impl World {
         replaced == 0 || fit.saturating_sub(replaced) > voters.len() / 2
     }
 
-    /// Returns whom a peer has heard lately, and itself, if it leads.
+    /// Returns a leader and the members that it has heard recently.
     fn heard_by(&self, leader: usize) -> Option<Vec<Member>> {
         let life = self.nodes[leader].life.as_ref()?;
         let view = life.peer.view(self.group)?;
@@ -188,9 +188,9 @@ impl World {
         Some(heard.map(|one| one.member).chain([view.me]).collect())
     }
 
-    /// Tells whether the group goes on if its leader gives a voter's seat to a learner that has
-    /// just ended: whoever it hears must be a majority without that one.
-    fn outlives_dead_heir(&self) -> bool {
+    /// Returns true if the group survives the replacement of a voter by a learner that has just
+    /// died. The members that the leader hears must be a majority without that learner.
+    fn survives_dead_replacement(&self) -> bool {
         let lives = |member: &&Member| {
             let number = self.numbers.get(&member.peer);
             number.is_some_and(|number| self.member(*number) == Some(**member))
@@ -208,7 +208,7 @@ impl World {
         })
     }
 
-    /// Counts the peers that stay broken and do not vote: a leader may have heard them until now.
+    /// Counts the broken non-voters, which a leader may have heard until now.
     fn broken_learners(&self, committed: &Configuration, healed: &BTreeSet<usize>) -> usize {
         let learns = |peer: &usize| {
             let member = self.member(*peer);
@@ -218,7 +218,7 @@ impl World {
         broken.filter(learns).count()
     }
 
-    /// Tells whether a peer, once healed, can help to decide.
+    /// Returns true if a peer will be fit once it is healed; see the module header.
     fn is_fit(&self, peer: usize) -> bool {
         let node = &self.nodes[peer];
         let in_effect = (0..self.peers()).filter_map(|peer| Some(self.view(peer)?.version()));
@@ -233,7 +233,7 @@ impl World {
         whole && self.at >= node.leaving_until
     }
 
-    /// Ends the faults of those who are healed, and starts whoever of them does not run.
+    /// Ends the faults of the healed peers, and starts those that are down.
     fn repair_healed(&mut self) {
         self.calm = true;
         for number in self.healed.clone() {
@@ -266,7 +266,7 @@ impl World {
                 self.resume(number);
             }
             if self.view(number).is_some_and(|view| view.has_left()) {
-                // It is out for this life; it comes back as the next one.
+                // The peer has left, and rejoins only after a restart.
                 self.stop(number);
             }
             self.renew_binary(number);
@@ -276,9 +276,9 @@ impl World {
         }
     }
 
-    /// Has a peer be broken from now on, whatever else was wrong with it.
+    /// Applies a permanent fault to a peer, whatever other faults it has.
     fn break_for_good(&mut self, PermanentFault { peer, how }: PermanentFault) {
-        // Only those who are healed are asked for anything, and they may need it.
+        // The healed peers may depend on this peer's frames.
         self.nodes[peer].hostile.end();
         let here = self.view(peer).is_some_and(|view| view.genesis.is_some());
         let disk = self.scenario.storage == Storage::Disk;
@@ -321,8 +321,8 @@ impl World {
         });
     }
 
-    /// Ends a peer that is to start with the newest binary, if it runs an older one and nothing
-    /// hangs on what it would forget: some peers would stay too old for ever.
+    /// Stops a peer with an old binary so that it restarts with the newest, unless the group needs
+    /// what it would forget.
     fn renew_binary(&mut self, number: usize) {
         if self.runs_old_binary(number) && self.is_renewable(number) {
             self.mark("operator: newest binary");
@@ -330,8 +330,7 @@ impl World {
         }
     }
 
-    /// Returns a peer that still runs an older binary, for the others would have lost too much with
-    /// it, and that they can do without by now.
+    /// Returns a peer that still runs an old binary, and that can be restarted safely by now.
     pub(crate) fn old_binary(&self) -> Option<usize> {
         let mut peers = self.healed.iter().copied();
         peers.find(|peer| {
@@ -340,8 +339,8 @@ impl World {
         })
     }
 
-    /// Tells whether a peer cannot run the version in effect, and the others cannot do without it:
-    /// one of two voters without disks, say, in a history that went on beside another one.
+    /// Returns true if a peer cannot run the active version and cannot be restarted safely, such as
+    /// one of two voters without disks.
     pub(crate) fn stays_too_old(&self, number: usize) -> bool {
         let Some(living) = self.nodes[number].life.as_ref() else {
             return false;
@@ -351,7 +350,7 @@ impl World {
         !runs && self.old_binary() != Some(number)
     }
 
-    /// Returns a peer that was told meanwhile that it has left, and that nothing else starts anew.
+    /// Returns a peer that has left and has no restart scheduled.
     pub(crate) fn left_over(&self) -> Option<usize> {
         let started = |peer: usize| {
             let mut fault_ends = self.fault_ends.values();
@@ -368,7 +367,7 @@ impl World {
         life.is_some_and(|life| life.versions != newest)
     }
 
-    /// Tells whether every voter lives and none is being let go: then one may be restarted.
+    /// Returns true if every voter runs and none is leaving, so that one may be restarted.
     fn is_orderly(&self) -> bool {
         let living: Vec<Member> = (0..self.peers())
             .filter_map(|peer| self.member(peer))
@@ -384,7 +383,7 @@ impl World {
             let mut all_know = || others.all(|peer| self.comes_back(*peer));
             return self.outlives(number) || (all_know() && self.keeps_state(number, true));
         }
-        // Who has founded nothing yet must not forget what it has agreed to.
+        // A peer must not forget a genesis that it has accepted before the bootstrap has committed.
         let founded = self.checkers.committed() > Genesis::CURSOR.index;
         let joins = self.nodes[number].plan.form == Bootstrap::Join;
         let here = self.view(number).is_some_and(|view| view.genesis.is_some());
@@ -399,11 +398,11 @@ impl World {
         };
         (joins || here || founded)
             && !(0..self.peers()).any(votes)
-            && !(learns() && (self.awaits_learner() || !self.outlives_dead_heir()))
+            && !(learns() && (self.awaits_learner() || !self.survives_dead_replacement()))
     }
 
-    /// Tells whether a learner has ended and not come back yet. A leader that has not noticed may
-    /// still give it a vote: that one it can do without, but not two.
+    /// Returns true if a learner is down. The leader may promote it before noticing, and the group
+    /// survives only one such voter.
     fn awaits_learner(&self) -> bool {
         let ended = |learner: &Member| {
             let number = self.numbers.get(&learner.peer);
