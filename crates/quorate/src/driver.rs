@@ -35,7 +35,9 @@ use std::{
     sync::Arc,
 };
 
-use quorate_core::{DiskOp, Effects, Event, GroupId, Input, Now, Peer, PeerId, Reply, Time};
+use quorate_core::{
+    DiskOp, Event, GroupId, Input, Now, Peer, PeerId, PeerInput, PeerOutput, Reply, Time,
+};
 use quorate_net::AnyTransport;
 use quorate_store::DiskCompletion;
 use tokio::{
@@ -103,7 +105,7 @@ pub(crate) struct Driver {
     silence: Silence,
     expiry: expiry::ExpiryTimers,
     // These buffers are fields so that their allocations are reused.
-    effects: Effects,
+    output: PeerOutput,
     disk: Vec<DiskOp>,
     written: Vec<DiskCompletion>,
     batch: Vec<Request>,
@@ -184,7 +186,7 @@ impl Driver {
             link_reports: LinkReports::default(),
             silence: Silence::default(),
             expiry: expiry::ExpiryTimers::default(),
-            effects: Effects::new(),
+            output: PeerOutput::default(),
             disk: Vec::new(),
             written: Vec::new(),
             batch: Vec::new(),
@@ -199,10 +201,11 @@ impl Driver {
         discovery::watch_endpoint(&self.transport, &self.shared);
         let stopped = loop {
             let began = Instant::now();
-            if let Some(free) = self.log.take_free_space() {
+            if let Some(bytes) = self.log.take_free_space() {
                 // The turn executes the effects.
                 let now = self.shared.clock.now();
-                self.peer.set_free_space(now, free, &mut self.effects);
+                self.peer
+                    .handle(now, PeerInput::FreeSpace { bytes }, &mut self.output);
             }
             if let Some(done) = self.turn() {
                 break Some(done);

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_core::{Effects, LinkId, Now, Peer, Time};
+use quorate_core::{LinkId, Now, Peer, PeerInput, PeerOutput, Time};
 use quorate_net::AnyTransport;
 
 /// The shortest time between two reports.
@@ -38,7 +38,7 @@ impl LinkReports {
         now: Now,
         transport: &AnyTransport,
         peer: &mut Peer,
-        effects: &mut Effects,
+        output: &mut PeerOutput,
     ) {
         if now.time.since(self.at) < INTERVAL {
             return;
@@ -46,16 +46,23 @@ impl LinkReports {
         let before = std::mem::take(self);
         self.at = now.time;
         for stats in transport.link_stats() {
-            let Some(round_trip) = stats.round_trip else {
+            let (link, Some(sample)) = (stats.link, stats.round_trip) else {
                 continue;
             };
-            peer.report_round_trip(now, stats.link, round_trip, effects);
+            peer.handle(now, PeerInput::RoundTrip { link, sample }, output);
             let earlier = before.received.get(&stats.link).copied().unwrap_or(0);
             let arrived = stats.received.saturating_sub(earlier);
             if arrived >= BULK_BYTES {
                 // The bytes may have arrived right after the last report. Assuming so keeps the
                 // failover after a crash as fast as on an idle link.
-                peer.report_bulk_traffic(now, stats.link, before.at, effects);
+                peer.handle(
+                    now,
+                    PeerInput::BulkTraffic {
+                        link,
+                        at: before.at,
+                    },
+                    output,
+                );
             }
             self.active |= arrived > 0;
             self.received.insert(stats.link, stats.received);

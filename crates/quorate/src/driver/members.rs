@@ -1,6 +1,6 @@
 //! Passes membership requests to the core, and the core's replies to the waiting futures.
 
-use quorate_core::{GroupId, MemberError, Membership, Now};
+use quorate_core::{GroupId, MemberError, Membership, Now, PeerInput};
 use tokio::sync::oneshot;
 
 use super::{Driver, Waiter};
@@ -16,24 +16,32 @@ pub(super) enum MemberWaiter {
 impl Driver {
     /// Passes a request to the core. The turn's `settle` executes the effects.
     pub(super) fn take_member_op(&mut self, now: Now, group: GroupId, op: MemberOp) {
-        let (peer, effects) = (&mut self.peer, &mut self.effects);
-        match op {
-            MemberOp::SetProfile(profile) => peer.set_member_profile(now, group, profile, effects),
+        let input = match op {
+            MemberOp::SetProfile(profile) => PeerInput::SetMemberProfile { group, profile },
             MemberOp::Change(change, reply) => {
-                let waiter = Waiter::Member(MemberWaiter::Change(reply));
-                peer.change_member(now, group, self.waiters.add(waiter), change, effects);
+                let request = self
+                    .waiters
+                    .add(Waiter::Member(MemberWaiter::Change(reply)));
+                PeerInput::ChangeMember {
+                    group,
+                    request,
+                    change,
+                }
             }
             MemberOp::List(reply) => {
-                let waiter = Waiter::Member(MemberWaiter::List(group, reply));
-                peer.query_members(now, group, self.waiters.add(waiter), effects);
+                let request = self
+                    .waiters
+                    .add(Waiter::Member(MemberWaiter::List(group, reply)));
+                PeerInput::QueryMembers { group, request }
             }
-        }
+        };
+        self.peer.handle(now, input, &mut self.output);
     }
 
     /// Delivers the core's replies. Called after the status is published, so that a caller sees
     /// its change there.
     pub(super) fn answer_member_requests(&mut self) {
-        for (request, outcome) in self.peer.take_member_replies() {
+        for (request, outcome) in self.output.member_replies.drain(..) {
             match self.waiters.take(request) {
                 Some(Waiter::Member(MemberWaiter::Change(reply))) => {
                     reply.send(outcome).unwrap_or_default();

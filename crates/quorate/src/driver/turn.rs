@@ -6,7 +6,7 @@ use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use quorate_core::{
     Bootstrap, CheckpointPolicy, ClientOp, Command, Cursor, Effect, Event, Freshness, GroupEvent,
-    GroupId, Input, Now, OpenGroup, Reply, RequestId, Role, StateOp, Time,
+    GroupId, Input, Now, OpenGroup, PeerInput, Reply, RequestId, Role, StateOp, Time,
 };
 use quorate_net::AnyBatch;
 use quorate_state::Machine;
@@ -46,7 +46,7 @@ impl Driver {
             take_outcome(&mut self.hosts, &mut self.done, outcome);
         }
         self.link_reports
-            .report(now, &self.transport, &mut self.peer, &mut self.effects);
+            .report(now, &self.transport, &mut self.peer, &mut self.output);
         if self.peer.deadline().is_some_and(|due| due <= now.time) {
             self.step(now, Input::Wake);
         }
@@ -115,23 +115,22 @@ impl Driver {
         any
     }
 
-    pub(super) fn step(&mut self, now: Now, input: Input) {
-        self.peer.step(now, input, &mut self.effects);
+    pub(super) fn step(&mut self, now: Now, input: impl Into<PeerInput>) {
+        self.peer.handle(now, input, &mut self.output);
         self.execute();
     }
 
     fn settle(&mut self, now: Now) {
         self.hosts.activate(self.peer.unsettled_groups());
-        self.peer.settle(now, &mut self.effects);
-        self.execute();
+        self.step(now, PeerInput::Settle);
     }
 
     /// Executes the core's effects in order.
     fn execute(&mut self) {
-        if self.effects.is_empty() {
+        if self.output.effects.is_empty() {
             return;
         }
-        let mut effects = std::mem::take(&mut self.effects);
+        let mut effects = std::mem::take(&mut self.output.effects);
         let transport = self.transport.clone();
         // The frames of one step are sent as one batch.
         let mut batch = transport.batch();
@@ -139,7 +138,7 @@ impl Driver {
             self.carry_out(effect, &mut batch);
         }
         drop(batch);
-        self.effects = effects;
+        self.output.effects = effects;
         if !self.disk.is_empty() || self.log.has_more() {
             let ops = self.disk.drain(..);
             self.log.submit_all(ops, self.now.time, &mut self.written);
@@ -324,13 +323,13 @@ impl Driver {
                 }
                 reply.send(group_shared).unwrap_or_default();
             }
-            Request::Founder { group, lock } => {
+            Request::BootstrapLock { group, lock } => {
                 if let Some(host) = self.hosts.get_mut(&group) {
                     host.hold_bootstrap_lock(lock);
                     self.step(now, Input::Founder(group));
                 }
             }
-            Request::Reminded { group, of } => {
+            Request::BootstrapGuard { group, of } => {
                 if let Some(host) = self.hosts.get_mut(&group) {
                     host.set_existing_data_dir(of);
                 }
@@ -385,9 +384,15 @@ impl Driver {
         if let Some((host, view)) = self.hosts.get_mut(&group).zip(self.peer.view(group))
             && let Some(hold) = host.tap(request, &view)
         {
-            self.peer
-                .hold_log(self.now, group, hold.after, hold.bytes, &mut self.effects);
-            self.execute();
+            let (after, max_bytes) = (hold.after, hold.bytes);
+            self.step(
+                self.now,
+                PeerInput::HoldLog {
+                    group,
+                    after,
+                    max_bytes,
+                },
+            );
         }
     }
 

@@ -47,10 +47,10 @@ pub(crate) enum Request {
         reply: oneshot::Sender<Option<Arc<GroupShared>>>,
     },
     /// This peer holds the bootstrap lock, and may bootstrap the group.
-    Founder { group: GroupId, lock: BootstrapLock },
+    BootstrapLock { group: GroupId, lock: BootstrapLock },
     /// Another data directory has a history of a group that this peer might bootstrap. With `None`,
     /// no directory has one any more.
-    Reminded {
+    BootstrapGuard {
         group: GroupId,
         of: Option<BootstrapGuard>,
     },

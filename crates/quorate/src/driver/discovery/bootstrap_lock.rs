@@ -52,11 +52,11 @@ pub(in crate::driver) fn seek(
             tokio::time::sleep(LAN_SEARCH).await;
         }
         // If the driver has stopped, nobody wants to know.
-        let tell = |of| drop(shared.mailbox.enter(Request::Reminded { group, of }));
+        let tell = |of| drop(shared.mailbox.enter(Request::BootstrapGuard { group, of }));
         let home = shared.data_dir().map(Path::to_owned);
         if let Some(lock) = wait(rendezvous, group, home, status, tell).await {
             // If the driver has stopped, the lock is free again.
-            drop(shared.mailbox.enter(Request::Founder { group, lock }));
+            drop(shared.mailbox.enter(Request::BootstrapLock { group, lock }));
         }
     });
 }
