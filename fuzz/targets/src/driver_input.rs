@@ -42,6 +42,9 @@ pub(crate) fn decode(bytes: &[u8], link: LinkId, now: Time) -> PeerInput {
         3 => {
             let mut profile = MemberProfile::default();
             profile.leader_priority = small.into();
+            profile.held_version = (small % 4 == 0).then_some(u32::from(small / 64));
+            profile.digest_interval =
+                (small % 2 == 1).then(|| duration.max(Duration::from_millis(100)));
             PeerInput::SetMemberProfile { group, profile }
         }
         4 => {

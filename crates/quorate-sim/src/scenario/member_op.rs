@@ -37,6 +37,8 @@ pub(crate) enum OperatorRequest {
     ListMembers,
     /// Sets the peer's leader priority until its next restart.
     Priority(u32),
+    /// Sets the digest interval of all running peers, in milliseconds, until they restart.
+    CompareDigests(u64),
     /// Keeps the entries after the peer's commit index, up to this size of the log in bytes.
     HoldLog(u64),
     /// Limits the peer's volume to this size in bytes.
@@ -56,6 +58,7 @@ impl OperatorRequest {
         Some(match request.split_once(' ')? {
             ("list", "members") => Self::ListMembers,
             ("priority", priority) => Self::Priority(priority.parse().ok()?),
+            ("compare-digests", millis) => Self::CompareDigests(millis.parse().ok()?),
             ("hold-log", bytes) => Self::HoldLog(bytes.parse().ok()?),
             ("volume", bytes) => Self::Volume(bytes.parse().ok()?),
             (verb, machine) => {
@@ -79,6 +82,7 @@ impl fmt::Display for OperatorRequest {
             Self::Change(change, machine) => write!(f, "{} {machine}", verb(*change)),
             Self::ListMembers => f.write_str("list members"),
             Self::Priority(priority) => write!(f, "priority {priority}"),
+            Self::CompareDigests(millis) => write!(f, "compare-digests {millis}"),
             Self::HoldLog(bytes) => write!(f, "hold-log {bytes}"),
             Self::Volume(bytes) => write!(f, "volume {bytes}"),
         }

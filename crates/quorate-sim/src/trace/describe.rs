@@ -53,7 +53,9 @@ pub(crate) fn input(input: &Input, remote: &dyn Fn(LinkId) -> String) -> String 
 pub(crate) fn request(input: &PeerInput) -> Option<String> {
     Some(match input {
         PeerInput::SetMemberProfile { profile, .. } => {
-            format!("<- leader priority {}", profile.leader_priority)
+            let (priority, interval) = (profile.leader_priority, profile.digest_interval);
+            let millis = interval.unwrap_or_default().as_millis();
+            format!("<- leader priority {priority}, digest interval {millis} ms")
         }
         PeerInput::ChangeMember { change, .. } => {
             format!("<- {} {}", verb(change.change), change.peer.text())

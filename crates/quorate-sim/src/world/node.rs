@@ -92,6 +92,8 @@ pub(crate) struct Life {
     pub(crate) inbox: VecDeque<Input>,
     /// Replies to membership requests, which are delivered at the end of a turn.
     pub(crate) member_replies: Vec<(RequestId, Result<(), MemberError>)>,
+    /// The settings that operators have given this process.
+    pub(crate) profile: quorate_core::MemberProfile,
     /// Whether a turn is scheduled.
     pub(crate) awake: bool,
     /// The time of the next scheduled wake-up; `u64::MAX` if there is none.

@@ -83,6 +83,7 @@ impl World {
             clock,
             inbox: VecDeque::new(),
             member_replies: Vec::new(),
+            profile: quorate_core::MemberProfile::default(),
             awake: false,
             wake: u64::MAX,
             idle_turns: 0,

@@ -298,3 +298,34 @@ fn membership_changes_hold_under_faults() {
         assert!(changed >= seeds, "{}: {changed} changes", family.name());
     }
 }
+
+#[test]
+fn digests_are_compared_once_per_change_and_only_if_every_member_takes_part() {
+    let mut world = group(3, 0, |_| {});
+    let compared = |world: &World| {
+        let views = (0..3).map(|peer| world.view(peer).unwrap());
+        let clean = views.inspect(|view| assert_eq!(view.digest_mismatches().count(), 0));
+        Vec::from_iter(clean.map(|view| view.digests_compared()))
+    };
+    let last = |world: &World| world.view(0).unwrap().last;
+    world.compare_digests(SECOND);
+    write(&mut world, 0, 0..2_000, 100);
+    idle(&mut world);
+    let marker = last(&world);
+    assert_eq!(compared(&world), [Some(marker); 3]);
+    idle(&mut world);
+    assert_eq!(last(&world), marker, "an idle group appends nothing");
+
+    // A restarted peer has forgotten the setting.
+    let follower = (world.leader().unwrap() + 1) % 3;
+    world.stop(follower);
+    world.start(follower);
+    settle(&mut world);
+    write(&mut world, 0, 0..1, 10);
+    idle(&mut world);
+    assert!(compared(&world).iter().all(|it| *it <= Some(marker)));
+    world.compare_digests(SECOND);
+    idle(&mut world);
+    assert!(last(&world) > marker);
+    assert_eq!(compared(&world), [Some(last(&world)); 3]);
+}

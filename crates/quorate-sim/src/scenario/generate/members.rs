@@ -1,7 +1,7 @@
 //! The generator of scenarios in which operators remove, promote and demote members under faults.
 //!
-//! The operators also list members, set priorities, hold logs and limit volumes, so these scenarios
-//! contain every kind of [`quorate_core::PeerInput`].
+//! The operators also list members, set priorities, compare digests, hold logs and limit volumes,
+//! so these scenarios contain every kind of [`quorate_core::PeerInput`].
 //!
 //! The peers have disks and no fault destroys data. An operator may shrink the group to one voter,
 //! and no group survives the loss of that voter's log.
@@ -88,12 +88,13 @@ fn add_other_requests(scenario: &mut Scenario) {
     let rng = &mut Rng::new(scenario.seed, "operator requests", 0);
     let mut at = millis(rng, 100, 2_000);
     while at < scenario.safety {
-        let request = match rng.below(6) {
+        let request = match rng.below(8) {
             0 => OperatorRequest::Priority(rng.below(3) as u32),
             1 => OperatorRequest::HoldLog(rng.scaled(1 << 10, 4 << 20)),
             2 => OperatorRequest::HoldLog(0),
             // A volume stays limited in the liveness phase, so it must have room for the state.
             3 => OperatorRequest::Volume(rng.scaled(64 << 20, 1 << 30)),
+            4 | 5 => OperatorRequest::CompareDigests(rng.scaled(100, 3_000)),
             _ => OperatorRequest::ListMembers,
         };
         scenario.operations.push(Operation {

@@ -57,6 +57,9 @@ impl World {
             }
             OperatorRequest::ListMembers => _ = self.list_members(peer),
             OperatorRequest::Priority(priority) => _ = self.set_leader_priority(peer, priority),
+            OperatorRequest::CompareDigests(millis) => {
+                self.compare_digests(Duration::from_millis(millis.max(1)));
+            }
             OperatorRequest::HoldLog(max_bytes) => _ = self.hold_log(peer, max_bytes),
             OperatorRequest::Volume(bytes) => self.set_volume(peer, bytes),
         }
@@ -116,10 +119,27 @@ impl World {
     /// Sets the leader priority of `peer` until its next restart. Returns false if the peer is down
     /// or paused.
     pub fn set_leader_priority(&mut self, peer: usize, priority: u32) -> bool {
-        let (group, mut profile) = (self.group, MemberProfile::default());
-        profile.leader_priority = priority;
-        let input = PeerInput::SetMemberProfile { group, profile };
-        self.call_peer(peer, |_| input).is_some()
+        self.change_profile(peer, |it| it.leader_priority = priority)
+            .is_some()
+    }
+
+    /// Makes the running peers compare their digests at this interval, until they restart.
+    pub fn compare_digests(&mut self, interval: Duration) {
+        for peer in 0..self.peers() {
+            self.change_profile(peer, |it| it.digest_interval = Some(interval));
+        }
+    }
+
+    fn change_profile(
+        &mut self,
+        peer: usize,
+        change: impl FnOnce(&mut MemberProfile),
+    ) -> Option<()> {
+        let node = self.nodes.get_mut(peer).filter(|node| node.paused == 0)?;
+        let profile = &mut node.life.as_mut()?.profile;
+        change(profile);
+        let (group, profile) = (self.group, profile.clone());
+        self.call_peer(peer, |_| PeerInput::SetMemberProfile { group, profile })
     }
 
     /// Gives a running peer an input at once, and schedules the turn in which it settles. `input`
