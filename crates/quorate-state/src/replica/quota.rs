@@ -6,16 +6,16 @@ use super::Replica;
 use crate::machine::ApplyContext;
 
 impl Replica {
-    /// Returns true if the machine exempts `command` from the limit, or if the command is one of
-    /// [`crate::Collections`] that would not grow the current state.
+    /// Returns the bytes by which `command` would grow the current state, or 0 if the machine
+    /// exempts it from the limit. For a custom machine, the command's size is the estimate.
     ///
     /// Costs as much as applying the command, on a fork of the state.
-    pub fn is_within_quota(&self, command: &[u8]) -> bool {
+    pub fn growth(&self, command: &[u8]) -> u64 {
         if self.machine.is_exempt_from_quota(command) {
-            return true;
+            return 0;
         }
         if self.is_custom || self.failed {
-            return false;
+            return command.len().max(1) as u64;
         }
         let mut fork = self.state.machines().clone();
         let (before, cursor) = (fork.bytes(), self.applied);
@@ -24,7 +24,7 @@ impl Replica {
         cx.set_wants_outcome(false);
         self.machine.apply(&mut cx, command);
         drop(cx);
-        fork.bytes() <= before
+        fork.bytes().saturating_sub(before)
     }
 
     /// Returns true if a command with this idempotency key would change nothing, because the key

@@ -14,9 +14,10 @@ impl Driver {
     pub(super) fn exceeded_limit(&self, group: GroupId, command: &[u8]) -> Option<u64> {
         let host = self.hosts.get(&group)?;
         let (limit, bytes) = host.enforced_quota()?;
-        let pending = self.peer.view(group)?.uncommitted_bytes + command.len();
-        let is_full = bytes.saturating_add(pending as u64) > limit;
-        (is_full && !host.replica().is_within_quota(command)).then_some(limit)
+        let pending = self.peer.view(group)?.uncommitted_bytes as u64;
+        let room = limit.saturating_sub(bytes.saturating_add(pending));
+        let is_exceeded = command.len() as u64 >= room && host.replica().growth(command) > room;
+        is_exceeded.then_some(limit)
     }
 
     /// Refuses `write`. A write with an idempotency key may be a retry whose original this peer has

@@ -9,15 +9,12 @@ use crate::{
 
 /// Restarts each peer with `program`, makes it lead, and writes a key through it.
 fn roll(world: &World, peers: &mut [Up], program: &Program, more: &[&str], round: &str) {
-    for nth in 0..PEERS {
-        assert!(peers[nth].stop("TERM").0.success());
-        peers[nth] = start_with(world, program, nth, more);
-        peers[nth].wait_ready();
-        make_leader(&peers[nth]);
-        succeed(
-            &peers[nth],
-            &Request::put(format!("/v1/kv/{round}{nth}"), "v"),
-        );
+    for (nth, peer) in peers.iter_mut().enumerate() {
+        assert!(peer.stop("TERM").0.success());
+        *peer = start_with(world, program, nth, more);
+        peer.wait_ready();
+        make_leader(peer);
+        succeed(peer, &Request::put(format!("/v1/kv/{round}{nth}"), "v"));
     }
     assert_one_digest(peers);
 }
