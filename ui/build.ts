@@ -46,9 +46,9 @@ function viewer(): string {
 }
 
 const outputs = {
-  "../crates/quorate-cli/assets/index.html": readFileSync("src/dashboard/index.html", "utf8"),
-  "../crates/quorate-cli/assets/app.js": bundle("src/dashboard/main.tsx"),
-  "../crates/quorate-cli/assets/app.css": bundle("src/dashboard/dashboard.css"),
+  "../crates/quorate-http/assets/index.html": readFileSync("src/dashboard/index.html", "utf8"),
+  "../crates/quorate-http/assets/app.js": bundle("src/dashboard/main.tsx"),
+  "../crates/quorate-http/assets/app.css": bundle("src/dashboard/dashboard.css"),
   "../crates/quorate-sim/assets/viewer.html": viewer(),
 };
 

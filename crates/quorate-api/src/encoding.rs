@@ -6,7 +6,7 @@
 /// Returns the content of a file without its BOM, and converted to UTF-8 if it is UTF-16.
 ///
 /// Any other content is returned unchanged, so the result is not always valid UTF-8.
-pub(crate) fn without_bom(bytes: Vec<u8>) -> Vec<u8> {
+pub fn without_bom(bytes: Vec<u8>) -> Vec<u8> {
     let converted = match bytes.as_slice() {
         [0xef, 0xbb, 0xbf, rest @ ..] => Some(rest.to_vec()),
         [0xff, 0xfe, rest @ ..] => from_utf16(rest, u16::from_le_bytes),

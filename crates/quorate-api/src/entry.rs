@@ -10,46 +10,48 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use data_encoding::BASE64;
-use serde::Deserialize;
-use utoipa::ToSchema;
+use serde::{Deserialize, Serialize};
 
-use crate::{blob, limits::KEY, words::parse};
+use crate::{
+    limits::{AROUND_VALUE, COMMAND, KEY},
+    parse,
+};
 
 /// A key and its value.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Entry {
-    pub(crate) key: Vec<u8>,
-    pub(crate) value: Bytes,
+pub struct Entry {
+    pub key: Vec<u8>,
+    pub value: Bytes,
     /// The time until the key is deleted.
-    pub(crate) ttl: Option<Duration>,
+    pub ttl: Option<Duration>,
 }
 
 /// The encoding of the field `value`. A line cannot show it, because `prod` is valid in both.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Values {
+pub enum Values {
     Base64,
     Text,
 }
 
 impl Values {
-    pub(crate) fn text_if(is_text: bool) -> Self {
+    pub fn text_if(is_text: bool) -> Self {
         if is_text { Self::Text } else { Self::Base64 }
     }
 }
 
 /// A field that people write with or without quotes.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(
     untagged,
     expecting = "expected a string, or a whole number below 2^64"
 )]
-pub(crate) enum Scalar {
+pub enum Scalar {
     Text(String),
     Number(u64),
 }
 
 impl Scalar {
-    pub(crate) fn into_text(self) -> String {
+    pub fn into_text(self) -> String {
         match self {
             Self::Text(text) => text,
             Self::Number(number) => number.to_string(),
@@ -58,35 +60,36 @@ impl Scalar {
 }
 
 /// The form of an entry, for hints.
-pub(crate) const SHAPE: &str = r#"{"key":TEXT,"value":BASE64}"#;
+pub const SHAPE: &str = r#"{"key":TEXT,"value":BASE64}"#;
 
 /// A key and its value.
 // Unknown fields are refused, because exports of other stores use the same names with other
 // encodings.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(crate) struct EntryBody {
+pub struct EntryBody {
     /// The key, if it is UTF-8.
     key: Option<String>,
     /// Any other key, in base64.
     key_base64: Option<String>,
     /// The value, in base64. In an import with `text=true`, it is text.
-    #[schema(required, nullable = false)]
+    #[cfg_attr(feature = "schema", schema(required, nullable = false))]
     value: Option<String>,
     /// The time until the key is deleted, such as `30s`. Absent for a permanent key.
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
     ttl: Option<Scalar>,
 }
 
 /// The last line of an export that was cut off. It makes an import of that export fail.
-pub(crate) const CUT_OFF: &str = r#"{"error":"this export was cut off and is incomplete"}"#;
+pub const CUT_OFF: &str = r#"{"error":"this export was cut off and is incomplete"}"#;
 
 impl Entry {
     /// Parses one line and checks that the entry can be written.
     ///
     /// # Errors
     /// A sentence that says what is wrong with the line.
-    pub(crate) fn parse(line: &str, values: Values) -> Result<Self, String> {
+    pub fn parse(line: &str, values: Values) -> Result<Self, String> {
         let line = line.trim();
         if line == CUT_OFF {
             return Err("the export that wrote this input was cut off here".to_owned());
@@ -110,7 +113,7 @@ impl Entry {
         let ttl = fields.ttl.map(|ttl| parse::ttl(&ttl.into_text()));
         let ttl = ttl.transpose();
         let ttl = ttl.map_err(|why| format!("\"ttl\" is invalid: {why}"))?;
-        let (key_bytes, most) = (blob::key_bytes(&key), blob::largest(&key));
+        let (key_bytes, most) = (key_bytes(&key), largest(&key));
         if key.is_empty() {
             Err("the key is empty".to_owned())
         } else if key_bytes > KEY {
@@ -129,7 +132,7 @@ impl Entry {
     }
 
     /// Appends the entry as a line of an export.
-    pub(crate) fn write_line(&self, out: &mut String) {
+    pub fn write_line(&self, out: &mut String) {
         write(out, &self.key, Some(&self.value));
         out.pop();
         out.push_str(&self.ttl_field());
@@ -137,7 +140,7 @@ impl Entry {
     }
 
     /// Returns how many bytes [`Self::write_line`] appends, without encoding the value.
-    pub(crate) fn line_len(&self) -> usize {
+    pub fn line_len(&self) -> usize {
         json_len(&self.key, &self.value) + self.ttl_field().len() + 1
     }
 
@@ -149,7 +152,7 @@ impl Entry {
 }
 
 /// Returns the key that a JSON object has in one of its two key fields.
-pub(crate) fn key_from(text: Option<String>, base64: Option<String>) -> Result<Vec<u8>, String> {
+pub fn key_from(text: Option<String>, base64: Option<String>) -> Result<Vec<u8>, String> {
     match (text, base64) {
         (Some(text), None) => Ok(text.into_bytes()),
         (None, Some(base64)) => decode("key_base64", &base64),
@@ -159,7 +162,7 @@ pub(crate) fn key_from(text: Option<String>, base64: Option<String>) -> Result<V
 }
 
 /// Returns `bytes` for a text field if they are UTF-8, and otherwise for its `_base64` field.
-pub(crate) fn text_or_base64(bytes: Vec<u8>) -> (Option<String>, Option<String>) {
+pub fn text_or_base64(bytes: Vec<u8>) -> (Option<String>, Option<String>) {
     match String::from_utf8(bytes) {
         Ok(text) => (Some(text), None),
         Err(error) => (None, Some(BASE64.encode(error.as_bytes()))),
@@ -167,13 +170,13 @@ pub(crate) fn text_or_base64(bytes: Vec<u8>) -> (Option<String>, Option<String>)
 }
 
 /// Decodes the base64 text of the field `name`.
-pub(crate) fn decode(name: &str, text: &str) -> Result<Vec<u8>, String> {
+pub fn decode(name: &str, text: &str) -> Result<Vec<u8>, String> {
     let decoded = BASE64.decode(text.as_bytes());
     decoded.map_err(|error| format!("\"{name}\" is not padded standard base64 ({error})"))
 }
 
 /// Appends the JSON object for a key and its value. A removed key has the value `null`.
-pub(crate) fn write(out: &mut String, key: &[u8], value: Option<&[u8]>) {
+pub fn write(out: &mut String, key: &[u8], value: Option<&[u8]>) {
     out.push('{');
     write_key(out, "key", key);
     out.push_str(",\"value\":");
@@ -185,7 +188,7 @@ pub(crate) fn write(out: &mut String, key: &[u8], value: Option<&[u8]>) {
 }
 
 /// Returns how many bytes [`write`] appends, without encoding the value.
-pub(crate) fn json_len(key: &[u8], value: &[u8]) -> usize {
+pub fn json_len(key: &[u8], value: &[u8]) -> usize {
     let mut empty = String::new();
     write(&mut empty, key, Some(&[]));
     empty.len() + BASE64.encode_len(value.len())
@@ -213,6 +216,16 @@ fn write_base64(out: &mut String, bytes: &[u8]) {
     out.push('"');
     BASE64.encode_append(bytes, out);
     out.push('"');
+}
+
+/// Returns the bytes of the largest value that can be written under `key`: a command holds both.
+pub fn largest(key: &[u8]) -> usize {
+    COMMAND.saturating_sub(AROUND_VALUE + key_bytes(key))
+}
+
+/// Returns the size of `key` as it is stored, where a zero takes two bytes.
+pub fn key_bytes(key: &[u8]) -> usize {
+    key.len() + key.iter().filter(|byte| **byte == 0).count()
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use icu_properties::{
 };
 
 /// Shows bytes on one line.
-pub(crate) fn line(bytes: &[u8]) -> String {
+pub fn line(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if is_plain(text) => text.to_owned(),
         _ => quoted(bytes),
@@ -21,7 +21,7 @@ pub(crate) fn line(bytes: &[u8]) -> String {
 }
 
 /// Shows bytes as one word, for a key that other text follows on the same line.
-pub(crate) fn word(bytes: &[u8]) -> String {
+pub fn word(bytes: &[u8]) -> String {
     match bytes.contains(&b' ') {
         true => quoted(bytes),
         false => line(bytes),
@@ -32,7 +32,7 @@ pub(crate) fn word(bytes: &[u8]) -> String {
 ///
 /// A text of several complete lines keeps its line breaks. Every other value takes exactly one
 /// line, so the two forms cannot be confused.
-pub(crate) fn block(bytes: &[u8]) -> String {
+pub fn block(bytes: &[u8]) -> String {
     let text = std::str::from_utf8(bytes).unwrap_or_default();
     let lines = text.strip_suffix('\n').unwrap_or_default();
     match lines.contains('\n') && lines.split('\n').all(is_visible) {
@@ -42,7 +42,7 @@ pub(crate) fn block(bytes: &[u8]) -> String {
 }
 
 /// Shows bytes in double quotes.
-pub(crate) fn quoted(bytes: &[u8]) -> String {
+pub fn quoted(bytes: &[u8]) -> String {
     let mut out = String::from('"');
     for chunk in bytes.utf8_chunks() {
         // A decomposed letter looks like its composed form.
@@ -66,7 +66,7 @@ pub(crate) fn quoted(bytes: &[u8]) -> String {
 ///
 /// JSON keeps its meaning. This function is for text that is already formatted, such as JSON output
 /// and a peer's messages.
-pub(crate) fn inert(text: &str) -> String {
+pub fn inert(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let ambiguous = !is_composed(text);
     for c in text.chars() {

@@ -10,24 +10,21 @@ use rustls::pki_types::{
 };
 
 use crate::{
+    encoding::without_bom,
+    failure::{Code, Failure},
     limits::PEM_FILE,
-    outcome::{Code, Failure},
-    words::encoding::without_bom,
 };
 
 /// The server name with which a local client asks for the certificate that the peer started with.
 ///
 /// Publishing a renewed certificate's fingerprint instead would lock out the clients that have
 /// read the old one, and a running `quorate lock` would lose its lock.
-pub(crate) const PINNED_NAME: &str = "pinned.quorate.invalid";
+pub const PINNED_NAME: &str = "pinned.quorate.invalid";
 
 const DAMAGED: &str = "is not valid PEM: a section is damaged or cut short";
 
 /// Reads at least one certificate from the file that `flag` names.
-pub(crate) fn certificates(
-    flag: &str,
-    path: &Path,
-) -> Result<Vec<CertificateDer<'static>>, Failure> {
+pub fn certificates(flag: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
     let text = read(flag, path)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let problem = match found {
@@ -42,7 +39,7 @@ pub(crate) fn certificates(
 }
 
 /// Reads the first private key from the file that `flag` names.
-pub(crate) fn private_key(flag: &str, path: &Path) -> Result<PrivateKeyDer<'static>, Failure> {
+pub fn private_key(flag: &str, path: &Path) -> Result<PrivateKeyDer<'static>, Failure> {
     let text = read(flag, path)?;
     if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
         let hint = "remove the passphrase with `openssl pkey -in FILE -out NEW`";
@@ -62,12 +59,12 @@ pub(crate) fn private_key(flag: &str, path: &Path) -> Result<PrivateKeyDer<'stat
 }
 
 /// Returns the hash by which a local client recognizes a peer's certificate.
-pub(crate) fn fingerprint(certificate: &CertificateDer<'_>) -> String {
+pub fn fingerprint(certificate: &CertificateDer<'_>) -> String {
     blake3::hash(certificate).to_string()
 }
 
 /// Returns the error for a file whose content is unusable.
-pub(crate) fn invalid(flag: &str, path: &Path, problem: &str, hint: &str) -> Failure {
+pub fn invalid(flag: &str, path: &Path, problem: &str, hint: &str) -> Failure {
     let message = format!("{flag} {} {problem}", path.display());
     Failure::new(Code::Damaged, message, hint)
 }

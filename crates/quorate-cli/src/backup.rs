@@ -10,10 +10,11 @@ use quorate::{
     backup::store::{StoreConfig, StoreError},
     with_causes,
 };
+use quorate_api::escape;
 use serde::Serialize;
 
 use crate::{
-    client, escape,
+    client,
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
 };
@@ -77,7 +78,7 @@ pub(crate) fn run(args: BackupArgs) -> Outcome {
 /// Parses a backup's location. The store's notices go to stderr.
 pub(crate) fn parse(url: &str) -> Result<StoreConfig, Failure> {
     let show = |text: &str| output::say(format_args!("note: {}", escape::inert(text)));
-    Ok(StoreConfig::parse(url)?.on_notice(show))
+    Ok(StoreConfig::parse(url).map_err(failure)?.on_notice(show))
 }
 
 /// Returns the message, hint and exit code for an error of a backup store.
@@ -92,12 +93,6 @@ pub(crate) fn failure(error: StoreError) -> Failure {
         _ => Code::Failed,
     };
     Failure::new(code, escape::inert(&with_causes(&error)), error.hint())
-}
-
-impl From<StoreError> for Failure {
-    fn from(error: StoreError) -> Self {
-        failure(error)
-    }
 }
 
 /// Prints `value` as JSON, or `text` for people.

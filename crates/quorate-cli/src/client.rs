@@ -37,10 +37,12 @@ use std::{future::Future, pin::Pin, time::Duration};
 
 use clap::Args;
 use quorate::Position;
-
-use crate::{
+use quorate_api::{
     escape,
     limits::{LONGEST_TIMEOUT, TIMEOUT},
+};
+
+use crate::{
     outcome::{Code, Failure, Outcome},
     output,
     words::parse,

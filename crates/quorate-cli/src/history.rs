@@ -14,11 +14,15 @@ use quorate::{
     },
     with_causes,
 };
+use quorate_api::{entry, escape};
+use quorate_http::unstable::{Blob, KV};
 
 use crate::{
-    backup::args::{HistoryArg, StoreArgs},
-    blob::{Blob, KV},
-    client, entry, escape,
+    backup::{
+        self,
+        args::{HistoryArg, StoreArgs},
+    },
+    client,
     outcome::{Code, Failure, Outcome},
     output,
 };
@@ -81,8 +85,10 @@ async fn print_history(args: HistoryArgs) -> Result<(), Failure> {
     }
     let reader = args.store.open().await?;
     let catalog = reader.catalog();
-    let history = catalog.history(args.history.resolve(&catalog)?)?;
-    let start = start(&args, history)?;
+    let history = catalog
+        .history(args.history.resolve(&catalog)?)
+        .map_err(backup::failure)?;
+    let start = start(&args, history).map_err(backup::failure)?;
     let mut recovery = Recovery::from_backup(reader)
         .history(history.info.id)
         .scope(if args.all {
@@ -139,7 +145,7 @@ fn start(args: &HistoryArgs, history: &History) -> Result<Start, StoreError> {
 /// Converts a recovery's error. A reader that has closed stdout is not a failure.
 fn explain(error: RecoveryError) -> Result<(), Failure> {
     let (code, hint) = match error {
-        RecoveryError::Backup(error) => return Err(error.into()),
+        RecoveryError::Backup(error) => return Err(backup::failure(error)),
         RecoveryError::Handler(ref cause) => match cause.downcast_ref::<io::Error>() {
             Some(io) if io.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
             Some(io) => return Err(client::unprinted(io)),

@@ -2,32 +2,6 @@
 
 use std::time::Duration;
 
-use quorate::limits::{COMMAND, KEY_BYTES};
-
-/// The most entries that a voter may lag and still count for `/readyz?spare=1`. This is the default
-/// log retention: a voter that lags further may need a snapshot before it can help to commit.
-pub(crate) const SPARE_LAG: u64 = 8_192;
-
-/// Bytes of the command that writes a value, without its key and the value: which map it is for,
-/// and how long they are.
-pub(crate) const AROUND_VALUE: usize = 15;
-
-/// Bytes of a key: the state's limit, less the 5 bytes that name the map.
-pub(crate) const KEY: usize = KEY_BYTES - 5;
-
-/// Bytes of a compare-and-set's body: a largest command's values in base64, and the JSON around.
-pub(crate) const CAS_BODY: usize = COMMAND / 3 * 4 + (4 << 10);
-
-/// Bytes of a transaction's JSON: a largest command in base64, and the fields of its operations.
-pub(crate) const TXN_BODY: usize = 2 << 20;
-
-/// Requests that wait for a lock at a time. The other half of the connections stays free for
-/// renewals.
-pub(crate) const LOCK_WAITS: usize = CONNECTIONS / 2;
-
-/// Waiters that are listed per lock, which keeps a response below [`ANSWER`].
-pub(crate) const LISTED_WAITERS: usize = 100;
-
 /// How long one long poll of `lock` or `elect` lasts. A hanging peer is noticed after this time.
 pub(crate) const LOCK_POLL: Duration = Duration::from_secs(5);
 
@@ -54,70 +28,8 @@ pub(crate) const LOCK_GRACE: Duration = Duration::from_secs(5);
 /// the largest transaction reports.
 pub(crate) const WATCH_BATCH: usize = 64 << 20;
 
-/// Bytes of a body that says a word or two.
-pub(crate) const SMALL_BODY: usize = 4 << 10;
-
-/// Bytes of a body that was refused for its size which are still read and dropped, so that a
-/// client that sends before it listens gets its answer instead of a broken connection.
-pub(crate) const DRAIN: usize = 16 << 20;
-
-/// How long such a body is still read.
-pub(crate) const DRAIN_TIME: Duration = Duration::from_secs(2);
-
-/// How long the bytes of a body may take: a megabyte over a bad wireless link.
-pub(crate) const BODY_TIME: Duration = Duration::from_secs(30);
-
-/// How long the head of a request may take, or a connection may be idle.
-pub(crate) const HEAD_TIME: Duration = Duration::from_secs(60);
-
-/// How long a client may take nothing of what it is sent. Who watches is sent something more often,
-/// and can go on from the last change that it saw.
-pub(crate) const TAKE_TIME: Duration = Duration::from_secs(60);
-
-/// Bytes of a request's head: a key of the largest size, percent-encoded, and the headers.
-pub(crate) const HEAD_BYTES: usize = 64 << 10;
-
-/// HTTP connections open at a time. Further ones are refused with 429.
-pub(crate) const CONNECTIONS: usize = 1_024;
-
-/// Connections over the limit that wait for their refusal. A newer one closes the oldest.
-pub(crate) const REFUSALS: usize = 64;
-
-/// File descriptors that HTTP clients leave for the log, checkpoints and the peer's own sockets.
-pub(crate) const RESERVED_FILES: usize = 128;
-
-/// Watchers at a time: each may have a queue of changes behind it.
-pub(crate) const WATCHERS: usize = 256;
-
-/// Silence on a watch after which a comment is sent: well below what proxies take for death.
-pub(crate) const WATCH_ALIVE: Duration = Duration::from_secs(10);
-
-/// How long a peer may be without a quorum before its watches end: longer than an election.
-pub(crate) const WATCH_STALL: Duration = Duration::from_secs(5);
-
-/// Bytes of encoded events that watchers share: several of the largest, with their values.
-pub(crate) const SHARED_EVENT_BYTES: usize = 16 << 20;
-
-/// Bytes that a watch or an export collects for one write to its socket.
-pub(crate) const CHUNK_BYTES: usize = 64 << 10;
-
-/// Keys in a page of a list, unless the request says otherwise.
-pub(crate) const PAGE_ITEMS_DEFAULT: usize = 1_000;
-
-/// Keys in a page at most: building it takes a few milliseconds.
-pub(crate) const PAGE_ITEMS: usize = 10_000;
-
-/// Bytes of JSON in a page. A single larger item makes a page of its own.
-pub(crate) const PAGE_BYTES: usize = 1 << 20;
-
-/// Exports at a time. Each keeps the values that are overwritten meanwhile in memory.
-pub(crate) const EXPORTS: usize = 8;
-
 /// How long `quorate export` waits for more data, or for the peer to measure the export.
 pub(crate) const EXPORT_SILENCE: Duration = Duration::from_secs(60);
-
-/// Bytes of one import request, and of one line of its input: the largest entry, with room.
-pub(crate) const IMPORT_BODY: usize = 2 << 20;
 
 /// Keys that `quorate import` sends in one request.
 pub(crate) const IMPORT_ITEMS: usize = 2_000;
@@ -125,16 +37,6 @@ pub(crate) const IMPORT_ITEMS: usize = 2_000;
 /// Bytes of JSON that `quorate import` sends in one request, unless one entry is larger: small
 /// enough to commit within the default timeout on a slow link.
 pub(crate) const IMPORT_BYTES: usize = 256 << 10;
-
-/// How long an operation waits unless it is told otherwise.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The longest an operation may be told to wait.
-pub(crate) const LONGEST_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// How long the client that a peer is itself may rest before it is replaced: well below the
-/// quarter of an hour after which a group may forget it.
-pub(crate) const OWN_CLIENT_IDLE: Duration = Duration::from_secs(300);
 
 /// How long a peer waits for others that are choosing their directories: reading a log takes a part
 /// of it.
@@ -167,15 +69,6 @@ pub(crate) const SECRET_FILE: usize = 4 << 10;
 
 /// Bytes of a configuration file: hundreds of tickets.
 pub(crate) const CONFIG_FILE: usize = 256 << 10;
-
-/// Bytes of a PEM file: several times a system's bundle of root certificates.
-pub(crate) const PEM_FILE: usize = 4 << 20;
-
-/// Between two reads of the certificate files, which are small. A renewal is rarely urgent.
-pub(crate) const CERTIFICATE_POLL: Duration = Duration::from_secs(2);
-
-/// How long a client may take for its TLS handshake, during which it holds a connection slot.
-pub(crate) const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 
 /// Addresses in a client's `--http`. The client asks all of them at once.
 pub(crate) const ENDPOINTS: usize = 64;

@@ -9,23 +9,18 @@
 #![allow(clippy::print_stdout)] // The only crate that prints; to stderr with `output::say`.
 
 mod backup;
-mod blob;
 mod checkpoint;
 mod client;
 mod completions;
 mod data_dir;
 mod demo;
-mod entry;
-mod escape;
 mod history;
-mod http;
 mod limits;
 mod log;
 mod mesh;
 mod names;
 mod outcome;
 mod output;
-mod pem;
 mod process;
 mod recover;
 mod restore;

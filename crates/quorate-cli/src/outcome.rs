@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use crate::output;
 
+pub(crate) use quorate_api::failure::{Code, Failure};
 pub(crate) use redact::{looks_like_secret, parse_arguments, redact, without_secrets};
 
 /// How a command ended.
@@ -23,52 +24,6 @@ pub(crate) enum Outcome {
     Usage(String),
     /// The command ended early; what, why, and what to run next.
     Stopped(Failure),
-}
-
-/// Why a command could not do what it was asked for, and what to run next.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Failure {
-    /// The kind, as the shell is told it.
-    pub(crate) code: Code,
-    /// What happened.
-    pub(crate) message: String,
-    /// What to do about it.
-    pub(crate) hint: String,
-}
-
-/// The kinds of failure, by exit code.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Code {
-    /// Nothing more can be said.
-    Failed = 1,
-    /// The command was called the wrong way.
-    Usage = 2,
-    /// What was asked for is not there.
-    NotFound = 3,
-    /// The group has no leader or no quorum.
-    NoQuorum = 4,
-    /// The deadline came first.
-    Timeout = 5,
-    /// Data is damaged, or belongs to something else.
-    Damaged = 6,
-    /// Somebody else has it.
-    Locked = 7,
-}
-
-impl Failure {
-    /// Says what failed, and what to do about it.
-    pub(crate) fn new(code: Code, message: impl Into<String>, hint: impl Into<String>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-            hint: hint.into(),
-        }
-    }
-
-    /// Says that the command was called the wrong way.
-    pub(crate) fn usage(message: impl Into<String>, hint: impl Into<String>) -> Self {
-        Self::new(Code::Usage, message, hint)
-    }
 }
 
 impl From<Failure> for Outcome {

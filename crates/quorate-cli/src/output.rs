@@ -6,7 +6,8 @@ pub(crate) mod log;
 use std::io::{IsTerminal as _, Write as _};
 
 use clap::{Args, ValueEnum};
-use serde::Serialize;
+
+pub(crate) use quorate_api::text::line;
 
 /// The form of a command's result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -74,13 +75,6 @@ fn write_stderr(line: String) {
 /// Shows on stderr how far something is, in the place of what was shown before.
 pub(crate) fn progress(how_far: impl std::fmt::Display) {
     write!(std::io::stderr().lock(), "\r{how_far} ").unwrap_or_default();
-}
-
-/// Puts a value on one line of JSON.
-pub(crate) fn line(value: &impl Serialize) -> String {
-    let mut line = serde_json::to_string(value).expect("these types have only string keys");
-    line.push('\n');
-    line
 }
 
 /// Tells whether a person looks at stdout.

@@ -10,13 +10,14 @@ use quorate::{
     GroupId,
     data_dir::{self, Recovery},
 };
+use quorate_api::escape;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::{
     client::unprinted,
     data_dir::failure_of_named,
-    escape, names,
+    names,
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
     words,

@@ -17,6 +17,7 @@ use quorate::{
     },
     with_causes,
 };
+use quorate_api::escape;
 
 use self::{
     destination::Destination,
@@ -28,7 +29,6 @@ use crate::{
         self,
         args::{HistoryArg, StoreArgs},
     },
-    escape,
     names::name,
     outcome::{Code, Failure, Outcome},
     output,

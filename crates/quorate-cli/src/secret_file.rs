@@ -16,11 +16,11 @@ use std::{
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use quorate::Ticket;
+use quorate_api::encoding::without_bom;
 
 use crate::{
     limits::SECRET_FILE,
     outcome::{Code, Failure, looks_like_secret},
-    words::encoding::without_bom,
 };
 
 /// The number of hexadecimal digits in a key.

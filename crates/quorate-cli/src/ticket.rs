@@ -11,6 +11,7 @@ use quorate::{
     Address, NetworkBuilder, PeerId, Ticket,
     rendezvous::{self, PeerRecord},
 };
+use quorate_http::unstable::GROUP_NOTE;
 use serde_json::json;
 
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
     names::{self, GROUP, NETWORK, name},
     outcome::{Code, Failure, Outcome},
     output, secret_file,
-    up::{GROUP_NOTE, UpArgs, secret_variable, stored_secret},
+    up::{UpArgs, secret_variable, stored_secret},
 };
 
 /// The note that names the file with the peer's secret.

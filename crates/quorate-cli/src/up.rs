@@ -26,20 +26,17 @@ mod safeguards;
 pub(crate) mod secret_variable;
 mod stop;
 pub(crate) mod stored_secret;
+mod tls;
 
-use std::{
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
-    path::Path,
-    sync::Arc,
-};
+use std::{net::SocketAddr, path::Path, sync::Arc};
 
-use quorate::{BuildError, Group, Network, NetworkBuilder, OpenError, Ticket, with_causes};
+use quorate::{BuildError, Group, Network, OpenError, Ticket, with_causes};
+use quorate_http::unstable::{self as http, GROUP_NOTE, Guard, LocalPeer, Tls};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::{net::TcpListener, sync::watch, time::timeout};
 
 use crate::{
     data_dir,
-    http::{self, App, Guard, Tls},
     limits::STOP_TIME,
     outcome::{Code, Failure, Outcome},
     output::{
@@ -54,13 +51,6 @@ use discovery::JoinPolicy;
 use event_log::EventLog;
 pub(crate) use options::{Profile, UpArgs, network_name};
 pub(crate) use stop::Signals;
-
-/// The notes in a peer's rendezvous record that hold its HTTP address and its group.
-pub(crate) const HTTP_NOTE: &str = "http";
-pub(crate) const GROUP_NOTE: &str = "group";
-
-/// The note that holds the fingerprint of the peer's TLS certificate.
-pub(crate) const CERTIFICATE_NOTE: &str = "http-certificate";
 
 const RESTART: &str =
     "fix that cause and start the peer again; `quorate up --help` lists the options";
@@ -93,7 +83,9 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let given = given_secret(&args.peer, args.key_file.as_deref())?;
     // The files above may be pipes, and a signal must end a process that waits for one.
     let mut signals = Signals::install()?;
-    tls.iter().for_each(Tls::follow_renewals);
+    if tls.is_some() {
+        tls::ignore_reload_signal();
+    }
     let network = build(&args, &name, http, tls.as_ref(), given.as_ref()).await?;
     let secret = match given {
         Some(secret) => secret,
@@ -108,12 +100,15 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let backup = backup::start(backup, &args, &network, &group, &secret).await?;
 
     let (stop, stopping) = watch::channel(false);
-    let mut app = App::new(network.clone(), group.clone(), stopping.clone());
+    let mut app = LocalPeer::new(network.clone(), group.clone(), stopping.clone());
     app.join_reason.clone_from(&policy.reason);
     app.backup_warning = backup::check_omitted(&args, &network)?;
-    let app = Arc::new(app.with_backup(backup));
-    let service = http::service(Arc::clone(&app), Guard { token });
-    let server = tokio::spawn(http::serve(listener, tls, service, stopping, STOP_TIME / 2));
+    app.backup = backup;
+    let app = Arc::new(app);
+    let service = http::service(Arc::clone(&app), Some(group.clone()), Guard { token });
+    let grace = STOP_TIME / 2;
+    let server = http::serve(listener, tls, service, stopping, grace, tls::log_notice);
+    let server = tokio::spawn(server);
     signals.interruptible(network.wait_for_relay()).await;
     banner::print(&args, &network, &network.ticket(secret), http)?;
 
@@ -228,22 +223,6 @@ async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
     bound.map_err(|error| bind_failure::http(address, &error))
 }
 
-/// Tells the clients on this machine where the peer serves HTTP, and with which certificate.
-fn note_http(builder: NetworkBuilder, mut http: SocketAddr, tls: Option<&Tls>) -> NetworkBuilder {
-    if http.ip().is_unspecified() {
-        http.set_ip(match http {
-            SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-            SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
-        });
-    }
-    match tls {
-        Some(tls) => builder
-            .note(HTTP_NOTE, &format!("https://{http}"))
-            .note(CERTIFICATE_NOTE, &tls.fingerprint),
-        None => builder.note(HTTP_NOTE, &http.to_string()),
-    }
-}
-
 async fn build(
     args: &UpArgs,
     name: &str,
@@ -261,7 +240,7 @@ async fn build(
         } else {
             builder
         };
-        let builder = note_http(builder, http, tls);
+        let builder = http::note_http(builder, http, tls);
         let builder = crate::ticket::note_secret(builder, args, name, secret);
         discovery::apply(args, builder)
     };

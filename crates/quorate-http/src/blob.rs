@@ -3,27 +3,15 @@
 use std::fmt;
 
 use bytes::Bytes;
-use quorate::limits::COMMAND;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::limits::AROUND_VALUE;
-
-/// The map that `up` serves.
-pub(crate) const KV: &str = "kv";
-
-/// Returns the bytes of the largest value that can be written under `key`: a command holds both.
-pub(crate) fn largest(key: &[u8]) -> usize {
-    COMMAND.saturating_sub(AROUND_VALUE + key_bytes(key))
-}
-
-/// Returns the size of `key` as it is stored, where a zero takes two bytes.
-pub(crate) fn key_bytes(key: &[u8]) -> usize {
-    key.len() + key.iter().filter(|byte| **byte == 0).count()
-}
+/// The map that the key routes serve.
+pub const KV: &str = "kv";
 
 /// A value: any bytes. Encoded as a `Vec<u8>` is, so that applications can open the same map.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Blob(pub(crate) Bytes);
+#[allow(clippy::exhaustive_structs, reason = "unstable")]
+pub struct Blob(pub Bytes);
 
 impl Serialize for Blob {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

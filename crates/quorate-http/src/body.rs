@@ -21,7 +21,7 @@ use crate::limits::{BODY_TIME, DRAIN, DRAIN_TIME};
 use super::error::ApiError;
 
 /// Takes a JSON body of at most `most` bytes; `shape` tells who sent another what to send.
-pub(crate) async fn json<T: DeserializeOwned>(
+pub async fn json<T: DeserializeOwned>(
     request: Request,
     most: usize,
     shape: &str,

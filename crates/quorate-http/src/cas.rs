@@ -15,8 +15,7 @@ use axum::{
     response::Response,
 };
 use data_encoding::BASE64;
-use serde::{Deserialize, Deserializer, Serialize};
-use utoipa::ToSchema;
+use quorate_api::wire::{CasBody, Exchanged};
 
 use crate::{blob::Blob, limits::CAS_BODY};
 
@@ -29,27 +28,6 @@ use super::{
     precondition,
     writer::WriteOptions,
 };
-
-/// Both fields are required, so that a forgotten `value` does not delete the key.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct CasBody {
-    /// The expected value in base64, or null if the key must not exist.
-    #[serde(deserialize_with = "present")]
-    #[schema(required)]
-    expect: Option<String>,
-    /// The new value in base64, or null to delete the key.
-    #[serde(deserialize_with = "present")]
-    #[schema(required)]
-    value: Option<String>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct Exchanged {
-    swapped: bool,
-    /// The value after the request, in base64.
-    current: Option<String>,
-}
 
 /// Replaces a value only if it is the expected one.
 #[utoipa::path(
@@ -98,9 +76,4 @@ fn value(name: &str, text: Option<String>) -> Result<Option<Blob>, ApiError> {
             "use the standard alphabet with padding, such as \"d29ybGQ=\"",
         )),
     }
-}
-
-/// Takes a value or `null`, but not nothing.
-fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    Option::deserialize(deserializer)
 }

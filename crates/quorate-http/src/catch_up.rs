@@ -9,14 +9,15 @@ use axum::{
 };
 use chrono::SecondsFormat;
 use quorate::GroupStatus;
+use quorate_api::wire::SessionBody;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{
-    app::App,
     error::{ApiError, json},
+    local_peer::LocalPeer,
     params::Params,
-    status::SessionBody,
+    status::session_body,
 };
 
 /// The response.
@@ -28,7 +29,7 @@ struct LatestBody {
 
 /// A catch-up and its ranges.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct CatchUpBody {
+pub struct CatchUpBody {
     /// Whether the catch-up is still running.
     active: bool,
     /// When it started, in the form of RFC 3339.
@@ -49,7 +50,8 @@ struct RangeBody {
 }
 
 impl CatchUpBody {
-    pub(crate) fn of(status: &GroupStatus) -> Option<Self> {
+    /// Describes the running or latest catch-up, if there is one.
+    pub fn of(status: &GroupStatus) -> Option<Self> {
         let progress = status.progress.as_ref().or(status.last_catch_up())?;
         let ranges = progress.ranges().iter().map(|range| RangeBody {
             peer: range.peer.to_string(),
@@ -59,7 +61,7 @@ impl CatchUpBody {
         Some(Self {
             active: status.progress.is_some(),
             since: progress.since.to_rfc3339_opts(SecondsFormat::Millis, true),
-            session: progress.into(),
+            session: session_body(progress),
             ranges: ranges.collect(),
         })
     }
@@ -71,7 +73,7 @@ impl CatchUpBody {
     responses((status = 200, description = "The catch-up, if there was one.", body = LatestBody)),
 )]
 pub(crate) async fn catch_up(
-    State(app): State<Arc<App>>,
+    State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     Params::of(request.uri(), &[])?;

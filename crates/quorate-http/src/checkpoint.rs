@@ -29,58 +29,45 @@ use quorate::{
     },
     with_causes,
 };
-use serde::{Deserialize, Serialize};
+use quorate_api::wire::{CreatedBody, CursorBody};
+use serde::Serialize;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
 use super::{
-    app::App,
     error::{ApiError, json},
+    local_peer::LocalPeer,
     openapi::parameter,
     params::Params,
-    status::CursorBody,
+    status::cursor_body,
 };
-
-/// The response to `POST /v1/checkpoint`.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct CreatedBody {
-    /// The checkpoint's number, unless it is gone again already.
-    pub(crate) id: Option<u64>,
-    /// Its name, if any.
-    #[serde(default)]
-    pub(crate) identifier: Option<String>,
-    /// The last log entry that it covers.
-    pub(crate) cursor: CursorBody,
-    /// The data directory that it is in, where `quorate checkpoint` finds it.
-    #[serde(default)]
-    pub(crate) directory: Option<String>,
-}
 
 /// A checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
-pub(crate) struct CheckpointBody {
+#[allow(missing_docs, clippy::exhaustive_structs, reason = "unstable")]
+pub struct CheckpointBody {
     /// The genesis of its history.
-    pub(crate) history: String,
+    pub history: String,
     /// Its number.
-    pub(crate) id: u64,
+    pub id: u64,
     /// The name that people gave it, if any.
-    pub(crate) identifier: Option<String>,
+    pub identifier: Option<String>,
     /// What kind of state it holds: only a program with the same kind can start from it.
-    pub(crate) fingerprint: String,
+    pub fingerprint: String,
     /// The last log entry that it covers.
-    pub(crate) cursor: CursorBody,
+    pub cursor: CursorBody,
     /// How many commands led to the state, if this peer knows.
-    pub(crate) commands: Option<u64>,
+    pub commands: Option<u64>,
     /// Items of the state.
-    pub(crate) items: u64,
+    pub items: u64,
     /// Bytes of their keys and values.
-    pub(crate) state_bytes: u64,
+    pub state_bytes: u64,
     /// Bytes of its parts; those that it shares with others lie on the disk once.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     /// When it was made, in the form of RFC 3339.
-    pub(crate) created: String,
+    pub created: String,
     /// The reason for its pin, if any.
-    pub(crate) pinned: Option<String>,
+    pub pinned: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -126,13 +113,13 @@ fn time(at: DateTime<Utc>) -> String {
 
 impl CheckpointBody {
     /// Describes a checkpoint of `history`.
-    pub(crate) fn of(history: GenesisId, checkpoint: &ListedCheckpoint) -> Self {
+    pub fn of(history: GenesisId, checkpoint: &ListedCheckpoint) -> Self {
         Self {
             history: history.to_string(),
             id: checkpoint.id.0,
             identifier: checkpoint.about.identifier.clone(),
             fingerprint: checkpoint.about.fingerprint.clone(),
-            cursor: checkpoint.about.cursor.into(),
+            cursor: cursor_body(checkpoint.about.cursor),
             commands: checkpoint.about.commands,
             items: checkpoint.about.items,
             state_bytes: checkpoint.about.state_bytes,
@@ -170,7 +157,7 @@ impl From<&Activity> for ActivityBody {
 impl From<&StartedFrom> for StartedFromBody {
     fn from(from: &StartedFrom) -> Self {
         Self {
-            cursor: from.cursor.into(),
+            cursor: cursor_body(from.cursor),
             bytes: from.bytes,
             took_ms: u64::try_from(from.took.as_millis()).unwrap_or(u64::MAX),
             skipped: from.skipped.clone(),
@@ -194,7 +181,7 @@ impl From<&CheckpointFailure> for FailureBody {
     responses((status = 200, description = "The checkpoint is durable.", body = CreatedBody)),
 )]
 pub(crate) async fn create(
-    State(app): State<Arc<App>>,
+    State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["identifier", "timeout_ms"])?;
@@ -234,7 +221,7 @@ pub(crate) async fn create(
     let answer = CreatedBody {
         id: id.map(|id| id.0),
         identifier: identifier.or(before.flatten()),
-        cursor: cursor.into(),
+        cursor: cursor_body(cursor),
         directory: app
             .net
             .recovery()
@@ -260,7 +247,7 @@ fn identifier(params: &Params) -> Result<Option<String>, ApiError> {
 
 /// Names the checkpoint that was just written.
 async fn name(
-    app: &App,
+    app: &LocalPeer,
     id: Option<CheckpointId>,
     identifier: &str,
     within: Duration,
@@ -326,7 +313,7 @@ fn not_written(before: &Checkpoints, now: Option<Checkpoints>) -> ApiError {
     responses((status = 200, description = "The checkpoints.", body = CheckpointsBody)),
 )]
 pub(crate) async fn list(
-    State(app): State<Arc<App>>,
+    State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     Params::of(request.uri(), &[])?;
@@ -346,7 +333,7 @@ pub(crate) async fn list(
     responses((status = 200, description = "The status.", body = CheckpointStatusBody)),
 )]
 pub(crate) async fn status(
-    State(app): State<Arc<App>>,
+    State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     Params::of(request.uri(), &[])?;

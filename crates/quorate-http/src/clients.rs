@@ -19,9 +19,8 @@ use axum::{
     response::Response,
 };
 use quorate::{ClientError, IdempotencyKey};
-use serde::Serialize;
+use quorate_api::wire::ClientBody;
 use tokio::time::timeout;
-use utoipa::ToSchema;
 
 use super::{
     app::App,
@@ -29,12 +28,6 @@ use super::{
     openapi::parameter,
     params::Params,
 };
-
-#[derive(Debug, Serialize, ToSchema)]
-struct ClientBody {
-    /// The id to use in `Quorate-Request`.
-    client: String,
-}
 
 /// Registers a client, whose id starts its idempotency keys.
 #[utoipa::path(

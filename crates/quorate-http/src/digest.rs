@@ -7,14 +7,16 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
+use quorate_api::wire::CursorBody;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{
-    app::{App, mark},
+    app::mark,
     error::{ApiError, json},
+    local_peer::LocalPeer,
     params::Params,
-    status::CursorBody,
+    status::cursor_body,
 };
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -30,7 +32,7 @@ struct DigestBody {
     responses((status = 200, description = "Equal cursors have equal digests.", body = DigestBody)),
 )]
 pub(crate) async fn digest(
-    State(app): State<Arc<App>>,
+    State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     Params::of(request.uri(), &[])?;
@@ -40,7 +42,7 @@ pub(crate) async fn digest(
     let mut response = json(
         StatusCode::OK,
         &DigestBody {
-            cursor: found.cursor.into(),
+            cursor: cursor_body(found.cursor),
             items: found.items,
             digest: found.digest.to_string(),
         },

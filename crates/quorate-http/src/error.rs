@@ -13,34 +13,21 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use quorate::{Cursor, LeaseRefusal, ReadError, WriteError, WriteRefusal, limits::COMMAND};
+use quorate_api::{limits::KEY, wire::ErrorBody};
 use serde::Serialize;
-use utoipa::ToSchema;
-
-use crate::limits::KEY;
 
 /// A request that was not served.
 #[derive(Clone, Debug)]
-pub(crate) struct ApiError {
+pub struct ApiError {
     status: StatusCode,
     body: ErrorBody,
     /// The `Allow` header of a 405.
     allow: Option<String>,
 }
 
-/// The body of an error.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-pub(super) struct ErrorBody {
-    /// The kind, as one word for programs.
-    error: &'static str,
-    /// What happened.
-    message: String,
-    /// What to do about it.
-    hint: String,
-}
-
 impl ApiError {
     /// Makes an error of the kind `error`.
-    pub(crate) fn new(
+    pub fn new(
         status: StatusCode,
         error: &'static str,
         message: impl Into<String>,
@@ -49,7 +36,7 @@ impl ApiError {
         Self {
             status,
             body: ErrorBody {
-                error,
+                error: error.to_owned(),
                 message: message.into(),
                 hint: hint.into(),
             },
@@ -58,7 +45,7 @@ impl ApiError {
     }
 
     /// The request itself is wrong.
-    pub(crate) fn malformed(message: impl Into<String>, hint: impl Into<String>) -> Self {
+    pub fn malformed(message: impl Into<String>, hint: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "malformed", message, hint)
     }
 
@@ -180,7 +167,7 @@ impl ApiError {
     }
 
     /// This peer is stopping.
-    pub(crate) fn stopping() -> Self {
+    pub fn stopping() -> Self {
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "stopping",
@@ -330,7 +317,7 @@ impl IntoResponse for ApiError {
 }
 
 /// Answers with one JSON object, on one line.
-pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response {
+pub fn json(status: StatusCode, body: &impl Serialize) -> Response {
     let mut text = serde_json::to_string(body).expect("these types have only string keys");
     text.push('\n');
     let mut response = Response::new(Body::from(text));

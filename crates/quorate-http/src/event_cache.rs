@@ -10,8 +10,9 @@ use std::{
 
 use bytes::Bytes;
 use quorate::Index;
+use quorate_api::entry;
 
-use crate::{blob::Blob, entry, limits::SHARED_EVENT_BYTES};
+use crate::{blob::Blob, limits::SHARED_EVENT_BYTES};
 
 /// Hands out the cache of the current watchers. The cache is freed when the last one goes.
 #[derive(Debug, Default)]

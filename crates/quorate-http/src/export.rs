@@ -16,11 +16,11 @@ use axum::{
 use bytes::Bytes;
 use futures::stream;
 use quorate::{ItemExpiry, KeyRange, ReadError, Snapshot};
+use quorate_api::entry::{Entry, EntryBody};
 use tokio::task::spawn_blocking;
 
 use crate::{
     blob::Blob,
-    entry::{Entry, EntryBody},
     limits::{CHUNK_BYTES, EXPORTS},
 };
 

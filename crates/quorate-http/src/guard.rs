@@ -25,9 +25,10 @@ use super::{app::CURSOR, error::ApiError, health, ui};
 
 /// What a request must show to be let in.
 #[derive(Debug)]
-pub(crate) struct Guard {
+#[allow(clippy::exhaustive_structs, reason = "unstable")]
+pub struct Guard {
     /// The token, if one is needed.
-    pub(crate) token: Option<String>,
+    pub token: Option<String>,
 }
 
 /// How much of its response an admitted request may see.

@@ -14,8 +14,9 @@ use utoipa::ToSchema;
 use crate::limits::SPARE_LAG;
 
 use super::{
-    app::{App, mark},
+    app::mark,
     error::{self, ApiError},
+    local_peer::LocalPeer,
     openapi::parameter,
     params::Params,
 };
@@ -44,7 +45,7 @@ pub(super) fn bare(status: StatusCode) -> Response {
     responses((status = 200, description = "The peer is healthy.", body = ProbeBody)),
 )]
 pub(crate) async fn healthz(
-    State(app): State<Arc<App>>,
+    State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["timeout_ms"])?;
@@ -58,7 +59,7 @@ pub(crate) async fn healthz(
     responses((status = 200, description = "The peer is ready.", body = ProbeBody)),
 )]
 pub(crate) async fn readyz(
-    State(app): State<Arc<App>>,
+    State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["timeout_ms", "spare"])?;
@@ -102,7 +103,7 @@ fn tolerates_a_failure(configuration: &Configuration, healthy: impl Fn(Member) -
     configuration.all_voters().into_iter().all(without)
 }
 
-async fn serve_read(app: &App, timeout: Duration) -> Result<Response, ApiError> {
+async fn serve_read(app: &LocalPeer, timeout: Duration) -> Result<Response, ApiError> {
     let snapshot = app.read(Read::Linearizable, timeout).await?;
     let mut response = bare(StatusCode::OK);
     mark(&mut response, app.place(snapshot.cursor()));

@@ -11,14 +11,14 @@ use quorate::{
     Expiry,
     limits::{BATCH_BYTES, BATCH_ITEMS},
 };
-use serde::Serialize;
-use utoipa::ToSchema;
-
-use crate::{
-    blob::Blob,
+use quorate_api::{
     entry::{Entry, EntryBody, SHAPE, Values},
     limits::IMPORT_BODY,
 };
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::blob::Blob;
 
 use super::{
     app::App,

@@ -14,42 +14,24 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use quorate::{Branch, Committed, Cursor, KeyRange, Read, Revision, Write};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-
-use crate::{
-    blob::{Blob, KV, largest},
+use quorate_api::{
+    entry::largest,
     escape,
+    wire::{DeletedBody, Written},
 };
+
+use crate::blob::{Blob, KV};
 
 use super::{
     app::{App, mark},
     body,
     error::ApiError,
-    metadata::{MetadataBody, write_etag},
+    metadata::{metadata_body, write_etag},
     openapi::{RawValue, parameter},
     params::{self, Params},
     precondition::{self, Precondition},
     writer::WriteOptions,
 };
-
-/// The response to a write of one key.
-#[derive(Debug, Serialize, ToSchema)]
-struct Written {
-    /// The write's position in the log.
-    cursor: Option<String>,
-    /// Whether the key had a value before.
-    existed: bool,
-}
-
-/// The response to the deletion of a prefix.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct DeletedBody {
-    /// The write's position in the log.
-    pub(crate) cursor: Option<String>,
-    /// The number of keys that were deleted.
-    pub(crate) deleted: u64,
-}
 
 /// Reads a value as raw bytes.
 #[utoipa::path(
@@ -94,7 +76,7 @@ pub(crate) async fn get(
         mark(&mut response, position);
         return Ok(response);
     };
-    let (tag, metadata) = (entry.modified.or(unknown), MetadataBody::of(&entry, expiry));
+    let (tag, metadata) = (entry.modified.or(unknown), metadata_body(&entry, expiry));
     let mut response = if precondition::is_not_modified(request.headers(), &key, tag)? {
         StatusCode::NOT_MODIFIED.into_response()
     } else {

@@ -10,10 +10,9 @@ use axum::{
     response::Response,
 };
 use quorate::{LeaseId, LeaseInfo};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use quorate_api::wire::{LeaseBody, LeasesBody, RevokedBody};
 
-use crate::words::parse;
+use crate::parse;
 
 use super::{
     app::App,
@@ -24,57 +23,6 @@ use super::{
     params::{self, Params},
     writer::WriteOptions,
 };
-
-/// A lease.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct LeaseBody {
-    /// The lease's id.
-    pub(crate) lease: String,
-    /// The time to live after each renewal.
-    pub(crate) ttl_ms: u64,
-    /// About how long the lease lasts without a renewal.
-    pub(crate) remaining_ms: u64,
-    /// The number of keys and locks that end with the lease. Only reads report it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) attached: Option<u64>,
-}
-
-/// A page of leases, ordered by id.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct LeasesBody {
-    pub(crate) leases: Vec<LeaseBody>,
-    /// The `start` of the following page, or null after the last.
-    pub(crate) next: Option<String>,
-    /// The position in the log at which the page was read.
-    pub(crate) cursor: Option<String>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct RevokedBody {
-    /// Always true.
-    revoked: bool,
-    /// The write's position in the log.
-    cursor: Option<String>,
-}
-
-impl LeaseBody {
-    fn renewed(lease: LeaseId, ttl: Duration) -> Self {
-        Self {
-            lease: lease.to_string(),
-            ttl_ms: millis(ttl),
-            remaining_ms: millis(ttl),
-            attached: None,
-        }
-    }
-
-    fn of(info: &LeaseInfo) -> Self {
-        Self {
-            remaining_ms: millis(info.remaining),
-            attached: Some(info.attached),
-            ..Self::renewed(info.id, info.ttl)
-        }
-    }
-}
 
 /// Creates a lease.
 #[utoipa::path(
@@ -96,7 +44,7 @@ pub(crate) async fn grant(
         )
     })?;
     let done = app.write(app.group.leases().grant(ttl), options).await?;
-    Ok(app.respond(done.cursor, |_| LeaseBody::renewed(done.outcome, ttl)))
+    Ok(app.respond(done.cursor, |_| renewed_body(done.outcome, ttl)))
 }
 
 /// Renews a lease for its TTL.
@@ -117,7 +65,7 @@ pub(crate) async fn keep_alive(
     let done = app
         .write(app.group.leases().keep_alive(lease), options)
         .await?;
-    Ok(app.respond(done.cursor, |_| LeaseBody::renewed(lease, done.outcome)))
+    Ok(app.respond(done.cursor, |_| renewed_body(lease, done.outcome)))
 }
 
 /// Ends a lease, which deletes its keys and releases its locks.
@@ -159,7 +107,7 @@ pub(crate) async fn get(
     let info = snapshot
         .lease(lease)
         .ok_or_else(ApiError::lease_not_found)?;
-    Ok(app.respond(snapshot.cursor(), |_| LeaseBody::of(&info)))
+    Ok(app.respond(snapshot.cursor(), |_| lease_body(&info)))
 }
 
 /// Lists one page of leases.
@@ -185,7 +133,7 @@ pub(crate) async fn list(
     let mut all = snapshot.leases();
     all.sort_unstable_by_key(|it| it.id);
     let mut rest = all.iter().skip_while(|it| Some(it.id) < start);
-    let leases = rest.by_ref().take(limit).map(LeaseBody::of).collect();
+    let leases = rest.by_ref().take(limit).map(lease_body).collect();
     let next = rest.next().map(|it| it.id.to_string());
     Ok(app.respond(snapshot.cursor(), |cursor| LeasesBody {
         leases,
@@ -200,4 +148,21 @@ fn id(uri: &Uri, tail: &str) -> Result<LeaseId, ApiError> {
         let message = format!("the lease in the path is invalid: {why}");
         ApiError::malformed(message, "use an id from POST /v1/leases")
     })
+}
+
+fn renewed_body(lease: LeaseId, ttl: Duration) -> LeaseBody {
+    LeaseBody {
+        lease: lease.to_string(),
+        ttl_ms: millis(ttl),
+        remaining_ms: millis(ttl),
+        attached: None,
+    }
+}
+
+fn lease_body(info: &LeaseInfo) -> LeaseBody {
+    LeaseBody {
+        remaining_ms: millis(info.remaining),
+        attached: Some(info.attached),
+        ..renewed_body(info.id, info.ttl)
+    }
 }

@@ -14,32 +14,18 @@ use axum::{
     response::Response,
 };
 use quorate::LeaveError;
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-
-use crate::limits::SMALL_BODY;
+use quorate_api::{
+    limits::SMALL_BODY,
+    wire::{LeaveBody, LeftBody},
+};
 
 use super::{
-    app::App,
     body,
     error::{self, ApiError},
+    local_peer::LocalPeer,
     openapi::parameter,
     params::Params,
 };
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct LeaveBody {
-    /// Ends the group if this peer is its last voter.
-    #[serde(default)]
-    dissolve: bool,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct LeftBody {
-    /// Always true.
-    left: bool,
-}
 
 /// Removes this peer from the group, and then stops it.
 #[utoipa::path(
@@ -49,7 +35,7 @@ struct LeftBody {
     responses((status = 200, description = "The removal is committed.", body = LeftBody)),
 )]
 pub(crate) async fn leave(
-    State(app): State<Arc<App>>,
+    State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["timeout_ms"])?;
@@ -64,7 +50,11 @@ pub(crate) async fn leave(
 }
 
 /// Leaves the group, and then tells the peer to stop.
-async fn leave_and_stop(app: &App, dissolve: bool, timeout: Duration) -> Result<(), ApiError> {
+async fn leave_and_stop(
+    app: &LocalPeer,
+    dissolve: bool,
+    timeout: Duration,
+) -> Result<(), ApiError> {
     let left = app.group.leave(dissolve).timeout(timeout).await;
     left.map_err(|error| match error {
         LeaveError::LastVoter => ApiError::new(

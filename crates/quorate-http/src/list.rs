@@ -14,18 +14,18 @@ use axum::{
 };
 use data_encoding::BASE64;
 use quorate::KeyRange;
-use serde::Serialize;
-use utoipa::ToSchema;
+use quorate_api::{
+    entry, text,
+    wire::{ItemBody, PageBody},
+};
 
 use crate::{
     blob::{Blob, KV},
-    entry,
     limits::PAGE_BYTES,
-    output,
 };
 
 use super::{
-    app::App, error::ApiError, metadata::MetadataBody, openapi::parameter, params::Params,
+    app::App, error::ApiError, metadata::metadata_body, openapi::parameter, params::Params,
 };
 
 const PARAMETERS: [&str; 9] = [
@@ -39,37 +39,6 @@ const PARAMETERS: [&str; 9] = [
     "consistency",
     "timeout_ms",
 ];
-
-/// A page of keys. It also ends at 1 MiB of JSON, so only `next` tells whether more keys follow.
-#[derive(Debug, Serialize, ToSchema)]
-struct PageBody {
-    items: Vec<ItemBody>,
-    /// The `start` of the following page, or null after the last. Absent if it is not UTF-8.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>)]
-    next: Option<Option<String>>,
-    /// Any other `start` of the following page, in base64.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next_base64: Option<String>,
-    /// The position in the log at which the page was read.
-    cursor: Option<String>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct ItemBody {
-    /// The key, if it is UTF-8.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<String>,
-    /// Any other key, in base64.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key_base64: Option<String>,
-    /// The value in base64, unless `keys_only` is set.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<String>,
-    /// Present if the parameter `metadata` is set.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    metadata: Option<MetadataBody>,
-}
 
 /// Lists one page of keys and values, ordered by their bytes.
 #[utoipa::path(
@@ -100,9 +69,9 @@ pub(crate) async fn list(
             false => Ok(None),
         };
         let metadata = metadata.map_err(|error| ApiError::of_read(&error, None))?;
-        let metadata = metadata.map(|entry| MetadataBody::of(&entry, view.expiry(&key)));
+        let metadata = metadata.map(|entry| metadata_body(&entry, view.expiry(&key)));
         bytes += entry::json_len(&key, value.unwrap_or_default()) + 1;
-        bytes += metadata.as_ref().map_or(0, |it| output::line(it).len());
+        bytes += metadata.as_ref().map_or(0, |it| text::line(it).len());
         if !items.is_empty() && bytes > PAGE_BYTES {
             next = Some(key);
             break;

@@ -12,17 +12,16 @@ use axum::{extract::Request, http::Uri, response::Response};
 use quorate::{
     Contender, Cursor, LeaseId, LockKind, LockOutcome, LockQueue, Read, limits::LOCK_VALUE,
 };
+use quorate_api::wire::{AcquiredBody, ElectionsBody, LocksBody, ReleasedBody};
 use tokio::{sync::SemaphorePermit, time::sleep};
 
 use crate::{
     blob::Blob,
     limits::{LOCK_WAITS, PAGE_BYTES},
-    words::parse,
+    parse,
 };
 
-pub(crate) use body::{AcquiredBody, ContenderBody, LockBody, LocksBody};
-
-use body::{ElectionsBody, ReleasedBody};
+use body::{held, holder_body, lock_body, not_held};
 
 use super::{
     app::App,
@@ -37,7 +36,7 @@ use super::{
 const VALUE: usize = LOCK_VALUE - 8;
 
 /// Returns the word for one queue of this kind. Its plural is the route.
-pub(crate) fn lock_noun(kind: LockKind) -> &'static str {
+pub fn lock_noun(kind: LockKind) -> &'static str {
     match kind {
         LockKind::Election => "election",
         _ => "lock",
@@ -146,10 +145,10 @@ async fn acquire(app: &App, kind: LockKind, request: Request) -> Result<Response
     let place = move |queue: &[Contender]| queue.iter().position(|it| it.lease == lease);
     let mut answer = match done.outcome {
         LockOutcome::Acquired(token) => {
-            return Ok(app.respond(done.cursor, |_| AcquiredBody::held(token)));
+            return Ok(app.respond(done.cursor, |_| held(token)));
         }
-        LockOutcome::Queued { ahead, .. } => AcquiredBody::not_held(Some(ahead)),
-        _ => AcquiredBody::not_held(None),
+        LockOutcome::Queued { ahead, .. } => not_held(Some(ahead)),
+        _ => not_held(None),
     };
     if let Some(wait) = wait.filter(|wait| !wait.is_zero()) {
         target
@@ -165,10 +164,10 @@ async fn acquire(app: &App, kind: LockKind, request: Request) -> Result<Response
     }
     let (queue, cursor) = (snapshot.contenders(kind, &target.name), snapshot.cursor());
     answer = match place(&queue) {
-        Some(0) => AcquiredBody::held(queue[0].token),
+        Some(0) => held(queue[0].token),
         ahead => AcquiredBody {
-            holder: queue.first().map(|it| ContenderBody::holder(kind, it)),
-            ..AcquiredBody::not_held(ahead.map(|ahead| ahead as u64))
+            holder: queue.first().map(|it| holder_body(kind, it)),
+            ..not_held(ahead.map(|ahead| ahead as u64))
         },
     };
     Ok(app.respond(cursor, |_| answer))
@@ -207,7 +206,7 @@ async fn get(app: &App, kind: LockKind, request: Request) -> Result<Response, Ap
         // A peer that was cut off in the meantime fails this read, and its client moves on.
         (queue, cursor) = target.read(read, timeout).await?;
     }
-    Ok(app.respond(cursor, |_| LockBody::of(kind, target.name, &queue)))
+    Ok(app.respond(cursor, |_| lock_body(kind, target.name, &queue)))
 }
 
 async fn list(app: &App, kind: LockKind, request: Request) -> Result<Response, ApiError> {
@@ -229,7 +228,7 @@ async fn list(app: &App, kind: LockKind, request: Request) -> Result<Response, A
             next = Some(lock.name);
             break;
         }
-        let lock = LockBody::of(kind, lock.name, &lock.contenders);
+        let lock = lock_body(kind, lock.name, &lock.contenders);
         bytes += serde_json::to_vec(&lock).map_or(0, |json| json.len());
         locks.push(lock);
     }

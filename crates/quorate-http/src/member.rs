@@ -11,40 +11,24 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use quorate::{Group, MemberError, MemberRequest, MemberStatus, Membership, PeerId};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use quorate::{MemberError, MemberRequest, MemberStatus, Membership, PeerId};
+use quorate_api::{
+    limits::SMALL_BODY,
+    wire::{ChangeBody, ChangedBody},
+};
 
 use super::{
-    app::App,
+    any_group::AnyGroup,
     body,
     error::{self, ApiError},
+    local_peer::LocalPeer,
     openapi::parameter,
     params::Params,
 };
-use crate::limits::SMALL_BODY;
 
 /// The fewest digits of an id that select a member. Otherwise a short name such as `c`, if it is
 /// unknown here, would select whichever member's id begins with it.
 pub(super) const SHORTEST_PREFIX: usize = 4;
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct ChangeBody {
-    /// The member's name, or at least four digits of its id.
-    member: String,
-}
-
-/// The response to a committed change.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct ChangedBody {
-    pub(crate) peer: String,
-    pub(crate) name: Option<String>,
-    /// Whether the leader reached the member before the change.
-    pub(crate) reachable: bool,
-    /// The number of voters after the change.
-    pub(crate) voters: usize,
-}
 
 /// Removes a member from the group.
 #[utoipa::path(
@@ -53,8 +37,11 @@ pub(crate) struct ChangedBody {
     request_body = ChangeBody,
     responses((status = 200, description = "The change is committed.", body = ChangedBody)),
 )]
-pub(crate) async fn remove(app: State<Arc<App>>, request: Request) -> Result<Response, ApiError> {
-    change(&app, request, Group::remove_member).await
+pub(crate) async fn remove(
+    app: State<Arc<LocalPeer>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    change(&app, request, AnyGroup::remove_member).await
 }
 
 /// Makes a learner a voter.
@@ -64,8 +51,11 @@ pub(crate) async fn remove(app: State<Arc<App>>, request: Request) -> Result<Res
     request_body = ChangeBody,
     responses((status = 200, description = "The change is committed.", body = ChangedBody)),
 )]
-pub(crate) async fn promote(app: State<Arc<App>>, request: Request) -> Result<Response, ApiError> {
-    change(&app, request, Group::promote_member).await
+pub(crate) async fn promote(
+    app: State<Arc<LocalPeer>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    change(&app, request, AnyGroup::promote_member).await
 }
 
 /// Makes a voter a learner.
@@ -75,14 +65,17 @@ pub(crate) async fn promote(app: State<Arc<App>>, request: Request) -> Result<Re
     request_body = ChangeBody,
     responses((status = 200, description = "The change is committed.", body = ChangedBody)),
 )]
-pub(crate) async fn demote(app: State<Arc<App>>, request: Request) -> Result<Response, ApiError> {
-    change(&app, request, Group::demote_member).await
+pub(crate) async fn demote(
+    app: State<Arc<LocalPeer>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    change(&app, request, AnyGroup::demote_member).await
 }
 
 async fn change(
-    app: &App,
+    app: &LocalPeer,
     request: Request,
-    start: fn(&Group, PeerId) -> MemberRequest,
+    start: fn(&(dyn AnyGroup + 'static), PeerId) -> MemberRequest,
 ) -> Result<Response, ApiError> {
     let timeout = Params::of(request.uri(), &["timeout_ms"])?.timeout()?;
     let shape = "send {\"member\":\"ID\"}, with an id or a name from `quorate members`";
@@ -91,7 +84,9 @@ async fn change(
     let members = app.group.members().await;
     let members = members.map_err(|error| refusal(app, error))?;
     let member = select(&members, &input.member)?;
-    let changed = start(&app.group, member.member.peer).timeout(timeout).await;
+    let changed = start(&*app.group, member.member.peer)
+        .timeout(timeout)
+        .await;
     changed.map_err(|error| refusal(app, error))?;
     let body = ChangedBody {
         peer: member.member.peer.to_string(),
@@ -151,7 +146,7 @@ fn not_member(message: String) -> ApiError {
     ApiError::new(StatusCode::NOT_FOUND, "not_found", message, hint)
 }
 
-fn refusal(app: &App, error: MemberError) -> ApiError {
+fn refusal(app: &LocalPeer, error: MemberError) -> ApiError {
     const MEMBERS: &str = "run `quorate members` to see each member's role and connection";
     let kind = match error {
         MemberError::NotMember => return not_member(error.to_string()),

@@ -2,78 +2,9 @@
 
 use std::time::Duration;
 
-use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue, header};
 use quorate::{Entry, ItemExpiry, Revision};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-
-/// When a key was written, and when it expires.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-pub(crate) struct MetadataBody {
-    /// The revision that created the key, as `EPOCH.TERM.INDEX`. Null if the key was created before
-    /// the group's upgrade from release 0.1.
-    created: Option<String>,
-    /// The revision of the last write, which is also the key's entity tag. Null likewise.
-    modified: Option<String>,
-    /// The key's own TTL. A `get` in a transaction does not report it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ttl_ms: Option<u64>,
-    /// The time that remains of that TTL.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    remaining_ms: Option<u64>,
-    /// The lease that the key is attached to.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lease: Option<String>,
-}
-
-const CREATED: HeaderName = HeaderName::from_static("quorate-created");
-const MODIFIED: HeaderName = HeaderName::from_static("quorate-modified");
-const TTL: HeaderName = HeaderName::from_static("quorate-ttl-ms");
-const REMAINING: HeaderName = HeaderName::from_static("quorate-remaining-ms");
-const LEASE: HeaderName = HeaderName::from_static("quorate-lease");
-
-impl MetadataBody {
-    pub(super) fn of<V>(entry: &Entry<V>, expiry: Option<ItemExpiry>) -> Self {
-        let mut body = Self {
-            created: entry.created.map(|it| it.to_string()),
-            modified: entry.modified.map(|it| it.to_string()),
-            lease: entry.lease.map(|it| it.to_string()),
-            ..Self::default()
-        };
-        if let Some(ItemExpiry::Ttl { ttl, remaining }) = expiry {
-            (body.ttl_ms, body.remaining_ms) = (Some(millis(ttl)), Some(millis(remaining)));
-        }
-        body
-    }
-
-    /// Adds the fields to a response whose body is the bare value.
-    pub(super) fn write_headers(self, headers: &mut HeaderMap) {
-        let fields = [
-            (CREATED, self.created),
-            (MODIFIED, self.modified),
-            (TTL, self.ttl_ms.map(|it| it.to_string())),
-            (REMAINING, self.remaining_ms.map(|it| it.to_string())),
-            (LEASE, self.lease),
-        ];
-        for (name, value) in fields {
-            if let Some(Ok(value)) = value.map(HeaderValue::try_from) {
-                headers.insert(name, value);
-            }
-        }
-    }
-
-    /// Reads what [`Self::write_headers`] wrote.
-    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
-        let text = |name| Some(headers.get(name)?.to_str().ok()?.to_owned());
-        Self {
-            created: text(CREATED),
-            modified: text(MODIFIED),
-            ttl_ms: text(TTL).and_then(|it| it.parse().ok()),
-            remaining_ms: text(REMAINING).and_then(|it| it.parse().ok()),
-            lease: text(LEASE),
-        }
-    }
-}
+use quorate_api::wire::MetadataBody;
 
 /// Adds the entity tag of a value that was written at `revision`.
 pub(super) fn write_etag(headers: &mut HeaderMap, revision: Option<Revision>) {
@@ -84,4 +15,17 @@ pub(super) fn write_etag(headers: &mut HeaderMap, revision: Option<Revision>) {
 
 pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+pub(super) fn metadata_body<V>(entry: &Entry<V>, expiry: Option<ItemExpiry>) -> MetadataBody {
+    let mut body = MetadataBody {
+        created: entry.created.map(|it| it.to_string()),
+        modified: entry.modified.map(|it| it.to_string()),
+        lease: entry.lease.map(|it| it.to_string()),
+        ..MetadataBody::default()
+    };
+    if let Some(ItemExpiry::Ttl { ttl, remaining }) = expiry {
+        (body.ttl_ms, body.remaining_ms) = (Some(millis(ttl)), Some(millis(remaining)));
+    }
+    body
 }

@@ -9,7 +9,7 @@ use axum::{
     response::Response,
 };
 
-use super::{app::App, error::ApiError, params::Params};
+use super::{error::ApiError, local_peer::LocalPeer, params::Params};
 
 /// Returns the metrics of this peer and of its endpoint.
 #[utoipa::path(
@@ -20,7 +20,7 @@ use super::{app::App, error::ApiError, params::Params};
     )),
 )]
 pub(crate) async fn metrics(
-    State(app): State<Arc<App>>,
+    State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     Params::of(request.uri(), &[])?;

@@ -15,6 +15,7 @@ use axum::{
     http::header,
     response::{IntoResponse as _, Response},
 };
+use quorate_api::wire::{ChangeEvent, ErrorBody, PositionEvent, RangeEvent};
 use utoipa::{
     OpenApi, PartialSchema, ToSchema,
     openapi::{
@@ -25,11 +26,7 @@ use utoipa::{
     },
 };
 
-use super::{
-    error::{ApiError, ErrorBody},
-    params::Params,
-    watch::{ChangeEvent, PositionEvent, RangeEvent},
-};
+use super::{error::ApiError, params::Params};
 
 #[derive(OpenApi)]
 #[openapi(

@@ -7,11 +7,9 @@ use std::time::Duration;
 use axum::http::{StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use quorate::{Expiry, Position, Read};
+use quorate_api::limits::{LONGEST_TIMEOUT, PAGE_ITEMS_DEFAULT, TIMEOUT};
 
-use crate::{
-    limits::{LONGEST_TIMEOUT, PAGE_ITEMS, PAGE_ITEMS_DEFAULT, TIMEOUT},
-    words::parse,
-};
+use crate::{limits::PAGE_ITEMS, parse};
 
 use super::{app::App, error::ApiError};
 

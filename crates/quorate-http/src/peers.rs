@@ -12,51 +12,55 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{
-    app::App,
     error::{ApiError, json},
+    local_peer::LocalPeer,
     params::Params,
 };
 
 /// The peers of the network.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct PeersBody {
+#[allow(missing_docs, clippy::exhaustive_structs, reason = "unstable")]
+pub struct PeersBody {
     /// The peers, sorted by id.
-    pub(crate) peers: Vec<CatalogPeer>,
+    pub peers: Vec<CatalogPeer>,
 }
 
 /// One peer of the catalog.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct CatalogPeer {
-    pub(crate) id: String,
-    pub(crate) name: Option<String>,
+#[allow(missing_docs, clippy::exhaustive_structs, reason = "unstable")]
+pub struct CatalogPeer {
+    pub id: String,
+    pub name: Option<String>,
     /// Whether this is the peer that was asked.
     #[serde(rename = "self")]
-    pub(crate) is_self: bool,
+    pub is_self: bool,
     /// Whether some peer has failed to reach it. It then expires in seconds unless it answers.
-    pub(crate) suspected: bool,
+    pub suspected: bool,
     /// The round-trip time. If it is null, the request has started a measurement.
-    pub(crate) rtt_ms: Option<f64>,
-    pub(crate) addresses: Vec<String>,
-    pub(crate) tags: BTreeMap<String, String>,
+    pub rtt_ms: Option<f64>,
+    pub addresses: Vec<String>,
+    pub tags: BTreeMap<String, String>,
     /// The groups that it has open.
-    pub(crate) groups: Vec<CatalogGroup>,
+    pub groups: Vec<CatalogGroup>,
     /// The streams that it produces.
-    pub(crate) streams: Vec<String>,
+    pub streams: Vec<String>,
     /// The streams that it consumes.
-    pub(crate) subscriptions: Vec<String>,
+    pub subscriptions: Vec<String>,
     /// The functions that it serves.
-    pub(crate) functions: Vec<String>,
+    pub functions: Vec<String>,
 }
 
 /// A group that a peer has open.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct CatalogGroup {
-    pub(crate) id: String,
-    pub(crate) name: String,
+#[allow(missing_docs, clippy::exhaustive_structs, reason = "unstable")]
+pub struct CatalogGroup {
+    pub id: String,
+    pub name: String,
 }
 
 impl CatalogPeer {
-    pub(crate) fn of(info: &PeerInfo, is_self: bool) -> Self {
+    /// Describes a record of the catalog.
+    pub fn of(info: &PeerInfo, is_self: bool) -> Self {
         let groups = info.groups().iter().map(|(id, name)| CatalogGroup {
             id: id.to_string(),
             name: name.clone(),
@@ -83,7 +87,7 @@ impl CatalogPeer {
     responses((status = 200, description = "The catalog of this peer.", body = PeersBody)),
 )]
 pub(crate) async fn list(
-    State(app): State<Arc<App>>,
+    State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     Params::of(request.uri(), &[])?;

@@ -6,8 +6,7 @@
 
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use quorate::Revision;
-
-use crate::escape;
+use quorate_api::escape;
 
 use super::error::ApiError;
 

@@ -1,81 +1,54 @@
-//! The HTTP interface of a peer, for programs in any language.
+//! The table of routes. [`openapi`] describes them.
 //!
-//! [`service()`] lists the routes, and [`openapi`] describes them.
-//!
-//! Every answer says in `Quorate-Cursor` where it stands in the log; every error is a JSON object
-//! that says what to do. The status code of a write says whether anything was changed.
-
-mod app;
-mod backup;
-mod body;
-mod cas;
-mod catch_up;
-mod checkpoint;
-mod clients;
-mod digest;
-mod error;
-mod event_cache;
-mod export;
-mod guard;
-mod health;
-mod import;
-mod kv;
-mod lease;
-mod leave;
-mod list;
-mod lock;
-mod member;
-mod member_list;
-mod metadata;
-mod metrics;
-mod openapi;
-mod params;
-mod peers;
-mod precondition;
-pub(crate) mod safeguards;
-mod server;
-mod service;
-mod socket;
-mod status;
-mod tls;
-mod transfer_leader;
-mod txn;
-pub(crate) mod ui;
-mod watch;
-mod writer;
+//! Every response has its position in the log in `Quorate-Cursor`, and every error is a JSON object
+//! with a next step. The status code of a write says whether anything was changed.
 
 use std::sync::Arc;
 
 use axum::{
     Router,
-    http::StatusCode,
+    http::{StatusCode, Uri},
     routing::{any, get, post},
 };
+use quorate::Group;
 
-pub(crate) use app::App;
-pub(crate) use body::json as read_json;
-pub(crate) use catch_up::CatchUpBody;
-pub(crate) use checkpoint::{CheckpointBody, CreatedBody};
-pub(crate) use error::{ApiError, json};
-pub(crate) use guard::Guard;
-pub(crate) use kv::DeletedBody;
-pub(crate) use lease::{LeaseBody, LeasesBody};
-pub(crate) use lock::{AcquiredBody, ContenderBody, LockBody, LocksBody, lock_noun};
-pub(crate) use member::ChangedBody;
-pub(crate) use member_list::{MemberBody, MembersBody};
-pub(crate) use metadata::MetadataBody;
-pub(crate) use peers::{CatalogPeer, PeersBody};
-pub(crate) use server::serve;
-pub(crate) use service::Service;
-pub(crate) use status::{PeerBody, SessionBody, StatusBody};
-pub(crate) use tls::{Tls, TlsOptions};
-pub(crate) use txn::{ResultBody, TxnResultBody};
+use crate::{
+    app::App, cas, catch_up, checkpoint, clients, digest, error::ApiError, export, guard::Guard,
+    health, import, kv, lease, leave, list, local_peer::LocalPeer, lock, member, member_list,
+    metrics, openapi, peers, service::Service, status, transfer_leader, txn, ui, watch,
+};
 
-/// Makes the interface of `app`, behind `guard`.
-pub(crate) fn service(app: Arc<App>, guard: Guard) -> Arc<Service> {
+/// The first segments after `/v1/` of the routes that need the built-in collections.
+const DATA_ROUTES: [&str; 9] = [
+    "clients",
+    "elections",
+    "export",
+    "import",
+    "kv",
+    "leases",
+    "locks",
+    "txn",
+    "watch",
+];
+
+/// Returns the routes of `peer` behind `guard`. The data routes serve the collections of `data`.
+pub fn service(peer: Arc<LocalPeer>, data: Option<Group>, guard: Guard) -> Arc<Service> {
     let mode = guard.token.as_ref();
     let mode = mode.map_or(ui::Mode::Open, |_| ui::Mode::Token);
-    let routes = Router::new()
+    let routes = peer_routes().merge(ui::routes(mode));
+    let routes = routes.with_state(Arc::clone(&peer));
+    let app = data.map(|group| Arc::new(App::new(Arc::clone(&peer), group)));
+    let routes = match &app {
+        Some(app) => routes
+            .merge(data_routes().with_state(Arc::clone(app)))
+            .fallback(no_route),
+        None => routes.fallback(no_data_route),
+    };
+    Service::of_peer(routes, guard, peer, app)
+}
+
+fn data_routes() -> Router<Arc<App>> {
+    Router::new()
         .route(
             "/v1/kv",
             get(list::list)
@@ -98,9 +71,15 @@ pub(crate) fn service(app: Arc<App>, guard: Guard) -> Arc<Service> {
             "/v1/clients",
             post(clients::clients).fallback(method("POST")),
         )
+        .route("/v1/watch", get(watch::watch).fallback(method("GET")))
+        .merge(coordination_routes())
+}
+
+/// Returns the routes that a group has with any state machine.
+fn peer_routes() -> Router<Arc<LocalPeer>> {
+    Router::new()
         .route("/v1/leave", post(leave::leave).fallback(method("POST")))
         .merge(member_routes())
-        .merge(coordination_routes())
         .route(
             "/v1/openapi.json",
             get(openapi::openapi).fallback(method("GET")),
@@ -122,7 +101,6 @@ pub(crate) fn service(app: Arc<App>, guard: Guard) -> Arc<Service> {
             get(checkpoint::status).fallback(method("GET")),
         )
         .route("/metrics", get(metrics::metrics).fallback(method("GET")))
-        .route("/v1/watch", get(watch::watch).fallback(method("GET")))
         .route("/v1/status", get(status::status).fallback(method("GET")))
         .route(
             "/v1/members",
@@ -136,10 +114,6 @@ pub(crate) fn service(app: Arc<App>, guard: Guard) -> Arc<Service> {
             "/v1/catch-up",
             get(catch_up::catch_up).fallback(method("GET")),
         )
-        .merge(ui::routes(mode))
-        .fallback(no_route)
-        .with_state(Arc::clone(&app));
-    Service::new(routes, guard, Some(app))
 }
 
 fn coordination_routes() -> Router<Arc<App>> {
@@ -183,7 +157,7 @@ fn coordination_routes() -> Router<Arc<App>> {
         )
 }
 
-fn member_routes() -> Router<Arc<App>> {
+fn member_routes() -> Router<Arc<LocalPeer>> {
     Router::new()
         .route(
             "/v1/members/remove",
@@ -206,6 +180,19 @@ async fn no_key() -> ApiError {
     )
 }
 
+async fn no_data_route(uri: Uri) -> ApiError {
+    let path = uri.path().strip_prefix("/v1/").unwrap_or_default();
+    if !DATA_ROUTES.contains(&path.split('/').next().unwrap_or_default()) {
+        return no_route().await;
+    }
+    ApiError::new(
+        StatusCode::NOT_FOUND,
+        "not_served",
+        "this program does not serve keys, leases or locks over HTTP",
+        "use the program's own interface for its data; `quorate status` shows its group",
+    )
+}
+
 async fn no_route() -> ApiError {
     ApiError::new(
         StatusCode::NOT_FOUND,
@@ -216,6 +203,6 @@ async fn no_route() -> ApiError {
 }
 
 /// Answers requests of another method than those that an address takes.
-pub(crate) fn method(methods: &'static str) -> impl Fn() -> std::future::Ready<ApiError> + Clone {
+pub fn method(methods: &'static str) -> impl Fn() -> std::future::Ready<ApiError> + Clone {
     move || std::future::ready(ApiError::wrong_method(methods))
 }

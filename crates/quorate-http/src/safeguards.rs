@@ -1,11 +1,10 @@
 //! The messages about the quota, upgrade holds and digest mismatches, for the status and the log.
 
 use quorate::{GroupStatus, PeerId};
-
-use crate::words::size;
+use quorate_api::text::size;
 
 /// Describes a state that has reached 80 % of its limit.
-pub(crate) fn quota_warning(status: &GroupStatus) -> Option<String> {
+pub fn quota_warning(status: &GroupStatus) -> Option<String> {
     let limit = status.max_state_bytes.filter(|_| status.is_near_quota())?;
     let percent = u128::from(status.bytes) * 100 / u128::from(limit.max(1));
     let (bytes, limit) = (size(status.bytes), size(limit));
@@ -23,7 +22,7 @@ pub(crate) fn quota_warning(status: &GroupStatus) -> Option<String> {
 }
 
 /// Names the members that hold upgrades.
-pub(crate) fn upgrade_hold(status: &GroupStatus) -> Option<String> {
+pub fn upgrade_hold(status: &GroupStatus) -> Option<String> {
     let version = status.upgrade_holds.iter().map(|it| it.1).min()?;
     let peers = names(status.upgrade_holds.iter().map(|it| it.0));
     let effect = if status.version > version {
@@ -40,7 +39,7 @@ pub(crate) fn upgrade_hold(status: &GroupStatus) -> Option<String> {
 }
 
 /// Names the members whose states differ from this peer's.
-pub(crate) fn digest_mismatch(status: &GroupStatus) -> Option<String> {
+pub fn digest_mismatch(status: &GroupStatus) -> Option<String> {
     let peers = names(status.digest_mismatches.iter().copied());
     (!peers.is_empty()).then(|| {
         format!(

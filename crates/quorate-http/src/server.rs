@@ -12,41 +12,44 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     server::graceful::GracefulShutdown,
 };
-use rustix::process::{Resource, getrlimit};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpListener,
     sync::{Semaphore, watch},
-    task::{JoinHandle, spawn_blocking},
+    task::{JoinHandle, JoinSet, spawn_blocking},
     time::{Instant, sleep, timeout},
 };
 use tokio_io_timeout::TimeoutStream;
 
-use crate::{
-    limits::{CONNECTIONS, DRAIN_TIME, HEAD_BYTES, HEAD_TIME, REFUSALS, RESERVED_FILES, TAKE_TIME},
-    output,
+use crate::limits::{
+    CONNECTIONS, DRAIN_TIME, HEAD_BYTES, HEAD_TIME, REFUSALS, RESERVED_FILES, TAKE_TIME,
 };
 
 use super::{
     body,
     error::ApiError,
+    notice::{Notice, Notify},
     service::{Service, add_common_headers},
     socket::Socket,
     tls::{self, Accepted, Stream, Tls},
 };
 
 /// Serves `service` until `stopping` says so; then ends what is under way, within `grace`.
-pub(crate) async fn serve(
+pub async fn serve(
     listener: TcpListener,
     tls: Option<Tls>,
     service: Arc<Service>,
     mut stopping: watch::Receiver<bool>,
     grace: Duration,
+    notify: Notify,
 ) {
+    // Dropping the set stops the task.
+    let renewals = tls.clone().map(|tls| tls.follow_renewals(notify));
+    let _renewals: JoinSet<()> = renewals.into_iter().collect();
     let graceful = GracefulShutdown::new();
-    let limit = connection_limit(getrlimit(Resource::Nofile).current);
+    let limit = connection_limit(open_files());
     let room = Arc::new(Semaphore::new(limit));
-    let mut refusals = Refusals::new(limit);
+    let mut refusals = Refusals::new(limit, notify);
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .half_close(true)
@@ -120,6 +123,14 @@ fn needs_tls() -> ApiError {
     )
 }
 
+/// Returns the limit on open files, if the system has one.
+fn open_files() -> Option<u64> {
+    #[cfg(unix)]
+    return rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    #[cfg(not(unix))]
+    None
+}
+
 /// Returns how many connections to serve, so that clients cannot take the files that the log needs.
 fn connection_limit(open_files: Option<u64>) -> usize {
     let files = open_files.and_then(|files| usize::try_from(files).ok());
@@ -132,6 +143,7 @@ fn connection_limit(open_files: Option<u64>) -> usize {
 /// Connections over the limit. Each gets a 429 for its first request and is closed.
 struct Refusals {
     limit: usize,
+    notify: Notify,
     /// The oldest first.
     tasks: VecDeque<JoinHandle<()>>,
     /// The last warning and when it was started.
@@ -139,9 +151,10 @@ struct Refusals {
 }
 
 impl Refusals {
-    fn new(limit: usize) -> Self {
+    fn new(limit: usize, notify: Notify) -> Self {
         Self {
             limit,
+            notify,
             tasks: VecDeque::new(),
             warning: None,
         }
@@ -173,11 +186,11 @@ impl Refusals {
             !task.is_finished() || at.elapsed() < WARNING_PAUSE
         };
         if !self.warning.as_ref().is_some_and(recent) {
-            let text = format!(
-                "warning: refusing HTTP connections: {} are open, which is the limit",
-                self.limit
-            );
-            self.warning = Some((spawn_blocking(|| output::say(text)), Instant::now()));
+            let (limit, notify) = (self.limit, self.notify);
+            self.warning = Some((
+                spawn_blocking(move || notify(&Notice::Refusing { limit })),
+                Instant::now(),
+            ));
         }
     }
 }

@@ -18,24 +18,49 @@ use super::{
     app::{App, CURSOR, mark},
     guard::Guard,
     kv,
+    local_peer::LocalPeer,
 };
 
 /// Routes behind a guard.
 #[derive(Debug)]
-pub(crate) struct Service {
+pub struct Service {
     routes: TowerToHyperService<Router>,
     guard: Guard,
     /// The peer whose API the routes are. The playground's own routes have none.
+    peer: Option<Arc<LocalPeer>>,
+    /// The state of the data routes, if they are served.
     app: Option<Arc<App>>,
 }
 
 impl Service {
-    pub(crate) fn new(routes: Router, guard: Guard, app: Option<Arc<App>>) -> Arc<Self> {
+    /// Puts routes that belong to no peer behind `guard`.
+    pub fn new(routes: Router, guard: Guard) -> Arc<Self> {
         let routes = TowerToHyperService::new(routes);
-        Arc::new(Self { routes, guard, app })
+        Arc::new(Self {
+            routes,
+            guard,
+            peer: None,
+            app: None,
+        })
     }
 
-    pub(crate) async fn respond(&self, request: Request) -> Response {
+    pub(crate) fn of_peer(
+        routes: Router,
+        guard: Guard,
+        peer: Arc<LocalPeer>,
+        app: Option<Arc<App>>,
+    ) -> Arc<Self> {
+        let (routes, peer) = (TowerToHyperService::new(routes), Some(peer));
+        Arc::new(Self {
+            routes,
+            guard,
+            peer,
+            app,
+        })
+    }
+
+    /// Returns the response to a request.
+    pub async fn respond(&self, request: Request) -> Response {
         let mut response = match self.guard.check(&request) {
             Ok(access) => access.restrict(self.route(request).await),
             Err(refused) => Guard::refusal(refused),
@@ -45,20 +70,20 @@ impl Service {
     }
 
     async fn route(&self, request: Request) -> Response {
-        let Some(app) = &self.app else {
+        let Some(peer) = &self.peer else {
             return self.call_router(request).await;
         };
         // The router allocates several times per request, so the two busiest routes skip it.
         let key = request.uri().path().strip_prefix("/v1/kv/");
-        let has_key = key.is_some_and(|key| !key.is_empty());
-        let state = || State(Arc::clone(app));
-        let mut response = match *request.method() {
-            Method::GET if has_key => kv::get(state(), request).await.into_response(),
-            Method::PUT if has_key => kv::put(state(), request).await.into_response(),
+        let app = key.filter(|key| !key.is_empty()).and(self.app.as_ref());
+        let state = |app| State(Arc::clone(app));
+        let mut response = match (request.method(), app) {
+            (&Method::GET, Some(app)) => kv::get(state(app), request).await.into_response(),
+            (&Method::PUT, Some(app)) => kv::put(state(app), request).await.into_response(),
             _ => self.call_router(request).await,
         };
         if !response.headers().contains_key(CURSOR) {
-            mark(&mut response, app.position());
+            mark(&mut response, peer.position());
         }
         response
     }

@@ -1,12 +1,12 @@
-//! TLS for the HTTP API: the options, the certificate, its renewal and the handshake.
+//! TLS for the HTTP API: the certificate, its renewal and the handshake.
 
 use std::{
     fmt,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Arc, PoisonError, RwLock},
 };
 
-use clap::Args;
+use quorate_api::{failure::Failure, pem};
 use rustls::{
     Error, InconsistentKeys, ServerConfig,
     crypto::ring,
@@ -20,40 +20,19 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-use crate::{
-    limits::{CERTIFICATE_POLL, HANDSHAKE_TIME},
-    outcome::Failure,
-    output::{
-        self,
-        log::{Level, event},
-    },
-    pem,
+use crate::limits::{CERTIFICATE_POLL, HANDSHAKE_TIME};
+
+use super::{
+    notice::{Notice, Notify},
+    socket::Socket,
 };
-
-use super::socket::Socket;
-
-const CERT: &str = "--http-tls-cert";
-const KEY: &str = "--http-tls-key";
 
 /// The first byte of a TLS handshake record. No HTTP method starts with it.
 const HANDSHAKE: u8 = 0x16;
 
-/// The options that turn on TLS.
-#[derive(Debug, Args)]
-pub(crate) struct TlsOptions {
-    /// Serve HTTPS with the certificate chain in this PEM file, the peer's certificate first.
-    ///
-    /// The peer loads a renewed certificate and key by itself, within a few seconds.
-    #[arg(long, value_name = "FILE", requires = "http_tls_key")]
-    http_tls_cert: Option<PathBuf>,
-    /// The PEM file that holds the private key of --http-tls-cert.
-    #[arg(long, value_name = "FILE", requires = "http_tls_cert")]
-    http_tls_key: Option<PathBuf>,
-}
-
 /// A loaded certificate with its key.
 #[derive(Clone)]
-pub(crate) struct Tls {
+pub struct Tls {
     acceptor: TlsAcceptor,
     certificates: Arc<Certificates>,
     /// See [`pem::fingerprint`].
@@ -62,8 +41,8 @@ pub(crate) struct Tls {
 
 #[derive(Debug)]
 struct Certificates {
-    cert_path: PathBuf,
-    key_path: PathBuf,
+    cert: PemFile,
+    key: PemFile,
     /// The certificate at the start, for [`pem::PINNED_NAME`].
     first: Arc<CertifiedKey>,
     current: RwLock<Arc<CertifiedKey>>,
@@ -84,25 +63,29 @@ pub(super) enum Accepted {
     Failed,
 }
 
-impl TlsOptions {
-    /// Returns the scheme of the API's URL.
-    pub(crate) fn scheme(&self) -> &'static str {
-        match self.http_tls_cert {
-            Some(_) => "https",
-            None => "http",
-        }
-    }
+/// A PEM file, and the name under which errors mention it.
+#[derive(Clone, Debug)]
+pub struct PemFile {
+    label: &'static str,
+    path: PathBuf,
+}
 
-    /// Reads the certificate and the key, if they are given, and checks that they match.
-    pub(crate) fn load(&self) -> Result<Option<Tls>, Failure> {
-        let (Some(cert_path), Some(key_path)) = (&self.http_tls_cert, &self.http_tls_key) else {
-            return Ok(None);
-        };
-        let first = read(cert_path, key_path)?;
+impl PemFile {
+    /// Does not read the file yet.
+    pub fn new(label: &'static str, path: impl Into<PathBuf>) -> Self {
+        let path = path.into();
+        Self { label, path }
+    }
+}
+
+impl Tls {
+    /// Reads the certificate and the key, and checks that they match.
+    pub fn load(cert: PemFile, key: PemFile) -> Result<Self, Failure> {
+        let first = read(&cert, &key)?;
         let fingerprint = first.cert.first().map(pem::fingerprint).unwrap_or_default();
         let certificates = Arc::new(Certificates {
-            cert_path: cert_path.clone(),
-            key_path: key_path.clone(),
+            cert: cert.clone(),
+            key: key.clone(),
             current: RwLock::new(Arc::clone(&first)),
             first,
         });
@@ -110,40 +93,31 @@ impl TlsOptions {
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map(|builder| builder.with_no_client_auth().with_cert_resolver(resolver));
-        let mut config = config.map_err(|error| unusable(&error, cert_path, key_path))?;
+        let mut config = config.map_err(|error| unusable(&error, &cert, &key))?;
         config.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
-        warn_if_public(key_path);
-        Ok(Some(Tls {
+        Ok(Self {
             acceptor: Arc::new(config).into(),
             certificates,
             fingerprint,
-        }))
+        })
     }
-}
 
-impl Tls {
-    /// Loads renewed files for as long as the runtime runs.
-    pub(crate) fn follow_renewals(&self) {
-        ignore_reload_signal();
-        let certificates = Arc::clone(&self.certificates);
-        tokio::spawn(async move {
-            let mut failures = 0_u64;
-            loop {
-                sleep(CERTIFICATE_POLL).await;
-                let certificates = Arc::clone(&certificates);
-                let Ok(Err(failure)) = spawn_blocking(move || certificates.renew()).await else {
-                    failures = 0;
-                    continue;
-                };
-                failures += 1;
-                // One failure is normal between the replacement of the two files.
-                if failures == 2 {
-                    let Failure { message, hint, .. } = failure;
-                    let text = format!("still serving the previous certificate: {message}; {hint}");
-                    event(Level::Warn, &text);
-                }
+    /// Loads renewed files until the future is dropped.
+    pub(crate) async fn follow_renewals(self, notify: Notify) {
+        let mut failures = 0_u64;
+        loop {
+            sleep(CERTIFICATE_POLL).await;
+            let certificates = Arc::clone(&self.certificates);
+            let Ok(Err(failure)) = spawn_blocking(move || certificates.renew(notify)).await else {
+                failures = 0;
+                continue;
+            };
+            failures += 1;
+            // One failure is normal between the replacement of the two files.
+            if failures == 2 {
+                notify(&Notice::NotRenewed(failure));
             }
-        });
+        }
     }
 }
 
@@ -152,21 +126,17 @@ impl Certificates {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn renew(&self) -> Result<(), Failure> {
+    fn renew(&self, notify: Notify) -> Result<(), Failure> {
         // A pipe can be read only once, and a key may be deleted on purpose after the start.
-        if !self.cert_path.is_file()
-            || !self.key_path.is_file()
-            || pem::certificates(CERT, &self.cert_path)? == self.current().cert
+        if !self.cert.path.is_file()
+            || !self.key.path.is_file()
+            || pem::certificates(self.cert.label, &self.cert.path)? == self.current().cert
         {
             return Ok(());
         }
-        let renewed = read(&self.cert_path, &self.key_path)?;
+        let renewed = read(&self.cert, &self.key)?;
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = renewed;
-        let path = self.cert_path.display();
-        event(
-            Level::Info,
-            &format!("loaded a renewed certificate from {path}"),
-        );
+        notify(&Notice::Renewed(self.cert.path.clone()));
         Ok(())
     }
 }
@@ -208,64 +178,38 @@ pub(super) async fn accept(tls: Option<Tls>, socket: Socket) -> Accepted {
     accepted.unwrap_or(Accepted::Failed)
 }
 
-fn read(cert_path: &Path, key_path: &Path) -> Result<Arc<CertifiedKey>, Failure> {
-    let chain = pem::certificates(CERT, cert_path)?;
-    let key = pem::private_key(KEY, key_path)?;
-    let pair = CertifiedKey::from_der(chain, key, &ring::default_provider());
+fn read(cert: &PemFile, key: &PemFile) -> Result<Arc<CertifiedKey>, Failure> {
+    let chain = pem::certificates(cert.label, &cert.path)?;
+    let secret = pem::private_key(key.label, &key.path)?;
+    let pair = CertifiedKey::from_der(chain, secret, &ring::default_provider());
     pair.map(Arc::new)
-        .map_err(|error| unusable(&error, cert_path, key_path))
+        .map_err(|error| unusable(&error, cert, key))
 }
 
-/// Keeps the SIGHUP of a renewal hook from ending the peer. On a terminal, SIGHUP still ends it.
-fn ignore_reload_signal() {
-    #[cfg(unix)]
-    {
-        use std::io::{IsTerminal as _, stderr, stdin, stdout};
-        use tokio::signal::unix::{SignalKind, signal};
-        if !(stdin().is_terminal() || stdout().is_terminal() || stderr().is_terminal()) {
-            // The handler stays installed.
-            drop(signal(SignalKind::hangup()));
-        }
-    }
-}
-
-fn unusable(error: &Error, cert_path: &Path, key_path: &Path) -> Failure {
+fn unusable(error: &Error, cert: &PemFile, key: &PemFile) -> Failure {
     match error {
         Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => pem::invalid(
-            KEY,
-            key_path,
+            key.label,
+            &key.path,
             &format!(
                 "is not the key of the first certificate in {}",
-                cert_path.display()
+                cert.path.display()
             ),
             "use the key that the certificate was issued for, and put the peer's certificate \
              before those of its issuers",
         ),
         Error::InvalidCertificate(_) => pem::invalid(
-            CERT,
-            cert_path,
+            cert.label,
+            &cert.path,
             "does not start with a valid X.509 v3 certificate",
             "issue a certificate with a subjectAltName extension",
         ),
         _ => pem::invalid(
-            KEY,
-            key_path,
+            key.label,
+            &key.path,
             "holds a damaged or unsupported key",
             "use an ECDSA P-256 or P-384 key, an Ed25519 key, or an RSA key of 2048 to 4096 bits",
         ),
-    }
-}
-
-/// Only warns, because Kubernetes mounts a TLS secret with mode 644 by default.
-fn warn_if_public(path: &Path) {
-    #[cfg(unix)]
-    if let Ok(metadata) = path.metadata()
-        && std::os::unix::fs::MetadataExt::mode(&metadata) & 0o004 != 0
-    {
-        let path = path.display();
-        output::say(format_args!(
-            "warning: every user can read the TLS key; run `chmod o-r {path}`"
-        ));
     }
 }
 
@@ -284,10 +228,8 @@ mod tests {
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
-        let options = TlsOptions {
-            http_tls_cert: Some(file.path().to_owned()),
-            http_tls_key: Some(file.path().to_owned()),
-        };
+        let pem = PemFile::new("the file", file.path());
+        let tls = Tls::load(pem.clone(), pem).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         for sent in [&[][..], &[HANDSHAKE, 3, 1]] {
             let address = listener.local_addr().unwrap();
@@ -295,7 +237,7 @@ mod tests {
             client.write_all(sent).await.unwrap();
             let socket = Socket::new(listener.accept().await.unwrap().0, true);
             let began = Instant::now();
-            let accepted = accept(options.load().unwrap(), socket).await;
+            let accepted = accept(Some(tls.clone()), socket).await;
             assert!(matches!(accepted, Accepted::Failed));
             assert_eq!(began.elapsed().as_secs(), HANDSHAKE_TIME.as_secs());
         }

@@ -17,33 +17,19 @@ use axum::{
     response::Response,
 };
 use quorate::{PeerId, TransferError};
-use serde::{Deserialize, Serialize};
+use quorate_api::{
+    limits::SMALL_BODY,
+    wire::{LeaderBody, TransferBody},
+};
 use tokio::time::Instant;
-use utoipa::ToSchema;
-
-use crate::limits::SMALL_BODY;
 
 use super::{
-    app::App,
     body,
     error::{self, ApiError},
+    local_peer::LocalPeer,
     openapi::parameter,
     params::Params,
 };
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct TransferBody {
-    /// A voter's name, id or unique prefix. Null selects the most up-to-date voter.
-    #[serde(default)]
-    to: Option<String>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-struct LeaderBody {
-    /// The new leader's id, if this peer knows it.
-    leader: Option<String>,
-}
 
 /// Transfers leadership, and responds with the new leader.
 #[utoipa::path(
@@ -53,7 +39,7 @@ struct LeaderBody {
     responses((status = 200, description = "The transfer is complete.", body = LeaderBody)),
 )]
 pub(crate) async fn transfer_leader(
-    State(app): State<Arc<App>>,
+    State(app): State<Arc<LocalPeer>>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["timeout_ms"])?;
@@ -101,7 +87,7 @@ pub(crate) async fn transfer_leader(
 }
 
 /// Finds the one voter that is named `id`, or whose id begins with it.
-async fn voter(app: &App, id: &str) -> Result<PeerId, ApiError> {
+async fn voter(app: &LocalPeer, id: &str) -> Result<PeerId, ApiError> {
     if id.is_empty() {
         return Err(ApiError::malformed(
             "the voter's id is empty",

@@ -15,88 +15,20 @@ use axum::{
     response::Response,
 };
 use quorate::{Branch, Entry};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use quorate_api::{
+    entry::text_or_base64,
+    limits::TXN_BODY,
+    wire::{ResultBody, TxnBody, TxnResultBody},
+};
 
-use crate::{blob::Blob, entry::text_or_base64, limits::TXN_BODY};
+use crate::blob::Blob;
 
 use super::{
-    app::App, body, error::ApiError, metadata::MetadataBody, openapi::parameter, params::Params,
+    app::App, body, error::ApiError, metadata::metadata_body, openapi::parameter, params::Params,
     precondition, writer::WriteOptions,
 };
 
-use input::TxnBody;
-
 const SPLIT: &str = "split it into several transactions";
-
-/// The result of a transaction.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct TxnResultBody {
-    /// True if `then` ran, and false if `else` ran.
-    pub(crate) succeeded: bool,
-    /// One result per operation that ran.
-    pub(crate) results: Vec<ResultBody>,
-    /// The transaction's position in the log.
-    pub(crate) cursor: Option<String>,
-}
-
-/// The result of one operation. A key or value that is not UTF-8 is in the `_base64` field.
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-pub(crate) struct ResultBody {
-    /// `get`, `put` or `delete`.
-    pub(crate) op: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) key: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) key_base64: Option<String>,
-    /// Whether the key existed before the operation.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) existed: Option<bool>,
-    /// The value that a `get` found, as text.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) value: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) value_base64: Option<String>,
-    /// The revisions and the lease that a `get` found.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    metadata: Option<MetadataBody>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    prefix: Option<String>,
-    /// The number of keys with `prefix` that were deleted.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) deleted: Option<u64>,
-}
-
-impl ResultBody {
-    fn of_key(op: &str, key: Vec<u8>, existed: bool) -> Self {
-        let (key, key_base64) = text_or_base64(key);
-        Self {
-            op: op.to_owned(),
-            key,
-            key_base64,
-            existed: Some(existed),
-            ..Self::default()
-        }
-    }
-
-    fn read(key: Vec<u8>, entry: Option<Entry<Blob>>) -> Self {
-        let mut result = Self::of_key("get", key, entry.is_some());
-        if let Some(entry) = entry {
-            result.metadata = Some(MetadataBody::of(&entry, None));
-            (result.value, result.value_base64) = text_or_base64(entry.value.0.into());
-        }
-        result
-    }
-
-    fn prefix(prefix: String, deleted: u64) -> Self {
-        Self {
-            op: "delete".to_owned(),
-            prefix: Some(prefix),
-            deleted: Some(deleted),
-            ..Self::default()
-        }
-    }
-}
 
 /// Runs a transaction.
 ///
@@ -141,4 +73,33 @@ pub(crate) async fn txn(
 fn too_large(size: &str) -> ApiError {
     let message = format!("the transaction {size}");
     ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message, SPLIT)
+}
+
+fn key_result(op: &str, key: Vec<u8>, existed: bool) -> ResultBody {
+    let (key, key_base64) = text_or_base64(key);
+    ResultBody {
+        op: op.to_owned(),
+        key,
+        key_base64,
+        existed: Some(existed),
+        ..ResultBody::default()
+    }
+}
+
+fn read_result(key: Vec<u8>, entry: Option<Entry<Blob>>) -> ResultBody {
+    let mut result = key_result("get", key, entry.is_some());
+    if let Some(entry) = entry {
+        result.metadata = Some(metadata_body(&entry, None));
+        (result.value, result.value_base64) = text_or_base64(entry.value.0.into());
+    }
+    result
+}
+
+fn prefix_result(prefix: String, deleted: u64) -> ResultBody {
+    ResultBody {
+        op: "delete".to_owned(),
+        prefix: Some(prefix),
+        deleted: Some(deleted),
+        ..ResultBody::default()
+    }
 }

@@ -1,4 +1,4 @@
-//! `GET /ui`: the dashboard's page and assets, which `ui/` builds and the binary embeds.
+//! `GET /ui`: the dashboard's page and assets, which `ui/` builds and this crate embeds.
 //!
 //! The bundles are committed, so that `cargo install` needs no Node. The dashboard polls the public
 //! HTTP API: a push feed would add state to the peer for each viewer, and polling also detects a
@@ -11,20 +11,24 @@ use axum::{
     routing::get,
 };
 
-use super::method;
+use super::routes::method;
 
-const PAGE: &str = include_str!("../../assets/index.html");
-const SCRIPT: &str = include_str!("../../assets/app.js");
-const STYLE: &str = include_str!("../../assets/app.css");
+const PAGE: &str = include_str!("../assets/index.html");
+const SCRIPT: &str = include_str!("../assets/app.js");
+const STYLE: &str = include_str!("../assets/app.css");
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// What the page must know before its first request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Mode {
+#[non_exhaustive]
+pub enum Mode {
+    /// The server has no token.
     Open,
+    /// The page must ask for the token.
     Token,
+    /// The page controls the peers of `quorate demo --ui`.
     Playground,
 }
 
@@ -33,7 +37,8 @@ pub(super) fn is_page(path: &str) -> bool {
     matches!(path, "/ui" | "/ui/" | "/ui/app.js" | "/ui/app.css")
 }
 
-pub(crate) fn routes<S: Clone + Send + Sync + 'static>(mode: Mode) -> Router<S> {
+/// Returns the routes of the page and its assets.
+pub fn routes<S: Clone + Send + Sync + 'static>(mode: Mode) -> Router<S> {
     let mode = match mode {
         Mode::Open => "open",
         Mode::Token => "token",

@@ -44,13 +44,17 @@ use quorate::{
     Batch, ChangesError, Cursor, Position, Since, Watch,
     limits::{SUBSCRIBER_BYTES, SUBSCRIBER_CHANGES},
 };
+use quorate_api::{
+    limits::{TIMEOUT, WATCH_ALIVE},
+    wire::PositionEvent,
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, watch},
     task::yield_now,
     time::{Instant, sleep, timeout},
 };
 
-use crate::limits::{CHUNK_BYTES, TIMEOUT, WATCH_ALIVE, WATCH_STALL, WATCHERS};
+use crate::limits::{CHUNK_BYTES, WATCH_STALL, WATCHERS};
 
 use super::{
     app::{App, mark},
@@ -60,8 +64,6 @@ use super::{
     params::{self, Params},
     socket::Socket,
 };
-
-pub(super) use event::{ChangeEvent, PositionEvent, RangeEvent};
 
 use event::Change;
 

@@ -7,11 +7,9 @@ use quorate::{
     GenesisId,
     backup::store::{BackupKey, Catalog, Reader, StoreConfig, limits},
 };
+use quorate_api::escape;
 
-use crate::{
-    escape,
-    outcome::{Code, Failure},
-};
+use crate::outcome::{Code, Failure};
 
 /// The options for opening a backup, without its location.
 #[derive(Clone, Debug, Args)]
@@ -37,7 +35,7 @@ impl StoreFlags {
     pub(crate) fn config(&self, url: &str) -> Result<StoreConfig, Failure> {
         let mut config = super::parse(url)?.concurrent_downloads(self.concurrent_downloads);
         if let Some(path) = &self.backup_key_file {
-            config = config.key(BackupKey::read(path)?);
+            config = config.key(BackupKey::read(path).map_err(super::failure)?);
         }
         if self.backup_plaintext {
             config = config.plaintext();
@@ -76,7 +74,7 @@ impl StoreArgs {
 
     /// Opens the backup for reading.
     pub(crate) async fn open(&self) -> Result<Reader, Failure> {
-        Ok(Reader::open(&self.config()?).await?)
+        Reader::open(&self.config()?).await.map_err(super::failure)
     }
 }
 

@@ -10,6 +10,7 @@ use quorate::{
     Index,
     backup::store::{BackupKey, History, Reader, Retention, StoreError},
 };
+use quorate_api::escape;
 use serde::Serialize;
 use serde_json::json;
 
@@ -19,7 +20,6 @@ use super::{
     show,
 };
 use crate::{
-    escape,
     outcome::{Code, Failure},
     output::{self, Format, OutputArgs, columns},
     secret_file,
@@ -100,7 +100,10 @@ struct Body<'a, T> {
 }
 
 pub(super) fn keygen(args: &KeygenArgs) -> Result<(), Failure> {
-    let text = format!("{}\n", BackupKey::generate()?.to_text());
+    let text = format!(
+        "{}\n",
+        BackupKey::generate().map_err(super::failure)?.to_text()
+    );
     let path = escape::inert(&args.file.display().to_string());
     let (message, hint) = match secret_file::create::create(&args.file, &text) {
         Ok(true) => {
@@ -135,7 +138,7 @@ pub(super) async fn prune(args: PruneArgs) -> Result<(), Failure> {
             error,
             StoreError::Missing { .. } | StoreError::Damaged { .. }
         );
-        let mut failure = Failure::from(error);
+        let mut failure = super::failure(error);
         if is_object {
             failure.hint += "; a prune runs only if all that it keeps is intact, so keep less, \
                              `unpin` a damaged point, or give up an older history with \
@@ -172,7 +175,7 @@ pub(super) async fn prune(args: PruneArgs) -> Result<(), Failure> {
 pub(super) async fn compact(args: CompactArgs) -> Result<(), Failure> {
     let dry_run = args.dry_run;
     let reader = args.store.open().await?;
-    let result = &reader.compact(dry_run).await?;
+    let result = &reader.compact(dry_run).await.map_err(super::failure)?;
     note_versioning(&reader);
     show(args.output, &Body { dry_run, result }, || {
         if result.merged_segments == 0 {
@@ -196,11 +199,15 @@ fn note_versioning(reader: &Reader) {
 pub(super) async fn pin(PinArgs { pin: args, index }: PinArgs) -> Result<(), Failure> {
     let reader = args.store.open().await?;
     let catalog = reader.catalog();
-    let history = catalog.history(args.history.resolve(&catalog)?)?;
+    let history = catalog
+        .history(args.history.resolve(&catalog)?)
+        .map_err(super::failure)?;
     let index = index.map(Index).or_else(|| history.restorable_index());
-    let index = index.ok_or(StoreError::NothingRestorable)?;
+    let index = index
+        .ok_or(StoreError::NothingRestorable)
+        .map_err(super::failure)?;
     let (id, name) = (history.info.id, args.name.trim());
-    reader.pin(id, index, name).await?;
+    reader.pin(id, index, name).await.map_err(super::failure)?;
     let body = json!({"history": id.to_string(), "name": name, "index": index});
     show(args.output, &body, || {
         format!(
@@ -221,10 +228,11 @@ pub(super) async fn unpin(args: UnpinArgs) -> Result<(), Failure> {
         .rfind(has_pin)
         .map(|it| it.info.id);
     let id = catalog
-        .history(args.history.resolve(&catalog)?.or(pinned))?
+        .history(args.history.resolve(&catalog)?.or(pinned))
+        .map_err(super::failure)?
         .info
         .id;
-    reader.unpin(id, name).await?;
+    reader.unpin(id, name).await.map_err(super::failure)?;
     let body = json!({"history": id.to_string(), "name": name});
     show(args.output, &body, || {
         format!("removed the pin {}\n", escape::quoted(name.as_bytes()))

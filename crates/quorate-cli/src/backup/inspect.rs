@@ -6,6 +6,7 @@ use quorate::{
     GenesisId, Index,
     backup::store::{Catalog, GapCause, History, HistoryStatus, Reader, Status, Time},
 };
+use quorate_api::escape;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -14,7 +15,7 @@ use super::{
     show,
 };
 use crate::{
-    client, escape,
+    client,
     outcome::Failure,
     output::{self, Format, OutputArgs, columns},
     words,
@@ -62,7 +63,7 @@ pub(super) async fn status(args: InspectArgs) -> Result<(), Failure> {
     let catalog = reader.catalog();
     let mut status = catalog.status();
     if let Some(id) = args.history.resolve(&catalog)? {
-        let chosen = catalog.history(Some(id))?.status();
+        let chosen = catalog.history(Some(id)).map_err(super::failure)?.status();
         status.history = Some(chosen.history.clone());
         status.restorable_index = chosen.restorable_index;
         (status.ranges, status.gaps) = (chosen.ranges.clone(), chosen.gaps.clone());
@@ -74,7 +75,7 @@ pub(super) async fn status(args: InspectArgs) -> Result<(), Failure> {
         status,
     };
     show(args.output, &body, || status_text(&body, args.output))?;
-    Ok(refreshed?)
+    refreshed.map_err(super::failure)
 }
 
 fn row(name: &str, value: impl Into<String>) -> Vec<String> {
@@ -187,7 +188,7 @@ pub(super) async fn list(args: InspectArgs) -> Result<(), Failure> {
         })),
     };
     output::print(text.as_bytes()).map_err(|error| client::unprinted(&error))?;
-    Ok(refreshed?)
+    refreshed.map_err(super::failure)
 }
 
 fn was_shortened(before: &Catalog, reader: &Reader) -> bool {
@@ -214,7 +215,8 @@ async fn items(
         }
         let mut items = Vec::new();
         for (first, last) in history.log_ranges() {
-            let segments = reader.segment_list(id, first, last).await?;
+            let segments = reader.segment_list(id, first, last).await;
+            let segments = segments.map_err(super::failure)?;
             items.extend(segments.iter().map(|span| Item {
                 history: id.to_string(),
                 kind: "segment",

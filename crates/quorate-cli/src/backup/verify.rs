@@ -2,11 +2,11 @@
 
 use clap::Args;
 use quorate::backup::store::{Depth, Problem, Reader, Report, StoreError};
+use quorate_api::escape;
 use serde::Serialize;
 
 use super::{args::StoreArgs, show};
 use crate::{
-    escape,
     outcome::{Code, Failure},
     output::OutputArgs,
     words,
@@ -53,7 +53,7 @@ pub(super) async fn verify(args: VerifyArgs) -> Result<(), Failure> {
                 .push(Problem::new(&args.store.url, error.to_string()));
             report
         }
-        Err(error) => return Err(error.into()),
+        Err(error) => return Err(super::failure(error)),
     };
     let body = Body {
         ok: report.problems.is_empty(),
@@ -75,7 +75,7 @@ pub(super) async fn verify(args: VerifyArgs) -> Result<(), Failure> {
 
 async fn check(reader: &Reader, deep: bool, replay: bool) -> Result<Report, Failure> {
     let depth = if deep { Depth::Deep } else { Depth::Shallow };
-    let mut report = reader.verify(depth).await?;
+    let mut report = reader.verify(depth).await.map_err(super::failure)?;
     if replay {
         for problem in replay_log(reader).await? {
             if report.problems.iter().all(|it| it.object != problem.object) {
@@ -89,7 +89,7 @@ async fn check(reader: &Reader, deep: bool, replay: bool) -> Result<Report, Fail
 async fn replay_log(reader: &Reader) -> Result<Vec<Problem>, Failure> {
     let replayed = quorate::backup::verify_replay(reader).await;
     replayed.map_err(|error| match error {
-        quorate::backup::RestoreError::Store(error) => error.into(),
+        quorate::backup::RestoreError::Store(error) => super::failure(error),
         error => Failure::new(
             Code::Failed,
             escape::inert(&quorate::with_causes(&error)),

@@ -13,11 +13,11 @@ use quorate::{
     },
     data_dir, with_causes,
 };
+use quorate_http::unstable::CheckpointBody;
 use serde_json::json;
 
 use crate::{
     client::unprinted,
-    http::CheckpointBody,
     outcome::{Code, Failure},
     output::{self, Format, OutputArgs},
 };

@@ -7,11 +7,11 @@ use quorate::{
     checkpoints::{Depth, ListedCheckpoint, Listing, Problem, Vault, VaultError, is_denied},
     data_dir, with_causes,
 };
+use quorate_http::unstable::CheckpointBody;
 use serde::Serialize;
 
 use crate::{
     client::unprinted,
-    http::CheckpointBody,
     outcome::{Code, Failure},
     output::{self, Format, OutputArgs, columns},
     words,

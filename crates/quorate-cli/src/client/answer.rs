@@ -3,12 +3,10 @@
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::{Response, StatusCode, body::Incoming, header::HeaderMap};
+use quorate_api::escape;
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::{
-    escape,
-    outcome::{Code, Failure},
-};
+use crate::outcome::{Code, Failure};
 
 /// A whole answer.
 #[derive(Clone, Debug)]

@@ -9,9 +9,9 @@ mod report;
 use std::sync::Arc;
 
 use hyper::Method;
+use quorate_api::entry::largest;
 
 use crate::{
-    blob::largest,
     outcome::{Code, Failure, Outcome},
     output::{self, Format},
     process::signals::Signals,

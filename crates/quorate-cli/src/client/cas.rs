@@ -9,12 +9,14 @@ use hyper::{
     Method,
     header::{CONTENT_TYPE, HeaderMap, HeaderValue},
 };
+use quorate_api::{
+    entry::{self, largest},
+    escape,
+};
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::{
-    blob::largest,
-    entry, escape,
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
 };

@@ -4,9 +4,9 @@ use clap::Args;
 use hyper::Method;
 use percent_encoding::utf8_percent_encode;
 use quorate::checkpoints::{IdentifierError, check_identifier};
+use quorate_api::wire::CreatedBody;
 
 use crate::{
-    http::CreatedBody,
     outcome::Outcome,
     output::{self, Format, OutputArgs},
 };

@@ -17,6 +17,7 @@ use hyper::{
     header::{AUTHORIZATION, HOST, HeaderName},
 };
 use hyper_util::rt::TokioIo;
+use quorate_api::limits::KEY;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -25,7 +26,7 @@ use tokio::{
 };
 
 use crate::{
-    limits::{ANSWER, CONNECT_TIME, KEY},
+    limits::{ANSWER, CONNECT_TIME},
     outcome::{Code, Failure},
 };
 

@@ -3,11 +3,11 @@
 use clap::Args;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use quorate_api::{entry::CUT_OFF, limits::IMPORT_BODY};
 use tokio::time::timeout;
 
 use crate::{
-    entry::CUT_OFF,
-    limits::{EXPORT_SILENCE, IMPORT_BODY},
+    limits::EXPORT_SILENCE,
     outcome::{Code, Failure, Outcome},
     output,
 };

@@ -2,11 +2,11 @@
 //! its group, its HTTP address and the fingerprint of its certificate.
 
 use quorate::{PeerId, rendezvous};
+use quorate_http::unstable::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE};
 
 use crate::{
     names,
     outcome::{Code, Failure},
-    up::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE},
 };
 
 use super::{endpoint::Endpoint, tls::Trust};

@@ -22,13 +22,16 @@ use hyper::{
 };
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use quorate_api::{
+    entry::{self, Entry, SHAPE, Values},
+    escape,
+    limits::IMPORT_BODY,
+};
 use serde_json::json;
 use tokio::time::sleep;
 
 use crate::{
-    entry::{self, Entry, SHAPE, Values},
-    escape,
-    limits::{IMPORT_BODY, IMPORT_BYTES, IMPORT_ITEMS},
+    limits::{IMPORT_BYTES, IMPORT_ITEMS},
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
 };

@@ -7,11 +7,11 @@ use std::{cell::Cell, time::Duration};
 
 use hyper::Method;
 use quorate::LeaseId;
+use quorate_api::{limits::TIMEOUT, wire::LeaseBody};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
-    http::LeaseBody,
-    limits::{ANSWER_TIME, TIMEOUT, WATCH_RETRY},
+    limits::{ANSWER_TIME, WATCH_RETRY},
     outcome::{Code, Failure},
 };
 

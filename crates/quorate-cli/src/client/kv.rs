@@ -11,13 +11,15 @@ use clap::Args;
 use data_encoding::BASE64;
 use hyper::Method;
 use quorate::LeaseId;
+use quorate_api::{
+    entry::largest,
+    escape,
+    wire::{DeletedBody, MetadataBody},
+};
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::{
-    blob::largest,
-    escape,
-    http::{DeletedBody, MetadataBody},
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
     words::parse,

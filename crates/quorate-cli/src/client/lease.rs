@@ -5,10 +5,10 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use hyper::Method;
 use quorate::LeaseId;
+use quorate_api::wire::{LeaseBody, LeasesBody};
 use tokio::time::Instant;
 
 use crate::{
-    http::{LeaseBody, LeasesBody},
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},
     words::parse,

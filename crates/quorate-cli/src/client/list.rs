@@ -1,11 +1,10 @@
 //! `list`: prints keys in order, page by page.
 
 use clap::Args;
+use quorate_api::{entry, escape, limits::PAGE_ITEMS_DEFAULT};
 use serde::Deserialize;
 
 use crate::{
-    entry, escape,
-    limits::PAGE_ITEMS_DEFAULT,
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},
 };

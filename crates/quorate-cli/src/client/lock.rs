@@ -10,11 +10,14 @@ use std::{ffi::OsString, time::Duration};
 use clap::Args;
 use hyper::Method;
 use quorate::LockKind;
+use quorate_api::{
+    escape,
+    wire::{LockBody, LocksBody},
+};
+use quorate_http::unstable::lock_noun;
 use serde_json::json;
 
 use crate::{
-    escape,
-    http::{LockBody, LocksBody, lock_noun},
     limits::{LOCK_POLL, LOCK_TTL_LEAST},
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},

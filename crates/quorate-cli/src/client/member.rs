@@ -5,11 +5,10 @@ use hyper::{
     Method,
     header::{CONTENT_TYPE, HeaderMap, HeaderValue},
 };
+use quorate_api::{escape, wire::ChangedBody};
 use serde_json::{Value, json};
 
 use crate::{
-    escape,
-    http::ChangedBody,
     outcome::Outcome,
     output::{self, Format, OutputArgs},
     words,

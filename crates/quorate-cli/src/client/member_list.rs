@@ -1,9 +1,9 @@
 //! `members`.
 
 use clap::Args;
+use quorate_api::wire::{MemberBody, MembersBody};
 
 use crate::{
-    http::{MemberBody, MembersBody},
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs, columns},
     words,

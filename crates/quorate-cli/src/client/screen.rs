@@ -1,6 +1,8 @@
 //! Keys and values within a line of output for people.
 
-use crate::{escape, output};
+use quorate_api::escape;
+
+use crate::output;
 
 /// Bytes of a value that are shown within a line.
 const SHOWN: usize = 200;

@@ -3,11 +3,13 @@
 use std::{io::IsTerminal as _, time::Duration};
 
 use clap::Args;
+use quorate_api::{
+    escape,
+    wire::{PeerBody, SessionBody, StatusBody},
+};
 use tokio::time::sleep;
 
 use crate::{
-    escape,
-    http::{PeerBody, SessionBody, StatusBody},
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs, columns},
     words,

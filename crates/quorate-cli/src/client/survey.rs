@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use quorate_api::escape;
 use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    escape,
     limits::ANSWER_TIME,
     outcome::{Code, Failure},
     words,

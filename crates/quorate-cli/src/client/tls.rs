@@ -10,6 +10,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
+use quorate_api::{escape, pem};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
@@ -23,11 +24,7 @@ use rustls::{
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use crate::{
-    escape,
-    outcome::{Code, Failure},
-    pem,
-};
+use crate::outcome::{Code, Failure};
 
 const CA_FILE: &str = "--http-ca-file";
 

@@ -12,14 +12,15 @@ use hyper::{
     Method,
     header::{CONTENT_TYPE, HeaderValue},
 };
+use quorate_api::{
+    entry, escape,
+    limits::TXN_BODY,
+    wire::{ResultBody, TxnResultBody},
+};
 
 use crate::{
-    entry, escape,
-    http::{ResultBody, TxnResultBody},
-    limits::TXN_BODY,
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
-    words,
 };
 
 use super::{Target, answer::foreign, call::ApiRequest, input, kv::short, print, run, screen};
@@ -113,7 +114,7 @@ impl TxnArgs {
                 "split it into several transactions",
             ));
         }
-        Ok(words::encoding::without_bom(bytes))
+        Ok(quorate_api::encoding::without_bom(bytes))
     }
 }
 

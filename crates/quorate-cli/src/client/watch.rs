@@ -14,14 +14,13 @@ use clap::Args;
 use data_encoding::BASE64;
 use http_body_util::BodyExt as _;
 use hyper::{body::Incoming, header::HeaderValue};
+use quorate_api::{entry, escape, limits::WATCH_ALIVE, wire::StatusBody};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    entry, escape,
-    http::StatusBody,
-    limits::{ANSWER_TIME, WATCH_ALIVE, WATCH_BATCH, WATCH_RETRY},
+    limits::{ANSWER_TIME, WATCH_BATCH, WATCH_RETRY},
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
 };

@@ -2,9 +2,8 @@
 
 use std::{fmt, path::Path};
 
+use quorate_api::encoding::without_bom;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Visitor};
-
-use crate::words::encoding::without_bom;
 
 /// Bytes of a generated entry.
 const GENERATED: usize = 100;

@@ -11,13 +11,14 @@ use std::{net::Ipv4Addr, sync::Arc};
 
 use anyhow::Context as _;
 use quorate::{CheckpointPolicy, GroupProfile};
+use quorate_http::unstable as http;
 use tokio::{net::TcpListener, sync::watch};
 
 use super::{
     DemoArgs, LOG_RETENTION,
     console::{Console, count},
 };
-use crate::{client::open_browser, http, limits::STOP_TIME, up::Signals};
+use crate::{client::open_browser, limits::STOP_TIME, output, up::Signals};
 use load::{Counters, SAMPLE_BYTES};
 use peers::Peers;
 
@@ -61,6 +62,7 @@ pub(super) async fn run(args: &DemoArgs, console: &mut Console) -> anyhow::Resul
         service,
         stopping,
         STOP_TIME / 4,
+        |notice| output::say(format_args!("warning: {notice}")),
     ));
     console.step(format!("the playground is at {address} (Ctrl-C stops it)"));
     if args.open {

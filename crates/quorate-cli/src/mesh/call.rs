@@ -16,10 +16,10 @@ use quorate::{
         limits::CALL_PAYLOAD,
     },
 };
+use quorate_api::escape;
 
 use super::{MeshArgs, Session, parse_tag, required};
 use crate::{
-    escape,
     limits::{CALL_NOTICE, CALL_SURVEY},
     outcome::{Code, Failure, Outcome},
     output,

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate::mesh::{Catalog, CatalogEvent, CatalogSnapshot, PeerFilter};
+use quorate_api::escape;
+use quorate_http::unstable::{CatalogPeer, PeersBody};
 use serde::Serialize;
 use tokio::time::timeout;
 
 use super::{MeshArgs, Session, parse_tag, required};
 use crate::{
-    client, escape,
-    http::{CatalogPeer, PeersBody},
+    client,
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs, columns},
     words::{self, parse::duration},

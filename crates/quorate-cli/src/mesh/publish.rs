@@ -16,6 +16,7 @@ use quorate::mesh::{
     Catalog, CatalogEvent, PeerInfo, Producer, SendError, SlowConsumer, check_subject,
     limits::STREAM_ITEM,
 };
+use quorate_api::escape;
 use tokio::{
     runtime::Handle,
     sync::oneshot,
@@ -24,7 +25,6 @@ use tokio::{
 
 use super::{MeshArgs, Session, parse_tag, required};
 use crate::{
-    escape,
     limits::SUBSCRIBER_STALL,
     outcome::{Code, Failure, Outcome},
     output::say,

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use clap::Args;
 use futures::stream;
 use quorate::mesh::{CallContext, Function, Handler, Mesh, ServeError};
+use quorate_api::escape;
 
 use self::process::{Process, Program};
 use super::{MeshArgs, Session, call::function_name, parse_tag, required};
 use crate::{
-    escape,
     outcome::{Failure, Outcome},
     output, words,
 };

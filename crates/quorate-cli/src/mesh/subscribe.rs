@@ -5,11 +5,11 @@ use std::{io, thread};
 use bytes::Bytes;
 use clap::Args;
 use quorate::mesh::{Consumer, Message, RecvError, SubjectFilter};
+use quorate_api::escape;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{MeshArgs, Session, parse_tag, required};
 use crate::{
-    escape,
     outcome::{Code, Failure, Outcome},
     output::{self, say},
 };

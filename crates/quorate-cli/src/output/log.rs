@@ -11,6 +11,7 @@ use std::{
 
 use chrono::{Local, SecondsFormat, Utc};
 use clap::{Args, ValueEnum};
+use quorate_api::escape;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use tracing::{
@@ -22,7 +23,7 @@ use tracing_subscriber::{
     layer::{Context, Layer, SubscriberExt as _},
 };
 
-use crate::{escape, outcome::redact};
+use crate::outcome::redact;
 
 use super::background;
 

@@ -10,10 +10,10 @@
 
 use std::{env, ffi::OsString, io, time::Duration};
 
+use quorate_api::escape;
 use tokio::process::Command;
 
 use crate::{
-    escape,
     outcome::{Code, Failure, Outcome},
     output,
 };

@@ -6,9 +6,10 @@ use quorate::{
     Member,
     data_dir::{Bootstrapped, Survivor},
 };
+use quorate_api::escape;
 use serde::Serialize;
 
-use crate::{escape, log::describe, words};
+use crate::{log::describe, words};
 
 /// A survivor's contents, and the new history if one was created.
 #[derive(Debug, Serialize)]

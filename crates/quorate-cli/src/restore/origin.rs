@@ -3,14 +3,14 @@
 use std::{fs, io::ErrorKind, path::Path};
 
 use quorate::{GroupId, PeerId, rendezvous};
+use quorate_api::encoding::without_bom;
+use quorate_http::unstable::GROUP_NOTE;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     names,
     outcome::{Code, Failure},
     output, secret_file,
-    up::GROUP_NOTE,
-    words::encoding::without_bom,
 };
 
 pub(super) const FILE: &str = "restored";

@@ -7,13 +7,14 @@ use quorate::backup::{
     Restored,
     store::{Catalog, Plan},
 };
+use quorate_api::escape;
 use serde::Serialize;
 
 use super::{
     destination::{Destination, SecretSource},
     time::Typed,
 };
-use crate::{escape, output, words};
+use crate::{output, words};
 
 /// The output of `restore --json`.
 #[derive(Debug, Serialize)]

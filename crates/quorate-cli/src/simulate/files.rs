@@ -9,12 +9,11 @@ use std::{
 };
 
 use anyhow::Context as _;
+use quorate_api::encoding::without_bom;
 use quorate_sim::{
     Keep, Report, Scenario, ScenarioError, ScenarioFile, Shrunk, Violation, history, limits,
     run_scenario, run_told, shrink,
 };
-
-use crate::words::encoding::without_bom;
 
 use super::{SimulateArgs, say_failure, summary::ShrunkDetail};
 

@@ -19,10 +19,11 @@ use quorate::{
     },
     with_causes,
 };
+use quorate_api::escape;
 
 use super::UpArgs;
 use crate::{
-    backup, escape,
+    backup,
     limits::STOP_TIME,
     names,
     outcome::{Code, Failure},

@@ -6,7 +6,6 @@ use clap::{Args, ValueEnum};
 use quorate::{Bootstrap, GroupProfile, Ticket, Tuning};
 
 use crate::{
-    http::TlsOptions,
     names::{self, GROUP, NETWORK, name},
     outcome::Failure,
     output::log::LogOptions,
@@ -16,6 +15,7 @@ use crate::{
 use super::{
     discovery::DiscoveryArgs,
     policy::{Policy, policy},
+    tls::TlsOptions,
 };
 
 /// Options of `quorate up`.

@@ -9,9 +9,9 @@ use std::{
 
 use clap::{Args, ValueEnum};
 use quorate::{Group, GroupBuilder, GroupStatus};
+use quorate_http::unstable::{digest_mismatch, quota_warning, upgrade_hold};
 
 use crate::{
-    http::safeguards::{digest_mismatch, quota_warning, upgrade_hold},
     outcome::{Code, Failure},
     output::log::{Level, event},
     words::parse,

@@ -14,12 +14,12 @@ use std::{
 
 use data_encoding::HEXLOWER;
 use quorate::{Network, data_dir::DataDirError};
+use quorate_api::encoding::without_bom;
 
 use crate::{
     data_dir,
     outcome::{Code, Failure},
     output, secret_file,
-    words::encoding::without_bom,
 };
 
 /// The name of the file in a data directory.

@@ -7,18 +7,15 @@ use axum::{
     response::Response,
 };
 use quorate::LockKind::{Election, Lock};
+use quorate_api::wire::{AcquiredBody, ElectionsBody, LockBody, LocksBody, ReleasedBody};
 
-use crate::http::{
+use crate::{
     app::App,
     error::ApiError,
     openapi::{RawValue, parameter},
 };
 
-use super::{
-    acquire,
-    body::{AcquiredBody, ElectionsBody, LockBody, LocksBody, ReleasedBody},
-    get, list, release,
-};
+use super::{acquire, get, list, release};
 
 type Handled = Result<Response, ApiError>;
 

@@ -1,8 +1,9 @@
 //! The descriptions of the parameters that routes share.
 //!
-//! Handlers parse their parameters with [`Params`](crate::http::params::Params), because keys are
+//! Handlers parse their parameters with [`Params`](crate::params::Params), because keys are
 //! bytes and not text. A test compares these descriptions with what each route accepts.
 
+use quorate_api::limits::LONGEST_TIMEOUT;
 use utoipa::{
     IntoParams, PartialSchema,
     openapi::{
@@ -11,7 +12,7 @@ use utoipa::{
     },
 };
 
-use crate::limits::{LONGEST_TIMEOUT, PAGE_ITEMS};
+use crate::limits::PAGE_ITEMS;
 
 /// The schema of a number from 1 to `MOST`.
 struct UpTo<const MOST: usize>;
@@ -35,7 +36,7 @@ macro_rules! parameters {
         $ident:ident: $place:ident $name:literal $($required:ident)?, $type:ty;
     )*) => {$(
         $(#[doc = $doc])+
-        pub(in crate::http) struct $ident;
+        pub(crate) struct $ident;
 
         impl IntoParams for $ident {
             fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {

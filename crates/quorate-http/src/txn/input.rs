@@ -6,94 +6,16 @@
 use quorate::{
     Condition, Expiry, FencingToken, KeyRange, Revision, Write, limits::TRANSACTION_OPERATIONS,
 };
-use serde::Deserialize;
-use utoipa::ToSchema;
-
-use crate::{
-    blob::{self, Blob},
+use quorate_api::{
+    encoding,
     entry::{self, Scalar},
-    http::{app::App, error::ApiError},
     limits::KEY,
-    words::{encoding, parse},
+    wire::{ConditionBody, Operation, OperationBody, ResultBody, TxnBody},
 };
 
-use super::ResultBody;
+use crate::{app::App, blob::Blob, error::ApiError, parse};
 
-/// A transaction. Keys and values are text; the fields that end in `_base64` take any bytes.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(
-    deny_unknown_fields,
-    expecting = "an object with \"if\", \"then\" and \"else\""
-)]
-pub(super) struct TxnBody {
-    /// The conditions, which must all hold.
-    #[serde(default, rename = "if", alias = "compare")]
-    conditions: Vec<ConditionBody>,
-    /// The operations to run, in order, if the conditions hold.
-    #[serde(default)]
-    then: Vec<OperationBody>,
-    /// The operations to run otherwise.
-    #[serde(default, rename = "else")]
-    otherwise: Vec<OperationBody>,
-}
-
-/// A key with one of `value`, `exists` and `modified`, or a `lock` or `election` with a `token`.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(
-    deny_unknown_fields,
-    expecting = "a condition, such as {\"key\":\"k\",\"value\":\"v\"}"
-)]
-struct ConditionBody {
-    key: Option<String>,
-    key_base64: Option<String>,
-    /// Holds if the key has this value.
-    value: Option<String>,
-    value_base64: Option<String>,
-    /// Holds if the key exists, or with `false` if it does not.
-    exists: Option<bool>,
-    /// Holds if this is the revision of the key's last write.
-    modified: Option<String>,
-    /// The name of a lock.
-    lock: Option<String>,
-    /// The name of an election.
-    election: Option<String>,
-    /// Holds if the holder has this fencing token.
-    #[schema(value_type = Option<String>)]
-    token: Option<Scalar>,
-    /// Negates the condition.
-    #[serde(default)]
-    not: bool,
-}
-
-/// An operation on one key, or the deletion of a prefix.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(
-    deny_unknown_fields,
-    expecting = "an operation, such as {\"op\":\"get\",\"key\":\"k\"}"
-)]
-struct OperationBody {
-    op: Operation,
-    key: Option<String>,
-    key_base64: Option<String>,
-    /// For `delete`, in place of a key. It must not be empty.
-    prefix: Option<String>,
-    /// For `put`.
-    value: Option<String>,
-    value_base64: Option<String>,
-    /// For `put`: deletes the key after this time, such as `30s`.
-    #[schema(value_type = Option<String>)]
-    ttl: Option<Scalar>,
-    /// For `put`: deletes the key when this lease ends.
-    lease: Option<String>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum Operation {
-    Get,
-    Put,
-    Delete,
-}
+use super::{key_result, prefix_result, read_result};
 
 /// A transaction that is ready to be sent.
 pub(super) struct Plan {
@@ -122,10 +44,83 @@ pub(super) fn plan(app: &App, json: Vec<u8>) -> Result<Plan, ApiError> {
         return Err(invalid("it has no conditions and no operations"));
     }
     Ok(Plan {
-        conditions: each("if", body.conditions, |it| it.build(app))?,
-        then: each("then", body.then, |it| it.build(app))?,
-        otherwise: each("else", body.otherwise, |it| it.build(app))?,
+        conditions: each("if", body.conditions, |it| condition(it, app))?,
+        then: each("then", body.then, |it| operation(it, app))?,
+        otherwise: each("else", body.otherwise, |it| operation(it, app))?,
     })
+}
+
+fn condition(body: ConditionBody, app: &App) -> Result<Condition, String> {
+    let value = value(body.value, body.value_base64)?;
+    let has_key = body.key.is_some() || body.key_base64.is_some();
+    let key = || key(body.key, body.key_base64);
+    let holder = (body.lock, body.election, body.token.map(Scalar::into_text));
+    let condition = match ((value, body.exists, body.modified), holder) {
+        ((Some(value), None, None), (None, None, None)) => app.kv.value_is(&key()?, &value),
+        ((None, Some(true), None), (None, None, None)) => app.kv.has_key(&key()?),
+        ((None, Some(false), None), (None, None, None)) => app.kv.lacks_key(&key()?),
+        ((None, None, Some(text)), (None, None, None)) => app
+            .kv
+            .modified_at(&key()?, field("modified", &text, revision)?),
+        ((None, None, None), (Some(name), None, Some(text))) if !has_key => {
+            let lock = app.group.lock(&field("lock", &name, parse::lock_name)?);
+            lock.held_by(field("token", &text, token)?)
+        }
+        ((None, None, None), (None, Some(name), Some(text))) if !has_key => {
+            let name = field("election", &name, parse::lock_name)?;
+            let election = app.group.election::<Blob>(&name);
+            election.led_by(field("token", &text, token)?)
+        }
+        _ => {
+            return Err(
+                "a condition is a \"key\" with exactly one of \"value\", \"exists\" \
+                        and \"modified\", or a \"lock\" or \"election\" with a \"token\""
+                    .to_owned(),
+            );
+        }
+    };
+    Ok(if body.not { !condition } else { condition })
+}
+
+fn operation(body: OperationBody, app: &App) -> Result<Write<(), ResultBody>, String> {
+    let value = value(body.value, body.value_base64)?;
+    let expiry = expiry(body.ttl.map(Scalar::into_text), body.lease)?;
+    if body.op != Operation::Put && (value.is_some() || expiry.is_some()) {
+        return Err("only a put takes \"value\", \"ttl\" and \"lease\"".to_owned());
+    }
+    if let Some(prefix) = body.prefix {
+        if body.op != Operation::Delete || body.key.is_some() || body.key_base64.is_some() {
+            return Err("only a delete takes \"prefix\", in place of \"key\"".to_owned());
+        }
+        if prefix.is_empty() {
+            return Err("\"prefix\" is empty, which would delete every key".to_owned());
+        }
+        let write = app
+            .kv
+            .remove_range(&KeyRange::all().prefix(prefix.as_bytes()));
+        return Ok(write
+            .without_input()
+            .map_outcome(|count| prefix_result(prefix, count)));
+    }
+    let key = key(body.key, body.key_base64)?;
+    let (op, write) = match (body.op, value, expiry) {
+        (Operation::Get, ..) => {
+            let read = app.kv.fetch(&key).without_input();
+            return Ok(read.map_outcome(|entry| read_result(key, entry)));
+        }
+        (Operation::Delete, ..) => ("delete", app.kv.remove(key.clone()).without_input()),
+        (Operation::Put, None, _) => return Err("\"value\" is missing or null".to_owned()),
+        (Operation::Put, Some(value), None) => {
+            ("put", app.kv.insert(key.clone(), value).without_input())
+        }
+        (Operation::Put, Some(value), Some(expiry)) => (
+            "put",
+            app.kv
+                .insert_with(key.clone(), value, expiry)
+                .without_input(),
+        ),
+    };
+    Ok(write.map_outcome(move |old| key_result(op, key, old.is_some())))
 }
 
 fn each<T, U>(
@@ -144,90 +139,13 @@ fn invalid(why: impl std::fmt::Display) -> ApiError {
     )
 }
 
-impl ConditionBody {
-    fn build(self, app: &App) -> Result<Condition, String> {
-        let value = value(self.value, self.value_base64)?;
-        let has_key = self.key.is_some() || self.key_base64.is_some();
-        let key = || key(self.key, self.key_base64);
-        let holder = (self.lock, self.election, self.token.map(Scalar::into_text));
-        let condition = match ((value, self.exists, self.modified), holder) {
-            ((Some(value), None, None), (None, None, None)) => app.kv.value_is(&key()?, &value),
-            ((None, Some(true), None), (None, None, None)) => app.kv.has_key(&key()?),
-            ((None, Some(false), None), (None, None, None)) => app.kv.lacks_key(&key()?),
-            ((None, None, Some(text)), (None, None, None)) => app
-                .kv
-                .modified_at(&key()?, field("modified", &text, revision)?),
-            ((None, None, None), (Some(name), None, Some(text))) if !has_key => {
-                let lock = app.group.lock(&field("lock", &name, parse::lock_name)?);
-                lock.held_by(field("token", &text, token)?)
-            }
-            ((None, None, None), (None, Some(name), Some(text))) if !has_key => {
-                let name = field("election", &name, parse::lock_name)?;
-                let election = app.group.election::<Blob>(&name);
-                election.led_by(field("token", &text, token)?)
-            }
-            _ => {
-                return Err(
-                    "a condition is a \"key\" with exactly one of \"value\", \"exists\" \
-                            and \"modified\", or a \"lock\" or \"election\" with a \"token\""
-                        .to_owned(),
-                );
-            }
-        };
-        Ok(if self.not { !condition } else { condition })
-    }
-}
-
-impl OperationBody {
-    fn build(self, app: &App) -> Result<Write<(), ResultBody>, String> {
-        let value = value(self.value, self.value_base64)?;
-        let expiry = expiry(self.ttl.map(Scalar::into_text), self.lease)?;
-        if self.op != Operation::Put && (value.is_some() || expiry.is_some()) {
-            return Err("only a put takes \"value\", \"ttl\" and \"lease\"".to_owned());
-        }
-        if let Some(prefix) = self.prefix {
-            if self.op != Operation::Delete || self.key.is_some() || self.key_base64.is_some() {
-                return Err("only a delete takes \"prefix\", in place of \"key\"".to_owned());
-            }
-            if prefix.is_empty() {
-                return Err("\"prefix\" is empty, which would delete every key".to_owned());
-            }
-            let write = app
-                .kv
-                .remove_range(&KeyRange::all().prefix(prefix.as_bytes()));
-            return Ok(write
-                .without_input()
-                .map_outcome(|count| ResultBody::prefix(prefix, count)));
-        }
-        let key = key(self.key, self.key_base64)?;
-        let (op, write) = match (self.op, value, expiry) {
-            (Operation::Get, ..) => {
-                let read = app.kv.fetch(&key).without_input();
-                return Ok(read.map_outcome(|entry| ResultBody::read(key, entry)));
-            }
-            (Operation::Delete, ..) => ("delete", app.kv.remove(key.clone()).without_input()),
-            (Operation::Put, None, _) => return Err("\"value\" is missing or null".to_owned()),
-            (Operation::Put, Some(value), None) => {
-                ("put", app.kv.insert(key.clone(), value).without_input())
-            }
-            (Operation::Put, Some(value), Some(expiry)) => (
-                "put",
-                app.kv
-                    .insert_with(key.clone(), value, expiry)
-                    .without_input(),
-            ),
-        };
-        Ok(write.map_outcome(move |old| ResultBody::of_key(op, key, old.is_some())))
-    }
-}
-
 fn field<T>(name: &str, text: &str, parse: fn(&str) -> Result<T, String>) -> Result<T, String> {
     parse(text).map_err(|why| format!("\"{name}\" is invalid: {why}"))
 }
 
 fn key(text: Option<String>, base64: Option<String>) -> Result<Vec<u8>, String> {
     let key = entry::key_from(text, base64)?;
-    match blob::key_bytes(&key) {
+    match entry::key_bytes(&key) {
         0 => Err("the key is empty".to_owned()),
         1..=KEY => Ok(key),
         bytes => Err(format!(

@@ -2,52 +2,16 @@
 
 use bytes::Bytes;
 use quorate::{Cursor, MapEvent};
+use quorate_api::{
+    entry::text_or_base64,
+    wire::{ChangeEvent, RangeEvent},
+};
 use serde::Serialize;
-use utoipa::ToSchema;
 
-use crate::{blob::Blob, entry::text_or_base64, http::event_cache::EventCache};
+use crate::{blob::Blob, event_cache::EventCache};
 
 /// One change of the served map.
 pub(super) type Change = MapEvent<Vec<u8>, Blob>;
-
-/// The data of a `put` or `delete` event.
-#[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct ChangeEvent {
-    /// The key, if it is UTF-8.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<String>,
-    /// Any other key, in base64.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key_base64: Option<String>,
-    /// The new value in base64, or null for a `delete`.
-    value: Option<String>,
-    /// Present and true if the key's TTL or lease has ended.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expired: Option<bool>,
-}
-
-/// The data of a `delete_range` event. A bound that is not UTF-8 is in its `_base64` field.
-#[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct RangeEvent {
-    /// The first key of the range. Absent if the range has no lower bound.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    start: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    start_base64: Option<String>,
-    /// The first key after the range. Absent if the range has no upper bound.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    end: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    end_base64: Option<String>,
-    /// The number of deleted keys, including those outside the watched prefix.
-    count: u64,
-}
-
-/// The data of a `position` or `reset` event.
-#[derive(Debug, Serialize, ToSchema)]
-pub(in crate::http) struct PositionEvent {
-    pub(super) cursor: String,
-}
 
 /// Returns true for the changes that become events. The others only summarize those.
 pub(super) fn is_sent(change: &Change) -> bool {
@@ -97,5 +61,5 @@ pub(super) fn encode(cache: &EventCache, cursor: Cursor, change: Change) -> Byte
 }
 
 pub(super) fn format(kind: &str, data: &impl Serialize) -> Bytes {
-    format!("event: {kind}\ndata: {}\n", crate::output::line(data)).into()
+    format!("event: {kind}\ndata: {}\n", quorate_api::text::line(data)).into()
 }

@@ -7,6 +7,10 @@
 use std::time::Duration;
 
 use hyper::Method;
+use quorate_api::{
+    escape,
+    wire::{AcquiredBody, ContenderBody, LockBody},
+};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -17,8 +21,6 @@ use crate::{
         keep_alive::{self, KeepAlive},
         session::Session,
     },
-    escape,
-    http::{AcquiredBody, ContenderBody, LockBody},
     limits::{ANSWER_TIME, LOCK_GRACE, LOCK_LAST_ANSWER, LOCK_POLL, LOCK_TTL_ADVISED},
     outcome::{Code, Failure, Outcome},
     output::{self, Format},

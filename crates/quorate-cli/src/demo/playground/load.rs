@@ -12,14 +12,12 @@ use std::{
 use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _, future::select_ok, stream};
 use quorate::{Group, KeyRange, Read, Snapshot};
+use quorate_http::unstable::{Blob, KV};
 use serde::Serialize;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::peers::Peers;
-use crate::{
-    blob::{Blob, KV},
-    demo::{LIVE, SETTLING},
-};
+use crate::demo::{LIVE, SETTLING};
 
 /// The size of a sample's key and value.
 pub(super) const SAMPLE_BYTES: usize = 100;

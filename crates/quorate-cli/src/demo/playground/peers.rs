@@ -10,12 +10,12 @@ use quorate::{
     Group, GroupKey, GroupProfile, PeerId,
     testing::{Cluster, ClusterError, ClusterPeer},
 };
+use quorate_http::unstable::{self as http, Guard, LocalPeer, Service};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
     demo::{BOOTSTRAP_TIME, DemoArgs},
-    http::{self, App, Guard, Service},
     limits::{PLAYGROUND_PEERS, STOP_TIME},
 };
 
@@ -39,7 +39,8 @@ pub(super) struct Peer {
 
 #[derive(Clone, Debug)]
 pub(super) struct Api {
-    pub(super) app: Arc<App>,
+    pub(super) app: Arc<LocalPeer>,
+    pub(super) group: Group,
     pub(super) service: Arc<Service>,
     stop: watch::Sender<bool>,
 }
@@ -83,14 +84,27 @@ fn name(number: usize) -> String {
 impl Peer {
     fn running(number: usize, peer: &ClusterPeer, isolated: bool) -> Self {
         let (stop, stopping) = watch::channel(false);
-        let app = Arc::new(App::new(peer.net.clone(), peer.group.clone(), stopping));
-        let service = http::service(Arc::clone(&app), Guard { token: None });
+        let app = Arc::new(LocalPeer::new(
+            peer.net.clone(),
+            peer.group.clone(),
+            stopping,
+        ));
+        let service = http::service(
+            Arc::clone(&app),
+            Some(peer.group.clone()),
+            Guard { token: None },
+        );
         Self {
             name: name(number),
             id: peer.net.peer(),
             state: State::Running,
             isolated,
-            api: Some(Api { app, service, stop }),
+            api: Some(Api {
+                app,
+                group: peer.group.clone(),
+                service,
+                stop,
+            }),
         }
     }
 
@@ -135,7 +149,7 @@ impl Peers {
         let list = self.list();
         let running = list.iter().filter(|peer| peer.state == State::Running);
         let apis = running.filter_map(|peer| peer.api.as_ref());
-        apis.map(|api| api.app.group.clone()).collect()
+        apis.map(|api| api.group.clone()).collect()
     }
 
     /// Carries out one action at a time. Not cancel safe: the list could miss the change.

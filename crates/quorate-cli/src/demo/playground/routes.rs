@@ -10,16 +10,17 @@ use axum::{
     routing::{get, post},
 };
 use quorate::with_causes;
+use quorate_api::{limits::SMALL_BODY, wire::StatusBody};
+use quorate_http::unstable::{
+    self as http, ApiError, CatchUpBody, Guard, Service, json, method, ui,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
     load::{Counters, Totals},
     peers::{Action, ActionError, Peer, Peers, State},
 };
-use crate::{
-    http::{self, ApiError, CatchUpBody, Guard, Service, StatusBody, json, method, ui},
-    limits::{PLAYGROUND_PEERS, SMALL_BODY},
-};
+use crate::limits::PLAYGROUND_PEERS;
 
 /// The header that names the peer that should respond.
 const PEER: &str = "quorate-peer";
@@ -71,20 +72,20 @@ pub(super) fn service(peers: Arc<Peers>, counters: Arc<Counters>) -> Arc<Service
         .merge(ui::routes(ui::Mode::Playground))
         .fallback(forward)
         .with_state(Playground { peers, counters });
-    Service::new(routes, Guard { token: None }, None)
+    Service::new(routes, Guard { token: None })
 }
 
 impl Playground {
     fn body(&self) -> Response {
         let peer = |peer: &Peer| {
-            let app = peer.api.as_ref().map(|api| &api.app);
+            let api = peer.api.as_ref();
             PeerBody {
                 name: peer.name.clone(),
                 peer: peer.id.to_string(),
                 state: peer.state,
                 isolated: peer.isolated,
-                status: app.map(|app| StatusBody::of(app, None)),
-                catch_up: app.and_then(|app| CatchUpBody::of(&app.group.status())),
+                status: api.map(|api| http::status_body(&api.app, None)),
+                catch_up: api.and_then(|api| CatchUpBody::of(&api.group.status())),
             }
         };
         let body = PlaygroundBody {
@@ -181,7 +182,7 @@ async fn forward(
         let running = list.iter().filter(|peer| peer.state == State::Running);
         let apis = running.filter_map(|peer| Some((peer, peer.api.as_ref()?)));
         let best = apis.max_by_key(|(peer, api)| {
-            let status = api.app.group.status();
+            let status = api.group.status();
             let is_named = named.is_some_and(|name| *name == peer.name);
             (is_named, status.commit, status.is_leader())
         });

@@ -16,6 +16,7 @@ use quorate::{
     PeerId,
     mesh::{CallContext, limits::CALL_PAYLOAD},
 };
+use quorate_api::escape;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     process::{ChildStderr, ChildStdout, Command},
@@ -26,7 +27,6 @@ use tokio::{
 };
 
 use crate::{
-    escape,
     limits::{SERVED_GRACE, SERVED_LINE, SERVED_STDERR, STOP_TIME},
     outcome::{Code, Failure},
     output,

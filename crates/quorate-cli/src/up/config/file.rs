@@ -3,12 +3,12 @@
 use std::{fs::File, io::Read as _, path::Path};
 
 use clap::{Arg, Command};
+use quorate_api::encoding::without_bom;
 use toml::de::{DeTable, DeValue};
 
 use crate::{
     limits::CONFIG_FILE,
     outcome::{Failure, without_secrets},
-    words::encoding::without_bom,
 };
 
 use super::{

@@ -10,11 +10,9 @@ use clap::{
     Arg, ArgAction, Command,
     error::{ContextKind, ContextValue},
 };
+use quorate_api::escape;
 
-use crate::{
-    escape,
-    outcome::{Failure, without_secrets},
-};
+use crate::outcome::{Failure, without_secrets};
 
 /// An option that is set outside the command line.
 #[derive(Debug)]

@@ -19,10 +19,11 @@ use std::{
 };
 
 use quorate::{Bootstrap, GenesisId, Network, NetworkBuilder, Ticket, rendezvous};
+use quorate_http::unstable::GROUP_NOTE;
 
 use crate::{
     secret_file,
-    up::{GROUP_NOTE, UpArgs, default_dir},
+    up::{UpArgs, default_dir},
 };
 
 const PREFIX: &str = "history-";

@@ -1,0 +1,30 @@
+//! The JSON bodies that both the server and a client handle.
+//!
+//! The doc comments of these types are the text of the OpenAPI description.
+
+mod backup;
+mod error;
+mod keys;
+mod leases;
+mod locks;
+mod members;
+mod metadata;
+mod status;
+mod txn;
+mod watch;
+
+pub use backup::BackupBody;
+pub use error::ErrorBody;
+pub use keys::{CasBody, ClientBody, DeletedBody, Exchanged, ItemBody, PageBody, Written};
+pub use leases::{LeaseBody, LeasesBody, RevokedBody};
+pub use locks::{AcquiredBody, ContenderBody, ElectionsBody, LockBody, LocksBody, ReleasedBody};
+pub use members::{
+    ChangeBody, ChangedBody, LeaderBody, LeaveBody, LeftBody, MemberBody, MembersBody, TransferBody,
+};
+pub use metadata::MetadataBody;
+pub use status::{
+    CreatedBody, CursorBody, PeerBody, SessionBody, SourceBody, StatusBody, StatusSummary,
+    WaitingBody,
+};
+pub use txn::{ConditionBody, Operation, OperationBody, ResultBody, TxnBody, TxnResultBody};
+pub use watch::{ChangeEvent, PositionEvent, RangeEvent};

@@ -1,0 +1,118 @@
+//! The list of members, and the requests that change it.
+
+use serde::{Deserialize, Serialize};
+
+use super::StatusBody;
+
+/// The group's members.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct MembersBody {
+    /// The voters, then the learners.
+    pub members: Vec<MemberBody>,
+}
+
+/// One member, as the peer that was asked sees it.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct MemberBody {
+    pub peer: String,
+    pub name: Option<String>,
+    /// `voter` or `learner`.
+    pub counts: String,
+    pub leads: bool,
+    /// Whether this is the peer that was asked.
+    pub asked: bool,
+    pub link: Option<String>,
+    pub since: Option<String>,
+    /// The reason why a learner does not vote.
+    pub why: Option<String>,
+    pub address: Option<String>,
+    /// `direct` or `relayed`.
+    pub path: Option<String>,
+    pub rtt_us: Option<u64>,
+    /// The entries of the leader's log that the member has not acknowledged.
+    pub lag: Option<u64>,
+}
+
+impl MembersBody {
+    /// Lists the members that a status names, without their names, round trips and lag.
+    pub fn of(status: &StatusBody) -> Self {
+        let voters = status.voters.iter().map(|peer| (peer, "voter"));
+        let learners = status.learners.iter().map(|peer| (peer, "learner"));
+        let member = |(peer, counts): (&String, &str)| {
+            let seen = status.peers.iter().find(|seen| seen.peer == *peer);
+            let waiting = status.waiting.iter().find(|it| it.peer == *peer);
+            MemberBody {
+                peer: peer.clone(),
+                counts: counts.to_owned(),
+                leads: status.leader.as_ref() == Some(peer),
+                asked: *peer == status.peer,
+                link: seen.map(|seen| seen.link.clone()),
+                since: seen.map(|seen| seen.since.clone()),
+                why: waiting.map(|it| it.why.clone()),
+                address: match seen {
+                    Some(seen) => seen.address.clone(),
+                    None if *peer == status.peer => status.addresses.first().cloned(),
+                    None => None,
+                },
+                path: seen.and_then(|seen| seen.path.clone()),
+                ..MemberBody::default()
+            }
+        };
+        let members = voters.chain(learners).map(member).collect();
+        Self { members }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ChangeBody {
+    /// The member's name, or at least four digits of its id.
+    pub member: String,
+}
+
+/// The response to a committed change.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct ChangedBody {
+    pub peer: String,
+    pub name: Option<String>,
+    /// Whether the leader reached the member before the change.
+    pub reachable: bool,
+    /// The number of voters after the change.
+    pub voters: usize,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct LeaveBody {
+    /// Ends the group if this peer is its last voter.
+    #[serde(default)]
+    pub dissolve: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LeftBody {
+    /// Always true.
+    pub left: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct TransferBody {
+    /// A voter's name, id or unique prefix. Null selects the most up-to-date voter.
+    #[serde(default)]
+    pub to: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LeaderBody {
+    /// The new leader's id, if this peer knows it.
+    pub leader: Option<String>,
+}

@@ -1,0 +1,60 @@
+//! A key's revisions and expiry, as headers and as JSON fields.
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use serde::{Deserialize, Serialize};
+
+/// When a key was written, and when it expires.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct MetadataBody {
+    /// The revision that created the key, as `EPOCH.TERM.INDEX`. Null if the key was created before
+    /// the group's upgrade from release 0.1.
+    pub created: Option<String>,
+    /// The revision of the last write, which is also the key's entity tag. Null likewise.
+    pub modified: Option<String>,
+    /// The key's own TTL. A `get` in a transaction does not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u64>,
+    /// The time that remains of that TTL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remaining_ms: Option<u64>,
+    /// The lease that the key is attached to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease: Option<String>,
+}
+
+const CREATED: HeaderName = HeaderName::from_static("quorate-created");
+const MODIFIED: HeaderName = HeaderName::from_static("quorate-modified");
+const TTL: HeaderName = HeaderName::from_static("quorate-ttl-ms");
+const REMAINING: HeaderName = HeaderName::from_static("quorate-remaining-ms");
+const LEASE: HeaderName = HeaderName::from_static("quorate-lease");
+
+impl MetadataBody {
+    /// Adds the fields to a response whose body is the bare value.
+    pub fn write_headers(self, headers: &mut HeaderMap) {
+        let fields = [
+            (CREATED, self.created),
+            (MODIFIED, self.modified),
+            (TTL, self.ttl_ms.map(|it| it.to_string())),
+            (REMAINING, self.remaining_ms.map(|it| it.to_string())),
+            (LEASE, self.lease),
+        ];
+        for (name, value) in fields {
+            if let Some(Ok(value)) = value.map(HeaderValue::try_from) {
+                headers.insert(name, value);
+            }
+        }
+    }
+
+    /// Reads what [`Self::write_headers`] wrote.
+    pub fn from_headers(headers: &HeaderMap) -> Self {
+        let text = |name| Some(headers.get(name)?.to_str().ok()?.to_owned());
+        Self {
+            created: text(CREATED),
+            modified: text(MODIFIED),
+            ttl_ms: text(TTL).and_then(|it| it.parse().ok()),
+            remaining_ms: text(REMAINING).and_then(|it| it.parse().ok()),
+            lease: text(LEASE),
+        }
+    }
+}

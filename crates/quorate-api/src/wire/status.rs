@@ -1,0 +1,222 @@
+//! A peer's status, and the result of a checkpoint.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::BackupBody;
+
+/// A cursor, as an object.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct CursorBody {
+    /// The term.
+    pub term: u64,
+    /// The index.
+    pub index: u64,
+}
+
+impl fmt::Display for CursorBody {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "({}, {})", self.term, self.index)
+    }
+}
+
+/// One peer's view of its group. Peers are named by their full ids.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct StatusBody {
+    /// The peer that was asked.
+    pub peer: String,
+    /// The network's name.
+    pub network: String,
+    /// The group's name.
+    pub group: String,
+    /// The id of the group's history, once the peer has joined.
+    pub genesis: Option<String>,
+    /// The peer's role: leader, follower, candidate, pre-candidate, learner or joiner.
+    pub role: String,
+    /// The leader, if known.
+    pub leader: Option<String>,
+    /// The latest term.
+    pub term: u64,
+    /// The last index of the log here.
+    pub last: u64,
+    /// The last index known to be committed.
+    pub commit: u64,
+    /// The last index the state here has applied.
+    pub applied: u64,
+    /// The index that the log here begins after.
+    pub base: u64,
+    /// What an acknowledged write survives.
+    pub durability: String,
+    /// The newest checkpoint's cursor, and any problem with the next one.
+    #[serde(default)]
+    pub checkpoint: Option<String>,
+    /// The progress of the backup, if this peer has a target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupBody>,
+    /// Present if this peer has had a backup and was started without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_warning: Option<String>,
+    /// The version of the state machine in effect here.
+    #[serde(default = "first_version")]
+    pub version: u32,
+    /// Items of the state here.
+    pub items: u64,
+    /// Bytes of their keys and values.
+    pub bytes: u64,
+    /// The limit on `bytes`, which is the smallest that a voter has announced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_state_bytes: Option<u64>,
+    /// Whether writes beyond `max_state_bytes` are refused.
+    #[serde(default)]
+    pub enforces_quota: bool,
+    /// Present once `bytes` has reached 80 % of the limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota_warning: Option<String>,
+    /// Present while a member holds upgrades.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade_hold: Option<String>,
+    /// The cursor at which this peer last compared its state with another member's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digests_compared: Option<CursorBody>,
+    /// Present while the periodic comparison finds members with another state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest_mismatch: Option<String>,
+    /// The voters' ids.
+    pub voters: Vec<String>,
+    /// The learners' ids.
+    pub learners: Vec<String>,
+    /// On the leader, why each learner does not vote.
+    pub waiting: Vec<WaitingBody>,
+    /// The other peers that this one knows of.
+    pub peers: Vec<PeerBody>,
+    /// This peer's own addresses.
+    #[serde(default)]
+    pub addresses: Vec<String>,
+    /// The problems of discovery, each with a next step.
+    #[serde(default)]
+    pub problems: Vec<String>,
+    /// Why the group is stalled, if it is.
+    pub standstill: Option<String>,
+    /// Another history of the group that is reachable, if both have user commands.
+    #[serde(default)]
+    pub conflict: Option<String>,
+    /// The connected peers of that history.
+    #[serde(default)]
+    pub conflict_peers: Vec<String>,
+    /// The epoch of the history: 0, unless it began with a recovery or a restore.
+    #[serde(default)]
+    pub epoch: u64,
+    /// Another peer that has other data, and at which cursor.
+    #[serde(default)]
+    pub diverged: Option<String>,
+    /// The catch-up under way here.
+    pub session: Option<SessionBody>,
+    /// What is wrong with the disk of the log here, if anything is.
+    #[serde(default)]
+    pub disk: Option<String>,
+    /// Why this peer stopped participating in the group, if it did.
+    pub poisoned: Option<String>,
+}
+
+/// The version of a peer whose status has none.
+fn first_version() -> u32 {
+    1
+}
+
+/// The fields of a [`StatusBody`] by which a client chooses a peer. A client requires no other
+/// field for that, so it can choose among peers of any release.
+#[derive(Debug, Deserialize)]
+pub struct StatusSummary {
+    pub peer: String,
+    pub genesis: Option<String>,
+    pub leader: Option<String>,
+    pub standstill: Option<String>,
+    pub poisoned: Option<String>,
+    pub conflict: Option<String>,
+}
+
+/// Another peer, as this one sees it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct PeerBody {
+    /// The peer's id.
+    pub peer: String,
+    /// The state of the link, as text.
+    pub link: String,
+    /// Since when, in the form of RFC 3339.
+    pub since: String,
+    /// The address that the link uses, or else the last known one.
+    #[serde(default)]
+    pub address: Option<String>,
+    /// `direct` or `relayed`, while the link is up.
+    #[serde(default)]
+    pub path: Option<String>,
+}
+
+/// A learner that does not vote yet.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct WaitingBody {
+    /// The learner's id.
+    pub peer: String,
+    /// The reason, as text.
+    pub why: String,
+}
+
+/// A catch-up.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct SessionBody {
+    /// The phase: asking, restoring or replaying.
+    pub phase: String,
+    /// Where the snapshot was cut, once one is chosen.
+    pub anchor: Option<CursorBody>,
+    /// Items that are there.
+    pub items: u64,
+    /// Items in all.
+    pub items_total: u64,
+    /// Bytes that were fetched.
+    pub bytes: u64,
+    /// Bytes in all.
+    pub bytes_total: u64,
+    /// Bytes per second.
+    pub rate: u64,
+    /// How long the rest will take, in milliseconds, if that is known.
+    pub left_ms: Option<u64>,
+    /// What each provider brought.
+    pub sources: Vec<SourceBody>,
+}
+
+/// What one provider brought.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct SourceBody {
+    /// The provider's id.
+    pub peer: String,
+    /// Items.
+    pub items: u64,
+    /// Bytes.
+    pub bytes: u64,
+    /// Bytes per second.
+    #[serde(default)]
+    pub rate: u64,
+}
+
+/// The response to `POST /v1/checkpoint`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct CreatedBody {
+    /// The checkpoint's number, unless it is gone again already.
+    pub id: Option<u64>,
+    /// Its name, if any.
+    #[serde(default)]
+    pub identifier: Option<String>,
+    /// The last log entry that it covers.
+    pub cursor: CursorBody,
+    /// The data directory that it is in, where `quorate checkpoint` finds it.
+    #[serde(default)]
+    pub directory: Option<String>,
+}

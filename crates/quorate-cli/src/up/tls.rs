@@ -1,0 +1,83 @@
+//! The TLS options of `quorate up`, and the server's notices in its log.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use quorate_http::unstable::{Notice, PemFile, Tls};
+
+use crate::{
+    outcome::Failure,
+    output::{
+        self,
+        log::{Level, event},
+    },
+};
+
+/// The options that turn on TLS.
+#[derive(Debug, Args)]
+pub(crate) struct TlsOptions {
+    /// Serve HTTPS with the certificate chain in this PEM file, the peer's certificate first.
+    ///
+    /// The peer loads a renewed certificate and key by itself, within a few seconds.
+    #[arg(long, value_name = "FILE", requires = "http_tls_key")]
+    http_tls_cert: Option<PathBuf>,
+    /// The PEM file that holds the private key of --http-tls-cert.
+    #[arg(long, value_name = "FILE", requires = "http_tls_cert")]
+    http_tls_key: Option<PathBuf>,
+}
+
+impl TlsOptions {
+    /// Returns the scheme of the API's URL.
+    pub(crate) fn scheme(&self) -> &'static str {
+        match self.http_tls_cert {
+            Some(_) => "https",
+            None => "http",
+        }
+    }
+
+    /// Reads the certificate and the key, if they are given, and checks that they match.
+    pub(crate) fn load(&self) -> Result<Option<Tls>, Failure> {
+        let (Some(cert_path), Some(key_path)) = (&self.http_tls_cert, &self.http_tls_key) else {
+            return Ok(None);
+        };
+        let cert = PemFile::new("--http-tls-cert", cert_path);
+        let tls = Tls::load(cert, PemFile::new("--http-tls-key", key_path))?;
+        warn_if_public(key_path);
+        Ok(Some(tls))
+    }
+}
+
+/// Logs a notice of the server.
+pub(super) fn log_notice(notice: &Notice) {
+    match notice {
+        Notice::Refusing { .. } => output::say(format_args!("warning: {notice}")),
+        Notice::Renewed(_) => event(Level::Info, &notice.to_string()),
+        Notice::NotRenewed(_) => event(Level::Warn, &notice.to_string()),
+    }
+}
+
+/// Keeps the SIGHUP of a renewal hook from ending the peer. On a terminal, SIGHUP still ends it.
+pub(super) fn ignore_reload_signal() {
+    #[cfg(unix)]
+    {
+        use std::io::{IsTerminal as _, stderr, stdin, stdout};
+        use tokio::signal::unix::{SignalKind, signal};
+        if !(stdin().is_terminal() || stdout().is_terminal() || stderr().is_terminal()) {
+            // The handler stays installed.
+            drop(signal(SignalKind::hangup()));
+        }
+    }
+}
+
+/// Only warns, because Kubernetes mounts a TLS secret with mode 644 by default.
+fn warn_if_public(path: &Path) {
+    #[cfg(unix)]
+    if let Ok(metadata) = path.metadata()
+        && std::os::unix::fs::MetadataExt::mode(&metadata) & 0o004 != 0
+    {
+        let path = path.display();
+        output::say(format_args!(
+            "warning: every user can read the TLS key; run `chmod o-r {path}`"
+        ));
+    }
+}

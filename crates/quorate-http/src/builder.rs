@@ -1,0 +1,258 @@
+//! The public API: a [`Builder`] binds a [`Listener`], which becomes a [`Server`].
+//!
+//! Binding comes before the peer starts, because the peer's rendezvous record has the address.
+
+use std::{
+    any::Any,
+    fmt, io,
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    sync::Arc,
+};
+
+use quorate::{Group, Network, NetworkBuilder, backup::Backup};
+use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
+
+use crate::{
+    guard::Guard,
+    limits::SHUTDOWN_TIME,
+    local_peer::LocalPeer,
+    notes::{self, GROUP_NOTE},
+    notice, routes, server,
+    tls::{PemFile, Tls},
+};
+
+/// The options of a server. Created by [`Server::builder`].
+#[must_use]
+pub struct Builder {
+    address: SocketAddr,
+    token: Option<String>,
+    tls: Option<(PemFile, PemFile)>,
+    has_data_routes: bool,
+}
+
+/// A bound port that serves no group yet. Connections wait until [`Self::serve`] is called.
+#[must_use]
+pub struct Listener {
+    socket: TcpListener,
+    address: SocketAddr,
+    guard: Guard,
+    tls: Option<Tls>,
+    has_data_routes: bool,
+    backup: Option<Arc<Backup>>,
+}
+
+/// A running server. Dropping it stops the server in the background.
+#[must_use = "dropping a server stops it"]
+pub struct Server {
+    url: String,
+    peer: Arc<LocalPeer>,
+    stop: watch::Sender<bool>,
+    task: JoinHandle<()>,
+}
+
+/// The reason why [`Builder::bind`] failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The address cannot be bound.
+    #[error("cannot listen for HTTP on {address}")]
+    #[non_exhaustive]
+    Bind {
+        /// The address from [`Builder::listen`].
+        address: SocketAddr,
+        /// The system's error.
+        source: io::Error,
+    },
+    /// The address is not a loopback address, and the server has no token.
+    #[error("{address} can be reached from other machines: set a token, or listen on 127.0.0.1")]
+    #[non_exhaustive]
+    TokenRequired {
+        /// The address from [`Builder::listen`].
+        address: SocketAddr,
+    },
+    /// The token is empty, or has a character that is not visible ASCII.
+    #[error("the token must be one or more visible ASCII characters, without white space")]
+    InvalidToken,
+    /// The certificate or the key is unusable.
+    #[error("{reason}")]
+    #[non_exhaustive]
+    Tls {
+        /// The file, its problem, and the next step.
+        reason: String,
+    },
+}
+
+impl Builder {
+    /// Sets the address to listen on. The default is a free port of 127.0.0.1. Any address other
+    /// than a loopback address needs a [token](Self::token).
+    pub fn listen(mut self, address: SocketAddr) -> Self {
+        self.address = address;
+        self
+    }
+
+    /// Requires the header `Authorization: Bearer TOKEN`. Without the header, a caller gets only
+    /// the status codes of `/healthz` and `/readyz`, and the files of the dashboard.
+    ///
+    /// A server without a token admits every process on this machine.
+    pub fn token(mut self, token: impl Into<String>) -> Self {
+        self.token = Some(token.into());
+        self
+    }
+
+    /// Serves HTTPS with the certificate chain and the private key in these PEM files. The server
+    /// loads renewed files by itself, within a few seconds.
+    pub fn tls(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
+        let certificate = PemFile::new("the certificate file", certificate);
+        self.tls = Some((certificate, PemFile::new("the key file", key)));
+        self
+    }
+
+    /// Leaves out the [data routes](crate), which then answer 404 with the error `not_served`.
+    ///
+    /// Use this if the program has a collection named `kv` with other types, or if HTTP callers
+    /// must not touch the program's leases and locks.
+    pub fn without_data_routes(mut self) -> Self {
+        self.has_data_routes = false;
+        self
+    }
+
+    /// Reads the TLS files and binds the address. Cancel-safe.
+    ///
+    /// # Errors
+    /// See the variants of [`Error`].
+    pub async fn bind(self) -> Result<Listener, Error> {
+        let address = self.address;
+        match &self.token {
+            None if !address.ip().is_loopback() => return Err(Error::TokenRequired { address }),
+            // An empty token would match a request without one.
+            Some(token) if token.is_empty() || !token.bytes().all(|it| it.is_ascii_graphic()) => {
+                return Err(Error::InvalidToken);
+            }
+            _ => {}
+        }
+        let tls = self.tls.map(|(cert, key)| Tls::load(cert, key));
+        let tls = tls.transpose().map_err(|failure| Error::Tls {
+            reason: format!("{}: {}", failure.message, failure.hint),
+        })?;
+        let failed = |source| Error::Bind { address, source };
+        let socket = TcpListener::bind(address).await.map_err(failed)?;
+        Ok(Listener {
+            address: socket.local_addr().map_err(failed)?,
+            socket,
+            guard: Guard { token: self.token },
+            tls,
+            has_data_routes: self.has_data_routes,
+            backup: None,
+        })
+    }
+}
+
+impl Listener {
+    /// Returns the bound address.
+    pub fn local_addr(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Adds this server to the rendezvous record of the peer that `network` builds, so that
+    /// `quorate status --network NETWORK --group GROUP` and the other commands find it.
+    ///
+    /// A peer announces one server. Commands reach any other server with `--http ADDRESS`.
+    pub fn announce(&self, network: NetworkBuilder, group: &str) -> NetworkBuilder {
+        notes::note_http(
+            network.note(GROUP_NOTE, group),
+            self.address,
+            self.tls.as_ref(),
+        )
+    }
+
+    /// Reports the progress of `backup` in the status and on the dashboard.
+    pub fn with_backup(mut self, backup: Arc<Backup>) -> Self {
+        self.backup = Some(backup);
+        self
+    }
+
+    /// Serves `group`, which must be a group of `network`, on tasks of the current tokio runtime.
+    ///
+    /// The server takes at most 1,024 connections, and fewer if the limit on open files is low.
+    /// Warnings go to `tracing`.
+    ///
+    /// # Panics
+    /// Outside a tokio runtime.
+    pub fn serve<M: Send + Sync + 'static>(self, network: &Network, group: &Group<M>) -> Server {
+        let (stop, stopping) = watch::channel(false);
+        let mut peer = LocalPeer::new(network.clone(), group.clone(), stopping.clone());
+        peer.backup = self.backup;
+        let peer = Arc::new(peer);
+        let collections = (group as &dyn Any).downcast_ref::<Group>();
+        let data = collections.filter(|_| self.has_data_routes).cloned();
+        let service = routes::service(Arc::clone(&peer), data, self.guard);
+        let scheme = self.tls.as_ref().map_or("http", |_| "https");
+        let (socket, tls) = (self.socket, self.tls);
+        let serving = server::serve(socket, tls, service, stopping, SHUTDOWN_TIME, notice::trace);
+        Server {
+            url: format!("{scheme}://{}", notes::reachable(self.address)),
+            peer,
+            stop,
+            task: tokio::spawn(serving),
+        }
+    }
+}
+
+impl Server {
+    /// Returns the default options: plain HTTP on a free port of 127.0.0.1, without a token.
+    pub fn builder() -> Builder {
+        Builder {
+            address: (Ipv4Addr::LOCALHOST, 0).into(),
+            token: None,
+            tls: None,
+            has_data_routes: true,
+        }
+    }
+
+    /// Returns the URL at which this machine reaches the server, such as `http://127.0.0.1:8080`.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Waits until `quorate leave` or `POST /v1/leave` has removed this peer from its group. The
+    /// program should then stop. Cancel-safe.
+    pub async fn left(&self) {
+        self.peer.left.notified().await;
+        // Other and later callers must see the departure too.
+        self.peer.left.notify_one();
+    }
+
+    /// Closes the port, ends open watches, and waits up to 1 s for the responses in flight. Call
+    /// this before [`Network::close`]. The server also stops if the future is dropped.
+    pub async fn shutdown(self) {
+        self.stop.send_replace(true);
+        // A task that has panicked has ended too.
+        self.task.await.unwrap_or_default();
+    }
+}
+
+// These implementations leave out the token.
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Builder")
+            .field("address", &self.address)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Listener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Listener")
+            .field("address", &self.address)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server")
+            .field("url", &self.url)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,81 @@
+//! The HTTP API, health routes, metrics and dashboard of a Quorate group.
+//!
+//! A program that embeds a peer serves the same routes as `quorate up`. `quorate status`,
+//! `quorate ui` and `quorate-client` then work with that program.
+//!
+//! ```no_run
+//! use quorate::{GroupKey, Network};
+//!
+//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+//! let http = quorate_http::Server::builder().bind().await?;
+//! let net = http.announce(Network::builder("shop"), "stock").build().await?;
+//! let group = net.group(GroupKey::named("stock")).open().await?;
+//! let server = http.serve(&net, &group);
+//! println!("the dashboard is at {}/ui", server.url());
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Every group has the routes for status, members, checkpoints, health and metrics, and the
+//! dashboard. A group with the built-in collections also has the *data routes*: keys, transactions,
+//! watches, leases, locks and elections. Their keys are in the map `kv`, whose Rust type is
+//! `Map<Vec<u8>, Vec<u8>>`.
+//!
+//! Every admitted caller is an administrator, who can remove members and write keys. See
+//! [`Builder::token`].
+
+#![forbid(unsafe_code)]
+
+mod any_group;
+mod app;
+mod backup;
+mod blob;
+mod body;
+mod builder;
+mod cas;
+mod catch_up;
+mod checkpoint;
+mod clients;
+mod digest;
+mod error;
+mod event_cache;
+mod export;
+mod guard;
+mod health;
+mod import;
+mod kv;
+mod lease;
+mod leave;
+mod limits;
+mod list;
+mod local_peer;
+mod lock;
+mod member;
+mod member_list;
+mod metadata;
+mod metrics;
+mod notes;
+mod notice;
+mod openapi;
+mod params;
+mod parse;
+mod peers;
+mod precondition;
+mod routes;
+mod safeguards;
+mod server;
+mod service;
+mod socket;
+mod status;
+mod tls;
+mod transfer_leader;
+mod txn;
+mod ui;
+mod watch;
+mod words;
+mod writer;
+
+#[doc(hidden)]
+pub mod unstable;
+
+pub use builder::{Builder, Error, Listener, Server};

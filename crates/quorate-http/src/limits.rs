@@ -1,0 +1,87 @@
+//! Every limit of the server, with the reason for its number.
+
+use std::time::Duration;
+
+use quorate_api::limits::{COMMAND, KEY_BYTES, MAX_TTL};
+
+// Clients do not depend on the peer, so `quorate-api` repeats these limits.
+const _: () = assert!(COMMAND == quorate::limits::COMMAND);
+const _: () = assert!(KEY_BYTES == quorate::limits::KEY_BYTES);
+const _: () = assert!(MAX_TTL.as_millis() == quorate::limits::MAX_TTL.as_millis());
+
+/// How long a server that stops waits for the responses in flight.
+pub(crate) const SHUTDOWN_TIME: Duration = Duration::from_secs(1);
+
+/// The most entries that a voter may lag and still count for `/readyz?spare=1`. This is the default
+/// log retention: a voter that lags further may need a snapshot before it can help to commit.
+pub(crate) const SPARE_LAG: u64 = 8_192;
+
+/// Bytes of a compare-and-set's body: a largest command's values in base64, and the JSON around.
+pub(crate) const CAS_BODY: usize = COMMAND / 3 * 4 + (4 << 10);
+
+/// Requests that wait for a lock at a time. The other half of the connections stays free for
+/// renewals.
+pub(crate) const LOCK_WAITS: usize = CONNECTIONS / 2;
+
+/// Waiters that are listed per lock, which keeps a response below a client's limit.
+pub(crate) const LISTED_WAITERS: usize = 100;
+
+/// Bytes of a body that was refused for its size which are still read and dropped, so that a
+/// client that sends before it listens gets its answer instead of a broken connection.
+pub(crate) const DRAIN: usize = 16 << 20;
+
+/// How long such a body is still read.
+pub(crate) const DRAIN_TIME: Duration = Duration::from_secs(2);
+
+/// How long the bytes of a body may take: a megabyte over a bad wireless link.
+pub(crate) const BODY_TIME: Duration = Duration::from_secs(30);
+
+/// How long the head of a request may take, or a connection may be idle.
+pub(crate) const HEAD_TIME: Duration = Duration::from_secs(60);
+
+/// How long a client may take nothing of what it is sent. Who watches is sent something more often,
+/// and can go on from the last change that it saw.
+pub(crate) const TAKE_TIME: Duration = Duration::from_secs(60);
+
+/// Bytes of a request's head: a key of the largest size, percent-encoded, and the headers.
+pub(crate) const HEAD_BYTES: usize = 64 << 10;
+
+/// HTTP connections open at a time. Further ones are refused with 429.
+pub(crate) const CONNECTIONS: usize = 1_024;
+
+/// Connections over the limit that wait for their refusal. A newer one closes the oldest.
+pub(crate) const REFUSALS: usize = 64;
+
+/// File descriptors that HTTP clients leave for the log, checkpoints and the peer's own sockets.
+pub(crate) const RESERVED_FILES: usize = 128;
+
+/// Watchers at a time: each may have a queue of changes behind it.
+pub(crate) const WATCHERS: usize = 256;
+
+/// How long a peer may be without a quorum before its watches end: longer than an election.
+pub(crate) const WATCH_STALL: Duration = Duration::from_secs(5);
+
+/// Bytes of encoded events that watchers share: several of the largest, with their values.
+pub(crate) const SHARED_EVENT_BYTES: usize = 16 << 20;
+
+/// Bytes that a watch or an export collects for one write to its socket.
+pub(crate) const CHUNK_BYTES: usize = 64 << 10;
+
+/// Keys in a page at most: building it takes a few milliseconds.
+pub(crate) const PAGE_ITEMS: usize = 10_000;
+
+/// Bytes of JSON in a page. A single larger item makes a page of its own.
+pub(crate) const PAGE_BYTES: usize = 1 << 20;
+
+/// Exports at a time. Each keeps the values that are overwritten meanwhile in memory.
+pub(crate) const EXPORTS: usize = 8;
+
+/// How long the client that a peer is itself may rest before it is replaced: well below the
+/// quarter of an hour after which a group may forget it.
+pub(crate) const OWN_CLIENT_IDLE: Duration = Duration::from_secs(300);
+
+/// Between two reads of the certificate files, which are small. A renewal is rarely urgent.
+pub(crate) const CERTIFICATE_POLL: Duration = Duration::from_secs(2);
+
+/// How long a client may take for its TLS handshake, during which it holds a connection slot.
+pub(crate) const HANDSHAKE_TIME: Duration = Duration::from_secs(10);

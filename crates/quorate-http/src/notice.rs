@@ -1,0 +1,51 @@
+//! Events of the server that its operator should see.
+
+use std::{fmt, path::PathBuf};
+
+use quorate_api::failure::Failure;
+
+/// An event of the server.
+#[derive(Debug)]
+#[allow(clippy::exhaustive_enums, reason = "unstable")]
+pub enum Notice {
+    /// Connections are being refused. Repeated at most once a minute.
+    Refusing {
+        /// The number of open connections.
+        limit: usize,
+    },
+    /// The server has loaded a renewed certificate from this file.
+    Renewed(PathBuf),
+    /// The changed certificate files are unusable.
+    NotRenewed(Failure),
+}
+
+/// Receives the notices of a server.
+pub type Notify = fn(&Notice);
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Refusing { limit } => write!(
+                f,
+                "refusing HTTP connections: {limit} are open, which is the limit"
+            ),
+            Self::Renewed(path) => {
+                write!(f, "loaded a renewed certificate from {}", path.display())
+            }
+            Self::NotRenewed(Failure { message, hint, .. }) => {
+                write!(
+                    f,
+                    "still serving the previous certificate: {message}; {hint}"
+                )
+            }
+        }
+    }
+}
+
+/// Reports a notice through `tracing`.
+pub fn trace(notice: &Notice) {
+    match notice {
+        Notice::Renewed(_) => tracing::info!(target: "quorate::http", "{notice}"),
+        _ => tracing::warn!(target: "quorate::http", "{notice}"),
+    }
+}

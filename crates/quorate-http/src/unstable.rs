@@ -1,0 +1,39 @@
+//! The internals that the `quorate` command uses.
+//!
+//! **Nothing here is stable.** Any release may change or remove these items, and the command
+//! requires exactly its own version of this crate.
+
+pub use crate::{
+    blob::{Blob, KV},
+    body::json as read_json,
+    catch_up::CatchUpBody,
+    checkpoint::CheckpointBody,
+    error::{ApiError, json},
+    guard::Guard,
+    local_peer::LocalPeer,
+    lock::lock_noun,
+    notes::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, note_http},
+    notice::{Notice, Notify, trace},
+    peers::{CatalogGroup, CatalogPeer, PeersBody},
+    routes::{method, service},
+    safeguards::{digest_mismatch, quota_warning, upgrade_hold},
+    server::serve,
+    service::Service,
+    status::status_body,
+    tls::{PemFile, Tls},
+};
+
+/// Parsers for leases, names and cursors.
+pub mod parse {
+    pub use crate::parse::{cursor, lease, lock_name};
+}
+
+/// The dashboard.
+pub mod ui {
+    pub use crate::ui::{Mode, routes};
+}
+
+/// Descriptions of a peer's status.
+pub mod words {
+    pub use crate::words::{UNDISCOVERED, disk, durability, stall};
+}
