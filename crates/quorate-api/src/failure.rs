@@ -9,6 +9,8 @@ pub struct Failure {
     pub message: String,
     /// What to do about it.
     pub hint: String,
+    /// The status code and the name of the error, if the failure is a response of a peer.
+    pub response: Option<(u16, String)>,
 }
 
 /// The kinds of failure, by exit code.
@@ -37,6 +39,7 @@ impl Failure {
             code,
             message: message.into(),
             hint: hint.into(),
+            response: None,
         }
     }
 

@@ -1,19 +1,15 @@
 //! The commands that talk to a running peer over HTTP.
 //!
 //! A command talks to a peer that `--http` names, or else to a peer that runs on this machine. If
-//! there are several, [`survey`] chooses one, and [`call`] fails over to the others.
+//! there are several, `quorate-client` chooses one and fails over to the others.
 
-mod answer;
 mod bench;
-mod call;
 mod cas;
 mod checkpoint;
-mod endpoint;
 mod export;
 mod find;
 mod import;
 mod input;
-mod keep_alive;
 mod kv;
 mod lease;
 mod leave;
@@ -23,12 +19,8 @@ mod lock;
 mod member;
 mod member_list;
 mod screen;
-mod session;
-mod sse;
 mod status;
-mod survey;
 mod target;
-mod tls;
 mod txn;
 mod ui;
 mod watch;
@@ -41,6 +33,7 @@ use quorate_api::{
     escape,
     limits::{LONGEST_TIMEOUT, TIMEOUT},
 };
+use quorate_client::unstable::call;
 
 use crate::{
     outcome::{Code, Failure, Outcome},

@@ -2,12 +2,6 @@
 
 use std::time::Duration;
 
-/// How long one long poll of `lock` or `elect` lasts. A hanging peer is noticed after this time.
-pub(crate) const LOCK_POLL: Duration = Duration::from_secs(5);
-
-/// The shortest TTL of `lock` and `elect`: a renewal must fit several times.
-pub(crate) const LOCK_TTL_LEAST: Duration = Duration::from_secs(1);
-
 /// The shortest TTL of `lock` and `elect` that leaves time to replace a peer that hangs.
 pub(crate) const LOCK_TTL_ADVISED: Duration = Duration::from_secs(2);
 
@@ -20,13 +14,6 @@ pub(crate) const PROCESS_CHECK: Duration = Duration::from_millis(20);
 /// How long `quorate pub` waits at its end without any acknowledgement, if its policy is not to
 /// wait for slow subscribers: several round trips of a bad link.
 pub(crate) const SUBSCRIBER_STALL: Duration = Duration::from_secs(5);
-
-/// The most time between SIGTERM and SIGKILL for a command that loses its lock.
-pub(crate) const LOCK_GRACE: Duration = Duration::from_secs(5);
-
-/// Bytes of changes that `quorate watch` holds back until their transaction is complete: more than
-/// the largest transaction reports.
-pub(crate) const WATCH_BATCH: usize = 64 << 20;
 
 /// How long `quorate export` waits for more data, or for the peer to measure the export.
 pub(crate) const EXPORT_SILENCE: Duration = Duration::from_secs(60);
@@ -48,30 +35,11 @@ pub(crate) const TURN_LOOK: Duration = Duration::from_millis(10);
 /// How long an orderly stop may take in all.
 pub(crate) const STOP_TIME: Duration = Duration::from_secs(2);
 
-/// How long a client waits for a connection.
-pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(2);
-
-/// How much longer than the operation itself a client waits for the answer: the help of
-/// `--timeout-ms` says it.
-pub(crate) const ANSWER_TIME: Duration = Duration::from_secs(3);
-
-/// Bytes of an answer that a client takes: the largest value, in base64, with room.
-pub(crate) const ANSWER: usize = 4 << 20;
-
-/// Bytes of one event of a watch: the largest key and value in base64, with room.
-pub(crate) const EVENT: usize = 4 << 20;
-
-/// How long a watch that lost its peer looks for another.
-pub(crate) const WATCH_RETRY: Duration = Duration::from_secs(30);
-
 /// Bytes of a key file or a token file: more is another kind of file.
 pub(crate) const SECRET_FILE: usize = 4 << 10;
 
 /// Bytes of a configuration file: hundreds of tickets.
 pub(crate) const CONFIG_FILE: usize = 256 << 10;
-
-/// Addresses in a client's `--http`. The client asks all of them at once.
-pub(crate) const ENDPOINTS: usize = 64;
 
 /// Letters of a network's or a group's name.
 pub(crate) const NAME: usize = 64;

@@ -36,7 +36,7 @@ use super::{
 const VALUE: usize = LOCK_VALUE - 8;
 
 /// Returns the word for one queue of this kind. Its plural is the route.
-pub fn lock_noun(kind: LockKind) -> &'static str {
+fn lock_noun(kind: LockKind) -> &'static str {
     match kind {
         LockKind::Election => "election",
         _ => "lock",

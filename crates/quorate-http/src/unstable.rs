@@ -11,7 +11,6 @@ pub use crate::{
     error::{ApiError, json},
     guard::Guard,
     local_peer::LocalPeer,
-    lock::lock_noun,
     notes::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE, note_http},
     notice::{Notice, Notify, trace},
     peers::{CatalogGroup, CatalogPeer, PeersBody},

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::repository::{LOWER, files, report, root};
 
 /// What each crate depends on within the workspace: all of it, and nothing else.
-const LAYERS: [(&str, &[&str]); 14] = [
+const LAYERS: [(&str, &[&str]); 15] = [
     ("quorate-core", &[]),
     ("quorate-state", &["quorate-core"]),
     ("quorate-store", &["quorate-core"]),
@@ -39,10 +39,17 @@ const LAYERS: [(&str, &[&str]); 14] = [
         &["quorate-core", "quorate-state", "quorate-store"],
     ),
     ("quorate-api", &[]),
+    ("quorate-client", &["quorate-api"]),
     ("quorate-http", &["quorate", "quorate-api"]),
     (
         "quorate-cli",
-        &["quorate", "quorate-api", "quorate-http", "quorate-sim"],
+        &[
+            "quorate",
+            "quorate-api",
+            "quorate-client",
+            "quorate-http",
+            "quorate-sim",
+        ],
     ),
     // Beside them, and not published: everything that reads what strangers and disks say.
     (

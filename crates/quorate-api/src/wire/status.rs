@@ -220,3 +220,25 @@ pub struct CreatedBody {
     #[serde(default)]
     pub directory: Option<String>,
 }
+
+impl StatusSummary {
+    /// Returns true if the peer has a quorum.
+    pub fn is_available(&self) -> bool {
+        self.leader.is_some() && self.standstill.is_none() && self.poisoned.is_none()
+    }
+
+    /// Returns true if the peer has the history `genesis`, and knows of no other.
+    pub fn continues(&self, genesis: &str) -> bool {
+        self.genesis.as_deref() == Some(genesis) && self.conflict.is_none()
+    }
+
+    /// A lower rank is better.
+    pub fn rank(&self) -> impl Ord + use<> {
+        (
+            !self.is_available(),
+            self.poisoned.is_some(),
+            self.leader.is_none(),
+            self.genesis.is_none(),
+        )
+    }
+}

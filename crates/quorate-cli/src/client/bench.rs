@@ -10,6 +10,10 @@ use std::sync::Arc;
 
 use hyper::Method;
 use quorate_api::entry::largest;
+use quorate_client::unstable::{
+    call::{ApiRequest, parameter},
+    endpoint::{Connection, Endpoint},
+};
 
 use crate::{
     outcome::{Code, Failure, Outcome},
@@ -18,11 +22,7 @@ use crate::{
     words,
 };
 
-use super::{
-    call::{ApiRequest, parameter},
-    endpoint::{Connection, Endpoint},
-    print, run,
-};
+use super::{print, run};
 
 pub(crate) use args::BenchArgs;
 use args::Workload;

@@ -5,15 +5,16 @@ use std::{io::stdin, path::PathBuf};
 use bytes::Bytes;
 use clap::Args;
 use data_encoding::BASE64;
-use hyper::{
-    Method,
-    header::{CONTENT_TYPE, HeaderMap, HeaderValue},
-};
+use hyper::Method;
 use quorate_api::{
     entry::{self, largest},
     escape,
+    wire::{CasBody, Exchanged},
 };
-use serde::Deserialize;
+use quorate_client::unstable::{
+    answer::foreign,
+    call::{ApiRequest, segment},
+};
 use serde_json::json;
 
 use crate::{
@@ -23,8 +24,6 @@ use crate::{
 
 use super::{
     Target,
-    answer::foreign,
-    call::{ApiRequest, segment},
     kv::{from_file, limited, short},
     print, run, screen,
 };
@@ -67,12 +66,6 @@ pub(crate) struct CasArgs {
     output: OutputArgs,
 }
 
-#[derive(Debug, Deserialize)]
-struct Exchanged {
-    swapped: bool,
-    current: Option<String>,
-}
-
 const FORMS: &str = "use `quorate cas KEY EXPECTED VALUE`, with --absent in place of EXPECTED or \
                      --delete in place of VALUE if needed";
 
@@ -81,16 +74,9 @@ pub(crate) fn cas(args: CasArgs) -> Outcome {
     run(async {
         let [expect, value] = args.values()?.map(|it| it.map(|it| BASE64.encode(&it)));
         let (key, timeout) = (&args.key, args.target.timeout_ms);
-        let (ms, kind) = (timeout.as_millis(), "application/json");
-        let question = ApiRequest {
-            method: Method::POST,
-            headers: HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(kind))]),
-            body: json!({"expect": expect, "value": value}).to_string().into(),
-            ..ApiRequest::get(
-                format!("/v1/kv/{}/cas?timeout_ms={ms}", segment(key)),
-                timeout,
-            )
-        };
+        let path = format!("/v1/kv/{}/cas", segment(key));
+        let question =
+            ApiRequest::new(Method::POST, &path, timeout).with_json(&CasBody { expect, value });
         let answer = args.target.peer().await?.ask(question).await?;
         let (Exchanged { swapped, current }, cursor) = (answer.json()?, answer.cursor());
         if args.output.format() != Format::Table {

@@ -5,17 +5,14 @@ use hyper::Method;
 use percent_encoding::utf8_percent_encode;
 use quorate::checkpoints::{IdentifierError, check_identifier};
 use quorate_api::wire::CreatedBody;
+use quorate_client::unstable::call::{ApiRequest, PLAIN};
 
 use crate::{
     outcome::Outcome,
     output::{self, Format, OutputArgs},
 };
 
-use super::{
-    Target,
-    call::{ApiRequest, PLAIN},
-    print, run,
-};
+use super::{Target, print, run};
 
 /// Options of `quorate checkpoint create`.
 #[derive(Debug, Args)]

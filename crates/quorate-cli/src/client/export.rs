@@ -4,6 +4,7 @@ use clap::Args;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use quorate_api::{entry::CUT_OFF, limits::IMPORT_BODY};
+use quorate_client::unstable::call::{ApiRequest, parameter};
 use tokio::time::timeout;
 
 use crate::{
@@ -12,11 +13,7 @@ use crate::{
     output,
 };
 
-use super::{
-    Consistency, Target,
-    call::{ApiRequest, parameter},
-    print, run, screen,
-};
+use super::{Consistency, Target, print, run, screen};
 
 /// Options of `quorate export`.
 #[derive(Debug, Args)]

@@ -2,14 +2,13 @@
 //! its group, its HTTP address and the fingerprint of its certificate.
 
 use quorate::{PeerId, rendezvous};
+use quorate_client::unstable::{endpoint::Endpoint, tls::Trust};
 use quorate_http::unstable::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE};
 
 use crate::{
     names,
     outcome::{Code, Failure},
 };
-
-use super::{endpoint::Endpoint, tls::Trust};
 
 /// A peer on this machine that serves HTTP.
 #[derive(Debug)]

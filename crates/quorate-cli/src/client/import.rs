@@ -27,6 +27,10 @@ use quorate_api::{
     escape,
     limits::IMPORT_BODY,
 };
+use quorate_client::unstable::{
+    answer::Answer,
+    call::{ApiRequest, Peer},
+};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -36,13 +40,7 @@ use crate::{
     output::{self, Format, OutputArgs},
 };
 
-use super::{
-    Target,
-    answer::Answer,
-    call::{ApiRequest, Peer},
-    lines::Lines,
-    print, run, screen,
-};
+use super::{Target, lines::Lines, print, run, screen};
 
 /// Options of `quorate import`.
 #[derive(Debug, Args)]

@@ -14,9 +14,9 @@ use quorate::LeaseId;
 use quorate_api::{
     entry::largest,
     escape,
-    wire::{DeletedBody, MetadataBody},
+    wire::{DeletedBody, MetadataBody, Written},
 };
-use serde::Deserialize;
+use quorate_client::unstable::call::{ApiRequest, parameter, segment};
 use serde_json::json;
 
 use crate::{
@@ -25,11 +25,7 @@ use crate::{
     words::parse,
 };
 
-use super::{
-    Consistency, Target,
-    call::{ApiRequest, parameter, segment},
-    input, print, run, screen, unprinted,
-};
+use super::{Consistency, Target, input, print, run, screen, unprinted};
 
 /// Options of `quorate put`.
 #[derive(Debug, Args)]
@@ -104,12 +100,6 @@ pub(crate) struct DeleteArgs {
     target: Target,
     #[command(flatten)]
     output: OutputArgs,
-}
-
-/// What a write answers.
-#[derive(Debug, Deserialize)]
-struct Written {
-    existed: bool,
 }
 
 /// Writes a value.
@@ -199,7 +189,7 @@ async fn write(
         ..ApiRequest::get(path, target.timeout_ms)
     };
     let answer = peer.ask(question).await?;
-    let Written { existed } = answer.json()?;
+    let Written { existed, .. } = answer.json()?;
     let cursor = answer.cursor();
     let text = match output.format() {
         Format::Table => {

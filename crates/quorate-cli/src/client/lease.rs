@@ -6,6 +6,12 @@ use clap::{Args, Subcommand};
 use hyper::Method;
 use quorate::LeaseId;
 use quorate_api::wire::{LeaseBody, LeasesBody};
+use quorate_client::unstable::{
+    answer::Answer,
+    call::{ApiRequest, parameter},
+    keep_alive::{self, KeepAlive},
+    session::Session,
+};
 use tokio::time::Instant;
 
 use crate::{
@@ -14,14 +20,7 @@ use crate::{
     words::parse,
 };
 
-use super::{
-    Consistency, Target,
-    answer::Answer,
-    call::{ApiRequest, parameter},
-    keep_alive::{self, KeepAlive},
-    print, run,
-    session::Session,
-};
+use super::{Consistency, Target, print, run};
 
 /// Options of `quorate lease`.
 #[derive(Debug, Args)]
@@ -124,7 +123,7 @@ impl Common {
 }
 
 async fn renew(lease: LeaseId, once: bool, common: &Common) -> Result<(), Failure> {
-    let session = Session::open(&common.target).await?;
+    let session = Session::open(common.target.selector()).await?;
     let (call, sent) = (
         keep_alive::renew(lease, common.target.timeout_ms),
         Instant::now(),

@@ -1,10 +1,9 @@
 //! `leave`: removes a peer from its group and stops it.
 
 use clap::Args;
-use hyper::{
-    Method,
-    header::{CONTENT_TYPE, HeaderMap, HeaderValue},
-};
+use hyper::Method;
+use quorate_api::wire::LeaveBody;
+use quorate_client::unstable::call::ApiRequest;
 use serde_json::json;
 
 use crate::{
@@ -12,7 +11,7 @@ use crate::{
     output::{self, Format, OutputArgs},
 };
 
-use super::{Target, call::ApiRequest, print, run};
+use super::{Target, print, run};
 
 /// Options of `quorate leave`.
 #[derive(Debug, Args)]
@@ -37,16 +36,11 @@ pub(crate) struct LeaveArgs {
 pub(crate) fn leave(args: LeaveArgs) -> Outcome {
     run(async {
         let peer = args.target.only_peer()?;
-        let ms = args.target.timeout_ms.as_millis();
-        let path = format!("/v1/leave?timeout_ms={ms}");
-        let kind = HeaderValue::from_static("application/json");
-        peer.ask(ApiRequest {
-            method: Method::POST,
-            headers: HeaderMap::from_iter([(CONTENT_TYPE, kind)]),
-            body: json!({"dissolve": args.dissolve}).to_string().into(),
-            ..ApiRequest::get(path, args.target.timeout_ms)
-        })
-        .await?;
+        let body = LeaveBody {
+            dissolve: args.dissolve,
+        };
+        let request = ApiRequest::new(Method::POST, "/v1/leave", args.target.timeout_ms);
+        peer.ask(request.with_json(&body)).await?;
         let text = match args.output.format() {
             Format::Table => format!("the peer at {peer} left the group and is stopping\n"),
             Format::Json | Format::Jsonl => {

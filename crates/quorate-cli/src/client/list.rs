@@ -1,20 +1,22 @@
 //! `list`: prints keys in order, page by page.
 
 use clap::Args;
-use quorate_api::{entry, escape, limits::PAGE_ITEMS_DEFAULT};
-use serde::Deserialize;
+use quorate_api::{
+    entry, escape,
+    limits::PAGE_ITEMS_DEFAULT,
+    wire::{ItemBody, PageBody},
+};
+use quorate_client::unstable::{
+    answer::foreign,
+    call::{ApiRequest, parameter},
+};
 
 use crate::{
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},
 };
 
-use super::{
-    Consistency, Target,
-    answer::foreign,
-    call::{ApiRequest, parameter},
-    print, run, screen, unprinted,
-};
+use super::{Consistency, Target, print, run, screen, unprinted};
 
 /// Options of `quorate list`.
 #[derive(Debug, Args)]
@@ -53,20 +55,6 @@ pub(crate) struct ListArgs {
     output: OutputArgs,
 }
 
-#[derive(Debug, Deserialize)]
-struct Page {
-    items: Vec<Item>,
-    next: Option<String>,
-    next_base64: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Item {
-    key: Option<String>,
-    key_base64: Option<String>,
-    value: Option<String>,
-}
-
 /// Prints keys.
 pub(crate) fn list(args: ListArgs) -> Outcome {
     run(async {
@@ -78,7 +66,7 @@ pub(crate) fn list(args: ListArgs) -> Outcome {
             let answer = peer
                 .ask(ApiRequest::get(path, args.target.timeout_ms))
                 .await;
-            let page: Page = answer?.json()?;
+            let page: PageBody = answer?.json()?;
             let mut text = Vec::new();
             for item in page.items {
                 args.format(item, listed == 0, &mut text)
@@ -88,10 +76,11 @@ pub(crate) fn list(args: ListArgs) -> Outcome {
             if !args.print(&text)? {
                 return Ok(());
             }
-            if listed >= limit || (page.next.is_none() && page.next_base64.is_none()) {
+            let next = page.next.flatten();
+            if listed >= limit || (next.is_none() && page.next_base64.is_none()) {
                 break;
             }
-            start = entry::key_from(page.next, page.next_base64).map_err(|why| foreign(&why))?;
+            start = entry::key_from(next, page.next_base64).map_err(|why| foreign(&why))?;
         }
         if args.output.format() == Format::Json {
             print(if listed == 0 {
@@ -118,7 +107,7 @@ impl ListArgs {
         )
     }
 
-    fn format(&self, item: Item, first: bool, out: &mut Vec<u8>) -> Result<(), String> {
+    fn format(&self, item: ItemBody, first: bool, out: &mut Vec<u8>) -> Result<(), String> {
         let key = entry::key_from(item.key, item.key_base64)?;
         let value = item.value.map(|value| entry::decode("value", &value));
         let value = value.transpose()?;

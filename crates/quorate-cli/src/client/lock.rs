@@ -9,28 +9,26 @@ use std::{ffi::OsString, time::Duration};
 
 use clap::Args;
 use hyper::Method;
-use quorate::LockKind;
 use quorate_api::{
     escape,
     wire::{LockBody, LocksBody},
 };
-use quorate_http::unstable::lock_noun;
+use quorate_client::unstable::{
+    LOCK_TTL_LEAST,
+    call::{ApiRequest, parameter},
+    contender::{LockKind, LockName},
+    session::Session,
+};
 use serde_json::json;
 
 use crate::{
-    limits::{LOCK_POLL, LOCK_TTL_LEAST},
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},
     process::linux,
     words::parse,
 };
 
-use super::{
-    Target,
-    call::{ApiRequest, parameter, segment},
-    print, run,
-    session::Session,
-};
+use super::{Target, print, run};
 
 /// Options of `quorate lock`.
 #[derive(Debug, Args)]
@@ -119,38 +117,6 @@ struct Options {
     output: OutputArgs,
 }
 
-/// One lock or election.
-#[derive(Clone, Copy, Debug)]
-struct Lock<'a> {
-    kind: LockKind,
-    name: &'a str,
-}
-
-impl Lock<'_> {
-    fn path(self) -> String {
-        format!("/v1/{}s/{}", lock_noun(self.kind), segment(self.name))
-    }
-
-    /// Returns the request for the holder, which waits while the holder has the `known` version.
-    fn poll(self, known: Option<&str>, timeout: Duration) -> ApiRequest {
-        let mut path = format!("{}?wait={}ms", self.path(), LOCK_POLL.as_millis());
-        path += &parameter("version", known.unwrap_or_default());
-        let mut call = ApiRequest::new(Method::GET, &path, timeout).with_allowance();
-        call.timeout += LOCK_POLL;
-        call
-    }
-}
-
-impl std::fmt::Display for Lock<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let name = escape::quoted(self.name.as_bytes());
-        match self.kind {
-            LockKind::Election => write!(f, "the leadership of {name}"),
-            _ => write!(f, "the lock {name}"),
-        }
-    }
-}
-
 /// Runs `quorate lock`.
 pub(crate) fn lock(args: LockArgs) -> Outcome {
     let (kind, options) = (LockKind::Lock, &args.options);
@@ -158,7 +124,7 @@ pub(crate) fn lock(args: LockArgs) -> Outcome {
         (_, Some(parent)) => job::become_command(parent, &options.command),
         (Some(name), None) => {
             let value = args.value.unwrap_or_else(linux::describe_self);
-            hold::run(Lock { kind, name }, &value, options)
+            hold::run(&named(kind, name), &value, options)
         }
         (None, None) => run(list(kind, options)),
     }
@@ -168,10 +134,15 @@ pub(crate) fn lock(args: LockArgs) -> Outcome {
 pub(crate) fn elect(args: ElectArgs) -> Outcome {
     let (kind, options) = (LockKind::Election, &args.options);
     match (&args.name, &args.value) {
-        (Some(name), Some(value)) => hold::run(Lock { kind, name }, value, options),
-        (Some(name), None) => run(observe(Lock { kind, name }, args.count, options)),
+        (Some(name), Some(value)) => hold::run(&named(kind, name), value, options),
+        (Some(name), None) => run(observe(&named(kind, name), args.count, options)),
         (None, _) => run(list(kind, options)),
     }
+}
+
+fn named(kind: LockKind, name: &str) -> LockName {
+    let name = name.to_owned();
+    LockName { kind, name }
 }
 
 fn lease_ttl(text: &str) -> Result<Duration, String> {
@@ -185,8 +156,8 @@ fn lease_ttl(text: &str) -> Result<Duration, String> {
 }
 
 /// Prints each leader. Changes that follow each other closely may be printed as one.
-async fn observe(lock: Lock<'_>, count: Option<u64>, options: &Options) -> Result<(), Failure> {
-    let session = Session::open(&options.target).await?;
+async fn observe(lock: &LockName, count: Option<u64>, options: &Options) -> Result<(), Failure> {
+    let session = Session::open(options.target.selector()).await?;
     let timeout = options.target.timeout_ms;
     let (mut left, mut version) = (count.unwrap_or(u64::MAX), None);
     while left > 0 {
@@ -219,7 +190,7 @@ async fn list(kind: LockKind, options: &Options) -> Result<(), Failure> {
     let peer = options.target.peer().await?;
     let (mut locks, mut start) = (Vec::new(), Some(String::new()));
     while let Some(first) = start {
-        let path = format!("/v1/{}s?{}", lock_noun(kind), parameter("start", first));
+        let path = format!("/v1/{}s?{}", kind.noun(), parameter("start", first));
         let call = ApiRequest::new(Method::GET, &path, options.target.timeout_ms);
         let page: LocksBody = peer.ask(call).await?.json()?;
         locks.extend(page.locks);
@@ -228,7 +199,7 @@ async fn list(kind: LockKind, options: &Options) -> Result<(), Failure> {
     let text = match options.output.format() {
         Format::Table => table(kind, &locks),
         Format::Jsonl => locks.iter().map(output::line).collect(),
-        Format::Json => output::line(&json!({format!("{}s", lock_noun(kind)): locks})),
+        Format::Json => output::line(&json!({format!("{}s", kind.noun()): locks})),
     };
     print(&text).map(drop)
 }

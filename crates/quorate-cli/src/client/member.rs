@@ -1,12 +1,12 @@
 //! `member`: removes, promotes and demotes members, and transfers leadership.
 
 use clap::{Args, Subcommand};
-use hyper::{
-    Method,
-    header::{CONTENT_TYPE, HeaderMap, HeaderValue},
+use hyper::Method;
+use quorate_api::{
+    escape,
+    wire::{ChangeBody, ChangedBody, LeaderBody, TransferBody},
 };
-use quorate_api::{escape, wire::ChangedBody};
-use serde_json::{Value, json};
+use quorate_client::unstable::call::ApiRequest;
 
 use crate::{
     outcome::Outcome,
@@ -14,7 +14,7 @@ use crate::{
     words,
 };
 
-use super::{Target, call::ApiRequest, print, run};
+use super::{Target, print, run};
 
 /// Options of `quorate member`.
 #[derive(Debug, Args)]
@@ -97,15 +97,9 @@ pub(crate) fn member(args: MemberArgs) -> Outcome {
 fn change(verb: &str, args: &ChangeArgs) -> Outcome {
     run(async {
         let peer = args.target.peer().await?;
-        let ms = args.target.timeout_ms.as_millis();
-        let path = format!("/v1/members/{verb}?timeout_ms={ms}");
-        let kind = HeaderValue::from_static("application/json");
-        let request = ApiRequest {
-            method: Method::POST,
-            headers: HeaderMap::from_iter([(CONTENT_TYPE, kind)]),
-            body: json!({"member": args.member}).to_string().into(),
-            ..ApiRequest::get(path, args.target.timeout_ms)
-        };
+        let (path, member) = (format!("/v1/members/{verb}"), args.member.clone());
+        let request = ApiRequest::new(Method::POST, &path, args.target.timeout_ms);
+        let request = request.with_json(&ChangeBody { member });
         let changed: ChangedBody = peer.ask(request).await?.json()?;
         if !matches!(args.output.format(), Format::Table) {
             return print(&output::line(&changed)).map(drop);
@@ -137,20 +131,11 @@ fn change(verb: &str, args: &ChangeArgs) -> Outcome {
 fn transfer_leader(args: TransferLeaderArgs) -> Outcome {
     run(async {
         let peer = args.target.peer().await?;
-        let ms = args.target.timeout_ms.as_millis();
-        let path = format!("/v1/transfer-leader?timeout_ms={ms}");
-        let kind = HeaderValue::from_static("application/json");
-        let answer = peer
-            .ask(ApiRequest {
-                method: Method::POST,
-                headers: HeaderMap::from_iter([(CONTENT_TYPE, kind)]),
-                body: json!({"to": args.to}).to_string().into(),
-                ..ApiRequest::get(path, args.target.timeout_ms)
-            })
-            .await?;
-        let answer: Value = answer.json()?;
+        let request = ApiRequest::new(Method::POST, "/v1/transfer-leader", args.target.timeout_ms);
+        let request = request.with_json(&TransferBody { to: args.to });
+        let answer: LeaderBody = peer.ask(request).await?.json()?;
         let text = match args.output.format() {
-            Format::Table => match answer["leader"].as_str() {
+            Format::Table => match &answer.leader {
                 Some(leader) => format!(
                     "{} is now the leader\n",
                     words::id(leader, args.output.full_ids)

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use quorate_api::wire::{MemberBody, MembersBody};
+use quorate_client::unstable::call::{ApiRequest, Peer};
 
 use crate::{
     outcome::{Failure, Outcome},
@@ -10,9 +11,7 @@ use crate::{
 };
 
 use super::{
-    Target,
-    call::{ApiRequest, Peer},
-    print, run,
+    Target, print, run,
     status::{ask, link_text},
 };
 

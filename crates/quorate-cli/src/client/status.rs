@@ -7,6 +7,7 @@ use quorate_api::{
     escape,
     wire::{PeerBody, SessionBody, StatusBody},
 };
+use quorate_client::unstable::call::{ApiRequest, Peer};
 use tokio::time::sleep;
 
 use crate::{
@@ -15,11 +16,7 @@ use crate::{
     words,
 };
 
-use super::{
-    Target,
-    call::{ApiRequest, Peer},
-    print, run, unprinted,
-};
+use super::{Target, print, run, unprinted};
 
 /// Options of `quorate status`.
 #[derive(Debug, Args)]

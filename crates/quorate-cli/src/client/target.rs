@@ -1,20 +1,27 @@
 //! The options that say which peer a client command talks to.
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
+use quorate_client::unstable::{
+    ENDPOINTS,
+    call::Peer,
+    endpoint::Endpoint,
+    selector::{Endpoints, Selector},
+    survey::Survey,
+    tls::Trust,
+};
 
 use crate::{
-    limits::ENDPOINTS,
     names::{GROUP, NETWORK, name},
     outcome::Failure,
     output, secret_file,
 };
 
-use super::{call::Peer, endpoint::Endpoint, find, milliseconds, survey::Survey, tls::Trust};
+use super::{find, milliseconds};
 
 /// Which peer to ask, and for how long.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct Target {
     /// The peer's HTTP address, as printed by `quorate up`. For failover, repeat the flag or
     /// separate several addresses with commas.
@@ -55,15 +62,41 @@ pub(crate) struct Target {
     pub(super) timeout_ms: Duration,
 }
 
-impl Target {
-    /// Chooses a peer. Fails if that would mean choosing between two histories.
-    pub(super) async fn peer(&self) -> Result<Peer, Failure> {
-        self.choose(None, Err).await
+impl Endpoints for Target {
+    /// Returns at least one endpoint: those of `--http`, or else those of the local peers.
+    fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
+        let token = self.http_token_file.as_deref();
+        let token = token.map(secret_file::token).transpose()?;
+        let mut endpoints = if self.http.is_empty() {
+            let peers = find::in_group(&self.network, &self.group)?;
+            peers.into_iter().map(|peer| peer.endpoint).collect()
+        } else {
+            self.with_trust(parse_list(&self.http)?)?
+        };
+        for endpoint in &mut endpoints {
+            endpoint.token.clone_from(&token);
+        }
+        Ok(endpoints)
     }
 
-    /// Like [`Self::peer`], but prefers another peer of the same history to one that has `failed`.
-    pub(super) async fn peer_after(&self, failed: &Peer) -> Result<Peer, Failure> {
-        self.choose(Some(failed), Err).await
+    fn are_named(&self) -> bool {
+        !self.http.is_empty()
+    }
+}
+
+impl Target {
+    /// Returns the selector for these options. Its notices go to stderr.
+    pub(super) fn selector(&self) -> Selector {
+        Selector {
+            source: Arc::new(self.clone()),
+            timeout: self.timeout_ms,
+            notify: |line| output::say(line),
+        }
+    }
+
+    /// Chooses a peer. Fails if that would mean choosing between two histories.
+    pub(super) async fn peer(&self) -> Result<Peer, Failure> {
+        self.selector().peer().await
     }
 
     /// Like [`Self::peer`], but only warns about two histories, which an operator must inspect.
@@ -72,7 +105,7 @@ impl Target {
             output::say(format_args!("warning: {message}\nhint: {hint}"));
             Ok(())
         };
-        self.choose(None, warn).await
+        self.selector().choose(None, warn).await
     }
 
     /// Returns the peers that have a quorum, or only the leader. The list is never empty.
@@ -112,42 +145,10 @@ impl Target {
         }
     }
 
-    async fn choose(
-        &self,
-        failed: Option<&Peer>,
-        on_conflict: impl FnOnce(Failure) -> Result<(), Failure>,
-    ) -> Result<Peer, Failure> {
-        let endpoints = self.endpoints()?;
-        if let [named] = &endpoints[..]
-            && !self.http.is_empty()
-        {
-            return Ok(Peer::new(named.clone(), None));
-        }
-        let survey = Survey::take_after(failed, &endpoints, self.timeout_ms).await;
-        survey.check_histories().or_else(on_conflict)?;
-        survey.choose(self.timeout_ms)
-    }
-
-    /// Returns at least one endpoint: those of `--http`, or else those of the local peers.
-    fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
-        let token = self.http_token_file.as_deref();
-        let token = token.map(secret_file::token).transpose()?;
-        let mut endpoints = if self.http.is_empty() {
-            let peers = find::in_group(&self.network, &self.group)?;
-            peers.into_iter().map(|peer| peer.endpoint).collect()
-        } else {
-            self.with_trust(parse_list(&self.http)?)?
-        };
-        for endpoint in &mut endpoints {
-            endpoint.token.clone_from(&token);
-        }
-        Ok(endpoints)
-    }
-
     fn with_trust(&self, mut endpoints: Vec<Endpoint>) -> Result<Vec<Endpoint>, Failure> {
         let mut secure: Vec<_> = (endpoints.iter_mut().filter(|it| it.trust.is_some())).collect();
         if let Some(path) = &self.http_ca_file {
-            let trust = Trust::file(path)?;
+            let trust = Trust::file("--http-ca-file", path)?;
             for endpoint in &mut secure {
                 endpoint.trust = Some(trust.clone());
             }

@@ -17,13 +17,14 @@ use quorate_api::{
     limits::TXN_BODY,
     wire::{ResultBody, TxnResultBody},
 };
+use quorate_client::unstable::{answer::foreign, call::ApiRequest};
 
 use crate::{
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
 };
 
-use super::{Target, answer::foreign, call::ApiRequest, input, kv::short, print, run, screen};
+use super::{Target, input, kv::short, print, run, screen};
 
 /// Options of `quorate txn`.
 #[derive(Debug, Args)]

@@ -1,13 +1,14 @@
 //! `ui`: prints or opens the address of a peer's dashboard.
 
 use clap::Args;
+use quorate_client::unstable::call::ApiRequest;
 
 use crate::{
     outcome::{Code, Failure, Outcome},
     output,
 };
 
-use super::{Target, call::ApiRequest, print, run};
+use super::{Target, print, run};
 
 /// Options of `quorate ui`.
 #[derive(Debug, Args)]

@@ -3,35 +3,27 @@
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::{Response, StatusCode, body::Incoming, header::HeaderMap};
-use quorate_api::escape;
-use serde::{Deserialize, de::DeserializeOwned};
-
-use crate::outcome::{Code, Failure};
+use quorate_api::{
+    escape,
+    failure::{Code, Failure},
+    wire::ErrorBody,
+};
+use serde::de::DeserializeOwned;
 
 /// A whole answer.
 #[derive(Clone, Debug)]
-pub(super) struct Answer {
-    pub(super) status: StatusCode,
-    pub(super) headers: HeaderMap,
+pub struct Answer {
+    pub status: StatusCode,
+    pub headers: HeaderMap,
     /// Its body.
-    pub(super) body: Bytes,
+    pub body: Bytes,
 }
 
-/// The body of an error.
-#[derive(Debug, Deserialize)]
-pub(super) struct ErrorBody {
-    pub(super) error: String,
-    message: String,
-    hint: String,
-}
-
-impl ErrorBody {
-    /// Returns the failure to report. The text may quote stored data, so it is escaped.
-    pub(super) fn failure(&self, code: Code) -> Failure {
-        let reword = |hint: String, (http, command): &(&str, &str)| hint.replace(http, command);
-        let hint = COMMAND_TERMS.iter().fold(self.hint.clone(), reword);
-        Failure::new(code, escape::inert(&self.message), escape::inert(&hint))
-    }
+/// Returns the failure to report for an error. The text may quote stored data, so it is escaped.
+pub(super) fn failure(body: &ErrorBody, code: Code) -> Failure {
+    let reword = |hint: String, (http, command): &(&str, &str)| hint.replace(http, command);
+    let hint = COMMAND_TERMS.iter().fold(body.hint.clone(), reword);
+    Failure::new(code, escape::inert(&body.message), escape::inert(&hint))
 }
 
 /// Steps that a peer words for HTTP clients, and the same steps for users of the command. The
@@ -84,21 +76,33 @@ pub(super) async fn take(response: Response<Incoming>, most: usize) -> Result<An
 
 impl Answer {
     /// Returns the answer if it is one of success, and what failed otherwise.
-    pub(super) fn judged(self) -> Result<Self, Failure> {
+    pub fn judged(self) -> Result<Self, Failure> {
         if self.status.is_success() {
             return Ok(self);
         }
-        let Ok(body) = serde_json::from_slice::<ErrorBody>(&self.body) else {
-            return Err(foreign(&format!("its status is {}", self.status)));
+        let (failure, name) = match self.json::<ErrorBody>() {
+            Ok(body) => (self.failure(&body), body.error),
+            Err(_) => (
+                foreign(&format!("its status is {}", self.status)),
+                String::new(),
+            ),
         };
+        let response = Some((self.status.as_u16(), name));
+        Err(Failure {
+            response,
+            ..failure
+        })
+    }
+
+    fn failure(&self, body: &ErrorBody) -> Failure {
         // The command sends only methods and parameters that its own release accepts.
         let is_unknown = body.error == "method" || body.message.starts_with("unknown parameter");
         if body.error == "no_such_address" || is_unknown {
-            return Err(Failure::new(
+            return Failure::new(
                 Code::Failed,
                 "the peer does not support this command: it runs an older release",
                 "upgrade the peer, or ask another one with --http ADDRESS",
-            ));
+            );
         }
         let code = match self.status {
             StatusCode::BAD_REQUEST => Code::Usage,
@@ -110,12 +114,12 @@ impl Answer {
             StatusCode::INTERNAL_SERVER_ERROR if body.error == "foreign_data" => Code::Damaged,
             _ => Code::Failed,
         };
-        Err(body.failure(code))
+        failure(body, code)
     }
 
     /// Returns true if the peer itself reports that it could not serve the request and changed
     /// nothing. The same status from a proxy promises nothing.
-    pub(super) fn is_declined(&self) -> bool {
+    pub fn is_declined(&self) -> bool {
         matches!(
             self.status,
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS
@@ -123,23 +127,23 @@ impl Answer {
     }
 
     /// Returns true if the answer is the error with this code.
-    pub(super) fn is_error(&self, code: &str) -> bool {
+    pub fn is_error(&self, code: &str) -> bool {
         !self.status.is_success() && self.json::<ErrorBody>().is_ok_and(|it| it.error == code)
     }
 
     /// Returns where the answer stands in the log.
-    pub(super) fn cursor(&self) -> Option<&str> {
+    pub fn cursor(&self) -> Option<&str> {
         self.headers.get("quorate-cursor")?.to_str().ok()
     }
 
     /// Reads the body.
-    pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {
+    pub fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {
         serde_json::from_slice(&self.body).map_err(|error| foreign(&error.to_string()))
     }
 }
 
 /// What answered is no peer of this version.
-pub(super) fn foreign(why: &str) -> Failure {
+pub fn foreign(why: &str) -> Failure {
     Failure::new(
         Code::Failed,
         format!(

@@ -17,7 +17,10 @@ use hyper::{
     header::{AUTHORIZATION, HOST, HeaderName},
 };
 use hyper_util::rt::TokioIo;
-use quorate_api::limits::KEY;
+use quorate_api::{
+    failure::{Code, Failure},
+    limits::KEY,
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -25,10 +28,7 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-use crate::{
-    limits::{ANSWER, CONNECT_TIME},
-    outcome::{Code, Failure},
-};
+use crate::limits::{ANSWER, CONNECT_TIME};
 
 use super::{
     answer::{self, Answer},
@@ -36,24 +36,27 @@ use super::{
     tls::Trust,
 };
 
-pub(super) use connection::Connection;
+pub use connection::Connection;
+use connection::Pool;
 
 type Sender = SendRequest<Full<bytes::Bytes>>;
 
 /// The address of a peer's HTTP API, with the credentials for it.
-#[derive(Clone, Debug)]
-pub(super) struct Endpoint {
+#[derive(Clone)]
+pub struct Endpoint {
     /// A name, or an IP address as it appears in a URL.
     host: String,
     port: u16,
-    pub(super) token: Option<String>,
+    pub token: Option<String>,
     /// The accepted certificates, if the address starts with `https://`.
-    pub(super) trust: Option<Arc<Trust>>,
+    pub trust: Option<Arc<Trust>>,
+    /// The idle connections. Without a pool, each request has a connection of its own.
+    pool: Option<Arc<Pool>>,
 }
 
 /// Why a request did not succeed, by what the peer may have seen of it.
 #[derive(Debug)]
-pub(super) enum CallError {
+pub enum CallError {
     /// No byte of the request was sent.
     NotSent(Failure),
     /// The request may have reached the peer.
@@ -63,7 +66,7 @@ pub(super) enum CallError {
 }
 
 impl CallError {
-    pub(super) fn failure(self) -> Failure {
+    pub fn failure(self) -> Failure {
         match self {
             Self::NotSent(failure) | Self::NoAnswer(failure) => failure,
             Self::Status(answer) => answer.judged().expect_err("the status is an error"),
@@ -78,6 +81,13 @@ impl fmt::Display for Endpoint {
     }
 }
 
+// The token must not reach a log.
+impl fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Endpoint({self})")
+    }
+}
+
 impl PartialEq for Endpoint {
     fn eq(&self, other: &Self) -> bool {
         (&self.host, self.port, self.trust.is_some())
@@ -88,7 +98,7 @@ impl PartialEq for Endpoint {
 impl Endpoint {
     /// Parses `HOST:PORT`, `http://HOST[:PORT]`, `https://HOST[:PORT]`, or a port of this machine
     /// as `8080` or `:8080`. An `https` endpoint trusts the system's roots.
-    pub(super) fn parse(address: &str) -> Result<Self, Failure> {
+    pub fn parse(address: &str) -> Result<Self, Failure> {
         let lower = address.trim().to_ascii_lowercase();
         let (bare, default_port, has_tls) = match lower.split_once("://") {
             Some(("http", rest)) => (rest, Some("80"), false),
@@ -109,6 +119,7 @@ impl Endpoint {
                 port,
                 token: None,
                 trust: has_tls.then(Trust::system),
+                pool: None,
             }),
             _ => Err(Failure::usage(
                 format!("{address:?} is not a valid HTTP address"),
@@ -117,11 +128,23 @@ impl Endpoint {
         }
     }
 
+    /// Makes this endpoint and its clones reuse their connections. A peer may close a connection
+    /// just as it is reused, so every request must be safe to repeat.
+    pub(crate) fn pooled(self) -> Self {
+        let pool = Some(Arc::default());
+        Self { pool, ..self }
+    }
+
     /// Sends a request, and reads the whole of a successful response within the request's timeout.
-    pub(super) async fn exchange(&self, call: ApiRequest) -> Result<Answer, CallError> {
-        let deadline = Instant::now() + call.timeout;
-        let response = self.send(&call, deadline).await?;
-        let answer = self.read(response, &call, deadline).await?;
+    pub async fn exchange(&self, call: ApiRequest) -> Result<Answer, CallError> {
+        let answer = match &self.pool {
+            Some(pool) => Box::pin(pool.send(self, &call)).await?,
+            None => {
+                let deadline = Instant::now() + call.timeout;
+                let response = self.send(&call, deadline).await?;
+                self.read(response, &call, deadline).await?
+            }
+        };
         match answer.status.is_success() {
             true => Ok(answer),
             false => Err(CallError::Status(Box::new(answer))),
@@ -129,7 +152,7 @@ impl Endpoint {
     }
 
     /// Sends a request, and returns the head of a successful response.
-    pub(super) async fn open(&self, call: ApiRequest) -> Result<Response<Incoming>, CallError> {
+    pub async fn open(&self, call: ApiRequest) -> Result<Response<Incoming>, CallError> {
         let deadline = Instant::now() + call.timeout;
         let response = self.send(&call, deadline).await?;
         if response.status().is_success() {

@@ -1,87 +1,93 @@
-//! Renewal of a lease by a command.
+//! Renewal of a lease by a client.
 //!
-//! The group never expires a lease earlier than its TTL after a renewal was sent. The command
+//! The group never expires a lease earlier than its TTL after a renewal was sent. The client
 //! therefore counts from the sending of the last renewal that succeeded, on its own clock.
 
-use std::{cell::Cell, time::Duration};
+use std::{
+    fmt::Display,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use hyper::Method;
-use quorate::LeaseId;
-use quorate_api::{limits::TIMEOUT, wire::LeaseBody};
+use quorate_api::{
+    failure::{Code, Failure},
+    limits::TIMEOUT,
+    wire::LeaseBody,
+};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::{
-    limits::{ANSWER_TIME, WATCH_RETRY},
-    outcome::{Code, Failure},
-};
+use crate::limits::{ANSWER_TIME, LOCK_GRACE, WATCH_RETRY};
 
 use super::{
     answer::{Answer, foreign},
     call::ApiRequest,
-    session::Session,
+    session::{Session, locked},
 };
 
 /// The least time that a peer gets for one request.
 const SHORTEST_ATTEMPT: Duration = Duration::from_millis(100);
 
-/// A lease that this command renews.
-#[derive(Debug)]
-pub(super) struct KeepAlive<'a> {
-    pub(super) session: &'a Session<'a>,
-    pub(super) lease: LeaseId,
-    pub(super) ttl: Duration,
+/// A lease that this client renews. Clones share the time of the last renewal.
+#[derive(Clone, Debug)]
+pub struct KeepAlive {
+    pub session: Arc<Session>,
+    pub lease: String,
+    pub ttl: Duration,
     /// When the last successful renewal was sent.
-    renewed: Cell<Instant>,
+    renewed: Arc<Mutex<Instant>>,
 }
 
 /// Returns the request that grants a lease.
-pub(super) fn grant(ttl: Duration, timeout: Duration) -> ApiRequest {
+pub fn grant(ttl: Duration, timeout: Duration) -> ApiRequest {
     let path = format!("/v1/leases?ttl={}ms", ttl.as_millis());
     ApiRequest::new(Method::POST, &path, timeout)
 }
 
 /// Returns the request that renews a lease.
-pub(super) fn renew(lease: LeaseId, timeout: Duration) -> ApiRequest {
+pub fn renew(lease: impl Display, timeout: Duration) -> ApiRequest {
     let path = format!("/v1/leases/{lease}/keep-alive");
     ApiRequest::new(Method::POST, &path, timeout)
 }
 
 /// Returns the request that revokes a lease.
-pub(super) fn revoke(lease: LeaseId, timeout: Duration) -> ApiRequest {
+pub fn revoke(lease: impl Display, timeout: Duration) -> ApiRequest {
     ApiRequest::new(Method::DELETE, &format!("/v1/leases/{lease}"), timeout)
 }
 
-impl<'a> KeepAlive<'a> {
+impl KeepAlive {
     /// Takes over the lease in the response to a grant or a renewal that was sent at `sent`.
-    pub(super) fn new(
-        session: &'a Session<'a>,
-        answer: &Answer,
-        sent: Instant,
-    ) -> Result<Self, Failure> {
+    pub fn new(session: &Arc<Session>, answer: &Answer, sent: Instant) -> Result<Self, Failure> {
         let LeaseBody { lease, ttl_ms, .. } = answer.json()?;
+        if lease.len() != 16 || !lease.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return Err(foreign("the lease id is invalid"));
+        }
         Ok(Self {
-            session,
-            lease: lease
-                .parse()
-                .map_err(|_| foreign("the lease id is invalid"))?,
+            session: Arc::clone(session),
+            lease,
             ttl: Duration::from_millis(ttl_ms),
-            renewed: Cell::new(sent),
+            renewed: Arc::new(Mutex::new(sent)),
         })
     }
 
     /// Returns the earliest time at which the lease can expire.
-    pub(super) fn deadline(&self) -> Instant {
-        self.renewed.get() + self.ttl
+    pub fn deadline(&self) -> Instant {
+        *locked(&self.renewed) + self.ttl
+    }
+
+    /// Returns how long before the [`Self::deadline`] a holder gives up, to have time to stop.
+    pub fn grace(&self) -> Duration {
+        (self.ttl / 5).min(LOCK_GRACE)
     }
 
     /// Returns the timeout of one attempt, which leaves time to try another peer.
-    pub(super) fn attempt_timeout(&self) -> Duration {
+    pub fn attempt_timeout(&self) -> Duration {
         (self.ttl / 4).clamp(SHORTEST_ATTEMPT, TIMEOUT)
     }
 
     /// Renews the lease four times per TTL. Returns the cause once the lease has ended, or could
     /// not be renewed until `margin` before its [`Self::deadline`]. Cancel-safe.
-    pub(super) async fn run(&self, margin: Duration) -> Failure {
+    pub async fn run(&self, margin: Duration) -> Failure {
         loop {
             sleep_until(self.next_renewal()).await;
             if let Err(failure) = self.renew_if_due(margin).await {
@@ -92,20 +98,20 @@ impl<'a> KeepAlive<'a> {
 
     /// Renews the lease until it has ended, or no peer was available for [`WATCH_RETRY`] beyond
     /// the TTL. A group without a quorum expires nothing, so a late renewal may still succeed.
-    pub(super) async fn run_through_outages(&self) -> Failure {
-        let call = renew(self.lease, self.attempt_timeout()).with_allowance();
+    pub async fn run_through_outages(&self) -> Failure {
+        let call = renew(&self.lease, self.attempt_timeout()).with_allowance();
         loop {
             sleep_until(self.next_renewal()).await;
             let renewed = self.session.persist(&call, self.ttl + WATCH_RETRY).await;
             match renewed.and_then(|(answer, sent)| answer.judged().map(|_| sent)) {
-                Ok(sent) => self.renewed.set(sent),
+                Ok(sent) => *locked(&self.renewed) = sent,
                 Err(failure) => return failure,
             }
         }
     }
 
     /// Renews the lease unless the last renewal is recent. Fails as [`Self::run`] does.
-    pub(super) async fn renew_if_due(&self, margin: Duration) -> Result<(), Failure> {
+    pub async fn renew_if_due(&self, margin: Duration) -> Result<(), Failure> {
         let (now, limit) = (Instant::now(), self.deadline() - margin);
         if now < self.next_renewal() {
             return Ok(());
@@ -113,23 +119,23 @@ impl<'a> KeepAlive<'a> {
         if now >= limit {
             return Err(self.not_renewed("this process was paused, or the TTL is too short"));
         }
-        let call = renew(self.lease, self.attempt_timeout()).with_allowance();
+        let call = renew(&self.lease, self.attempt_timeout()).with_allowance();
         let renewed = timeout_at(limit, self.session.persist(&call, self.ttl)).await;
         let (answer, sent) = renewed.map_err(|_| self.not_renewed(&self.session.problem()))??;
         answer.judged()?;
-        self.renewed.set(sent);
+        *locked(&self.renewed) = sent;
         Ok(())
     }
 
-    /// Revokes the lease, and so releases its locks. Tries for about the command's timeout.
-    pub(super) async fn revoke(&self) -> Result<(), Failure> {
-        let patience = self.session.target.timeout_ms;
+    /// Revokes the lease, and so releases its locks. Tries for about the selector's timeout.
+    pub async fn revoke(&self) -> Result<(), Failure> {
+        let patience = self.session.selector.timeout;
         // A peer that hangs must leave time for another.
         let attempt = self
             .attempt_timeout()
             .min(patience / 2)
             .max(SHORTEST_ATTEMPT);
-        let call = revoke(self.lease, attempt).with_allowance();
+        let call = revoke(&self.lease, attempt).with_allowance();
         let revoked = self.session.persist(&call, patience);
         let revoked = timeout_at(Instant::now() + patience + ANSWER_TIME, revoked).await;
         let hint = "run `quorate status`";
@@ -142,11 +148,11 @@ impl<'a> KeepAlive<'a> {
     }
 
     fn next_renewal(&self) -> Instant {
-        self.renewed.get() + self.ttl / 4
+        *locked(&self.renewed) + self.ttl / 4
     }
 
     fn not_renewed(&self, why: &str) -> Failure {
-        let (lease, ttl) = (self.lease, humantime::format_duration(self.ttl));
+        let (lease, ttl) = (&self.lease, humantime::format_duration(self.ttl));
         Failure::new(
             Code::Timeout,
             format!("the lease {lease} could not be renewed within its TTL of {ttl}: {why}"),

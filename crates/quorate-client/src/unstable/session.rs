@@ -1,66 +1,85 @@
-//! Requests that are safe to repeat, for commands that outlive their first peer.
+//! Requests that are safe to repeat, for clients that outlive their first peer.
 //!
 //! Lease and lock requests have the same effect however often they are applied. Unlike other
 //! writes, they are therefore also resent when their outcome is unknown. After each failure the
 //! peer is chosen anew, which also finds local peers that have started in the meantime.
 
-use std::{cell::RefCell, rc::Rc, time::Duration};
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use hyper::StatusCode;
+use quorate_api::failure::Failure;
 use tokio::time::{Instant, sleep_until};
 
-use crate::{limits::ANSWER_TIME, outcome::Failure, output};
+use crate::limits::ANSWER_TIME;
 
 use super::{
-    Target,
     answer::Answer,
     call::{ApiRequest, Peer},
     endpoint::CallError,
+    selector::Selector,
 };
 
 /// The least time between the starts of two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A command's connection to whichever peer of its group is available.
+/// A client's connection to whichever peer of its group is available.
 #[derive(Debug)]
-pub(super) struct Session<'a> {
-    pub(super) target: &'a Target,
-    peer: RefCell<Rc<Peer>>,
+pub struct Session {
+    pub selector: Selector,
+    peer: Mutex<Arc<Peer>>,
     /// The cause of the last failed attempt, until one succeeds.
-    problem: RefCell<Option<String>>,
+    problem: Mutex<Option<String>>,
 }
 
-impl<'a> Session<'a> {
+impl Session {
     /// Chooses the first peer.
-    pub(super) async fn open(target: &'a Target) -> Result<Self, Failure> {
-        Ok(Self {
-            target,
-            peer: RefCell::new(Rc::new(target.peer().await?)),
-            problem: RefCell::default(),
-        })
+    pub async fn open(selector: Selector) -> Result<Arc<Self>, Failure> {
+        let peer = Mutex::new(Arc::new(selector.peer().await?));
+        Ok(Arc::new(Self {
+            selector,
+            peer,
+            problem: Mutex::default(),
+        }))
     }
 
     /// Sends a request once, with the failover that every command has.
-    pub(super) async fn ask(&self, call: ApiRequest) -> Result<Answer, Failure> {
-        let peer = Rc::clone(&self.peer.borrow());
-        peer.ask(call).await
+    pub async fn ask(&self, call: ApiRequest) -> Result<Answer, Failure> {
+        self.peer().ask(call).await
     }
 
     /// Repeats a request until a peer serves or refuses it. No attempt starts after `patience`.
     /// Returns the response, which may have an error status, and when its request was sent.
     ///
     /// Cancel-safe, but the request may still be applied.
-    pub(super) async fn persist(
+    pub async fn persist(
         &self,
         call: &ApiRequest,
         patience: Duration,
     ) -> Result<(Answer, Instant), Failure> {
+        self.retry(call, patience, is_temporary, &mut false).await
+    }
+
+    /// Like [`Self::persist`], but repeats only after the responses that are `is_temporary`.
+    /// `may_be_applied` is true while an attempt is in flight, and after one with an unknown outcome.
+    pub(crate) async fn retry(
+        &self,
+        call: &ApiRequest,
+        patience: Duration,
+        is_temporary: fn(&Answer) -> bool,
+        may_be_applied: &mut bool,
+    ) -> Result<(Answer, Instant), Failure> {
         let began = Instant::now();
         loop {
-            let (peer, sent) = (Rc::clone(&self.peer.borrow()), Instant::now());
-            let failure = match peer.exchange(call.clone()).await {
+            let (peer, sent) = (self.peer(), Instant::now());
+            let before = std::mem::replace(may_be_applied, true);
+            let result = peer.exchange(call.clone()).await;
+            *may_be_applied = before || !result.as_ref().is_err_and(changed_nothing);
+            let failure = match result {
                 Ok(answer) => {
-                    self.problem.take();
+                    *locked(&self.problem) = None;
                     return Ok((answer, sent));
                 }
                 Err(CallError::Status(answer)) if !is_temporary(&answer) => {
@@ -68,27 +87,27 @@ impl<'a> Session<'a> {
                 }
                 Err(error) => error.failure(),
             };
-            self.problem.replace(Some(failure.message.clone()));
+            *locked(&self.problem) = Some(failure.message.clone());
             if began.elapsed() >= patience {
                 return Err(failure);
             }
             sleep_until(sent + PAUSE).await;
             // A concurrent request may have replaced the peer already.
-            let is_current = || Rc::ptr_eq(&peer, &self.peer.borrow());
+            let is_current = || Arc::ptr_eq(&peer, &self.peer());
             if is_current()
-                && let Ok(next) = self.target.peer_after(&peer).await
+                && let Ok(next) = self.selector.peer_after(&peer).await
                 && is_current()
             {
-                self.peer.replace(Rc::new(next));
+                *locked(&self.peer) = Arc::new(next);
             }
         }
     }
 
     /// Like [`Self::persist`], but without a limit. Reports an outage that lasts.
-    pub(super) async fn outlast(&self, call: &ApiRequest) -> Result<(Answer, Instant), Failure> {
+    pub async fn outlast(&self, call: &ApiRequest) -> Result<(Answer, Instant), Failure> {
         match self.persist(call, ANSWER_TIME).await {
             Err(Failure { message, .. }) => {
-                output::say(format_args!(
+                self.selector.say(format_args!(
                     "note: {message}; retrying until a peer serves"
                 ));
                 self.persist(call, Duration::MAX).await
@@ -98,9 +117,14 @@ impl<'a> Session<'a> {
     }
 
     /// Says why requests do not get through.
-    pub(super) fn problem(&self) -> String {
-        let silent = || format!("{} did not respond", self.peer.borrow());
-        self.problem.borrow().clone().unwrap_or_else(silent)
+    pub fn problem(&self) -> String {
+        let silent = || format!("{} did not respond", self.peer());
+        let problem = locked(&self.problem).clone();
+        problem.unwrap_or_else(silent)
+    }
+
+    fn peer(&self) -> Arc<Peer> {
+        Arc::clone(&locked(&self.peer))
     }
 }
 
@@ -108,4 +132,21 @@ fn is_temporary(answer: &Answer) -> bool {
     answer.status.is_server_error()
         || answer.status == StatusCode::TOO_MANY_REQUESTS
         || answer.is_error("superseded")
+}
+
+fn changed_nothing(error: &CallError) -> bool {
+    match error {
+        CallError::NotSent(_) => true,
+        CallError::NoAnswer(_) => false,
+        // A proxy may answer with a server error after it has forwarded the request.
+        CallError::Status(answer) => {
+            answer.status.is_client_error()
+                || answer.status == StatusCode::INSUFFICIENT_STORAGE
+                || answer.is_declined()
+        }
+    }
+}
+
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

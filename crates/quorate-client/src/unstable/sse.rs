@@ -1,19 +1,18 @@
 //! Server-sent events, on the side that reads: bytes in, events out.
 
-use crate::{
-    limits::EVENT,
-    outcome::{Code, Failure},
-};
+use quorate_api::failure::{Code, Failure};
+
+use crate::limits::EVENT;
 
 /// One event. A block of an id alone comes as an event without kind and data.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Event {
+pub struct Event {
     /// From where to come back once it is seen.
-    pub(super) id: Option<String>,
+    pub id: Option<String>,
     /// What happened.
-    pub(super) kind: String,
+    pub kind: String,
     /// The rest.
-    pub(super) data: String,
+    pub data: String,
 }
 
 /// Events in a stream of bytes.

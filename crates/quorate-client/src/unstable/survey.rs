@@ -3,88 +3,52 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use quorate_api::escape;
-use serde::Deserialize;
+use quorate_api::{
+    escape,
+    failure::{Code, Failure},
+    text,
+    wire::StatusSummary,
+};
 use tokio::time::{Instant, timeout_at};
 
-use crate::{
-    limits::ANSWER_TIME,
-    outcome::{Code, Failure},
-    words,
-};
+use crate::limits::ANSWER_TIME;
 
 use super::{
     call::{ApiRequest, Failover, Peer},
     endpoint::{CallError, Endpoint},
+    selector::Notify,
 };
 
 /// How long the other peers are awaited once one has answered. A peer that hangs costs this much.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// The fields of `/v1/status` that decide the choice.
-#[derive(Debug, Deserialize)]
-struct Status {
-    peer: String,
-    genesis: Option<String>,
-    leader: Option<String>,
-    standstill: Option<String>,
-    poisoned: Option<String>,
-    conflict: Option<String>,
-}
-
-impl Status {
-    fn is_available(&self) -> bool {
-        self.leader.is_some() && self.standstill.is_none() && self.poisoned.is_none()
-    }
-
-    /// Returns true if the peer has the history `genesis`, and knows of no other.
-    fn continues(&self, genesis: &str) -> bool {
-        self.genesis.as_deref() == Some(genesis) && self.conflict.is_none()
-    }
-
-    /// A lower rank is better.
-    fn rank(&self) -> impl Ord + use<> {
-        (
-            !self.is_available(),
-            self.poisoned.is_some(),
-            self.leader.is_none(),
-            self.genesis.is_none(),
-        )
-    }
-}
-
 /// What each endpoint answered.
 #[derive(Debug)]
-pub(super) struct Survey<'a> {
+pub struct Survey<'a> {
     endpoints: &'a [Endpoint],
     /// In the order of `endpoints`. `None` if the endpoint was slower than [`GRACE`] allows.
-    results: Vec<Option<Result<Status, CallError>>>,
+    results: Vec<Option<Result<StatusSummary, CallError>>>,
 }
 
 impl<'a> Survey<'a> {
     /// Asks all endpoints. Costs one round trip if all of them answer or refuse the connection.
-    pub(super) async fn take(endpoints: &'a [Endpoint], timeout: Duration) -> Self {
+    pub async fn take(endpoints: &'a [Endpoint], timeout: Duration) -> Self {
         Self::take_after(None, endpoints, timeout).await
     }
 
     /// Like [`Self::take`], but ends at the first available peer that can replace `failed`. The
     /// history is known then, so a peer that hangs need not be awaited a second time.
-    pub(super) async fn take_after(
+    pub async fn take_after(
         failed: Option<&Peer>,
         endpoints: &'a [Endpoint],
         timeout: Duration,
     ) -> Self {
         let origin = failed.and_then(Peer::origin);
         let began = Instant::now();
-        let ask = async |(at, endpoint): (usize, &Endpoint)| {
-            let call = ApiRequest::get("/v1/status", timeout.saturating_add(ANSWER_TIME));
-            let answer = endpoint.exchange(call).await;
-            (
-                at,
-                answer.and_then(|it| it.json::<Status>().map_err(CallError::NoAnswer)),
-            )
-        };
-        let mut pending: FuturesUnordered<_> = endpoints.iter().enumerate().map(ask).collect();
+        let mut pending = FuturesUnordered::new();
+        for (at, endpoint) in endpoints.iter().enumerate() {
+            pending.push(async move { (at, status(endpoint, timeout).await) });
+        }
         let mut results: Vec<_> = endpoints.iter().map(|_| None).collect();
         let mut deadline = None;
         loop {
@@ -113,11 +77,11 @@ impl<'a> Survey<'a> {
     }
 
     /// Fails if the peers belong to different histories, or if one of them reports a conflict.
-    pub(super) fn check_histories(&self) -> Result<(), Failure> {
+    pub fn check_histories(&self) -> Result<(), Failure> {
         let mut histories: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (endpoint, status) in self.answers() {
             if let Some(genesis) = &status.genesis {
-                let peer = format!("{} at {endpoint}", words::id(&status.peer, false));
+                let peer = format!("{} at {endpoint}", text::id(&status.peer, false));
                 histories.entry(genesis).or_default().push(peer);
             }
         }
@@ -133,7 +97,7 @@ impl<'a> Survey<'a> {
         }
         let mut message = format!("split brain: {problem}");
         for (genesis, peers) in histories {
-            let genesis = words::id(genesis, false);
+            let genesis = text::id(genesis, false);
             message += &format!("\n  history {genesis}: {}", peers.join(", "));
         }
         Err(Failure::new(
@@ -145,19 +109,20 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the first of the best peers, with the others for failover.
-    pub(super) fn choose(self, timeout: Duration) -> Result<Peer, Failure> {
+    pub fn choose(self, timeout: Duration, notify: Notify) -> Result<Peer, Failure> {
         if let Some((endpoint, status)) = self.answers().min_by_key(|(_, status)| status.rank()) {
             let failover = status.genesis.clone().map(|genesis| Failover {
                 endpoints: self.endpoints.to_vec(),
                 genesis,
                 timeout,
+                notify,
             });
             return Ok(Peer::new(endpoint.clone(), failover));
         }
         let mut failures = Vec::new();
         for (endpoint, result) in self.endpoints.iter().zip(self.results) {
             match result {
-                // The command's own request shows the refusal, or is retried like any other.
+                // The caller's own request shows the refusal, or is retried like any other.
                 Some(Err(CallError::Status(_))) => return Ok(Peer::new(endpoint.clone(), None)),
                 Some(Err(error)) => failures.push(error.failure()),
                 _ => {}
@@ -174,7 +139,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the peers that have a quorum, or only the leader. Fails if there is none.
-    pub(super) fn available(self, only_leader: bool) -> Result<Vec<Endpoint>, Failure> {
+    pub fn available(self, only_leader: bool) -> Result<Vec<Endpoint>, Failure> {
         if self.answers().next().is_none() {
             let mut errors = self.results.into_iter().flatten().filter_map(Result::err);
             let first = errors.next().expect("an endpoint has failed");
@@ -197,7 +162,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the best peer of the history `genesis` that reports no conflict.
-    pub(super) fn replacement(&self, genesis: &str, needs_quorum: bool) -> Option<&'a Endpoint> {
+    pub fn replacement(&self, genesis: &str, needs_quorum: bool) -> Option<&'a Endpoint> {
         let usable = self.answers().filter(|(_, status)| {
             status.continues(genesis) && (status.is_available() || !needs_quorum)
         });
@@ -205,8 +170,14 @@ impl<'a> Survey<'a> {
         best.map(|(endpoint, _)| endpoint)
     }
 
-    fn answers(&self) -> impl Iterator<Item = (&'a Endpoint, &Status)> {
+    fn answers(&self) -> impl Iterator<Item = (&'a Endpoint, &StatusSummary)> {
         let all = self.endpoints.iter().zip(&self.results);
         all.filter_map(|(endpoint, result)| Some((endpoint, result.as_ref()?.as_ref().ok()?)))
     }
+}
+
+async fn status(endpoint: &Endpoint, timeout: Duration) -> Result<StatusSummary, CallError> {
+    let call = ApiRequest::get("/v1/status", timeout.saturating_add(ANSWER_TIME));
+    let answer = endpoint.exchange(call).await?;
+    answer.json().map_err(CallError::NoAnswer)
 }

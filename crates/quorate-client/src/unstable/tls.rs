@@ -10,7 +10,11 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use quorate_api::{escape, pem};
+use quorate_api::{
+    escape,
+    failure::{Code, Failure},
+    pem,
+};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
@@ -24,10 +28,6 @@ use rustls::{
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use crate::outcome::{Code, Failure};
-
-const CA_FILE: &str = "--http-ca-file";
-
 static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(crypto::ring::default_provider()));
 
@@ -40,7 +40,7 @@ static SYSTEM_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
 
 /// The certificates that a client accepts.
 #[derive(Debug)]
-pub(super) enum Trust {
+pub enum Trust {
     /// Those that the system's roots have issued for the host.
     System,
     /// Those for the host that are in a file, or that a certificate in the file has issued.
@@ -50,22 +50,23 @@ pub(super) enum Trust {
 }
 
 impl Trust {
-    pub(super) fn system() -> Arc<Self> {
+    pub fn system() -> Arc<Self> {
         Arc::new(Self::System)
     }
 
-    pub(super) fn pinned(fingerprint: String) -> Arc<Self> {
+    pub fn pinned(fingerprint: String) -> Arc<Self> {
         Arc::new(Self::Pinned(fingerprint))
     }
 
-    pub(super) fn file(path: &Path) -> Result<Arc<Self>, Failure> {
-        let certificates = pem::certificates(CA_FILE, path)?;
+    /// Reads a PEM file, which errors call `label`.
+    pub fn file(label: &str, path: &Path) -> Result<Arc<Self>, Failure> {
+        let certificates = pem::certificates(label, path)?;
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates.iter().cloned());
         if roots.is_empty() {
             let hint = "copy the certificate of the peer's issuer again";
             return Err(pem::invalid(
-                CA_FILE,
+                label,
                 path,
                 "holds no valid certificate",
                 hint,
@@ -75,7 +76,7 @@ impl Trust {
     }
 
     /// Runs the handshake with `host`. An error names `endpoint`.
-    pub(super) async fn connect(
+    pub async fn connect(
         self: &Arc<Self>,
         endpoint: &impl fmt::Display,
         host: &str,

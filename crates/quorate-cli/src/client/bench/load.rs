@@ -10,17 +10,13 @@ use bytes::Bytes;
 use hdrhistogram::Histogram;
 use hyper::Method;
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use quorate_client::unstable::{ANSWER_TIME, call::ApiRequest, endpoint::Connection};
 use tokio::{
     task::JoinSet,
     time::{Instant, interval, sleep, sleep_until},
 };
 
-use crate::{
-    client::{call::ApiRequest, endpoint::Connection},
-    limits::{ANSWER_TIME, BENCH_DURATION},
-    outcome::Failure,
-    process::signals::Signals,
-};
+use crate::{limits::BENCH_DURATION, outcome::Failure, process::signals::Signals};
 
 /// The pause of a connection after an error, so that a stopped peer is not dialed in a busy loop.
 const BACKOFF: Duration = Duration::from_millis(100);

@@ -2,9 +2,10 @@
 
 use hdrhistogram::Histogram;
 use indicatif::HumanCount;
+use quorate_client::unstable::endpoint::Endpoint;
 use serde::Serialize;
 
-use crate::{client::endpoint::Endpoint, words};
+use crate::words;
 
 use super::{
     args::{BenchArgs, Workload},

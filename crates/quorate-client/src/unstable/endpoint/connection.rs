@@ -1,20 +1,24 @@
-//! An HTTP connection that stays open for many requests.
+//! HTTP connections that stay open for many requests.
 
-use std::net::SocketAddr;
+use std::{
+    net::SocketAddr,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
 
 use hyper::StatusCode;
+use quorate_api::failure::Failure;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    client::{answer::Answer, call::ApiRequest},
-    outcome::Failure,
+    limits::IDLE_CONNECTIONS,
+    unstable::{answer::Answer, call::ApiRequest},
 };
 
 use super::{CallError, Endpoint, Sender};
 
 /// A connection to one endpoint, for one request at a time.
 #[derive(Debug)]
-pub(in crate::client) struct Connection {
+pub struct Connection {
     endpoint: Endpoint,
     open: Option<Open>,
     /// Whether `Host` is the endpoint's name, which [`Endpoint::send`] explains.
@@ -30,7 +34,7 @@ struct Open {
 
 impl Connection {
     /// Does not connect yet.
-    pub(in crate::client) fn new(endpoint: Endpoint) -> Self {
+    pub fn new(endpoint: Endpoint) -> Self {
         Self {
             sends_name: endpoint.prefers_name(),
             endpoint,
@@ -41,7 +45,12 @@ impl Connection {
     /// Sends a request and reads the response, which must be a success. Connects if necessary.
     ///
     /// Cancel-safe: a cancelled or unanswered request closes the connection.
-    pub(in crate::client) async fn exchange(&mut self, call: &ApiRequest) -> Result<(), Failure> {
+    pub async fn exchange(&mut self, call: &ApiRequest) -> Result<(), Failure> {
+        let answer = self.send(call).await.map_err(CallError::failure)?;
+        answer.judged().map(drop)
+    }
+
+    async fn send(&mut self, call: &ApiRequest) -> Result<Answer, CallError> {
         let deadline = Instant::now() + call.timeout;
         let mut answer = self.attempt(call, deadline).await?;
         if answer.status == StatusCode::FORBIDDEN && self.sends_name {
@@ -51,19 +60,20 @@ impl Connection {
             }
             answer = self.attempt(call, deadline).await?;
         }
-        answer.judged().map(drop)
+        Ok(answer)
     }
 
-    async fn attempt(&mut self, call: &ApiRequest, deadline: Instant) -> Result<Answer, Failure> {
+    async fn attempt(&mut self, call: &ApiRequest, deadline: Instant) -> Result<Answer, CallError> {
         let opened = timeout_at(deadline, self.take_open()).await;
         let endpoint = &self.endpoint;
-        let mut open = opened.map_err(|_| endpoint.silent(call.timeout, false))??;
-        let request = endpoint.request(call.clone(), &open.host)?;
+        let opened = opened.unwrap_or_else(|_| Err(endpoint.silent(call.timeout, false)));
+        let mut open = opened.map_err(CallError::NotSent)?;
+        let request = endpoint.request(call.clone(), &open.host);
+        let request = request.map_err(CallError::NoAnswer)?;
         let response = timeout_at(deadline, open.sender.send_request(request)).await;
-        let response = response.map_err(|_| endpoint.unanswered(call).failure())?;
-        let response = response.map_err(|error| endpoint.broken(&error))?;
-        let answer = endpoint.read(response, call, deadline).await;
-        let answer = answer.map_err(CallError::failure)?;
+        let response = response.map_err(|_| endpoint.unanswered(call))?;
+        let response = response.map_err(|error| CallError::NoAnswer(endpoint.broken(&error)))?;
+        let answer = endpoint.read(response, call, deadline).await?;
         self.open = Some(open);
         Ok(answer)
     }
@@ -85,5 +95,39 @@ impl Connection {
             address,
             host,
         })
+    }
+}
+
+/// The idle connections to one endpoint: at most [`IDLE_CONNECTIONS`].
+#[derive(Debug, Default)]
+pub(super) struct Pool(Mutex<Vec<Connection>>);
+
+impl Pool {
+    /// Sends a request on an idle connection, or else on a new one. Cancel-safe.
+    pub(super) async fn send(
+        &self,
+        endpoint: &Endpoint,
+        call: &ApiRequest,
+    ) -> Result<Answer, CallError> {
+        let idle = self.idle().pop();
+        // A connection that referred to its pool would keep the pool alive.
+        let unpooled = || Endpoint {
+            pool: None,
+            ..endpoint.clone()
+        };
+        let mut connection = idle.unwrap_or_else(|| Connection::new(unpooled()));
+        let answer = connection.send(call).await;
+        let mut idle = self.idle();
+        match &answer {
+            Ok(_) if idle.len() < IDLE_CONNECTIONS => idle.push(connection),
+            Ok(_) => {}
+            // The other connections are probably dead too, and each would cost one attempt.
+            Err(_) => idle.clear(),
+        }
+        answer
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,0 +1,233 @@
+//! The [`Client`], its options, and the retries that all calls share.
+
+use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
+
+use hyper::Method;
+use quorate_api::{failure::Failure, limits::LONGEST_TIMEOUT};
+use serde::de::DeserializeOwned;
+use tokio::{
+    sync::OnceCell,
+    time::{Instant, sleep, timeout},
+};
+
+use crate::{
+    error::{Error, ErrorKind},
+    limits::{CALL_TIME, CALL_TIME_LEAST, ENDPOINTS},
+    unstable::{
+        answer::Answer, call::ApiRequest, endpoint::Endpoint, selector::Selector, session::Session,
+        tls::Trust,
+    },
+    writer::Writer,
+};
+
+/// The pause between two attempts to find a first peer.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// A client of one group. Clones are cheap, and share connections and the current peer.
+#[derive(Clone, Debug)]
+pub struct Client {
+    pub(crate) shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) selector: Selector,
+    pub(crate) writer: Writer,
+    timeout: Duration,
+    session: OnceCell<Arc<Session>>,
+}
+
+/// The options of a client. Created by [`Client::builder`].
+#[derive(Clone)]
+#[must_use]
+pub struct Builder {
+    addresses: Vec<String>,
+    token: Option<String>,
+    ca_file: Option<PathBuf>,
+    timeout: Duration,
+}
+
+impl Builder {
+    /// Adds the HTTP addresses of peers, at most 64 in all: `HOST:PORT`, `http://HOST[:PORT]` or
+    /// `https://HOST[:PORT]`. The client fails over only among these addresses.
+    pub fn addresses(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.addresses.extend(addresses.into_iter().map(Into::into));
+        self
+    }
+
+    /// Sets the bearer token.
+    pub fn token(mut self, token: impl Into<String>) -> Self {
+        self.token = Some(token.into());
+        self
+    }
+
+    /// Trusts the certificates in this PEM file for HTTPS, in place of the system's roots.
+    pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.ca_file = Some(path.into());
+        self
+    }
+
+    /// Sets how long a call is retried: from 300 ms to 10 minutes, and 10 s by default.
+    ///
+    /// One attempt gets a third of this time. The client waits for its last attempt, to learn the
+    /// outcome, so a call can take up to twice the timeout.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Checks the options and reads the CA file. The first call connects.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidInput`] if there is no address, or if an option is invalid.
+    pub fn build(self) -> Result<Client, Error> {
+        if !(CALL_TIME_LEAST..=LONGEST_TIMEOUT).contains(&self.timeout) {
+            let [given, least, most] =
+                [self.timeout, CALL_TIME_LEAST, LONGEST_TIMEOUT].map(humantime::format_duration);
+            return Err(Error::invalid(format!(
+                "the timeout is {given}, but must be from {least} to {most}"
+            )));
+        }
+        let selector = Selector {
+            source: Arc::new(self.endpoints()?),
+            timeout: self.timeout / 3,
+            notify: |line| tracing::info!(target: "quorate::client", "{line}"),
+        };
+        let shared = Arc::new(Shared {
+            selector,
+            writer: Writer::default(),
+            timeout: self.timeout,
+            session: OnceCell::new(),
+        });
+        Ok(Client { shared })
+    }
+
+    fn endpoints(&self) -> Result<Vec<Endpoint>, Error> {
+        let count = self.addresses.len();
+        if !(1..=ENDPOINTS).contains(&count) {
+            return Err(Error::invalid(format!(
+                "the client has {count} addresses, but needs 1 to {ENDPOINTS}"
+            )));
+        }
+        let is_valid =
+            |token: &str| !token.is_empty() && token.bytes().all(|it| it.is_ascii_graphic());
+        if !self.token.as_deref().is_none_or(is_valid) {
+            return Err(Error::invalid(
+                "the token must be one or more visible ASCII characters, without white space",
+            ));
+        }
+        let invalid = |failure: Failure| Error::invalid(failure.message);
+        let trust = self
+            .ca_file
+            .as_deref()
+            .map(|path| Trust::file("the CA file", path));
+        let trust = trust.transpose().map_err(invalid)?;
+        let mut endpoints = Vec::new();
+        for address in &self.addresses {
+            let mut endpoint = Endpoint::parse(address).map_err(invalid)?.pooled();
+            endpoint.token.clone_from(&self.token);
+            endpoint.trust = endpoint.trust.map(|system| trust.clone().unwrap_or(system));
+            if !endpoints.contains(&endpoint) {
+                endpoints.push(endpoint);
+            }
+        }
+        Ok(endpoints)
+    }
+}
+
+// The token must not reach a log.
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Builder")
+            .field("addresses", &self.addresses)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Client {
+    /// Returns the default options, to which you must add [addresses](Builder::addresses).
+    pub fn builder() -> Builder {
+        Builder {
+            addresses: Vec::new(),
+            token: None,
+            ca_file: None,
+            timeout: CALL_TIME,
+        }
+    }
+
+    /// Makes a request with the timeout of one attempt.
+    pub(crate) fn request(&self, method: Method, path: &str) -> ApiRequest {
+        ApiRequest::new(method, path, self.shared.selector.timeout).with_allowance()
+    }
+
+    /// Runs one public call, which gets the time after which it starts no new attempt.
+    pub(crate) async fn call<T, F>(&self, call: impl FnOnce(Instant) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let limit = self.shared.timeout;
+        let ended = timeout(limit * 2, Box::pin(call(Instant::now() + limit))).await;
+        ended.unwrap_or_else(|_| {
+            let problem = self.shared.session.get().map(|session| session.problem());
+            let problem = problem.unwrap_or_else(|| "no peer responded".to_owned());
+            let message = format!(
+                "timed out after {}: {problem}",
+                humantime::format_duration(limit * 2)
+            );
+            Err(Error::new(ErrorKind::Unavailable, message))
+        })
+    }
+
+    /// Returns the session, for which the first call chooses a peer.
+    pub(crate) async fn session(&self, deadline: Instant) -> Result<&Arc<Session>, Error> {
+        let open = || Session::open(self.shared.selector.clone());
+        until_available(deadline, || self.shared.session.get_or_try_init(open)).await
+    }
+
+    /// Repeats a request until a peer serves or refuses it. Returns the successful response, and
+    /// when its request was sent.
+    pub(crate) async fn send(
+        &self,
+        request: &ApiRequest,
+        deadline: Instant,
+        may_be_applied: &mut bool,
+    ) -> Result<(Answer, Instant), Error> {
+        let session = self.session(deadline).await?;
+        let patience = deadline.saturating_duration_since(Instant::now());
+        let sent = session.retry(request, patience, is_temporary, may_be_applied);
+        let (answer, sent) = sent.await.map_err(Error::of)?;
+        Ok((answer.judged().map_err(Error::of)?, sent))
+    }
+
+    /// Runs a call of one request that is safe to repeat without an idempotency key.
+    pub(crate) async fn repeat(&self, request: &ApiRequest) -> Result<(Answer, Instant), Error> {
+        self.call(|deadline| async move { self.send(request, deadline, &mut false).await })
+            .await
+    }
+}
+
+/// Repeats `attempt` while no peer is available, and starts none after `deadline`.
+pub(crate) async fn until_available<T, F>(
+    deadline: Instant,
+    attempt: impl Fn() -> F,
+) -> Result<T, Error>
+where
+    F: Future<Output = Result<T, Failure>>,
+{
+    loop {
+        match attempt().await.map_err(Error::of) {
+            Err(error) if error.kind() == ErrorKind::Unavailable && Instant::now() < deadline => {}
+            ended => return ended,
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Parses the body of a successful response.
+pub(crate) fn body<T: DeserializeOwned>(answer: &Answer) -> Result<T, Error> {
+    serde_json::from_slice(&answer.body).map_err(|error| Error::foreign(error.to_string()))
+}
+
+fn is_temporary(answer: &Answer) -> bool {
+    matches!(answer.status.as_u16(), 429 | 502..=504) || answer.is_error("superseded")
+}

@@ -1,0 +1,44 @@
+//! Every limit of the client, with the reason for its number.
+
+use std::time::Duration;
+
+/// The default timeout of a call: an attempt on a peer that hangs, an election, and a retry.
+pub(crate) const CALL_TIME: Duration = Duration::from_secs(10);
+
+/// The shortest timeout of a call, which gives each attempt 100 ms.
+pub(crate) const CALL_TIME_LEAST: Duration = Duration::from_millis(300);
+
+/// Idle connections that a client keeps per peer: a sixteenth of what a peer accepts.
+pub(crate) const IDLE_CONNECTIONS: usize = 64;
+
+/// How long one long poll for a lock lasts. A hanging peer is noticed after this time.
+pub(crate) const LOCK_POLL: Duration = Duration::from_secs(5);
+
+/// The shortest TTL of a lease that renews itself: a renewal must fit several times.
+pub const LOCK_TTL_LEAST: Duration = Duration::from_secs(1);
+
+/// The most time that a holder gets to stop before its lease can expire.
+pub(crate) const LOCK_GRACE: Duration = Duration::from_secs(5);
+
+/// Bytes of changes that a watch holds back until their transaction is complete: more than
+/// the largest transaction reports.
+pub(crate) const WATCH_BATCH: usize = 64 << 20;
+
+/// How long a client waits for a connection.
+pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(2);
+
+/// How much longer than the operation itself a client waits for the answer: the help of
+/// `--timeout-ms` says it.
+pub const ANSWER_TIME: Duration = Duration::from_secs(3);
+
+/// Bytes of an answer that a client takes: the largest value, in base64, with room.
+pub(crate) const ANSWER: usize = 4 << 20;
+
+/// Bytes of one event of a watch: the largest key and value in base64, with room.
+pub(crate) const EVENT: usize = 4 << 20;
+
+/// How long a watch that lost its peer looks for another.
+pub(crate) const WATCH_RETRY: Duration = Duration::from_secs(30);
+
+/// Addresses of one client. The client asks all of them at once.
+pub const ENDPOINTS: usize = 64;

@@ -1,0 +1,71 @@
+//! The choice of a peer among the known endpoints.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use quorate_api::failure::Failure;
+
+use super::{call::Peer, endpoint::Endpoint, survey::Survey};
+
+/// Receives a line about a failover, a retry or a wait.
+pub type Notify = fn(&str);
+
+/// The source of a group's endpoints. Every choice asks it again, so it may find new peers.
+pub trait Endpoints: fmt::Debug + Send + Sync {
+    /// Returns at least one endpoint.
+    fn endpoints(&self) -> Result<Vec<Endpoint>, Failure>;
+
+    /// Returns true if the user has named the endpoints. A single one is then used unasked.
+    fn are_named(&self) -> bool;
+}
+
+impl Endpoints for Vec<Endpoint> {
+    fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
+        Ok(self.clone())
+    }
+
+    fn are_named(&self) -> bool {
+        true
+    }
+}
+
+/// Chooses peers.
+#[derive(Clone, Debug)]
+pub struct Selector {
+    pub source: Arc<dyn Endpoints>,
+    /// How long one peer may take for one request.
+    pub timeout: Duration,
+    pub notify: Notify,
+}
+
+impl Selector {
+    /// Chooses a peer. Fails if that would mean choosing between two histories.
+    pub async fn peer(&self) -> Result<Peer, Failure> {
+        self.choose(None, Err).await
+    }
+
+    /// Like [`Self::peer`], but prefers another peer of the same history to one that has `failed`.
+    pub(super) async fn peer_after(&self, failed: &Peer) -> Result<Peer, Failure> {
+        self.choose(Some(failed), Err).await
+    }
+
+    /// Chooses a peer. `on_conflict` decides whether two histories are an error.
+    pub async fn choose(
+        &self,
+        failed: Option<&Peer>,
+        on_conflict: impl FnOnce(Failure) -> Result<(), Failure>,
+    ) -> Result<Peer, Failure> {
+        let endpoints = self.source.endpoints()?;
+        if let [named] = &endpoints[..]
+            && self.source.are_named()
+        {
+            return Ok(Peer::new(named.clone(), None));
+        }
+        let survey = Survey::take_after(failed, &endpoints, self.timeout).await;
+        survey.check_histories().or_else(on_conflict)?;
+        survey.choose(self.timeout, self.notify)
+    }
+
+    pub(super) fn say(&self, what: fmt::Arguments<'_>) {
+        (self.notify)(&what.to_string());
+    }
+}

@@ -1,0 +1,278 @@
+//! A stream of changes that outlives its peer.
+//!
+//! When a peer goes away or loses its quorum, the watcher resumes on a live peer from the last id,
+//! so that no change is lost. It fails if it finds no such peer within [`WATCH_RETRY`], or if the
+//! peer no longer has the changes after that id.
+//!
+//! The changes of one transaction are returned once the last has arrived, so a lost connection
+//! neither splits a transaction nor repeats its beginning.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::BodyExt as _;
+use hyper::{Response, body::Incoming, header::HeaderValue};
+use quorate_api::{
+    escape,
+    failure::{Code, Failure},
+    limits::WATCH_ALIVE,
+    wire::{ErrorBody, StatusBody},
+};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::limits::{ANSWER_TIME, WATCH_BATCH, WATCH_RETRY};
+
+use super::{
+    answer,
+    call::{ApiRequest, Peer, parameter},
+    selector::Selector,
+    sse::{Event, Events},
+};
+
+/// The pause between two attempts to resume.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Silence after which a peer is taken for gone: it would have said that it is there.
+const SILENCE: Duration = WATCH_ALIVE.saturating_mul(3);
+
+/// A watch of one prefix.
+#[derive(Debug)]
+pub struct Watcher {
+    query: Query,
+    peer: Peer,
+    state: State,
+}
+
+#[derive(Debug)]
+struct Query {
+    selector: Selector,
+    prefix: Option<Vec<u8>>,
+    /// The cursor up to which every change has been returned.
+    from: Option<String>,
+}
+
+#[derive(Debug)]
+enum State {
+    Open(Box<Stream>),
+    /// The connection was closed or went silent.
+    Lost,
+    Resuming {
+        needs_quorum: bool,
+        until: Instant,
+    },
+}
+
+/// The response of one peer.
+#[derive(Debug)]
+struct Stream {
+    body: Incoming,
+    events: Events,
+    /// The events of an incomplete transaction, and their size.
+    batch: Vec<Event>,
+    bytes: usize,
+    is_difference: bool,
+}
+
+/// What a [`Stream`] delivers.
+enum Item {
+    Batch(Vec<Event>),
+    /// The peer said why it ends the watch.
+    End(ErrorBody),
+    Lost,
+}
+
+impl Watcher {
+    /// Starts to watch after the cursor `from`, or else at the peer's current cursor.
+    pub async fn open(
+        selector: Selector,
+        prefix: Option<Vec<u8>>,
+        from: Option<String>,
+    ) -> Result<Self, Failure> {
+        let mut query = Query {
+            selector,
+            prefix,
+            from,
+        };
+        let peer = query.selector.peer().await?;
+        let response = query.ask(&peer).await?;
+        // The connection may break before the first event has given a position.
+        let start = response.headers().get("quorate-cursor");
+        let start = start.and_then(|it| it.to_str().ok()).map(str::to_owned);
+        query.from = query.from.or(start);
+        let state = State::open(response);
+        Ok(Self { query, peer, state })
+    }
+
+    /// Returns the cursor up to which every change has been returned.
+    pub fn cursor(&self) -> Option<&str> {
+        self.query.from.as_deref()
+    }
+
+    /// Waits for the events of the next log entry, or for a position. Cancel-safe.
+    pub async fn next_batch(&mut self) -> Result<Vec<Event>, Failure> {
+        loop {
+            let (selector, peer) = (&self.query.selector, &self.peer);
+            match &mut self.state {
+                State::Open(stream) => match stream.next().await? {
+                    Item::Batch(batch) => {
+                        if let Some(id) = batch.last().and_then(|event| event.id.clone()) {
+                            self.query.from = Some(id);
+                        }
+                        return Ok(batch);
+                    }
+                    Item::End(why) => {
+                        self.state = State::resuming(why.error == "no_quorum");
+                        let failure = answer::failure(&why, Code::Damaged);
+                        if why.error == "foreign_data" {
+                            let response = Some((500, why.error));
+                            return Err(Failure {
+                                response,
+                                ..failure
+                            });
+                        }
+                        selector.say(format_args!("{peer} ended the watch: {}", failure.message));
+                    }
+                    Item::Lost => self.state = State::Lost,
+                },
+                State::Lost => {
+                    // A peer drops a connection that is not read, as when stdout is a paused pager.
+                    let line = match status(peer).await {
+                        Ok(_) => format!("the connection to {peer} was lost; resuming"),
+                        Err(_) => format!("{peer} is unreachable; looking for another peer"),
+                    };
+                    (selector.notify)(&line);
+                    self.state = State::resuming(false);
+                }
+                &mut State::Resuming {
+                    needs_quorum,
+                    until,
+                } => {
+                    let resumed = Box::pin(self.query.again(needs_quorum, until)).await;
+                    // After a failure, the next call gets the whole time again.
+                    self.state = State::resuming(needs_quorum);
+                    let (peer, response) = resumed?;
+                    selector.say(format_args!("resumed on {peer}"));
+                    (self.peer, self.state) = (peer, State::open(response));
+                }
+            }
+        }
+    }
+}
+
+impl State {
+    fn open(response: Response<Incoming>) -> Self {
+        Self::Open(Box::new(Stream {
+            body: response.into_body(),
+            events: Events::default(),
+            batch: Vec::new(),
+            bytes: 0,
+            is_difference: false,
+        }))
+    }
+
+    fn resuming(needs_quorum: bool) -> Self {
+        let until = Instant::now() + WATCH_RETRY;
+        Self::Resuming {
+            needs_quorum,
+            until,
+        }
+    }
+}
+
+impl Stream {
+    async fn next(&mut self) -> Result<Item, Failure> {
+        loop {
+            if let Some(event) = self.events.next()? {
+                if event.kind == "end" {
+                    return Ok(Item::End(parse(&event.data)?));
+                }
+                // The difference to a snapshot has no ids and can be of any size.
+                self.is_difference =
+                    event.kind == "reset" || (self.is_difference && event.id.is_none());
+                self.bytes += event.data.len();
+                let is_complete =
+                    event.id.is_some() || self.is_difference || self.bytes > WATCH_BATCH;
+                self.batch.push(event);
+                if is_complete {
+                    self.bytes = 0;
+                    return Ok(Item::Batch(std::mem::take(&mut self.batch)));
+                }
+                continue;
+            }
+            match timeout(SILENCE, self.body.frame()).await {
+                Ok(Some(Ok(frame))) => self
+                    .events
+                    .feed(frame.data_ref().map_or(&[], Bytes::as_ref)),
+                Ok(None | Some(Err(_))) | Err(_) => return Ok(Item::Lost),
+            }
+        }
+    }
+}
+
+impl Query {
+    /// Asks whichever peer can be found, for a while.
+    async fn again(
+        &self,
+        needs_quorum: bool,
+        until: Instant,
+    ) -> Result<(Peer, Response<Incoming>), Failure> {
+        loop {
+            let asked = async {
+                let peer = self.selector.peer().await?;
+                if needs_quorum && let Some(why) = status(&peer).await?.standstill {
+                    return Err(self.no_quorum(&peer, &why));
+                }
+                let response = self.ask(&peer).await?;
+                Ok((peer, response))
+            };
+            match asked.await {
+                // What is no longer remembered will not come back.
+                Err(failure) if failure.code == Code::Damaged => return Err(failure),
+                Err(failure) if Instant::now() >= until => return Err(failure),
+                Err(_) => sleep(PAUSE).await,
+                Ok(found) => return Ok(found),
+            }
+        }
+    }
+
+    fn no_quorum(&self, peer: &Peer, why: &str) -> Failure {
+        let from = escape::inert(self.from.as_deref().unwrap_or("CURSOR"));
+        Failure::new(
+            Code::NoQuorum,
+            format!("{peer} is not receiving changes: {}", escape::inert(why)),
+            format!("run the watch again with --from {from} on a peer that has a quorum"),
+        )
+    }
+
+    async fn ask(&self, peer: &Peer) -> Result<Response<Incoming>, Failure> {
+        let time_limit = self.selector.timeout;
+        let mut path = format!("/v1/watch?timeout_ms={}", time_limit.as_millis());
+        if let Some(prefix) = &self.prefix {
+            path += &parameter("prefix", prefix);
+        }
+        if let Some(from) = &self.from {
+            path += &parameter("from", from);
+        }
+        let mut question = ApiRequest::get(path, time_limit.saturating_add(ANSWER_TIME));
+        // A header, because peers of release 0.1 refuse unknown parameters.
+        let all = HeaderValue::from_static("delete_range");
+        question.headers.insert("quorate-events", all);
+        peer.open(question).await
+    }
+}
+
+async fn status(peer: &Peer) -> Result<StatusBody, Failure> {
+    let answer = peer.ask_once(ApiRequest::get("/v1/status", ANSWER_TIME));
+    answer.await?.json()
+}
+
+/// Parses the data of an event.
+pub fn parse<T: serde::de::DeserializeOwned>(data: &str) -> Result<T, Failure> {
+    serde_json::from_str(data).map_err(|error| {
+        Failure::new(
+            Code::Failed,
+            format!("cannot parse a watch event: {error}"),
+            "check that the peer runs the same release",
+        )
+    })
+}
