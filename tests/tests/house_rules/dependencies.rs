@@ -147,8 +147,13 @@ fn dependencies_point_one_way() {
             }
             None if workspace.is_example(name) => {
                 // What tests a machine is no part of the application.
-                let tested = BTreeSet::from(["quorate-sim", "quorate-state"]);
-                if normal != BTreeSet::from(["quorate"]) && normal != tested {
+                let allowed: [&[&str]; 4] = [
+                    &["quorate-sim", "quorate-state"],
+                    &["quorate"],
+                    &["quorate", "quorate-http"],
+                    &["quorate-client"],
+                ];
+                if !allowed.iter().any(|it| normal.iter().eq(*it)) {
                     violations.push(format!("example {name} depends on {normal:?}"));
                 }
             }
@@ -161,7 +166,8 @@ fn dependencies_point_one_way() {
         }
     }
     report(
-        "cli -> {quorate, sim}; quorate -> {net, store, state} -> core; \
+        "cli -> {http, client, quorate, sim}; http -> {quorate, api}; client -> api; \
+         quorate -> {net, store, state} -> core; \
          sim -> {core, state, store}",
         "move the code to the layer that may know both, or move the word both need down to core",
         &violations,
@@ -185,6 +191,19 @@ fn the_lower_crates_bring_along_only_what_is_listed() {
     report(
         "core, state, store and sim depend on nothing that could know time, threads or chance",
         "do without the crate; if it is pure, list it in ALLOWED_BELOW with what it is for",
+        &violations,
+    );
+}
+
+#[test]
+fn the_client_compiles_no_peer_server_or_command() {
+    let tree = Workspace::read().tree_of("quorate-client");
+    assert!(tree.contains_key("hyper"), "the scan is broken");
+    let heavy = ["quorate-core", "iroh", "axum", "clap"].iter();
+    let violations: Vec<String> = heavy.filter_map(|name| tree.get(*name).cloned()).collect();
+    report(
+        "quorate-client depends on no core, iroh, axum or clap",
+        "move the shared item to quorate-api",
         &violations,
     );
 }

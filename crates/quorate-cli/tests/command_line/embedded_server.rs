@@ -1,0 +1,151 @@
+//! `quorate-http` in this process, as the command and `quorate-client` see it.
+
+use quorate::{ApplyContext, Bootstrap, GroupKey, Network, Read, StateMachine, View};
+use quorate_client::Client;
+use quorate_http::{Error, Listener, Server};
+
+use crate::common::{Request, World};
+
+/// A state machine that is not the built-in collections.
+struct Echo;
+
+impl StateMachine for Echo {
+    type Command = u64;
+    type Outcome = u64;
+    type Query = ();
+    type Answer = ();
+
+    fn name(&self) -> &str {
+        "test.echo"
+    }
+
+    fn apply(&self, _: &mut ApplyContext<'_>, command: u64) -> u64 {
+        command
+    }
+
+    fn query(&self, _: View<'_>, (): ()) {}
+}
+
+/// Starts a peer that the commands of `world` find as the group `kv`, their default.
+async fn network(world: &World, http: &Listener) -> Network {
+    let builder = Network::builder("default").rendezvous(world.runtime().join("quorate"));
+    http.announce(builder, "kv").build().await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_commands_find_a_program_with_its_own_state_machine() {
+    let world = World::new();
+    let http = Server::builder().bind().await.unwrap();
+    let (net, address) = (network(&world, &http).await, http.local_addr());
+    let group = net.group(GroupKey::named("kv")).machine(Echo);
+    let group = group.bootstrap(Bootstrap::Alone).open().await.unwrap();
+    let server = http.serve(&net, &group);
+    assert_eq!(group.execute(7).await.unwrap().outcome, 7);
+
+    let status = world.run(&["status", "--json"]).code(0).json();
+    assert_eq!(status["leader"], net.peer().to_string());
+    assert_eq!(
+        world.run(&["ui"]).code(0).out,
+        format!("{}/ui\n", server.url())
+    );
+    for path in [
+        "/healthz",
+        "/readyz",
+        "/metrics",
+        "/v1/members",
+        "/v1/digest",
+        "/v1/checkpoints",
+    ] {
+        assert_eq!(
+            Request::get(path).send(address).unwrap().status,
+            200,
+            "{path}"
+        );
+    }
+    world
+        .run(&["get", "k"])
+        .fails(1, "does not serve keys", "quorate status");
+
+    world.run(&["leave", "--dissolve"]).code(0);
+    server.left().await;
+    server.shutdown().await;
+    assert_eq!(Request::get("/v1/status").send(address), None);
+    net.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_program_shares_the_map_kv_over_tls_unless_it_leaves_the_data_routes_out() {
+    let world = World::new();
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let certificate = world.secret("certificate", &made.cert.pem());
+    let key = world.secret("key", &made.signing_key.serialize_pem());
+    let token = "a-token-that-is-long-enough";
+    let http = Server::builder()
+        .token(token)
+        .tls(&certificate, key)
+        .bind()
+        .await
+        .unwrap();
+    let (net, port) = (network(&world, &http).await, http.local_addr().port());
+    let group = net.group(GroupKey::named("kv")).bootstrap(Bootstrap::Alone);
+    let group = group.open().await.unwrap();
+    let _server = http.serve(&net, &group);
+
+    let client = Client::builder().addresses([format!("https://localhost:{port}")]);
+    let client = client.ca_file(certificate).token(token).build().unwrap();
+    client.kv().put("k", "v").await.unwrap();
+    let map = group.map::<Vec<u8>, Vec<u8>>("kv");
+    let found = map.get(&b"k".to_vec(), Read::Linearizable).await.unwrap();
+    assert_eq!(found, Some(b"v".to_vec()));
+    world
+        .run(&["get", "k"])
+        .fails(1, "token is missing", "--http-token-file");
+    let file = world.secret("token", token);
+    assert_eq!(
+        world
+            .run(&["get", "k", "--http-token-file", &file])
+            .code(0)
+            .out,
+        "v"
+    );
+
+    let http = Server::builder()
+        .without_data_routes()
+        .bind()
+        .await
+        .unwrap();
+    let address = http.local_addr();
+    let _server = http.serve(&net, &group);
+    let get = |path: &str| Request::get(path).send(address).unwrap();
+    let api = get("/v1/openapi.json").json();
+    for (path, methods) in api["paths"].as_object().unwrap() {
+        let operation = methods.as_object().unwrap().values().next().unwrap();
+        let is_data = ["keys", "leases", "locks", "elections"]
+            .map(Some)
+            .contains(&operation["tags"][0].as_str());
+        let response = get(&path.replace(['{', '}'], ""));
+        match is_data {
+            true => assert_eq!(response.error(404), "not_served", "{path}"),
+            false => assert_ne!(response.status, 404, "{path}"),
+        }
+    }
+    assert_eq!(get("/v1/other").error(404), "no_such_address");
+    net.close().await;
+}
+
+#[tokio::test]
+async fn unsafe_or_unusable_options_are_refused() {
+    let public = Server::builder()
+        .listen(([0, 0, 0, 0], 0).into())
+        .bind()
+        .await;
+    assert!(matches!(public, Err(Error::TokenRequired { .. })));
+    let empty = Server::builder().token("").bind().await;
+    assert!(matches!(empty, Err(Error::InvalidToken)));
+    let missing = World::new().path("missing");
+    let tls = Server::builder().tls(&missing, &missing).bind().await;
+    assert!(matches!(tls, Err(Error::Tls { .. })));
+    let first = Server::builder().bind().await.unwrap();
+    let taken = Server::builder().listen(first.local_addr()).bind().await;
+    assert!(matches!(taken, Err(Error::Bind { .. })));
+}
