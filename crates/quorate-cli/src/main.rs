@@ -8,31 +8,19 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout)] // The only crate that prints; to stderr with `output::say`.
 
-mod backup;
-mod checkpoint;
-mod client;
-mod completions;
-mod data_dir;
-mod demo;
-mod history;
-mod limits;
-mod log;
-mod mesh;
-mod names;
-mod outcome;
-mod output;
-mod process;
-mod recover;
-mod restore;
-mod secret_file;
-mod simulate;
-mod ticket;
-mod up;
-mod words;
+mod base;
+mod commands;
+mod peer;
 
 use std::{process::ExitCode, time::Instant};
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
+
+use base::{outcome, output, process};
+use commands::{
+    backup, checkpoint, client, completions, demo, history, log, mesh, recover, restore, simulate,
+    ticket, up,
+};
 
 // What one task allocates (a frame, a command), another one frees; the system's allocator spends
 // almost half of a busy peer's time on that.
@@ -179,7 +167,7 @@ fn main() -> ExitCode {
         Command::Restore(args) => restore::run(&args),
         Command::Demo(args) => demo::run(args, started),
         Command::Simulate(args) => simulate::run(&args),
-        Command::Completions(args) => completions::run(&args),
+        Command::Completions(args) => completions::run(&args, Cli::command()),
     };
     outcome.report()
 }

@@ -5,7 +5,7 @@ use std::{io::ErrorKind, path::Path};
 use quorate::data_dir::DataDirError;
 use quorate::with_causes;
 
-use crate::outcome::{Code, Failure};
+use crate::base::outcome::{Code, Failure};
 
 /// The next step for root in another user's directory.
 pub(crate) const AS_OWNER: &str = "run the command as that user, for example with `sudo -u`, so \
@@ -82,7 +82,7 @@ pub(crate) fn warn_of_other_owner(path: &Path) {
         && let owner @ 1.. = std::os::unix::fs::MetadataExt::uid(&identity)
         && rustix::process::geteuid().is_root()
     {
-        crate::output::say(format_args!(
+        crate::base::output::say(format_args!(
             "warning: {0} belongs to the user with id {owner}, who cannot use the files that root \
              adds\nhint: before that user starts this peer again, run `chown -R {owner} {0}`",
             path.display()

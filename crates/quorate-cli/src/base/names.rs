@@ -1,6 +1,6 @@
 //! Names of networks and groups as users give them.
 
-use crate::limits::NAME;
+use crate::base::limits::NAME;
 
 /// The network where none is named.
 pub(crate) const NETWORK: &str = "default";

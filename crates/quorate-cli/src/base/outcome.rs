@@ -4,7 +4,7 @@ mod redact;
 
 use std::process::ExitCode;
 
-use crate::output;
+use crate::base::output;
 
 pub(crate) use quorate_api::failure::{Code, Failure};
 pub(crate) use redact::{looks_like_secret, parse_arguments, redact, without_secrets};

@@ -1,4 +1,4 @@
-//! The tokio runtime of a peer.
+//! The tokio runtimes of a peer and of the other commands.
 //!
 //! On a small machine a peer runs all its tasks on one thread, and leaves the other CPU to the WAL
 //! thread, checkpoints and the kernel. That runtime is first-in, first-out: every connection that
@@ -9,15 +9,17 @@
 //! A task must never block, and cannot use `block_in_place`, because the runtime may have only one
 //! thread.
 
-use std::{env, io, num::NonZero, thread};
+use std::{env, io, num::NonZero, pin::Pin, thread};
 
 use tokio::runtime::{Builder, Runtime};
+
+use crate::base::outcome::{Failure, Outcome};
 
 /// The most CPUs on which `quorate up` runs its tasks on one thread.
 const FEW_CPUS: usize = 2;
 
 /// Builds the runtime of `quorate up`. `TOKIO_WORKER_THREADS` selects the multi-threaded one.
-pub(super) fn for_this_machine() -> io::Result<Runtime> {
+pub(crate) fn for_this_machine() -> io::Result<Runtime> {
     let cpus = thread::available_parallelism().map_or(1, NonZero::get);
     let has_workers = env::var_os("TOKIO_WORKER_THREADS").is_some();
     for_machine(cpus, has_workers)
@@ -39,6 +41,19 @@ pub(crate) fn multi_threaded() -> io::Result<Runtime> {
 fn build(mut builder: Builder) -> io::Result<Runtime> {
     // At tokio's default event interval, a busy runtime lets small frames wait in the sockets.
     builder.event_interval(7).enable_all().build()
+}
+
+/// Runs a command that waits for a peer or a disk.
+pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> Outcome {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    match runtime {
+        // Behind a pointer, so that the runtime is not compiled once for each command.
+        Ok(runtime) => {
+            let command: Pin<Box<dyn Future<Output = _>>> = Box::pin(command);
+            runtime.block_on(command).into()
+        }
+        Err(error) => Outcome::Failed(error.into()),
+    }
 }
 
 #[cfg(test)]

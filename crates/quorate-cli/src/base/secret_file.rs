@@ -18,7 +18,7 @@ use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use quorate::Ticket;
 use quorate_api::encoding::without_bom;
 
-use crate::{
+use crate::base::{
     limits::SECRET_FILE,
     outcome::{Code, Failure, looks_like_secret},
 };

@@ -13,10 +13,10 @@ use quorate::{
 use quorate_api::escape;
 use serde::Serialize;
 
-use crate::{
-    client,
+use crate::base::{
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
+    runtime, stdout,
 };
 
 const EXAMPLES: &str = "\
@@ -65,13 +65,13 @@ enum BackupCommand {
 pub(crate) fn run(args: BackupArgs) -> Outcome {
     match args.command {
         BackupCommand::Keygen(args) => change::keygen(&args).into(),
-        BackupCommand::Status(args) => client::run(inspect::status(args)),
-        BackupCommand::List(args) => client::run(inspect::list(args)),
-        BackupCommand::Verify(args) => client::run(verify::verify(args)),
-        BackupCommand::Prune(args) => client::run(change::prune(args)),
-        BackupCommand::Compact(args) => client::run(change::compact(args)),
-        BackupCommand::Pin(args) => client::run(change::pin(args)),
-        BackupCommand::Unpin(args) => client::run(change::unpin(args)),
+        BackupCommand::Status(args) => runtime::run(inspect::status(args)),
+        BackupCommand::List(args) => runtime::run(inspect::list(args)),
+        BackupCommand::Verify(args) => runtime::run(verify::verify(args)),
+        BackupCommand::Prune(args) => runtime::run(change::prune(args)),
+        BackupCommand::Compact(args) => runtime::run(change::compact(args)),
+        BackupCommand::Pin(args) => runtime::run(change::pin(args)),
+        BackupCommand::Unpin(args) => runtime::run(change::unpin(args)),
     }
 }
 
@@ -105,5 +105,5 @@ fn show(
         Format::Table => text(),
         Format::Json | Format::Jsonl => output::line(value),
     };
-    output::print(text.as_bytes()).map_err(|error| client::unprinted(&error))
+    output::print(text.as_bytes()).map_err(|error| stdout::unprinted(&error))
 }

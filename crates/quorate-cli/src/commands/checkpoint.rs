@@ -17,9 +17,12 @@ use quorate::{
 };
 
 use crate::{
-    client::{self, CreateCheckpointArgs},
-    outcome::{Code, Failure, Outcome},
-    output::OutputArgs,
+    base::{
+        outcome::{Code, Failure, Outcome},
+        output::OutputArgs,
+        runtime,
+    },
+    commands::client::{self, CreateCheckpointArgs},
 };
 
 /// Options of `quorate checkpoint`.
@@ -193,13 +196,13 @@ pub(crate) fn run(args: CheckpointArgs) -> Outcome {
     use CheckpointCommand as Command;
     match args.command {
         Command::Create(args) => client::create_checkpoint(args),
-        Command::List(args) => client::run(inspect::list(args)),
-        Command::Verify(args) => client::run(inspect::verify(args)),
-        Command::Gc(args) => client::run(change::gc(args)),
-        Command::Pin(args) => client::run(change::pin(args.pick, Some(args.reason), args.output)),
-        Command::Unpin(args) => client::run(change::pin(args.pick, None, args.output)),
-        Command::Rollback(args) => client::run(change::roll_back(args)),
-        Command::RebuildCatalog(args) => client::run(change::rebuild(args)),
+        Command::List(args) => runtime::run(inspect::list(args)),
+        Command::Verify(args) => runtime::run(inspect::verify(args)),
+        Command::Gc(args) => runtime::run(change::gc(args)),
+        Command::Pin(args) => runtime::run(change::pin(args.pick, Some(args.reason), args.output)),
+        Command::Unpin(args) => runtime::run(change::pin(args.pick, None, args.output)),
+        Command::Rollback(args) => runtime::run(change::roll_back(args)),
+        Command::RebuildCatalog(args) => runtime::run(change::rebuild(args)),
     }
 }
 

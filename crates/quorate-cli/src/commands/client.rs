@@ -25,21 +25,14 @@ mod txn;
 mod ui;
 mod watch;
 
-use std::{future::Future, pin::Pin, time::Duration};
+use std::time::Duration;
 
 use clap::Args;
 use quorate::Position;
-use quorate_api::{
-    escape,
-    limits::{LONGEST_TIMEOUT, TIMEOUT},
-};
+use quorate_api::limits::{LONGEST_TIMEOUT, TIMEOUT};
 use quorate_client::unstable::call;
 
-use crate::{
-    outcome::{Code, Failure, Outcome},
-    output,
-    words::parse,
-};
+use crate::base::words::parse;
 
 pub(crate) use bench::{BenchArgs, bench};
 pub(crate) use cas::{CasArgs, cas};
@@ -56,7 +49,7 @@ pub(crate) use member_list::{MembersArgs, members};
 pub(crate) use status::{StatusArgs, status};
 use target::Target;
 pub(crate) use txn::{TxnArgs, txn};
-pub(crate) use ui::{UiArgs, open_browser, ui};
+pub(crate) use ui::{UiArgs, ui};
 pub(crate) use watch::{WatchArgs, watch};
 
 /// How fresh a read must be.
@@ -87,31 +80,6 @@ fn cursor(text: &str) -> String {
     }
 }
 
-/// Prints formatted text or JSON. On a terminal, control characters are escaped. Returns false if
-/// nobody reads stdout any more.
-pub(crate) fn print(text: &str) -> Result<bool, Failure> {
-    let printed = match output::is_terminal() {
-        true => output::print_on(escape::inert(text).as_bytes()),
-        false => output::print_on(text.as_bytes()),
-    };
-    printed.map_err(|error| unprinted(&error))
-}
-
-/// Runs a command that waits for a peer or a disk.
-pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> Outcome {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    match runtime {
-        // Behind a pointer, so that the runtime is not compiled once for each command.
-        Ok(runtime) => {
-            let command: Pin<Box<dyn Future<Output = _>>> = Box::pin(command);
-            runtime.block_on(command).into()
-        }
-        Err(error) => Outcome::Failed(error.into()),
-    }
-}
-
 fn milliseconds(text: &str) -> Result<Duration, String> {
     let most = LONGEST_TIMEOUT.as_millis();
     match parse::duration_in(text, "ms") {
@@ -121,13 +89,4 @@ fn milliseconds(text: &str) -> Result<Duration, String> {
             TIMEOUT.as_millis()
         )),
     }
-}
-
-/// What cannot be printed because nobody reads it is no failure of the command.
-pub(crate) fn unprinted(error: &std::io::Error) -> Failure {
-    Failure::new(
-        Code::Failed,
-        format!("cannot write to stdout: {error}"),
-        "redirect the output to a writable file or pipe",
-    )
 }

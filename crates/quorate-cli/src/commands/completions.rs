@@ -1,9 +1,9 @@
 //! `quorate completions`: prints a shell completion script.
 
-use clap::{Args, CommandFactory as _};
+use clap::Args;
 use clap_complete::Shell;
 
-use crate::{Cli, outcome::Outcome, output};
+use crate::base::{outcome::Outcome, output};
 
 /// Options of `quorate completions`.
 #[derive(Debug, Args)]
@@ -19,9 +19,9 @@ pub(crate) struct CompletionsArgs {
 }
 
 /// Prints the script.
-pub(crate) fn run(args: &CompletionsArgs) -> Outcome {
+pub(crate) fn run(args: &CompletionsArgs, mut command: clap::Command) -> Outcome {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "quorate", &mut script);
+    clap_complete::generate(args.shell, &mut command, "quorate", &mut script);
     match output::print(&script) {
         Ok(()) => Outcome::Well,
         Err(error) => Outcome::Failed(error.into()),

@@ -29,7 +29,7 @@ use quorate::{
     testing::{Cluster, ClusterPeer},
 };
 
-use crate::{outcome::Outcome, words};
+use crate::base::{outcome::Outcome, words};
 use console::{Console, count, rate, span};
 use entries::{Entries, Line};
 pub(crate) use options::DemoArgs;
@@ -85,7 +85,8 @@ pub(crate) fn run(args: DemoArgs, started: Instant) -> Outcome {
     demo.console.end_progress();
     demo.report.ok = played.is_ok();
     if demo.args.json
-        && let Err(error) = crate::output::print(crate::output::line(&demo.report).as_bytes())
+        && let Err(error) =
+            crate::base::output::print(crate::base::output::line(&demo.report).as_bytes())
     {
         return Outcome::Failed(error.into());
     }

@@ -18,13 +18,14 @@ use quorate_api::{entry, escape};
 use quorate_http::unstable::{Blob, KV};
 
 use crate::{
-    backup::{
+    base::{
+        outcome::{Code, Failure, Outcome},
+        output, runtime, stdout,
+    },
+    commands::backup::{
         self,
         args::{HistoryArg, StoreArgs},
     },
-    client,
-    outcome::{Code, Failure, Outcome},
-    output,
 };
 
 /// Attempts per object. The store's client retries within each attempt, too.
@@ -73,7 +74,7 @@ pub(crate) struct HistoryArgs {
 
 /// Runs `quorate history`.
 pub(crate) fn run(args: HistoryArgs) -> Outcome {
-    client::run(print_history(args))
+    runtime::run(print_history(args))
 }
 
 async fn print_history(args: HistoryArgs) -> Result<(), Failure> {
@@ -148,7 +149,7 @@ fn explain(error: RecoveryError) -> Result<(), Failure> {
         RecoveryError::Backup(error) => return Err(backup::failure(error)),
         RecoveryError::Handler(ref cause) => match cause.downcast_ref::<io::Error>() {
             Some(io) if io.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
-            Some(io) => return Err(client::unprinted(io)),
+            Some(io) => return Err(stdout::unprinted(io)),
             None => (Code::Failed, "read this backup with the library"),
         },
         RecoveryError::Missing { .. } | RecoveryError::AfterEnd { .. } => (

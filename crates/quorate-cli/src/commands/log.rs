@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use quorate::data_dir;
 
-use crate::{
+use crate::base::{
     data_dir::failure_of_named,
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},

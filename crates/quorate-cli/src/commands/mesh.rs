@@ -10,19 +10,22 @@ pub(crate) mod publish;
 pub(crate) mod serve;
 pub(crate) mod subscribe;
 
-use quorate::{
-    BuildError, Network,
-    mesh::{JoinError, Mesh},
-    with_causes,
-};
+use quorate::{BuildError, Network, mesh::Mesh, with_causes};
 
 use crate::{
-    outcome::{Code, Failure, Outcome},
-    output,
-    up::{self, Signals},
+    base::{
+        outcome::{Code, Failure, Outcome},
+        output,
+        process::{
+            linux,
+            signals::{Signal, Signals},
+        },
+        runtime,
+    },
+    peer::{self, tags::join_as},
 };
 
-pub(crate) use args::{MeshArgs, TagArgs, parse_tag, required};
+pub(crate) use args::{MeshArgs, required};
 
 /// A command's peer, once it has joined the mesh.
 #[derive(Debug)]
@@ -35,7 +38,7 @@ pub(crate) struct Session {
 impl Session {
     /// Waits for the next Ctrl-C, SIGTERM or SIGHUP. Cancel-safe.
     pub(crate) async fn interrupted(&mut self) {
-        self.signals.asked().await;
+        self.signals.next_stop().await;
     }
 
     /// Returns the next step for a user whose command finds no other peer.
@@ -50,7 +53,7 @@ pub(crate) fn run(
     command: impl AsyncFnOnce(&mut Session) -> Result<(), Failure>,
 ) -> Outcome {
     output::log::configure(args.log);
-    let runtime = match up::runtime::multi_threaded() {
+    let runtime = match runtime::multi_threaded() {
         Ok(runtime) => runtime,
         Err(error) => return Outcome::Failed(error.into()),
     };
@@ -70,7 +73,7 @@ pub(crate) fn run(
 
 async fn join(mut args: MeshArgs) -> Result<(Network, Session), Failure> {
     let tickets = args.discovery.load()?;
-    let name = up::network_name(args.network.as_ref(), &tickets)?;
+    let name = peer::network_name(args.network.as_ref(), &tickets)?;
     let secret = args.secret(&name, &tickets)?;
     // The files above may be pipes, and a signal must end a process that waits for one.
     let signals = install_signals()?;
@@ -87,34 +90,9 @@ async fn join(mut args: MeshArgs) -> Result<(Network, Session), Failure> {
 /// Without a handler for SIGHUP, closing the terminal would leave served commands running, and
 /// publishers waiting for a subscriber that has not unsubscribed.
 fn install_signals() -> Result<Signals, Failure> {
-    #[cfg_attr(not(target_os = "linux"), allow(unused_mut))]
-    let mut signals = Signals::install()?;
     // A handler would undo `nohup`, which can be detected only on Linux.
-    #[cfg(target_os = "linux")]
-    if !crate::process::linux::ignores(rustix::process::Signal::HUP.as_raw()) {
-        signals.include_hangup();
-    }
-    Ok(signals)
-}
-
-/// Joins the mesh of a running peer.
-pub(crate) async fn join_as(
-    network: &Network,
-    secret: [u8; 32],
-    name: Option<&str>,
-    tags: &TagArgs,
-) -> Result<Mesh, Failure> {
-    let mut builder = network.mesh(secret);
-    if let Some(name) = name {
-        builder = builder.name(name);
-    }
-    for (key, value) in &tags.tag {
-        builder = builder.tag(key, value);
-    }
-    builder.join().await.map_err(|error| match error {
-        JoinError::Record(error) => Failure::usage(error.to_string(), "check --tag and --name"),
-        other => Failure::new(Code::Failed, other.to_string(), "try again"),
-    })
+    let handles = cfg!(target_os = "linux") && !linux::ignores(Signal::Hangup.number());
+    Signals::install_for_peer(handles.then_some(Signal::Hangup).as_slice())
 }
 
 fn build_failure(error: BuildError) -> Failure {
@@ -127,7 +105,7 @@ fn build_failure(error: BuildError) -> Failure {
             format!("cannot listen for peers: {}", with_causes(&error)),
             "choose another address with --listen, or omit --listen",
         ),
-        BuildError::Rendezvous(error) => up::no_rendezvous(&error),
+        BuildError::Rendezvous(error) => peer::no_rendezvous(&error),
         other => Failure::new(Code::Failed, with_causes(&other), "try again"),
     }
 }

@@ -14,12 +14,12 @@ use quorate_api::escape;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::{
-    client::unprinted,
+use crate::base::{
     data_dir::failure_of_named,
     names,
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
+    stdout::unprinted,
     words,
 };
 use report::Report;

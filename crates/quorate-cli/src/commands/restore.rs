@@ -25,15 +25,16 @@ use self::{
     time::Typed,
 };
 use crate::{
-    backup::{
+    base::{
+        names::name,
+        outcome::{Code, Failure, Outcome},
+        output, words,
+    },
+    commands::backup::{
         self,
         args::{HistoryArg, StoreArgs},
     },
-    names::name,
-    outcome::{Code, Failure, Outcome},
-    output,
-    up::stored_secret,
-    words,
+    peer::stored_secret,
 };
 
 /// Options of `quorate restore`.

@@ -10,7 +10,7 @@ mod summary;
 
 use std::{
     collections::BTreeMap,
-    io::IsTerminal,
+    io::IsTerminal as _,
     ops::Range,
     path::Path,
     sync::{
@@ -25,7 +25,7 @@ use quorate_sim::{Batch, GenOptions, Keep, Report, Scenario, run_drawn, run_scen
 use rustix::time::{ClockId, clock_gettime};
 
 use self::summary::Summary;
-use crate::outcome::Outcome;
+use crate::base::outcome::Outcome;
 
 pub(crate) use self::args::SimulateArgs;
 
@@ -106,7 +106,7 @@ fn carry_out(args: &SimulateArgs, work: &Work) -> anyhow::Result<Outcome> {
         say_failure(args, report);
     }
     if batch.failures.len() > REPORTED {
-        crate::output::say(format_args!(
+        crate::base::output::say(format_args!(
             "{} more seeds failed; add --json to list them",
             batch.failures.len() - REPORTED
         ));
@@ -124,7 +124,7 @@ fn carry_out(args: &SimulateArgs, work: &Work) -> anyhow::Result<Outcome> {
     shrunk?;
     match &args.html {
         Some(path) => page::write(path, work, &batch, summary.shrunk.as_ref())?,
-        None if summary.violations > 0 && !args.verbose => crate::output::say(
+        None if summary.violations > 0 && !args.verbose => crate::base::output::say(
             "hint: add --html FILE to see the run in a browser, or --verbose to print its events",
         ),
         None => {}
@@ -138,21 +138,21 @@ fn carry_out(args: &SimulateArgs, work: &Work) -> anyhow::Result<Outcome> {
 
 fn say_failure(args: &SimulateArgs, report: &Report) {
     match args.verbose {
-        true => crate::output::say(report),
-        false => crate::output::say(report.summary()),
+        true => crate::base::output::say(report),
+        false => crate::base::output::say(report.summary()),
     }
 }
 
 /// Reports the scenario's faults that were not injected.
 fn note_skipped_faults(batch: &Batch) {
     if batch.marks.contains_key(TOO_MANY_PERMANENT) {
-        crate::output::say(
+        crate::base::output::say(
             "note: some permanent faults were skipped, because they would have left no quorum",
         );
     }
     for (mark, why) in LEFT_OUT {
         if let Some(count) = batch.marks.get(format!("fault left out: {mark}").as_str()) {
-            crate::output::say(format_args!(
+            crate::base::output::say(format_args!(
                 "note: skipped {count} of the faults, because {why}"
             ));
         }
@@ -175,7 +175,7 @@ fn shrink(
     let failed = batch.failures.first();
     let broken = failed.and_then(|report| Some((report, report.violations.first()?)));
     let Some((report, violation)) = broken else {
-        crate::output::say("note: no seed failed, so there is nothing to shrink");
+        crate::base::output::say("note: no seed failed, so there is nothing to shrink");
         return Ok(None);
     };
     let scenario = work.scenario(report.seed);
@@ -230,14 +230,17 @@ fn run_all(range: &Range<u64>, options: &GenOptions, json: bool) -> Batch {
                     }
                     if show_progress {
                         let of = range.end - range.start;
-                        crate::output::progress(format_args!("{} of {of} seeds", done.batch.seeds));
+                        crate::base::output::progress(format_args!(
+                            "{} of {of} seeds",
+                            done.batch.seeds
+                        ));
                     }
                 }
             });
         }
     });
     if show_progress {
-        crate::output::say("");
+        crate::base::output::say("");
     }
     done.into_inner()
         .unwrap_or_else(|poisoned| poisoned.into_inner())

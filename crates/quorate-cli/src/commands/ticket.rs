@@ -8,26 +8,26 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate::{
-    Address, NetworkBuilder, PeerId, Ticket,
+    PeerId, Ticket,
     rendezvous::{self, PeerRecord},
 };
 use quorate_http::unstable::GROUP_NOTE;
 use serde_json::json;
 
 use crate::{
-    client::unprinted,
-    data_dir,
-    names::{self, GROUP, NETWORK, name},
-    outcome::{Code, Failure, Outcome},
-    output, secret_file,
-    up::{UpArgs, secret_variable, stored_secret},
+    base::{
+        data_dir,
+        names::{self, GROUP, NETWORK, name},
+        outcome::{Code, Failure, Outcome},
+        output, secret_file,
+        stdout::unprinted,
+    },
+    peer::{
+        is_remote,
+        secret_notes::{FILE_NOTE, HASH_NOTE, hash},
+        secret_variable, stored_secret,
+    },
 };
-
-/// The note that names the file with the peer's secret.
-const FILE_NOTE: &str = "secret-file";
-
-/// The note with the hash of the peer's secret, if the peer knew the secret when it registered.
-const HASH_NOTE: &str = "secret-hash";
 
 /// Options of `quorate ticket`.
 #[derive(Debug, Args)]
@@ -59,35 +59,6 @@ pub(crate) struct TicketArgs {
     /// Print the ticket, the peer's id and its addresses as one line of JSON.
     #[arg(long)]
     json: bool,
-}
-
-/// Adds the notes by which this command finds the secret of a peer that starts with `args`.
-pub(crate) fn note_secret(
-    mut builder: NetworkBuilder,
-    args: &UpArgs,
-    network: &str,
-    given: Option<&[u8; 32]>,
-) -> NetworkBuilder {
-    if let Some(secret) = given {
-        builder = builder.note(HASH_NOTE, &hash(secret));
-    }
-    let stored = args.data_dir.as_deref().map(stored_secret::file);
-    let file = stored.or_else(|| args.key_file.clone());
-    match file.or_else(|| secret_file::default_key_path(network)) {
-        Some(file) => note_file(builder, &file),
-        None => builder,
-    }
-}
-
-/// Notes that the peer's secret is in `file`.
-pub(crate) fn note_file(builder: NetworkBuilder, file: &Path) -> NetworkBuilder {
-    let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
-    builder.note(FILE_NOTE, &file.to_string_lossy())
-}
-
-fn hash(secret: &[u8; 32]) -> String {
-    let hash = blake3::derive_key("quorate 2026 secret in a rendezvous record", secret);
-    data_encoding::HEXLOWER.encode(&hash[..16])
 }
 
 /// Prints a ticket.
@@ -122,11 +93,6 @@ fn print(ticket: &Ticket, as_json: bool) -> Result<(), Failure> {
         false => format!("{ticket}\n"),
     };
     output::print(text.as_bytes()).map_err(|error| unprinted(&error))
-}
-
-pub(crate) fn is_remote(ticket: &Ticket) -> bool {
-    let is_loopback = |it: &Address| matches!(it, Address::Ip(it) if it.ip().is_loopback());
-    !ticket.addresses.iter().all(is_loopback)
 }
 
 fn of_directory(directory: &Path) -> Result<Ticket, Failure> {

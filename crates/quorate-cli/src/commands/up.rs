@@ -21,14 +21,10 @@ mod policy;
 mod read_only;
 mod recovery;
 mod role;
-pub(crate) mod runtime;
 mod safeguards;
-pub(crate) mod secret_variable;
-mod stop;
-pub(crate) mod stored_secret;
 mod tls;
 
-use std::{net::SocketAddr, path::Path, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
 use quorate::{BuildError, Group, Network, OpenError, Ticket, with_causes};
 use quorate_http::unstable::{self as http, GROUP_NOTE, Guard, LocalPeer, Tls};
@@ -36,21 +32,23 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::{net::TcpListener, sync::watch, time::timeout};
 
 use crate::{
-    data_dir,
-    limits::STOP_TIME,
-    outcome::{Code, Failure, Outcome},
-    output::{
-        self,
-        log::{Level, event},
+    base::{
+        data_dir,
+        limits::STOP_TIME,
+        outcome::{Code, Failure, Outcome},
+        output::{
+            self,
+            log::{Level, event},
+        },
+        process::signals::Signals,
+        runtime, secret_file,
     },
-    secret_file,
+    peer::{given_secret, no_rendezvous, secret_notes, stored_secret, tags::join_as},
 };
 
-pub(crate) use discovery::DiscoveryArgs;
 use discovery::JoinPolicy;
 use event_log::EventLog;
-pub(crate) use options::{Profile, UpArgs, network_name};
-pub(crate) use stop::Signals;
+pub(crate) use options::UpArgs;
 
 const RESTART: &str =
     "fix that cause and start the peer again; `quorate up --help` lists the options";
@@ -82,7 +80,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let http = http.map_err(|error| bind_failure::http(args.http, &error))?;
     let given = given_secret(&args.peer, args.key_file.as_deref())?;
     // The files above may be pipes, and a signal must end a process that waits for one.
-    let mut signals = Signals::install()?;
+    let mut signals = Signals::install_for_peer(&[])?;
     if tls.is_some() {
         tls::ignore_reload_signal();
     }
@@ -94,7 +92,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     let ticket = network.ticket(secret);
     let policy = JoinPolicy::new(&args, &network, &ticket, given.is_some());
     let member_name = args.role.name.as_ref().map(|name| name.as_str());
-    crate::mesh::join_as(&network, secret, member_name, &args.tags).await?;
+    join_as(&network, secret, member_name, &args.tags).await?;
     let group = open(&args, &network, &ticket, &policy).await?;
     stored_secret::keep(&network, &secret)?;
     let backup = backup::start(backup, &args, &network, &group, &secret).await?;
@@ -125,7 +123,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
         event(Level::Warn, &format!("backup: {warning}"));
     }
     tokio::select! {
-        () = signals.asked() => log.line("stopping; press Ctrl-C again to stop immediately"),
+        _ = signals.next_stop() => log.line("stopping; press Ctrl-C again to stop immediately"),
         () = app.left.notified() => log.line("this peer left the group; stopping"),
         () = log.run() => log.line("the peer has stopped"),
     }
@@ -140,7 +138,7 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
     });
     tokio::select! {
         _ = stopped => log.line("stopped"),
-        () = signals.asked() => log.line("stopped immediately"),
+        _ = signals.next_stop() => log.line("stopped immediately"),
     }
     check_end(&network)
 }
@@ -175,49 +173,6 @@ fn raise_open_files() {
     }
 }
 
-/// Returns the network's secret as the key file or the tickets have it, if there are any.
-pub(crate) fn given_secret(
-    tickets: &[Ticket],
-    key_file: Option<&Path>,
-) -> Result<Option<[u8; 32]>, Failure> {
-    let of_tickets = tickets.first().map(|ticket| ticket.secret);
-    if tickets
-        .iter()
-        .any(|ticket| Some(ticket.secret) != of_tickets)
-    {
-        return Err(Failure::new(
-            Code::Damaged,
-            "the tickets belong to networks with the same name but different secrets",
-            "use tickets from one network only",
-        ));
-    }
-    if let Some(secret) = secret_variable::read_checked(of_tickets, key_file)? {
-        return Ok(Some(secret));
-    }
-    let Some(path) = key_file else {
-        return Ok(of_tickets);
-    };
-    let key = secret_file::key(path, of_tickets)?;
-    if key.is_new {
-        let path = path.display();
-        output::say(match of_tickets {
-            Some(_) => format!("note: {path} did not exist, and now holds the ticket's secret"),
-            None => format!(
-                "warning: {path} did not exist, and now holds a new secret, which starts a new \
-                 network; to join an existing one, stop this peer and correct --key-file"
-            ),
-        });
-    }
-    if of_tickets.is_some_and(|ticket| ticket != key.secret) {
-        return Err(Failure::new(
-            Code::Damaged,
-            "the key file does not hold the secret of the ticket's network",
-            "omit --key-file: the ticket contains the secret",
-        ));
-    }
-    Ok(Some(key.secret))
-}
-
 async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
     let bound = TcpListener::bind(address).await;
     bound.map_err(|error| bind_failure::http(address, &error))
@@ -241,7 +196,8 @@ async fn build(
             builder
         };
         let builder = http::note_http(builder, http, tls);
-        let builder = crate::ticket::note_secret(builder, args, name, secret);
+        let (data_dir, key_file) = (args.data_dir.as_deref(), args.key_file.as_deref());
+        let builder = secret_notes::note_secret(builder, data_dir, key_file, name, secret);
         discovery::apply(args, builder)
     };
     let built = match &args.data_dir {
@@ -266,15 +222,6 @@ async fn build(
         ),
         other => Failure::new(Code::Failed, with_causes(&other), RESTART),
     })
-}
-
-/// Describes a rendezvous directory that cannot be used.
-pub(crate) fn no_rendezvous(error: &impl std::error::Error) -> Failure {
-    Failure::new(
-        Code::Failed,
-        format!("cannot discover local peers: {}", with_causes(error)),
-        "fix the directory, or set XDG_RUNTIME_DIR to a private directory that is writable",
-    )
 }
 
 async fn open(

@@ -1,8 +1,6 @@
 //! The discovery options of `quorate up` and of the mesh commands: how a peer finds the peers on
 //! other machines.
 
-mod join_policy;
-mod monitor;
 mod peer_source;
 
 use std::path::{Path, PathBuf};
@@ -12,17 +10,13 @@ use quorate::{
     NetworkBuilder, Ticket,
     discovery::{HostPort, Lookup, Relay},
     limits::HOSTS,
-    with_causes,
 };
 
-use super::UpArgs;
-use crate::{outcome::Failure, secret_file};
+use crate::base::{outcome::Failure, secret_file};
 
-pub(super) use join_policy::JoinPolicy;
-pub(super) use monitor::monitor;
 use peer_source::PeerSource;
 
-pub(super) const HEADING: &str = "Discovery";
+pub(crate) const HEADING: &str = "Discovery";
 
 /// The options that select discovery sources.
 #[derive(Debug, Args)]
@@ -159,7 +153,7 @@ impl DiscoveryArgs {
     }
 
     /// Returns the flags that another peer needs to find this one, each after a space.
-    pub(super) fn shared_flags(&self) -> String {
+    pub(crate) fn shared_flags(&self) -> String {
         let lan = self.lan.then(|| " --lan".to_owned());
         let hosts = self.hosts.iter().map(|it| format!(" --peer {it}"));
         let relays = self.relay.iter().map(|it| format!(" --relay {it}"));
@@ -170,30 +164,6 @@ impl DiscoveryArgs {
             .map(|_| " --relay-token-file FILE".to_owned());
         let flags = lan.into_iter().chain(hosts).chain(relays).chain(token);
         flags.chain(lookups).collect()
-    }
-}
-
-/// Applies --listen and the discovery options.
-pub(super) fn apply(args: &UpArgs, mut builder: NetworkBuilder) -> NetworkBuilder {
-    if !args.reset_discovery {
-        builder = builder.restore_options();
-    }
-    for ticket in &args.peer {
-        builder = join_policy::note(builder.ticket(ticket), ticket, &args.group);
-    }
-    builder = fold(builder, args.listen.as_slice(), NetworkBuilder::listen);
-    args.discovery.apply(builder)
-}
-
-/// Describes a failure to bind the endpoint.
-pub(super) fn cannot_listen(args: &UpArgs, error: &(dyn std::error::Error + 'static)) -> String {
-    let cause = with_causes(error);
-    match args.listen {
-        Some(address) => format!("cannot listen for peers on {address}: {cause}"),
-        None if args.memory => format!("cannot listen for peers: {cause}"),
-        None => format!(
-            "cannot listen for peers: {cause} (the data directory remembers the last --listen)"
-        ),
     }
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use quorate::Ticket;
 
-use crate::{
+use crate::base::{
     outcome::{Code, Failure},
     secret_file,
 };

@@ -16,7 +16,7 @@ use data_encoding::HEXLOWER;
 use quorate::{Network, data_dir::DataDirError};
 use quorate_api::encoding::without_bom;
 
-use crate::{
+use crate::base::{
     data_dir,
     outcome::{Code, Failure},
     output, secret_file,
@@ -39,7 +39,7 @@ enum Stored {
 }
 
 /// Tells whether a data directory was used with another secret than this one.
-pub(super) fn is_of_another(directory: &Path, secret: &[u8; 32]) -> Result<bool, DataDirError> {
+pub(crate) fn is_of_another(directory: &Path, secret: &[u8; 32]) -> Result<bool, DataDirError> {
     let kept = read(&file(directory))?;
     Ok(matches!(kept, Stored::Secret(kept) if kept != *secret))
 }
@@ -51,7 +51,7 @@ pub(crate) fn is_damaged(directory: &Path) -> bool {
 
 /// Returns the network's secret where none was given: what the data directory was used with
 /// before, or this user's, or a new one if the user has no place for a key.
-pub(super) fn find(network: &Network, group: &str) -> Result<[u8; 32], Failure> {
+pub(crate) fn find(network: &Network, group: &str) -> Result<[u8; 32], Failure> {
     let own = || secret_file::default_key(network.name());
     let Some(found) = network.recovery() else {
         return own()?.map_or_else(|| create(network), Ok);
@@ -99,7 +99,7 @@ fn create(network: &Network) -> Result<[u8; 32], Failure> {
 }
 
 /// Keeps the secret in the data directory, if there is one.
-pub(super) fn keep(network: &Network, secret: &[u8; 32]) -> Result<(), Failure> {
+pub(crate) fn keep(network: &Network, secret: &[u8; 32]) -> Result<(), Failure> {
     let Some(found) = network.recovery() else {
         return Ok(());
     };

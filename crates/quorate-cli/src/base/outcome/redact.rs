@@ -80,7 +80,7 @@ fn exit(mut error: clap::Error) -> ! {
     if !error.use_stderr() || redacted == message {
         error.exit();
     }
-    crate::output::say(redacted.trim_end());
+    crate::base::output::say(redacted.trim_end());
     process::exit(error.exit_code())
 }
 

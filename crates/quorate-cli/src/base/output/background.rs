@@ -155,7 +155,7 @@ impl Queue {
                 text += ERASE_LINE;
             }
             if batch.dropped > 0 {
-                let lines = crate::words::count(batch.dropped, "line");
+                let lines = crate::base::words::count(batch.dropped, "line");
                 let warning = format!("warning: stderr was blocked: {lines} of the log dropped");
                 text.extend(super::log::message(&warning));
             }

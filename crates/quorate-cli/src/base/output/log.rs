@@ -23,7 +23,7 @@ use tracing_subscriber::{
     layer::{Context, Layer, SubscriberExt as _},
 };
 
-use crate::outcome::redact;
+use crate::base::outcome::redact;
 
 use super::background;
 

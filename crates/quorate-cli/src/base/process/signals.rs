@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::{
+use crate::base::{
     outcome::{Code, Failure},
     output,
 };
@@ -84,12 +84,25 @@ pub(crate) struct Signals {
     handlers: Vec<(Signal, tokio::signal::unix::Signal)>,
     /// True once SIGINT has arrived.
     pub(crate) saw_interrupt: bool,
+    /// A signal that has cut a wait short, and that [`Self::next_stop`] has not reported yet.
+    pending: Option<Signal>,
 }
 
 impl Signals {
-    /// Installs the handlers. Stderr moves to a thread, so a blocked write cannot delay a stop.
+    /// Installs the handlers of a command that may forward signals to a child.
     pub(crate) fn install() -> Result<Self, Failure> {
-        let installed = output::background::start().and_then(|()| Self::listen(&[]));
+        Self::take_over(|| Self::listen(&[]))
+    }
+
+    /// Installs handlers only for SIGINT, SIGTERM and the `additional` signals.
+    pub(crate) fn install_for_peer(additional: &[Signal]) -> Result<Self, Failure> {
+        let kinds = [Signal::Interrupt, Signal::Terminate].into_iter();
+        Self::take_over(|| Self::handle(kinds.chain(additional.iter().copied())))
+    }
+
+    /// Stderr moves to a thread first, so that a blocked write cannot delay a stop.
+    fn take_over(install: impl FnOnce() -> io::Result<Self>) -> Result<Self, Failure> {
+        let installed = output::background::start().and_then(|()| install());
         super::init::leave_signals_to_command();
         installed.map_err(|error| {
             Failure::new(
@@ -101,27 +114,33 @@ impl Signals {
     }
 
     /// Installs the usual handlers, and those for `additional` signals.
-    #[cfg(unix)]
     pub(super) fn listen(additional: &[Signal]) -> io::Result<Self> {
         use Signal::{Child, Hangup, Interrupt, Quit, Terminate, User1, User2};
-        use tokio::signal::unix::{SignalKind, signal};
         // A handler would undo `nohup`, also for the command.
         let usual = [Hangup, Interrupt, Quit, Terminate, User1, User2].into_iter();
         let usual = usual.filter(|it| !super::linux::ignores(it.number()));
+        Self::handle(additional.iter().copied().chain(usual).chain([Child]))
+    }
+
+    #[cfg(unix)]
+    fn handle(kinds: impl Iterator<Item = Signal>) -> io::Result<Self> {
+        use tokio::signal::unix::{SignalKind, signal};
         let mut handlers = Vec::new();
-        for kind in additional.iter().copied().chain(usual).chain([Child]) {
+        for kind in kinds {
             handlers.push((kind, signal(SignalKind::from_raw(kind.number()))?));
         }
         Ok(Self {
             handlers,
             saw_interrupt: false,
+            pending: None,
         })
     }
 
     #[cfg(not(unix))]
-    pub(super) fn listen(_: &[Signal]) -> io::Result<Self> {
+    fn handle(_: impl Iterator<Item = Signal>) -> io::Result<Self> {
         Ok(Self {
             saw_interrupt: false,
+            pending: None,
         })
     }
 
@@ -149,8 +168,20 @@ impl Signals {
         }
     }
 
+    /// Waits for `work`, or until a signal asks this process to end. The next [`Self::next_stop`]
+    /// then reports that signal.
+    pub(crate) async fn interruptible(&mut self, work: impl Future) {
+        tokio::select! {
+            _ = work => {}
+            signal = self.next_stop() => self.pending = Some(signal),
+        }
+    }
+
     /// Waits for the next signal that asks this process to end. Cancel-safe.
     pub(crate) async fn next_stop(&mut self) -> Signal {
+        if let Some(signal) = self.pending.take() {
+            return signal;
+        }
         loop {
             let signal = self.next().await;
             if signal.stops() {

@@ -13,7 +13,7 @@ use std::{env, ffi::OsString, io, time::Duration};
 use quorate_api::escape;
 use tokio::process::Command;
 
-use crate::{
+use crate::base::{
     outcome::{Code, Failure, Outcome},
     output,
 };

@@ -13,7 +13,7 @@ use std::{
     time::Instant,
 };
 
-use crate::limits::{TURN, TURN_LOOK};
+use crate::base::limits::{TURN, TURN_LOOK};
 
 use super::{make_directory, write_new};
 

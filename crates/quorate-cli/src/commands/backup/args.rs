@@ -9,7 +9,7 @@ use quorate::{
 };
 use quorate_api::escape;
 
-use crate::outcome::{Code, Failure};
+use crate::base::outcome::{Code, Failure};
 
 /// The options for opening a backup, without its location.
 #[derive(Clone, Debug, Args)]

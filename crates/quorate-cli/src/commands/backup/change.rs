@@ -19,7 +19,7 @@ use super::{
     inspect::history_rows,
     show,
 };
-use crate::{
+use crate::base::{
     outcome::{Code, Failure},
     output::{self, Format, OutputArgs, columns},
     secret_file,

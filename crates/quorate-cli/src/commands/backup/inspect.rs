@@ -14,11 +14,10 @@ use super::{
     args::{HistoryArg, StoreArgs},
     show,
 };
-use crate::{
-    client,
+use crate::base::{
     outcome::Failure,
     output::{self, Format, OutputArgs, columns},
-    words,
+    stdout, words,
 };
 
 /// Options of `backup status` and `backup list`.
@@ -187,7 +186,7 @@ pub(super) async fn list(args: InspectArgs) -> Result<(), Failure> {
             "pins": of_kind("pin"),
         })),
     };
-    output::print(text.as_bytes()).map_err(|error| client::unprinted(&error))?;
+    output::print(text.as_bytes()).map_err(|error| stdout::unprinted(&error))?;
     refreshed.map_err(super::failure)
 }
 

@@ -6,7 +6,7 @@ use quorate_api::escape;
 use serde::Serialize;
 
 use super::{args::StoreArgs, show};
-use crate::{
+use crate::base::{
     outcome::{Code, Failure},
     output::OutputArgs,
     words,

@@ -16,10 +16,10 @@ use quorate::{
 use quorate_http::unstable::CheckpointBody;
 use serde_json::json;
 
-use crate::{
-    client::unprinted,
+use crate::base::{
     outcome::{Code, Failure},
     output::{self, Format, OutputArgs},
+    stdout::unprinted,
 };
 
 use super::{

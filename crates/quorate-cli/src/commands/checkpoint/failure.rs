@@ -8,7 +8,7 @@ use quorate::{
     with_causes,
 };
 
-use crate::{
+use crate::base::{
     data_dir,
     outcome::{Code, Failure},
 };

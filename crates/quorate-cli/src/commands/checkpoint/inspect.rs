@@ -10,10 +10,10 @@ use quorate::{
 use quorate_http::unstable::CheckpointBody;
 use serde::Serialize;
 
-use crate::{
-    client::unprinted,
+use crate::base::{
     outcome::{Code, Failure},
     output::{self, Format, OutputArgs, columns},
+    stdout::unprinted,
     words,
 };
 

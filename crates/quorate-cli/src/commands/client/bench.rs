@@ -15,14 +15,14 @@ use quorate_client::unstable::{
     endpoint::{Connection, Endpoint},
 };
 
-use crate::{
+use crate::base::{
     outcome::{Code, Failure, Outcome},
     output::{self, Format},
     process::signals::Signals,
+    runtime::run,
+    stdout::print,
     words,
 };
-
-use super::{print, run};
 
 pub(crate) use args::BenchArgs;
 use args::Workload;

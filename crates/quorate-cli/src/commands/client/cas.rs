@@ -17,15 +17,17 @@ use quorate_client::unstable::{
 };
 use serde_json::json;
 
-use crate::{
+use crate::base::{
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
+    runtime::run,
+    stdout::print,
 };
 
 use super::{
     Target,
     kv::{from_file, limited, short},
-    print, run, screen,
+    screen,
 };
 
 /// Options of `quorate cas`.

@@ -7,12 +7,14 @@ use quorate::checkpoints::{IdentifierError, check_identifier};
 use quorate_api::wire::CreatedBody;
 use quorate_client::unstable::call::{ApiRequest, PLAIN};
 
-use crate::{
+use crate::base::{
     outcome::Outcome,
     output::{self, Format, OutputArgs},
+    runtime::run,
+    stdout::print,
 };
 
-use super::{Target, print, run};
+use super::Target;
 
 /// Options of `quorate checkpoint create`.
 #[derive(Debug, Args)]

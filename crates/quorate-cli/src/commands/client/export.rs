@@ -7,13 +7,15 @@ use quorate_api::{entry::CUT_OFF, limits::IMPORT_BODY};
 use quorate_client::unstable::call::{ApiRequest, parameter};
 use tokio::time::timeout;
 
-use crate::{
+use crate::base::{
     limits::EXPORT_SILENCE,
     outcome::{Code, Failure, Outcome},
     output,
+    runtime::run,
+    stdout::print,
 };
 
-use super::{Consistency, Target, print, run, screen};
+use super::{Consistency, Target, screen};
 
 /// Options of `quorate export`.
 #[derive(Debug, Args)]

@@ -5,7 +5,7 @@ use quorate::{PeerId, rendezvous};
 use quorate_client::unstable::{endpoint::Endpoint, tls::Trust};
 use quorate_http::unstable::{CERTIFICATE_NOTE, GROUP_NOTE, HTTP_NOTE};
 
-use crate::{
+use crate::base::{
     names,
     outcome::{Code, Failure},
 };

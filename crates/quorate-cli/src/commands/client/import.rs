@@ -34,13 +34,15 @@ use quorate_client::unstable::{
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::{
+use crate::base::{
     limits::{IMPORT_BYTES, IMPORT_ITEMS},
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
+    runtime::run,
+    stdout::print,
 };
 
-use super::{Target, lines::Lines, print, run, screen};
+use super::{Target, lines::Lines, screen};
 
 /// Options of `quorate import`.
 #[derive(Debug, Args)]

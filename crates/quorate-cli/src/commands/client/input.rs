@@ -2,7 +2,7 @@
 
 use std::{fs::File, io::Read, path::Path};
 
-use crate::outcome::{Code, Failure};
+use crate::base::outcome::{Code, Failure};
 
 /// Reads a file as [`read`] does.
 pub(super) fn file(path: &Path, most: usize) -> Result<Vec<u8>, Failure> {

@@ -19,13 +19,15 @@ use quorate_api::{
 use quorate_client::unstable::call::{ApiRequest, parameter, segment};
 use serde_json::json;
 
-use crate::{
+use crate::base::{
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
+    runtime::run,
+    stdout::{print, unprinted},
     words::parse,
 };
 
-use super::{Consistency, Target, input, print, run, screen, unprinted};
+use super::{Consistency, Target, input, screen};
 
 /// Options of `quorate put`.
 #[derive(Debug, Args)]

@@ -14,13 +14,15 @@ use quorate_client::unstable::{
 };
 use tokio::time::Instant;
 
-use crate::{
+use crate::base::{
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},
+    runtime::run,
+    stdout::print,
     words::parse,
 };
 
-use super::{Consistency, Target, print, run};
+use super::{Consistency, Target};
 
 /// Options of `quorate lease`.
 #[derive(Debug, Args)]

@@ -6,12 +6,14 @@ use quorate_api::wire::LeaveBody;
 use quorate_client::unstable::call::ApiRequest;
 use serde_json::json;
 
-use crate::{
+use crate::base::{
     outcome::Outcome,
     output::{self, Format, OutputArgs},
+    runtime::run,
+    stdout::print,
 };
 
-use super::{Target, print, run};
+use super::Target;
 
 /// Options of `quorate leave`.
 #[derive(Debug, Args)]

@@ -11,12 +11,14 @@ use quorate_client::unstable::{
     call::{ApiRequest, parameter},
 };
 
-use crate::{
+use crate::base::{
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},
+    runtime::run,
+    stdout::{print, unprinted},
 };
 
-use super::{Consistency, Target, print, run, screen, unprinted};
+use super::{Consistency, Target, screen};
 
 /// Options of `quorate list`.
 #[derive(Debug, Args)]

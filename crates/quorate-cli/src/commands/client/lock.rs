@@ -21,14 +21,16 @@ use quorate_client::unstable::{
 };
 use serde_json::json;
 
-use crate::{
+use crate::base::{
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},
     process::linux,
+    runtime::run,
+    stdout::print,
     words::parse,
 };
 
-use super::{Target, print, run};
+use super::Target;
 
 /// Options of `quorate lock`.
 #[derive(Debug, Args)]

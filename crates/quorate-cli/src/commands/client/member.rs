@@ -8,13 +8,15 @@ use quorate_api::{
 };
 use quorate_client::unstable::call::ApiRequest;
 
-use crate::{
+use crate::base::{
     outcome::Outcome,
     output::{self, Format, OutputArgs},
+    runtime::run,
+    stdout::print,
     words,
 };
 
-use super::{Target, print, run};
+use super::Target;
 
 /// Options of `quorate member`.
 #[derive(Debug, Args)]

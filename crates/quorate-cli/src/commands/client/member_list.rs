@@ -4,14 +4,16 @@ use clap::Args;
 use quorate_api::wire::{MemberBody, MembersBody};
 use quorate_client::unstable::call::{ApiRequest, Peer};
 
-use crate::{
+use crate::base::{
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs, columns},
+    runtime::run,
+    stdout::print,
     words,
 };
 
 use super::{
-    Target, print, run,
+    Target,
     status::{ask, link_text},
 };
 

@@ -2,7 +2,7 @@
 
 use quorate_api::escape;
 
-use crate::output;
+use crate::base::output;
 
 /// Bytes of a value that are shown within a line.
 const SHOWN: usize = 200;

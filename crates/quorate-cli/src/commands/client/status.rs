@@ -10,13 +10,15 @@ use quorate_api::{
 use quorate_client::unstable::call::{ApiRequest, Peer};
 use tokio::time::sleep;
 
-use crate::{
+use crate::base::{
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs, columns},
+    runtime::run,
+    stdout::{print, unprinted},
     words,
 };
 
-use super::{Target, print, run, unprinted};
+use super::Target;
 
 /// Options of `quorate status`.
 #[derive(Debug, Args)]

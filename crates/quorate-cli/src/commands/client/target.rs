@@ -12,7 +12,7 @@ use quorate_client::unstable::{
     tls::Trust,
 };
 
-use crate::{
+use crate::base::{
     names::{GROUP, NETWORK, name},
     outcome::Failure,
     output, secret_file,

@@ -19,12 +19,14 @@ use quorate_api::{
 };
 use quorate_client::unstable::{answer::foreign, call::ApiRequest};
 
-use crate::{
+use crate::base::{
     outcome::{Code, Failure, Outcome},
     output::{self, Format, OutputArgs},
+    runtime::run,
+    stdout::print,
 };
 
-use super::{Target, input, kv::short, print, run, screen};
+use super::{Target, input, kv::short, screen};
 
 /// Options of `quorate txn`.
 #[derive(Debug, Args)]

@@ -3,12 +3,14 @@
 use clap::Args;
 use quorate_client::unstable::call::ApiRequest;
 
-use crate::{
+use crate::base::{
+    browser::open_browser,
     outcome::{Code, Failure, Outcome},
-    output,
+    runtime::run,
+    stdout::print,
 };
 
-use super::{Target, print, run};
+use super::Target;
 
 /// Options of `quorate ui`.
 #[derive(Debug, Args)]
@@ -46,13 +48,4 @@ pub(crate) fn ui(args: UiArgs) -> Outcome {
         }
         Ok(())
     })
-}
-
-/// Opens a page in the default browser. A failure is only a warning: the address is printed.
-pub(crate) fn open_browser(address: &str) {
-    if let Err(error) = open::that_detached(address) {
-        output::say(format_args!(
-            "warning: cannot start a browser: {error}\nhint: open the address yourself"
-        ));
-    }
 }

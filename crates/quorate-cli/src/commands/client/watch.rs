@@ -13,12 +13,14 @@ use quorate_client::unstable::{
 };
 use serde_json::{Map, Value, json};
 
-use crate::{
+use crate::base::{
     outcome::{Failure, Outcome},
     output::{self, Format, OutputArgs},
+    runtime::run,
+    stdout::print,
 };
 
-use super::{Target, cursor, print, run, screen};
+use super::{Target, cursor, screen};
 
 /// Options of `quorate watch`.
 #[derive(Debug, Args)]

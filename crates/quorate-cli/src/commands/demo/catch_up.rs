@@ -11,7 +11,7 @@ use quorate::{
     Cursor, Event, EventsClosed, EventsLagged, GroupEvent, PeerId, Refusal, testing::Cluster,
 };
 
-use crate::words;
+use crate::base::words;
 
 use super::{
     Demo,

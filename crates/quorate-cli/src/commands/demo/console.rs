@@ -3,14 +3,14 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    io::{IsTerminal, Write},
+    io::{IsTerminal as _, Write},
     time::{Duration, Instant},
 };
 
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use quorate::PeerId;
 
-use crate::words;
+use crate::base::words;
 
 /// Tells the steps as they happen, and shows bars during the catch-up.
 #[derive(Debug)]

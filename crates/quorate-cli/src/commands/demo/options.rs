@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::entries::Entries;
-use crate::limits::PLAYGROUND_PEERS;
+use crate::base::limits::PLAYGROUND_PEERS;
 
 /// Options of `quorate demo`.
 #[derive(Debug, Args)]

@@ -18,7 +18,7 @@ use super::{
     DemoArgs, LOG_RETENTION,
     console::{Console, count},
 };
-use crate::{client::open_browser, limits::STOP_TIME, output, up::Signals};
+use crate::base::{browser::open_browser, limits::STOP_TIME, output, process::signals::Signals};
 use load::{Counters, SAMPLE_BYTES};
 use peers::Peers;
 
@@ -35,7 +35,8 @@ pub(super) async fn run(args: &DemoArgs, console: &mut Console) -> anyhow::Resul
     let listener = listener.with_context(|| {
         format!("cannot serve the page on port {port}; choose another with --port, or omit it")
     })?;
-    let mut signals = Signals::install().map_err(|failure| anyhow::anyhow!(failure.message))?;
+    let mut signals =
+        Signals::install_for_peer(&[]).map_err(|failure| anyhow::anyhow!(failure.message))?;
     let directory = tempfile::Builder::new()
         .prefix("quorate-playground-")
         .tempdir();
@@ -50,7 +51,7 @@ pub(super) async fn run(args: &DemoArgs, console: &mut Console) -> anyhow::Resul
     };
     let peers = tokio::select! {
         peers = start => peers?,
-        () = signals.asked() => return Ok(()),
+        _ = signals.next_stop() => return Ok(()),
     };
 
     let address = format!("http://{}/ui", listener.local_addr()?);
@@ -70,7 +71,7 @@ pub(super) async fn run(args: &DemoArgs, console: &mut Console) -> anyhow::Resul
     }
     tokio::select! {
         () = load::run(&peers, &counters) => {}
-        () = signals.asked() => {}
+        _ = signals.next_stop() => {}
     }
     stop.send_replace(true);
     server.await?;

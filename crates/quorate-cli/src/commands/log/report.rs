@@ -5,7 +5,10 @@ use std::path::Path;
 use quorate::data_dir::{Damage, GroupFound, Inspection};
 use serde::Serialize;
 
-use crate::{output::columns, up::stored_secret, words};
+use crate::{
+    base::{output::columns, words},
+    peer::stored_secret,
+};
 
 /// What a data directory holds, as it is printed.
 #[derive(Debug, Serialize)]

@@ -8,16 +8,18 @@ use std::{
 use clap::Args;
 use quorate::{
     Network, NetworkBuilder, Ticket,
-    mesh::{PeerFilter, check_name, check_tag},
+    mesh::{PeerFilter, check_name},
 };
 
 use crate::{
-    names::name,
-    outcome::{Code, Failure},
-    output::log::LogOptions,
-    secret_file,
-    up::{self, DiscoveryArgs, Profile},
-    words::parse::listen_address,
+    base::{
+        names::name,
+        outcome::{Code, Failure},
+        output::log::LogOptions,
+        secret_file,
+        words::parse::listen_address,
+    },
+    peer::{self, discovery::DiscoveryArgs, profile::Profile, tags::TagArgs},
 };
 
 const HEADING: &str = "Network";
@@ -62,18 +64,10 @@ pub(crate) struct MeshArgs {
     pub(super) log: LogOptions,
 }
 
-/// The tags of this peer.
-#[derive(Debug, Args)]
-pub(crate) struct TagArgs {
-    /// A tag for this peer in the catalog, such as role=worker. May be repeated.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_tag)]
-    pub(super) tag: Vec<(String, String)>,
-}
-
 impl MeshArgs {
     /// Returns the given secret, or else the user's default one, which is created if it is missing.
     pub(super) fn secret(&self, network: &str, tickets: &[Ticket]) -> Result<[u8; 32], Failure> {
-        if let Some(secret) = up::given_secret(tickets, self.key_file.as_deref())? {
+        if let Some(secret) = peer::given_secret(tickets, self.key_file.as_deref())? {
             return Ok(secret);
         }
         secret_file::default_key(network)?.ok_or_else(|| {
@@ -99,7 +93,7 @@ impl MeshArgs {
 
     /// Returns true if the options name a way to other machines.
     fn is_remote(&self, tickets: &[Ticket]) -> bool {
-        self.discovery.is_remote() || tickets.iter().any(crate::ticket::is_remote)
+        self.discovery.is_remote() || tickets.iter().any(peer::is_remote)
     }
 
     /// Returns true if the options name peers or discovery sources, which take longer to answer
@@ -123,16 +117,6 @@ impl MeshArgs {
     }
 }
 
-/// Parses `KEY=VALUE`. Spaces around either part are ignored.
-pub(crate) fn parse_tag(text: &str) -> Result<(String, String), String> {
-    let text = text.trim_start_matches('\u{feff}');
-    let parts = text.split_once('=');
-    let (key, value) = parts.ok_or("expected KEY=VALUE, such as role=worker")?;
-    let (key, value) = (key.trim(), value.trim());
-    check_tag(key, value).map_err(|error| error.to_string())?;
-    Ok((key.to_owned(), value.to_owned()))
-}
-
 /// Returns the filter for the tags of a `--require` option.
 pub(crate) fn required(tags: &[(String, String)]) -> PeerFilter {
     let require = |filter: PeerFilter, (key, value): &(String, String)| filter.tag(key, value);
@@ -143,22 +127,4 @@ fn peer_name(text: &str) -> Result<String, String> {
     let name = text.trim_start_matches('\u{feff}').trim();
     check_name(name).map_err(|error| error.to_string())?;
     Ok(name.to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_tag_is_split_at_its_first_equals_sign_and_trimmed() {
-        for (text, key, value) in [
-            ("role=worker", "role", "worker"),
-            ("\u{feff} query = a=b c\r", "query", "a=b c"),
-            ("gpu=", "gpu", ""),
-        ] {
-            assert_eq!(parse_tag(text), Ok((key.to_owned(), value.to_owned())));
-        }
-        assert!(parse_tag("worker").unwrap_err().contains("KEY=VALUE"));
-        assert!(parse_tag("=worker").unwrap_err().contains("tag key"));
-    }
 }

@@ -18,12 +18,15 @@ use quorate::{
 };
 use quorate_api::escape;
 
-use super::{MeshArgs, Session, parse_tag, required};
+use super::{MeshArgs, Session, required};
 use crate::{
-    limits::{CALL_NOTICE, CALL_SURVEY},
-    outcome::{Code, Failure, Outcome},
-    output,
-    words::{self, parse},
+    base::{
+        limits::{CALL_NOTICE, CALL_SURVEY},
+        outcome::{Code, Failure, Outcome},
+        output,
+        words::{self, parse},
+    },
+    peer::tags::parse_tag,
 };
 
 /// The largest request: a payload without its length prefix.

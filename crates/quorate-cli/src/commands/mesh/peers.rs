@@ -9,12 +9,15 @@ use quorate_http::unstable::{CatalogPeer, PeersBody};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::{MeshArgs, Session, parse_tag, required};
+use super::{MeshArgs, Session, required};
 use crate::{
-    client,
-    outcome::{Code, Failure, Outcome},
-    output::{self, Format, OutputArgs, columns},
-    words::{self, parse::duration},
+    base::{
+        outcome::{Code, Failure, Outcome},
+        output::{self, Format, OutputArgs, columns},
+        stdout,
+        words::{self, parse::duration},
+    },
+    peer::tags::parse_tag,
 };
 
 /// How long the command looks for a first peer on this machine, and with other discovery sources.
@@ -159,7 +162,7 @@ async fn watch(catalog: &Catalog, filter: &PeerFilter, output: OutputArgs) -> Re
 
 /// Prints on another thread, so that a blocked stdout does not keep a signal from being handled.
 async fn print(text: String) -> Result<bool, Failure> {
-    let printed = tokio::task::spawn_blocking(move || client::print(&text)).await;
+    let printed = tokio::task::spawn_blocking(move || stdout::print(&text)).await;
     printed.unwrap_or(Ok(false))
 }
 

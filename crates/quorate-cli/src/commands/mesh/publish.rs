@@ -23,12 +23,15 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{MeshArgs, Session, parse_tag, required};
+use super::{MeshArgs, Session, required};
 use crate::{
-    limits::SUBSCRIBER_STALL,
-    outcome::{Code, Failure, Outcome},
-    output::say,
-    words::{self, count},
+    base::{
+        limits::SUBSCRIBER_STALL,
+        outcome::{Code, Failure, Outcome},
+        output::say,
+        words::{self, count},
+    },
+    peer::tags::parse_tag,
 };
 
 /// The time without a new peer after which the search for a first subscriber ends.

@@ -11,10 +11,13 @@ use quorate::mesh::{CallContext, Function, Handler, Mesh, ServeError};
 use quorate_api::escape;
 
 use self::process::{Process, Program};
-use super::{MeshArgs, Session, call::function_name, parse_tag, required};
+use super::{MeshArgs, Session, call::function_name, required};
 use crate::{
-    outcome::{Failure, Outcome},
-    output, words,
+    base::{
+        outcome::{Failure, Outcome},
+        output, words,
+    },
+    peer::tags::parse_tag,
 };
 
 const EXAMPLES: &str = "\

@@ -8,10 +8,13 @@ use quorate::mesh::{Consumer, Message, RecvError, SubjectFilter};
 use quorate_api::escape;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{MeshArgs, Session, parse_tag, required};
+use super::{MeshArgs, Session, required};
 use crate::{
-    outcome::{Code, Failure, Outcome},
-    output::{self, say},
+    base::{
+        outcome::{Code, Failure, Outcome},
+        output::{self, say},
+    },
+    peer::tags::parse_tag,
 };
 
 /// The amount of output at which the command writes without gathering more messages.

@@ -5,7 +5,7 @@ use quorate::{
     with_causes,
 };
 
-use crate::{
+use crate::base::{
     data_dir::{AS_OWNER, failure_of_named},
     outcome::{Code, Failure},
 };

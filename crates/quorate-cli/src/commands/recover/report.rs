@@ -9,7 +9,7 @@ use quorate::{
 use quorate_api::escape;
 use serde::Serialize;
 
-use crate::{log::describe, words};
+use crate::{base::words, commands::log::describe};
 
 /// A survivor's contents, and the new history if one was created.
 #[derive(Debug, Serialize)]

@@ -14,11 +14,13 @@ use serde::Serialize;
 
 use super::origin::{self, Origin, local_peers};
 use crate::{
-    limits::NAME,
-    names,
-    outcome::{Code, Failure},
-    secret_file,
-    up::secret_variable,
+    base::{
+        limits::NAME,
+        names,
+        outcome::{Code, Failure},
+        secret_file,
+    },
+    peer::secret_variable,
 };
 
 /// The group that a restore creates.

@@ -7,7 +7,7 @@ use quorate_api::encoding::without_bom;
 use quorate_http::unstable::GROUP_NOTE;
 use serde::{Deserialize, Serialize};
 
-use crate::{
+use crate::base::{
     names,
     outcome::{Code, Failure},
     output, secret_file,
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn version_1_opens_and_a_newer_version_is_refused() {
-        let fixture = include_str!("../../tests/fixtures/restored-1.json");
+        let fixture = include_str!("../../../tests/fixtures/restored-1.json");
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Origin::read(dir.path()), Ok(None));
         fs::write(dir.path().join(FILE), fixture).unwrap();

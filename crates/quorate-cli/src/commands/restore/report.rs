@@ -14,7 +14,7 @@ use super::{
     destination::{Destination, SecretSource},
     time::Typed,
 };
-use crate::{output, words};
+use crate::base::{output, words};
 
 /// The output of `restore --json`.
 #[derive(Debug, Serialize)]

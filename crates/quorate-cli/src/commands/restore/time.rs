@@ -5,7 +5,7 @@ use chrono::{
     Utc, offset::LocalResult,
 };
 
-use crate::words::parse::duration;
+use crate::base::words::parse::duration;
 
 const EXPECTED: &str = "expected a time such as \"2027-01-05 14:00\", 2027-01-05T14:00:00Z, \
     \"14:00 +02:00\", \"yesterday 23:30\" or \"10m ago\"";

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, ops::Range, path::PathBuf, time::Duration};
 use clap::Args;
 use quorate_sim::{BUDGET, Canary, FaultKind, GenOptions, Kinds, SHORT};
 
-use crate::{outcome::Outcome, words::parse};
+use crate::base::{outcome::Outcome, words::parse};
 
 /// Options of `quorate simulate`.
 #[derive(Debug, Args)]

@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::{IsTerminal, Read as _, Write as _},
+    io::{IsTerminal as _, Read as _, Write as _},
     panic,
     path::{Path, PathBuf},
     time::{Duration, Instant},
@@ -89,13 +89,13 @@ pub(crate) fn shrink_and_write(
     };
     let shrunk = shrink(scenario, violation, run, |trials| {
         if show_progress {
-            crate::output::progress(format_args!("shrinking: {trials} runs"));
+            crate::base::output::progress(format_args!("shrinking: {trials} runs"));
         }
         began.elapsed() < SHRINK_TIMEOUT
     });
     panic::set_hook(hook);
     if show_progress {
-        crate::output::say("");
+        crate::base::output::say("");
     }
     write(&shrunk, report, file)?;
     let (faults, operations) = (
@@ -104,7 +104,7 @@ pub(crate) fn shrink_and_write(
     );
     let mut smaller = run_told(&shrunk.scenario);
     smaller.replay = format!("quorate simulate --scenario {}", file.display());
-    crate::output::say(format_args!(
+    crate::base::output::say(format_args!(
         "shrunk in {} runs (faults: {} to {faults}, operations: {} to {operations}) and saved as \
          {}:",
         shrunk.trials,

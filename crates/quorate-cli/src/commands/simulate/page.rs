@@ -8,7 +8,7 @@ use anyhow::{Context as _, bail};
 use quorate_sim::{Batch, html};
 
 use super::{Work, files, summary::ShrunkDetail};
-use crate::output;
+use crate::base::output;
 
 /// Checks before the run, which may be long, that the page will replace nothing but a page.
 pub(super) fn check(path: &Path) -> anyhow::Result<()> {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_sim::{Batch, Report};
 use serde::Serialize;
 
-use crate::output;
+use crate::base::output;
 
 /// Failing seeds that are listed in JSON: the first ones say enough of thousands.
 const LISTED: usize = 100;

@@ -23,12 +23,13 @@ use quorate_api::escape;
 
 use super::UpArgs;
 use crate::{
-    backup,
-    limits::STOP_TIME,
-    names,
-    outcome::{Code, Failure},
-    restore::origin::Origin,
-    words::parse::duration,
+    base::{
+        limits::STOP_TIME,
+        names,
+        outcome::{Code, Failure},
+        words::parse::duration,
+    },
+    commands::{backup, restore::origin::Origin},
 };
 
 /// The backup options of `quorate up`.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use quorate::{Network, Ticket};
 use serde_json::json;
 
-use crate::{
+use crate::base::{
     outcome::{Code, Failure},
     output::{background, columns},
     words,

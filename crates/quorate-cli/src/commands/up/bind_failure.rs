@@ -9,7 +9,7 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
 };
 
-use crate::outcome::{Code, Failure};
+use crate::base::outcome::{Code, Failure};
 
 use super::{UpArgs, discovery};
 

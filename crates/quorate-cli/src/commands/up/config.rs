@@ -20,7 +20,7 @@ use clap::{
     parser::ValueSource,
 };
 
-use crate::outcome::{self, Failure};
+use crate::base::outcome::{self, Failure};
 
 use setting::Setting;
 

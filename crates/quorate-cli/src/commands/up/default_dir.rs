@@ -24,13 +24,15 @@ use quorate::{
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    limits::{TURN, TURN_LOOK},
-    outcome::{Code, Failure},
-    secret_file::{self, user_data},
-    ticket,
+    base::{
+        limits::{TURN, TURN_LOOK},
+        outcome::{Code, Failure},
+        secret_file::{self, user_data},
+    },
+    peer::{secret_notes, stored_secret},
 };
 
-use super::{event_log::EventLog, stored_secret};
+use super::event_log::EventLog;
 
 /// The file that is locked by the peer whose turn it is to choose.
 const LOCK: &str = "lock";
@@ -83,7 +85,7 @@ pub(super) async fn build(
         if data_dir::is_in_use(&directory) {
             continue;
         }
-        let builder = ticket::note_file(builder(), &stored_secret::file(&directory));
+        let builder = secret_notes::note_file(builder(), &stored_secret::file(&directory));
         match builder.data_dir(&directory).build().await {
             // Somebody named it by hand just now.
             Err(BuildError::DataDir(DataDirError::Locked { .. })) => {}

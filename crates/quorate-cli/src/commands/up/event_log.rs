@@ -17,7 +17,7 @@ use quorate::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{
+use crate::base::{
     output::{self, log::Level},
     words,
 };

@@ -6,14 +6,21 @@ use clap::{Args, ValueEnum};
 use quorate::{Bootstrap, GroupProfile, Ticket, Tuning};
 
 use crate::{
-    names::{self, GROUP, NETWORK, name},
-    outcome::Failure,
-    output::log::LogOptions,
-    words::parse::listen_address,
+    base::{
+        names::{self, GROUP, NETWORK, name},
+        outcome::Failure,
+        output::log::LogOptions,
+        words::parse::listen_address,
+    },
+    peer::{
+        discovery::{self, DiscoveryArgs},
+        network_name,
+        profile::Profile,
+        tags::TagArgs,
+    },
 };
 
 use super::{
-    discovery::DiscoveryArgs,
     policy::{Policy, policy},
     tls::TlsOptions,
 };
@@ -124,12 +131,12 @@ pub(crate) struct UpArgs {
     #[arg(long)]
     pub(crate) json: bool,
     #[command(flatten)]
-    pub(crate) tags: crate::mesh::TagArgs,
+    pub(crate) tags: TagArgs,
     #[command(flatten)]
     pub(crate) discovery: DiscoveryArgs,
     /// Forget the --listen and discovery options that the data directory remembers from earlier
     /// starts, and use only those given now.
-    #[arg(long, help_heading = super::discovery::HEADING)]
+    #[arg(long, help_heading = discovery::HEADING)]
     pub(crate) reset_discovery: bool,
     #[command(flatten)]
     pub(crate) role: super::role::RoleArgs,
@@ -146,33 +153,6 @@ pub(crate) enum BootstrapMode {
     Alone,
     /// Never bootstrap: wait for an existing group and join it.
     Join,
-}
-
-/// The kind of network between the peers.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub(crate) enum Profile {
-    /// Start with short timeouts, and adapt them to slow links.
-    Lan,
-    /// Start with long timeouts: fewer heartbeats, slower failover.
-    Wan,
-}
-
-impl Profile {
-    /// Returns the timeouts of the group.
-    pub(super) fn group(self) -> GroupProfile {
-        match self {
-            Self::Lan => GroupProfile::lan(),
-            Self::Wan => GroupProfile::wan(),
-        }
-    }
-
-    /// Returns the QUIC settings.
-    pub(crate) fn tuning(self) -> Tuning {
-        match self {
-            Self::Lan => Tuning::lan(),
-            Self::Wan => Tuning::wan(),
-        }
-    }
 }
 
 const ANY_PORT: &str = "127.0.0.1:0";
@@ -239,24 +219,6 @@ impl UpArgs {
             ));
         }
         Ok(())
-    }
-}
-
-/// Returns the given network name, else that of the tickets, else the default.
-pub(crate) fn network_name(given: Option<&String>, tickets: &[Ticket]) -> Result<String, Failure> {
-    let mut names = tickets.iter().map(|ticket| &ticket.network);
-    let Some(first) = given.or_else(|| names.next()) else {
-        return Ok(NETWORK.to_owned());
-    };
-    match tickets.iter().find(|ticket| ticket.network != *first) {
-        Some(other) => Err(Failure::usage(
-            format!(
-                "the ticket is for network {:?}, not {first:?}",
-                other.network
-            ),
-            "omit --network, or use a ticket for that network",
-        )),
-        None => Ok(name(first).unwrap_or_else(|_| first.clone())),
     }
 }
 

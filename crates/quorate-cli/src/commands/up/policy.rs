@@ -11,7 +11,7 @@
 
 use quorate::CheckpointPolicy;
 
-use crate::words::parse;
+use crate::base::words::parse;
 
 /// When a peer writes checkpoints. `None` disables them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

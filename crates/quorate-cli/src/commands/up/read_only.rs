@@ -7,7 +7,7 @@ use std::{env, io::ErrorKind, path::PathBuf};
 
 use quorate::{BuildError, Network};
 
-use crate::output::log::{Level, event};
+use crate::base::output::log::{Level, event};
 
 use super::UpArgs;
 

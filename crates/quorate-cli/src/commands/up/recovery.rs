@@ -2,7 +2,7 @@
 
 use quorate::RecoveryReport;
 
-use crate::{log::describe, words};
+use crate::{base::words, commands::log::describe};
 
 use super::event_log::EventLog;
 

@@ -3,7 +3,7 @@
 use clap::Args;
 use quorate::{Bootstrap, GroupBuilder, MemberName, limits::VOTERS};
 
-use crate::outcome::Failure;
+use crate::base::outcome::Failure;
 
 /// The peer's name and role.
 #[derive(Debug, Args)]

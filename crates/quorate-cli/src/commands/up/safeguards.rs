@@ -11,7 +11,7 @@ use clap::{Args, ValueEnum};
 use quorate::{Group, GroupBuilder, GroupStatus};
 use quorate_http::unstable::{digest_mismatch, quota_warning, upgrade_hold};
 
-use crate::{
+use crate::base::{
     outcome::{Code, Failure},
     output::log::{Level, event},
     words::parse,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use quorate_http::unstable::{Notice, PemFile, Tls};
 
-use crate::{
+use crate::base::{
     outcome::Failure,
     output::{
         self,

@@ -15,7 +15,7 @@ use quorate::{
 };
 use quorate_api::encoding::without_bom;
 
-use crate::outcome::{Code, Failure, looks_like_secret};
+use crate::base::outcome::{Code, Failure, looks_like_secret};
 
 /// The size limit of a file of peers: room for dozens of the longest tickets.
 const FILE_BYTES: u64 = 1 << 20;

@@ -17,7 +17,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::{
+use crate::base::{
     limits::{PROCESS_CHECK, STOP_TIME},
     outcome::Outcome,
     process::{

@@ -6,11 +6,13 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use crate::{
-    client::{Consistency, Target},
-    limits::{BENCH_CONNECTIONS, BENCH_COUNT, BENCH_DURATION},
-    outcome::Failure,
-    output::OutputArgs,
-    words::parse,
+    base::{
+        limits::{BENCH_CONNECTIONS, BENCH_COUNT, BENCH_DURATION},
+        outcome::Failure,
+        output::OutputArgs,
+        words::parse,
+    },
+    commands::client::{Consistency, Target},
 };
 
 use super::load::{KeyOrder, Load};

@@ -16,7 +16,7 @@ use tokio::{
     time::{Instant, interval, sleep, sleep_until},
 };
 
-use crate::{limits::BENCH_DURATION, outcome::Failure, process::signals::Signals};
+use crate::base::{limits::BENCH_DURATION, outcome::Failure, process::signals::Signals};
 
 /// The pause of a connection after an error, so that a stopped peer is not dialed in a busy loop.
 const BACKOFF: Duration = Duration::from_millis(100);

@@ -5,7 +5,7 @@ use indicatif::HumanCount;
 use quorate_client::unstable::endpoint::Endpoint;
 use serde::Serialize;
 
-use crate::words;
+use crate::base::words;
 
 use super::{
     args::{BenchArgs, Workload},

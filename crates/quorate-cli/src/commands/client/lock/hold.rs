@@ -15,8 +15,7 @@ use quorate_client::unstable::{
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{
-    client,
+use crate::base::{
     limits::{LOCK_LAST_ANSWER, LOCK_TTL_ADVISED},
     outcome::{Code, Failure, Outcome},
     output::{self, Format},
@@ -25,6 +24,7 @@ use crate::{
         signals::{Signal, Signals},
         supervisor,
     },
+    runtime, stdout,
 };
 
 use super::{Options, job::Job};
@@ -39,7 +39,7 @@ pub(super) fn run(lock: &LockName, value: &str, options: &Options) -> Outcome {
         ));
     }
     let mut ending = Ending::Code(0);
-    let outcome = client::run(async {
+    let outcome = runtime::run(async {
         let wait = Wait::begin(options);
         let opened = wait.limit(Session::open(options.target.selector())).await;
         let session = opened.ok_or_else(|| wait.missed(lock, "no peer responded"))??;
@@ -143,8 +143,9 @@ impl Holder<'_> {
             Err(signal) => Ok(Ending::Code(signal.exit_code())),
         };
         let (lock, lease) = (&self.contender.lock, &self.contender.lease.lease);
+        let revoking = self.contender.lease.revoke();
         tokio::select! {
-            revoked = self.contender.lease.revoke() => if let (Err(failure), Ok(_)) = (revoked, &ended) {
+            revoked = revoking => if let (Err(failure), Ok(_)) = (revoked, &ended) {
                 let why = failure.message;
                 output::say(format_args!("warning: {lock} is released only after its TTL: {why}"));
             },
@@ -173,7 +174,7 @@ impl Holder<'_> {
             self.contender.lock
         ));
         output::background::flush();
-        output::background::print(line).map_err(|error| client::unprinted(&error))?;
+        output::background::print(line).map_err(|error| stdout::unprinted(&error))?;
         tokio::select! {
             why = self.contender.lost(token) => Err(self.loss(&why, "")),
             _ = signals.next_stop() => Ok(0),

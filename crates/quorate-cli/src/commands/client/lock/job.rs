@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{
+use crate::base::{
     limits::{PROCESS_CHECK, STOP_TIME},
     outcome::{Code, Failure, Outcome},
     output,

@@ -17,7 +17,7 @@ use serde::Serialize;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::peers::Peers;
-use crate::demo::{LIVE, SETTLING};
+use crate::commands::demo::{LIVE, SETTLING};
 
 /// The size of a sample's key and value.
 pub(super) const SAMPLE_BYTES: usize = 100;
@@ -106,7 +106,8 @@ pub(super) async fn samples(peers: &Peers, count: u64) -> anyhow::Result<()> {
     // The log keeps its latest entries, and everything after the older of two checkpoints.
     let live = first.map::<u64, u64>(LIVE);
     for _ in 0..2 {
-        let padding = (0..=crate::demo::LOG_RETENTION).map(|_| live.remove(0).timeout(SETTLING));
+        let padding =
+            (0..=crate::commands::demo::LOG_RETENTION).map(|_| live.remove(0).timeout(SETTLING));
         futures::future::join_all(padding).await;
         for group in &groups {
             group.snapshot(Read::Linearizable).timeout(SETTLING).await?;

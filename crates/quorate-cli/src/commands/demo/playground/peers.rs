@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
-    demo::{BOOTSTRAP_TIME, DemoArgs},
-    limits::{PLAYGROUND_PEERS, STOP_TIME},
+    base::limits::{PLAYGROUND_PEERS, STOP_TIME},
+    commands::demo::{BOOTSTRAP_TIME, DemoArgs},
 };
 
 /// The cluster, and a list of its peers that can be read while a fault is under way.

@@ -20,7 +20,7 @@ use super::{
     load::{Counters, Totals},
     peers::{Action, ActionError, Peer, Peers, State},
 };
-use crate::limits::PLAYGROUND_PEERS;
+use crate::base::limits::PLAYGROUND_PEERS;
 
 /// The header that names the peer that should respond.
 const PEER: &str = "quorate-peer";

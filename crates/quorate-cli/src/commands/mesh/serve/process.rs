@@ -26,7 +26,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::{
+use crate::base::{
     limits::{SERVED_GRACE, SERVED_LINE, SERVED_STDERR, STOP_TIME},
     outcome::{Code, Failure},
     output,

@@ -6,7 +6,7 @@ use futures::{Stream, StreamExt as _};
 use quorate::backup::{BackupRole, BackupStatus};
 use tokio::time::Instant;
 
-use crate::{
+use crate::base::{
     output::log::{Level, event},
     words,
 };

@@ -6,7 +6,7 @@ use clap::{Arg, Command};
 use quorate_api::encoding::without_bom;
 use toml::de::{DeTable, DeValue};
 
-use crate::{
+use crate::base::{
     limits::CONFIG_FILE,
     outcome::{Failure, without_secrets},
 };

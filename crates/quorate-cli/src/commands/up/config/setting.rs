@@ -12,7 +12,7 @@ use clap::{
 };
 use quorate_api::escape;
 
-use crate::outcome::{Failure, without_secrets};
+use crate::base::outcome::{Failure, without_secrets};
 
 /// An option that is set outside the command line.
 #[derive(Debug)]
@@ -158,7 +158,7 @@ fn with_base(option: &Arg, value: &str, base: &Path) -> OsString {
         || (may_be_path && !value.contains(':'))
         || ["./", "../", "~/"].iter().any(|it| value.starts_with(it));
     // A secret in place of a path must stay recognizable, or a file would be named after it.
-    match is_path && !value.is_empty() && !crate::outcome::looks_like_secret(value) {
+    match is_path && !value.is_empty() && !crate::base::outcome::looks_like_secret(value) {
         true => resolve(value),
         false => value.into(),
     }

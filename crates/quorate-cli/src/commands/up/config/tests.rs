@@ -157,7 +157,7 @@ fn an_error_in_the_file_has_its_line_and_its_cause() {
         let error = added(&[], &[], file).unwrap_err();
         assert!(error.starts_with(&format!("DIR/up.toml:{says}")), "{error}");
     }
-    let error = added(&[], &[], &vec![b'\n'; crate::limits::CONFIG_FILE + 1]).unwrap_err();
+    let error = added(&[], &[], &vec![b'\n'; crate::base::limits::CONFIG_FILE + 1]).unwrap_err();
     assert!(error.contains("larger than 256 KiB"), "{error}");
 }
 

@@ -4,7 +4,7 @@ use std::{ffi::OsString, path::Path};
 
 use clap::{Arg, Command};
 
-use crate::outcome::{Failure, without_secrets};
+use crate::base::outcome::{Failure, without_secrets};
 
 use super::setting::{self, Setting};
 

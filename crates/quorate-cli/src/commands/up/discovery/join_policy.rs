@@ -22,8 +22,8 @@ use quorate::{Bootstrap, GenesisId, Network, NetworkBuilder, Ticket, rendezvous}
 use quorate_http::unstable::GROUP_NOTE;
 
 use crate::{
-    secret_file,
-    up::{UpArgs, default_dir},
+    base::secret_file,
+    commands::up::{UpArgs, default_dir},
 };
 
 const PREFIX: &str = "history-";
@@ -39,18 +39,18 @@ const START_AGAIN: &str = "to start a new, empty group instead, which can never 
 
 /// What this machine knows about the group's history.
 #[derive(Clone, Debug)]
-pub(in crate::up) struct JoinPolicy {
+pub(in crate::commands::up) struct JoinPolicy {
     /// The path of the record, if the user has a directory for data.
     record: Option<PathBuf>,
     /// The bootstrap mode, unless the library's default applies.
-    pub(in crate::up) mode: Option<Bootstrap>,
+    pub(in crate::commands::up) mode: Option<Bootstrap>,
     /// What the peer logs while it waits for a group.
-    pub(in crate::up) reason: Option<String>,
+    pub(in crate::commands::up) reason: Option<String>,
 }
 
 impl JoinPolicy {
     /// Looks for records and for running peers. `has_secret` is true if an option gave the secret.
-    pub(in crate::up) fn new(
+    pub(in crate::commands::up) fn new(
         args: &UpArgs,
         network: &Network,
         ticket: &Ticket,

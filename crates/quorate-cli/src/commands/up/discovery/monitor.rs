@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::JoinPolicy;
-use crate::output;
+use crate::base::output;
 
 /// The time between two looks at the status.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -26,7 +26,7 @@ const QUIET: Duration = Duration::from_secs(300);
 const REMEMBERED: usize = 256;
 
 /// Logs the restored options, and starts a task that watches until the network is closed.
-pub(in crate::up) fn monitor(network: &Network, group: Group, policy: JoinPolicy) {
+pub(in crate::commands::up) fn monitor(network: &Network, group: Group, policy: JoinPolicy) {
     let restored = network.restored_options().join(" ");
     if !restored.is_empty() {
         log(&format!(
