@@ -63,7 +63,7 @@ impl Session {
     }
 
     /// Like [`Self::persist`], but repeats only after the responses that are `is_temporary`.
-    /// `may_be_applied` is true while an attempt is in flight, and after one with an unknown outcome.
+    /// `may_be_applied` is true during an attempt, and stays true unless nothing was changed.
     pub(crate) async fn retry(
         &self,
         call: &ApiRequest,
