@@ -29,7 +29,7 @@ use std::{net::SocketAddr, sync::Arc};
 use quorate::{BuildError, Group, Network, OpenError, Ticket, with_causes};
 use quorate_http::unstable::{self as http, GROUP_NOTE, Guard, LocalPeer, Tls};
 use rustix::process::{Resource, getrlimit, setrlimit};
-use tokio::{net::TcpListener, sync::watch, time::timeout};
+use tokio::{net::TcpListener, sync::watch, task::JoinHandle, time::timeout};
 
 use crate::{
     base::{
@@ -127,20 +127,26 @@ async fn up(mut args: UpArgs) -> Result<(), Failure> {
         () = app.left.notified() => log.line("this peer left the group; stopping"),
         () = log.run() => log.line("the peer has stopped"),
     }
-    let stopped = timeout(STOP_TIME, async {
-        // Nobody listens any more if the server has ended by itself.
-        stop.send(true).unwrap_or_default();
-        // What was asked before gets its answer as long as there is a peer. (A server that panicked
-        // has ended too.)
-        server.await.unwrap_or_default();
-        backup::stop(app.backup.as_deref()).await;
-        network.close().await;
-    });
+    let stopped = timeout(STOP_TIME, shut_down(stop, server, &app, &network));
     tokio::select! {
         _ = stopped => log.line("stopped"),
         _ = signals.next_stop() => log.line("stopped immediately"),
     }
     check_end(&network)
+}
+
+/// Stops the server first, so that the requests in flight still find a peer.
+async fn shut_down(
+    stop: watch::Sender<bool>,
+    server: JoinHandle<()>,
+    app: &LocalPeer,
+    network: &Network,
+) {
+    stop.send_replace(true);
+    // A server that has panicked has ended too.
+    server.await.unwrap_or_default();
+    backup::stop(app.backup.as_deref()).await;
+    network.close().await;
 }
 
 /// Fails if the peer has stopped by itself.

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use clap::{Args, ValueEnum};
-use quorate::{Bootstrap, GroupProfile, Ticket, Tuning};
+use quorate::{Bootstrap, Ticket};
 
 use crate::{
     base::{
