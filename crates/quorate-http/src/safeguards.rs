@@ -6,8 +6,8 @@ use quorate_api::text::size;
 /// Describes a state that has reached 80 % of its limit.
 pub fn quota_warning(status: &GroupStatus) -> Option<String> {
     let limit = status.max_state_bytes.filter(|_| status.is_near_quota())?;
-    let percent = u128::from(status.bytes) * 100 / u128::from(limit.max(1));
-    let (bytes, limit) = (size(status.bytes), size(limit));
+    let percent = u128::from(status.data_bytes) * 100 / u128::from(limit.max(1));
+    let (bytes, limit) = (size(status.data_bytes), size(limit));
     Some(if status.enforces_quota {
         format!(
             "the state has {bytes}, {percent} % of its limit of {limit}, at which writes that grow \

@@ -171,6 +171,26 @@ impl Tree {
         }
     }
 
+    /// Returns the bytes of the items whose keys are less than `key`; O(log n).
+    pub(crate) fn bytes_before(&self, key: &[u8]) -> u64 {
+        let (mut node, mut bytes) = (&self.root.node, 0);
+        loop {
+            match &node.kind {
+                Kind::Inner(inner) => {
+                    let at = inner.covering(key);
+                    let before = &inner.children[..at];
+                    bytes += before.iter().map(|child| child.bytes).sum::<u64>();
+                    node = &inner.children[at].node;
+                }
+                Kind::Leaf(leaf) => {
+                    let before = leaf.iter().take_while(|item| item.0 < key);
+                    let sizes = before.map(|(key, value)| key.len() as u64 + value.len());
+                    return bytes + sizes.sum::<u64>();
+                }
+            }
+        }
+    }
+
     /// Sets the value of `key`, and returns the previous value.
     ///
     /// Costs O(log n) and a copy of the item; a value over 32 KiB is hashed here.

@@ -66,13 +66,13 @@ pub struct StatusBody {
     pub items: u64,
     /// Bytes of their keys and values.
     pub bytes: u64,
-    /// The limit on `bytes`, which is the smallest that a voter has announced.
+    /// The smallest limit of the voters on `bytes`. Stored responses do not count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_state_bytes: Option<u64>,
     /// Whether writes beyond `max_state_bytes` are refused.
     #[serde(default)]
     pub enforces_quota: bool,
-    /// Present once `bytes` has reached 80 % of the limit.
+    /// Present once the state has reached 80 % of the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota_warning: Option<String>,
     /// Present while a member holds upgrades.

@@ -242,12 +242,6 @@ async fn open(
         builder = builder.bootstrap(mode);
     }
     builder = args.role.apply(builder);
-    if let Some(policy) = args.checkpoint {
-        builder = builder.checkpoints(policy.0);
-    }
-    if args.accept_older {
-        builder = builder.accept_older_checkpoint();
-    }
     if let Some(found) = network.recovery()
         && !found.groups.is_empty()
         && !found.groups.contains(&builder.id())
@@ -256,6 +250,12 @@ async fn open(
     }
     let data_dir = network.recovery().map(|found| found.path.as_path());
     builder = args.safeguards.apply(builder, data_dir)?;
+    if let Some(policy) = args.checkpoint {
+        builder = builder.checkpoints(policy.0);
+    }
+    if args.accept_older {
+        builder = builder.accept_older_checkpoint();
+    }
     builder.open().await.map_err(|error| match error {
         OpenError::NobodyExpected | OpenError::TooManyExpected { .. } => {
             Failure::usage(error.to_string(), "use --expect with another number")

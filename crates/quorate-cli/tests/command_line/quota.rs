@@ -46,6 +46,31 @@ fn a_full_group_refuses_growth_with_its_limit_until_keys_are_deleted() {
 }
 
 #[test]
+fn deleted_values_in_stored_responses_do_not_fill_the_quota() {
+    let world = World::new();
+    let up = world.up(&["--bootstrap", "alone", "--max-state-bytes", "100kB"]);
+    up.wait_ready();
+    let large = "y".repeat(60_000);
+    for _ in 0..3 {
+        world.run(&["put", "k", &large]).code(0);
+        let deleted = Request::delete("/v1/kv/k").send(up.http).unwrap();
+        assert_eq!(deleted.status, 200);
+    }
+}
+
+#[test]
+fn a_lock_that_does_not_fit_fails_at_once_with_the_cause() {
+    let world = World::new();
+    let up = world.up(&["--bootstrap", "alone", "--max-state-bytes", "66kB"]);
+    up.wait_ready();
+    let put = Request::put("/v1/kv/large", vec![0; 65_500]);
+    assert_eq!(put.send(up.http).unwrap().status, 200);
+    fill(&up, 1);
+    let ran = world.run(&["lock", "deploy", "--", "true"]);
+    ran.fails(1, "limit of 66000 bytes", "--max-state-bytes");
+}
+
+#[test]
 fn a_limit_that_cannot_work_is_refused() {
     let ran = World::new().run(&["up", "--max-state-bytes", "0"]).code(2);
     assert!(ran.err.contains("`none` means no limit"), "{}", ran.err);

@@ -3,9 +3,16 @@
 use quorate_core::{ClientSequence, Cursor, Recalled};
 
 use super::Replica;
-use crate::machine::ApplyContext;
+use crate::{machine::ApplyContext, space::MACHINE};
 
 impl Replica {
+    /// Returns the bytes of the machine's keys and values; O(log n). The client table is left out,
+    /// because it has limits of its own, and no command can shrink it.
+    pub fn data_bytes(&self) -> u64 {
+        let tree = self.state.machines();
+        tree.bytes() - tree.bytes_before(&[MACHINE])
+    }
+
     /// Returns the bytes by which `command` would grow the current state, or 0 if the machine
     /// exempts it from the limit. For a custom machine, the command's size is the estimate.
     ///

@@ -202,15 +202,15 @@ impl<M> GroupBuilder<M> {
         self
     }
 
-    /// Limits the state to `bytes` of keys and values, as [`crate::GroupStatus::bytes`] counts
-    /// them. By default there is no limit, and a peer whose state outgrows its memory aborts.
+    /// Limits the state to `bytes` of keys and values, as [`crate::GroupStatus::data_bytes`]
+    /// counts them. By default there is no limit, and a peer aborts if it runs out of memory.
     ///
     /// The smallest limit of all voters applies. At the limit, a write that would grow the state
     /// fails with [`crate::WriteError::QuotaExceeded`], until enough has been removed. Removals and
     /// keep-alives go on, as do the commands of [`StateMachine::is_exempt_from_quota`]. Writes in
     /// progress at other peers can exceed the limit. An opaque state is not counted.
     ///
-    /// A peer needs up to four times the limit in memory, and about 200 MiB for logs and queues.
+    /// A peer needs up to four times the limit in memory, and about 250 MiB for logs and queues.
     pub fn max_state_bytes(mut self, bytes: u64) -> Self {
         (self.member.max_state_bytes, self.member.is_default_limit) = (Some(bytes), false);
         self

@@ -89,7 +89,7 @@ pub(crate) struct GroupMetrics {
     pub(crate) items: Family<OfGroup, Gauge>,
     /// Bytes of keys and values in the state
     pub(crate) state_bytes: Family<OfGroup, Gauge>,
-    /// The limit on state_bytes, or 0 if there is none
+    /// The limit on the application's keys and values in bytes, or 0 if there is none
     pub(crate) max_state_bytes: Family<OfGroup, Gauge>,
     /// 1 if the state has reached 80 percent of its limit
     pub(crate) quota_warning: Family<OfGroup, Gauge>,

@@ -56,7 +56,10 @@ pub struct GroupStatus {
     pub items: u64,
     /// Bytes of keys and values in the state.
     pub bytes: u64,
-    /// The smallest [limit](crate::GroupBuilder::max_state_bytes) on `bytes` that a voter has
+    /// The part of `bytes` that the quota counts: the application's data, without the stored
+    /// outcomes of idempotent writes.
+    pub data_bytes: u64,
+    /// The smallest [limit](crate::GroupBuilder::max_state_bytes) on `data_bytes` that a voter has
     /// announced.
     pub max_state_bytes: Option<u64>,
     /// Whether writes beyond `max_state_bytes` are refused. False for a
@@ -136,6 +139,7 @@ pub struct GroupStatus {
 pub(crate) struct Shown<'a> {
     pub(crate) items: u64,
     pub(crate) bytes: u64,
+    pub(crate) data_bytes: u64,
     pub(crate) epoch: u64,
     pub(crate) progress: Option<&'a SessionProgress>,
     pub(crate) last_catch_up: Option<&'a Arc<SessionProgress>>,
@@ -193,6 +197,7 @@ impl GroupStatus {
             configuration_committed: false,
             items: 0,
             bytes: 0,
+            data_bytes: 0,
             max_state_bytes: None,
             enforces_quota: false,
             upgrade_holds: Vec::new(),
@@ -239,7 +244,7 @@ impl GroupStatus {
     /// Returns true if the state has reached 80 % of [`Self::max_state_bytes`].
     pub fn is_near_quota(&self) -> bool {
         let limit = self.max_state_bytes;
-        limit.is_some_and(|limit| self.bytes >= limit - limit / 5)
+        limit.is_some_and(|limit| self.data_bytes >= limit - limit / 5)
     }
 
     /// Returns true if this peer is the leader.
@@ -346,6 +351,7 @@ impl GroupStatus {
             configuration_committed: view.configuration_index <= view.commit,
             items: shown.items,
             bytes: shown.bytes,
+            data_bytes: shown.data_bytes,
             max_state_bytes: quota.map(|it| it.0),
             enforces_quota: quota.is_some_and(|it| it.1),
             upgrade_holds: view.upgrade_holds(),

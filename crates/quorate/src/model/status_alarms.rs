@@ -42,7 +42,7 @@ impl StatusAlarms {
     }
 
     pub(crate) fn observe(&mut self, status: &GroupStatus) {
-        let (group, bytes) = (self.group.as_str(), status.bytes);
+        let (group, bytes) = (self.group.as_str(), status.data_bytes);
         let (limit, is_near) = (status.max_state_bytes.unwrap_or(0), status.is_near_quota());
         self.limit.set(i64::try_from(limit).unwrap_or(i64::MAX));
         self.near_limit.set(is_near.into());

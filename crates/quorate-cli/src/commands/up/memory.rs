@@ -5,22 +5,31 @@ use std::{fs, path::Path};
 use rustix::process::{Resource, getrlimit};
 
 /// The memory for the program, the log's entries, and the queues of requests and changes.
-const RESERVE: u64 = 200 << 20;
+pub(super) const RESERVE: u64 = 200 << 20;
 
 /// The memory per byte of state: the tree, and the snapshots that checkpoints and joiners pin while
 /// the keys are overwritten.
 const FACTOR: u64 = 4;
 
-/// Returns the default for `--max-state-bytes`, or `None` if the memory is unknown.
-pub(super) fn default_state_limit() -> Option<u64> {
+/// The memory per byte of the checkpoint interval. The log stays in memory for two intervals.
+const INTERVAL_FACTOR: u64 = 64;
+
+/// Returns the bytes of memory that this process may use, if they are known.
+pub(super) fn available() -> Option<u64> {
     let read = |path: &Path| fs::read_to_string(path).ok();
     let limits = [Resource::As, Resource::Data].map(|it| getrlimit(it).current);
     let all = limits.into_iter().chain([physical(read), cgroup(read)]);
-    all.flatten().min().map(state_limit)
+    all.flatten().min()
 }
 
-fn state_limit(memory: u64) -> u64 {
+/// Returns the default for `--max-state-bytes`.
+pub(super) fn state_limit(memory: u64) -> u64 {
     (memory.saturating_sub(RESERVE) / FACTOR).max(memory / 32)
+}
+
+/// Returns the default for `--checkpoint`, if the usual one would need too much memory.
+pub(super) fn checkpoint_interval(memory: u64) -> Option<u64> {
+    Some(memory / INTERVAL_FACTOR).filter(|bytes| *bytes < quorate::limits::CHECKPOINT_BYTES)
 }
 
 fn physical(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
@@ -98,5 +107,7 @@ mod tests {
     fn a_small_memory_still_gets_a_limit() {
         assert_eq!(state_limit(1000 << 20), 200 << 20);
         assert_eq!(state_limit(128 << 20), 4 << 20);
+        assert_eq!(checkpoint_interval(256 << 20), Some(4 << 20));
+        assert_eq!(checkpoint_interval(2 << 30), None);
     }
 }

@@ -8,9 +8,10 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use quorate::{Group, GroupBuilder, GroupStatus};
+use quorate::{CheckpointPolicy, Group, GroupBuilder, GroupStatus};
 use quorate_http::unstable::{digest_mismatch, quota_warning, upgrade_hold};
 
+use super::memory;
 use crate::base::{
     outcome::{Code, Failure},
     output::log::{Level, event},
@@ -76,13 +77,31 @@ impl Hold {
 }
 
 impl SafeguardArgs {
-    /// Applies the options, and stores or loads the hold in `data_dir`.
+    /// Applies the options, and stores or loads the hold in `data_dir`. Call this before setting
+    /// the checkpoint policy, whose default depends on the memory.
     pub(super) fn apply(
         &self,
         mut builder: GroupBuilder,
         data_dir: Option<&Path>,
     ) -> Result<GroupBuilder, Failure> {
-        builder = match (self.max_state_bytes, super::memory::default_state_limit()) {
+        let memory = memory::available();
+        if let Some(bytes) = memory.filter(|it| *it < memory::RESERVE) {
+            let (has, needs) = (bytes >> 20, memory::RESERVE >> 20);
+            let text = format!(
+                "this process may use {has} MiB of memory, and can abort under load with less than \
+                 {needs} MiB; raise its memory limit"
+            );
+            event(Level::Warn, &text);
+        }
+        if let Some(bytes) = memory.and_then(memory::checkpoint_interval) {
+            builder = builder.checkpoints(CheckpointPolicy {
+                entries: None,
+                bytes: Some(bytes),
+                interval: None,
+                only_restored: false,
+            });
+        }
+        builder = match (self.max_state_bytes, memory.map(memory::state_limit)) {
             (Some(Optional(Some(bytes))), _) => builder.max_state_bytes(bytes),
             (None, Some(bytes)) => builder.default_max_state_bytes(bytes),
             _ => builder,

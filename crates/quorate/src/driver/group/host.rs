@@ -89,8 +89,9 @@ pub(in crate::driver) struct Host {
     meter: Meter,
     items: u64,
     bytes: u64,
-    /// The limit on `bytes` as of the last turn.
+    /// The limit on `data_bytes` as of the last turn.
     enforced_limit: Option<u64>,
+    data_bytes: u64,
     alarms: StatusAlarms,
     /// The number of commands that led to the state. `None` after a snapshot from other peers,
     /// which does not carry the number.
@@ -171,6 +172,7 @@ impl Host {
             items: 0,
             bytes: 0,
             enforced_limit: None,
+            data_bytes: 0,
             alarms: StatusAlarms::new(&shared.meters, label),
             commands: Some(0),
             pruned: false,
@@ -200,7 +202,7 @@ impl Host {
 
     /// Returns the enforced limit on the state's size, if there is one, and the size.
     pub(in crate::driver) fn enforced_quota(&self) -> Option<(u64, u64)> {
-        Some((self.enforced_limit?, self.bytes))
+        Some((self.enforced_limit?, self.data_bytes))
     }
 
     /// Records whether the log is compacted. Called before each `Begin`.
@@ -359,6 +361,7 @@ impl Host {
     /// Updates counters and change streams after a step. `commands` is the number of commands in
     /// the applied batch or in the loaded checkpoint.
     fn record(&mut self, done: Option<&StateDone>, before: Before, commands: Option<u64>) {
+        self.data_bytes = self.state.replica().data_bytes();
         match done {
             Some(StateDone::Begun {
                 genesis, restored, ..
@@ -552,6 +555,7 @@ impl Host {
         let shown = Shown {
             items: self.items,
             bytes: self.bytes,
+            data_bytes: self.data_bytes,
             epoch: self.state.replica().epoch(),
             progress: self.sessions.progress(),
             last_catch_up: self.sessions.last(),
