@@ -15,10 +15,10 @@ use std::{
 
 use bytes::Bytes;
 use quorate_core::{
-    Applied, Body, Bootstrap, ClientOp, Command, Cursor, Effect, Effects, Entry, GroupId, GroupKey,
+    Applied, Body, Bootstrap, ClientOp, Command, Cursor, Effect, Entry, GroupId, GroupKey,
     GroupProfile, HistoryStatus, Incarnation, Index, Input, Lineage, LinkId, NetworkId, Now,
-    OpenGroup, Peer, PeerConfig, PeerId, Recovered, Reply, RequestId, Role, StateDone, StateOp,
-    Time, Wall,
+    OpenGroup, Peer, PeerConfig, PeerId, PeerInput, PeerOutput, Recovered, Reply, RequestId, Role,
+    StateDone, StateOp, Time, Wall,
 };
 
 use crate::sums::{self, Sums};
@@ -43,7 +43,7 @@ pub(crate) struct Trio {
     leader: usize,
     next: u64,
     // Kept to keep its memory.
-    effects: Effects,
+    output: PeerOutput,
 }
 
 struct Node {
@@ -67,7 +67,7 @@ impl Trio {
             group: key().group_id(MACHINE),
             leader: 0,
             next: 0,
-            effects: Effects::new(),
+            output: PeerOutput::default(),
         };
         trio.leader = trio.wait_for(Self::find_leader)?;
         trio.stopped = Instant::now();
@@ -165,15 +165,15 @@ impl Trio {
     /// Lets each peer take what has gathered in its inbox; returns when that was.
     fn turn_all(&mut self) -> Now {
         let now = self.now();
-        let mut effects = std::mem::take(&mut self.effects);
+        let mut output = std::mem::take(&mut self.output);
         for number in 0..PEERS {
-            self.turn(now, number, &mut effects);
+            self.turn(now, number, &mut output);
         }
-        self.effects = effects;
+        self.output = output;
         now
     }
 
-    fn turn(&mut self, now: Now, number: usize, effects: &mut Effects) {
+    fn turn(&mut self, now: Now, number: usize, output: &mut PeerOutput) {
         let node = &mut self.nodes[number];
         if node.peer.deadline().is_some_and(|due| due <= now.time) {
             node.inbox.push_back(Input::Wake);
@@ -184,18 +184,20 @@ impl Trio {
                 let Some(input) = node.inbox.pop_front() else {
                     break;
                 };
-                node.peer.step(now, input, effects);
-                if !effects.is_empty() {
-                    self.carry_out(number, effects);
+                node.peer.handle(now, input, output);
+                if !output.effects.is_empty() {
+                    self.carry_out(number, output);
                 }
             }
-            self.nodes[number].peer.settle(now, effects);
-            self.carry_out(number, effects);
+            self.nodes[number]
+                .peer
+                .handle(now, PeerInput::Settle, output);
+            self.carry_out(number, output);
         }
     }
 
-    fn carry_out(&mut self, number: usize, effects: &mut Effects) {
-        for effect in effects.drain(..) {
+    fn carry_out(&mut self, number: usize, output: &mut PeerOutput) {
+        for effect in output.effects.drain(..) {
             match effect {
                 Effect::Send { link, lane, frame } => {
                     let (one, other) = self.links[link.0 as usize];

@@ -1,13 +1,14 @@
 //! The types of operator membership requests: remove, promote, demote and list.
 //!
 //! The released [`crate::ClientOp`] and [`crate::Reply`] enums are exhaustive, so these requests
-//! enter through [`crate::Peer::change_member`] and [`crate::Peer::query_members`].
+//! enter through [`crate::PeerInput::ChangeMember`] and [`crate::PeerInput::QueryMembers`].
 
 use std::{fmt, str::FromStr, time::Duration};
 
 use crate::{
     id::{Member, PeerId},
     limits,
+    time::Time,
 };
 
 /// The reason why a learner has not been promoted to voter.
@@ -46,6 +47,29 @@ pub enum MemberChange {
     Promote,
     /// Make the peer a learner until it is promoted.
     Demote,
+}
+
+/// An operator's request to change one member.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub struct ChangeRequest {
+    /// The change.
+    pub change: MemberChange,
+    /// The peer to change.
+    pub peer: PeerId,
+    /// When the operator stops waiting.
+    pub deadline: Time,
+}
+
+impl ChangeRequest {
+    /// Creates a request.
+    pub fn new(change: MemberChange, peer: PeerId, deadline: Time) -> Self {
+        Self {
+            change,
+            peer,
+            deadline,
+        }
+    }
 }
 
 /// The operator's decision that keeps a peer from being promoted automatically.

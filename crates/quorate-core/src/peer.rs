@@ -49,8 +49,8 @@ use crate::{
 };
 
 pub use self::log_fetch::LogFetchLimiter;
-pub use self::members::ChangeRequest;
 pub use crate::group::view::{GroupView, MemberView, SessionView};
+pub use crate::membership::ChangeRequest;
 pub use crate::raft::status::{FollowerView, LearnerReason};
 
 #[allow(deprecated)]

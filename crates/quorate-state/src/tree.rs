@@ -183,9 +183,9 @@ impl Tree {
                     node = &inner.children[at].node;
                 }
                 Kind::Leaf(leaf) => {
-                    let before = leaf.iter().take_while(|item| item.0 < key);
-                    let sizes = before.map(|(key, value)| key.len() as u64 + value.len());
-                    return bytes + sizes.sum::<u64>();
+                    let (Ok(end) | Err(end)) = leaf.search(key);
+                    let size = |at| leaf.key(at).len() as u64 + leaf.value(at).len();
+                    return bytes + (0..end).map(size).sum::<u64>();
                 }
             }
         }

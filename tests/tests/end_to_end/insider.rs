@@ -19,8 +19,8 @@ use quorate::{
     iroh::protocol::Router, presets::Loopback, testing::Cluster,
 };
 use quorate_core::{
-    Effect, Effects, Input, Lane, Lineage, LinkId, Now, OpenGroup, Part, Peer, PeerConfig, Planted,
-    Recovered, StateOp, Time, Wall,
+    Effect, Input, Lane, Lineage, LinkId, Now, OpenGroup, Part, Peer, PeerConfig, PeerInput,
+    PeerOutput, Planted, Recovered, StateOp, Time, Wall,
     wire::{BulkChunk, Control, Message, decode_bulk, decode_control, encode_bulk, encode_control},
 };
 use quorate_state::{Machine, Replica};
@@ -307,7 +307,7 @@ impl Driver {
 
     /// Goes on until nothing follows from what has happened.
     fn turn(&mut self) {
-        let mut effects = Effects::new();
+        let mut output = PeerOutput::default();
         let now = self.now().time;
         if self.peer.deadline().is_some_and(|due| due <= now) {
             self.done.push_back(Input::Wake);
@@ -316,13 +316,13 @@ impl Driver {
             let now = self.now();
             self.work();
             while let Some(input) = self.done.pop_front() {
-                self.peer.step(now, input, &mut effects);
+                self.peer.handle(now, input, &mut output);
             }
-            self.peer.settle(now, &mut effects);
-            if effects.is_empty() {
+            self.peer.handle(now, PeerInput::Settle, &mut output);
+            if output.effects.is_empty() {
                 break;
             }
-            for effect in effects.drain(..) {
+            for effect in output.effects.drain(..) {
                 self.carry_out(effect);
             }
         }

@@ -1,36 +1,13 @@
-//! Membership requests: the request type, and their routing to a group.
+//! The routing of membership requests to a group.
 
 use super::Peer;
 use crate::{
     client::RequestId,
     effect::Effects,
-    id::{GroupId, PeerId},
-    membership::{MemberChange, MemberError},
+    id::GroupId,
+    membership::{ChangeRequest, MemberError},
     time::{Now, Time},
 };
-
-/// An operator's request to change one member.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
-pub struct ChangeRequest {
-    /// The change.
-    pub change: MemberChange,
-    /// The peer to change.
-    pub peer: PeerId,
-    /// When the operator stops waiting.
-    pub deadline: Time,
-}
-
-impl ChangeRequest {
-    /// Creates a request.
-    pub fn new(change: MemberChange, peer: PeerId, deadline: Time) -> Self {
-        Self {
-            change,
-            peer,
-            deadline,
-        }
-    }
-}
 
 impl Peer {
     /// Passes a membership change to its group, or a query if `change` is `None`.

@@ -5,7 +5,7 @@
 //! still fill the link for good.
 //!
 //! The bound applies to each incarnation, and not to each peer. A peer without a disk restarts as a
-//! new incarnation with an empty log, for example in a rolling upgrade, and needs every entry again.
+//! new incarnation with an empty log, as in a rolling upgrade, and needs every entry again.
 
 use std::collections::BTreeMap;
 

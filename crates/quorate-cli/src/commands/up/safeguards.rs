@@ -21,7 +21,7 @@ use crate::base::{
 /// The file in a data directory that names the held release.
 const HOLD_FILE: &str = "upgrade-hold";
 
-/// A smaller limit would be used up by the group's own records.
+/// A smaller limit is most likely a number whose unit was left out.
 const MIN_STATE_BYTES: u64 = 64 << 10;
 
 /// The time between two looks at the alarms.
