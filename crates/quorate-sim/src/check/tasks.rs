@@ -162,12 +162,18 @@ impl Models {
                 let expected = Answer::Ended(self.locks.release(lock, lease));
                 expect(locks::FAIR, request, answer, &expected)
             }
-            Request::FencedWrite { lock, token, .. } => {
+            Request::FencedWrite { lock, lease, token } => {
                 let holds = self.locks.is_held_with(lock, token);
                 if !holds {
                     mark(marks, "locks: stale token refused");
                 }
-                expect(locks::EXCLUSIVE, request, answer, &Answer::Written(holds))
+                // After a split brain, a token of the other history can equal the holder's here.
+                // The write then passes the fence, and fails because its lease does not exist.
+                let expected = match holds && !self.leases.is_alive(lease) {
+                    true => Answer::LeaseExpired,
+                    false => Answer::Written(holds),
+                };
+                expect(locks::EXCLUSIVE, request, answer, &expected)
             }
         }
     }
