@@ -310,7 +310,7 @@ impl World {
         if let Some(peer) = readers.iter().find(votes) {
             return Some(format!("peer {peer} is read-only, but is a voter"));
         }
-        self.lacks_voters(&first, side.len(), readers.len())
+        self.lacks_voters(&first, side, readers.len())
     }
 
     /// Returns the peers by the history that they are in.
@@ -346,22 +346,25 @@ impl World {
     ///
     /// A peer that stays broken need not be replaced. Only the old incarnations of healed peers
     /// must.
-    fn lacks_voters(&self, view: &GroupView<'_>, peers: usize, readers: usize) -> Option<String> {
+    fn lacks_voters(&self, view: &GroupView<'_>, side: &[usize], readers: usize) -> Option<String> {
+        let peers = side.len();
         let lives = |voter: &Member| match self.numbers.get(&voter.peer) {
             Some(number) if self.healed.contains(number) => self.member(*number) == Some(*voter),
             _ => true,
         };
         let voters = &view.configuration.voters;
         // A dead voter's next incarnation may be in the other history. Its replacement then needs
-        // an eligible learner.
+        // an eligible learner that runs in this history.
         let wants = |learner: &Member| {
             let number = self.numbers.get(&learner.peer);
             number.is_some_and(|number| !self.nodes[*number].plan.reader)
         };
         let learners = &view.configuration.learners;
-        let heirs = peers == self.healed.len() || learners.iter().any(wants);
+        let mut running = side.iter().filter_map(|peer| self.member(*peer));
+        let replaceable = peers == self.healed.len()
+            || running.any(|member| learners.contains(&member) && wants(&member));
         let dead = voters.iter().find(|voter| !lives(voter));
-        if let Some(dead) = dead.filter(|_| heirs) {
+        if let Some(dead) = dead.filter(|_| replaceable) {
             return Some(text!("{} is gone, but is still a voter", dead));
         }
         if !self.all_are_healed() {
