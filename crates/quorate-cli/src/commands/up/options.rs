@@ -237,6 +237,7 @@ fn expected_peers(text: &str) -> Result<usize, String> {
 #[cfg(test)]
 mod tests {
     use clap::{CommandFactory as _, Parser};
+    use quorate::{GroupProfile, Tuning};
 
     use super::*;
 
