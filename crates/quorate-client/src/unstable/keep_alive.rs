@@ -96,7 +96,7 @@ impl KeepAlive {
         }
     }
 
-    /// Renews the lease until it has ended, or no peer was available for [`WATCH_RETRY`] beyond
+    /// Renews the lease until it has ended, or no peer was available for `WATCH_RETRY` beyond
     /// the TTL. A group without a quorum expires nothing, so a late renewal may still succeed.
     pub async fn run_through_outages(&self) -> Failure {
         let call = renew(&self.lease, self.attempt_timeout()).with_allowance();

@@ -1,7 +1,7 @@
 //! A stream of changes that outlives its peer.
 //!
 //! When a peer goes away or loses its quorum, the watcher resumes on a live peer from the last id,
-//! so that no change is lost. It fails if it finds no such peer within [`WATCH_RETRY`], or if the
+//! so that no change is lost. It fails if it finds no such peer within `WATCH_RETRY`, or if the
 //! peer no longer has the changes after that id.
 //!
 //! The changes of one transaction are returned once the last has arrived, so a lost connection
