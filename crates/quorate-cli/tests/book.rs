@@ -137,7 +137,7 @@ fn pages() -> Vec<PathBuf> {
 
 /// Returns the paths that the router serves, each with its methods.
 fn routes() -> BTreeSet<(String, String)> {
-    let source = include_str!("../src/http.rs");
+    let source = include_str!("../../quorate-http/src/routes.rs");
     let mut routes = BTreeSet::new();
     for route in source.split(".route(").skip(1) {
         let path = route.split('"').nth(1).unwrap();
@@ -169,7 +169,7 @@ fn the_page_on_http_lists_the_addresses_and_codes_that_there_are() {
         .collect();
     assert_eq!(listed, routes);
 
-    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http")).unwrap() {
+    for entry in fs::read_dir(root().join("crates/quorate-http/src")).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             continue;

@@ -31,7 +31,7 @@ pub struct MemberBody {
     /// `direct` or `relayed`.
     pub path: Option<String>,
     pub rtt_us: Option<u64>,
-    /// The entries of the leader's log that the member has not acknowledged.
+    /// The committed entries that the member has not acknowledged.
     pub lag: Option<u64>,
 }
 
