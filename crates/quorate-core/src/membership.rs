@@ -241,6 +241,9 @@ pub struct MemberProfile {
     /// Whether `max_state_bytes` is a default. A default is enforced only in a history with
     /// [distinct terms](crate::Peer::with_distinct_terms), which releases up to 0.1.1 lack.
     pub is_default_limit: bool,
+    /// The size of the log at which a peer with a disk delays writes until checkpoints have
+    /// shortened the log. This setting is not announced.
+    pub max_log_bytes: Option<u64>,
     /// The state machine version beyond which the peer agrees to no upgrade. The peer still runs a
     /// later version that is in effect. Set it before the first message of a leader arrives.
     pub held_version: Option<u32>,

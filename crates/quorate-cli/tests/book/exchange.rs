@@ -295,6 +295,7 @@ pub(crate) fn code(name: &str) -> u16 {
         "INTERNAL_SERVER_ERROR" => 500,
         "SERVICE_UNAVAILABLE" => 503,
         "GATEWAY_TIMEOUT" => 504,
+        "INSUFFICIENT_STORAGE" => 507,
         other => panic!("a code that this test does not know: {other}"),
     }
 }

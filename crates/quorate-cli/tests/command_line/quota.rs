@@ -4,10 +4,13 @@ use std::process::Command;
 
 use crate::common::{Request, Response, Up, World, eventually};
 
+/// A write may wait for checkpoints.
+const PATIENCE: &str = "timeout_ms=60000";
+
 /// Writes new keys with values of `size` bytes until one is refused. Returns their number.
 fn fill(up: &Up, size: usize) -> (usize, Response) {
     for n in 0..10_000 {
-        let put = Request::put(format!("/v1/kv/k{n}"), vec![b'x'; size]);
+        let put = Request::put(format!("/v1/kv/k{n}?{PATIENCE}"), vec![b'x'; size]);
         let response = put.send(up.http).unwrap();
         if response.status != 200 {
             return (n, response);
@@ -105,7 +108,10 @@ fn a_peer_under_a_memory_cap_stays_up_restarts_and_serves_a_joiner() {
     assert!(count > 200, "{count}");
     // Overwrites go on, and make the checkpoints pin old values.
     for n in 0..2 * count {
-        let put = Request::put(format!("/v1/kv/k{}", n % count), vec![n as u8; 249_000]);
+        let put = Request::put(
+            format!("/v1/kv/k{}?{PATIENCE}", n % count),
+            vec![n as u8; 249_000],
+        );
         let status = put.send(first.http).unwrap().status;
         assert_eq!(status, 200, "overwrite {n}");
     }

@@ -2,7 +2,7 @@
 //!
 //! The checkpoint policy alone would let the log outgrow a small volume, and would keep deleted
 //! data on the disk until enough new writes arrive. The driver therefore reports the free space
-//! ([`Peer::set_free_space`]), and each group applies three rules:
+//! ([`crate::PeerInput::FreeSpace`]), and each group applies three rules:
 //!
 //! | Condition | Action |
 //! |---|---|
@@ -12,6 +12,9 @@
 //!
 //! The budget is an eighth of the free space plus the group's own log. Each group sees the logs of
 //! the other groups as used space, so the groups need no coordination.
+//!
+//! The log is also in memory. [`crate::MemberProfile::max_log_bytes`] therefore acts like a volume
+//! of twice that size, on which writes are throttled once the log fills half.
 //!
 //! A *full compaction* drops the log up to the index that was applied when the compaction began.
 //! The log is cut only to what two checkpoints cover, so a full compaction writes two. In an idle
@@ -54,9 +57,18 @@ pub(crate) struct Compaction {
 }
 
 impl Group {
+    /// Returns the free space for the log, if the peer has a disk.
+    fn log_space(&self) -> Option<u64> {
+        let free = self.free_space?;
+        let Some(limit) = self.directory.own.max_log_bytes else {
+            return Some(free);
+        };
+        Some(free.min(limit.saturating_mul(2).saturating_sub(self.log_bytes())))
+    }
+
     /// Returns the limit on the checkpoint interval and on the log retention, in bytes.
     pub(super) fn log_budget(&self) -> u64 {
-        self.free_space.map_or(u64::MAX, |free| {
+        self.log_space().map_or(u64::MAX, |free| {
             (free.saturating_add(self.log_bytes()) / 8).max(MIN_BUDGET)
         })
     }
@@ -111,7 +123,7 @@ impl Group {
 
     /// Tells Raft how much may be appended to the log.
     pub(super) fn throttle_appends(&mut self) {
-        let Some(free) = self.free_space else {
+        let Some(free) = self.log_space() else {
             return;
         };
         let hopeful = self.checkpoints.failures() < THROTTLED_FAILURES;
@@ -150,7 +162,7 @@ impl Group {
 
     fn is_low_on_space(&self) -> bool {
         let exceeds = |free: u64| self.log_bytes() > free.max((PINNED_BUDGETS + 1) * MIN_BUDGET);
-        self.free_space.is_some_and(exceeds)
+        self.log_space().is_some_and(exceeds)
     }
 
     fn has_shrunk(&self) -> bool {

@@ -249,6 +249,7 @@ fn take_profile(reader: &mut Reader) -> Result<MemberProfile, Malformed> {
     Ok(MemberProfile {
         name,
         leader_priority,
+        max_log_bytes: None,
         max_state_bytes: setting()?,
         is_default_limit: setting()?.is_some(),
         held_version: setting()?.map(narrow),

@@ -210,7 +210,8 @@ impl<M> GroupBuilder<M> {
     /// keep-alives go on, as do the commands of [`StateMachine::is_exempt_from_quota`]. Writes in
     /// progress at other peers can exceed the limit. An opaque state is not counted.
     ///
-    /// A peer needs up to four times the limit in memory, and about 250 MiB for logs and queues.
+    /// A peer needs up to four times the limit in memory, and about 200 MiB for logs and queues.
+    /// [`Self::max_log_bytes`] keeps the log from outgrowing that.
     pub fn max_state_bytes(mut self, bytes: u64) -> Self {
         (self.member.max_state_bytes, self.member.is_default_limit) = (Some(bytes), false);
         self
@@ -221,6 +222,16 @@ impl<M> GroupBuilder<M> {
     /// does not start to refuse writes.
     pub fn default_max_state_bytes(mut self, bytes: u64) -> Self {
         (self.member.max_state_bytes, self.member.is_default_limit) = (Some(bytes), true);
+        self
+    }
+
+    /// Limits the log of a peer with a data directory, which is also in memory, to about `bytes`.
+    ///
+    /// The checkpoint interval is at most a quarter of the limit. If checkpoints fall behind, the
+    /// peer delays writes at the limit until they have caught up. That needs an automatic
+    /// [checkpoint policy](Self::checkpoints). By default only the free disk space limits the log.
+    pub fn max_log_bytes(mut self, bytes: u64) -> Self {
+        self.member.max_log_bytes = Some(bytes);
         self
     }
 
@@ -299,7 +310,7 @@ impl<M> GroupBuilder<M> {
     /// Opens the group and returns its handle. Does not wait for peers; see [`Group::when`].
     ///
     /// If the group is already open, it keeps the settings of the first call, unless this call
-    /// sets a name, a leader priority, a size limit or a hold, which replaces all four.
+    /// sets a name, a leader priority, a size limit or a hold, which replaces all of those.
     /// Cancel-safe: the group may be open even though the future was dropped.
     ///
     /// # Errors

@@ -148,9 +148,9 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::mailbox::request::WriteRequest;
+    use crate::mailbox::{call::CallError, request::WriteRequest};
 
-    fn write(bytes: usize) -> (Request, oneshot::Receiver<Reply>) {
+    fn write(bytes: usize) -> (Request, oneshot::Receiver<Result<Reply, CallError>>) {
         let (reply, answer) = oneshot::channel();
         let request = Request::Write(WriteRequest {
             group: GroupId([0; 16]),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_door_lets_in_when_it_has_been_emptied() {
+    fn a_full_mailbox_accepts_requests_once_it_has_been_emptied() {
         let mailbox = Mailbox::default();
         for _ in 0..MAILBOX_REQUESTS {
             mailbox.try_send(write(1).0).unwrap();

@@ -11,9 +11,6 @@ pub(super) const RESERVE: u64 = 200 << 20;
 /// the keys are overwritten.
 const FACTOR: u64 = 4;
 
-/// The memory per byte of the checkpoint interval. The log stays in memory for two intervals.
-const INTERVAL_FACTOR: u64 = 64;
-
 /// Returns the bytes of memory that this process may use, if they are known.
 pub(super) fn available() -> Option<u64> {
     let read = |path: &Path| fs::read_to_string(path).ok();
@@ -27,9 +24,9 @@ pub(super) fn state_limit(memory: u64) -> u64 {
     (memory.saturating_sub(RESERVE) / FACTOR).max(memory / 32)
 }
 
-/// Returns the default for `--checkpoint`, if the usual one would need too much memory.
-pub(super) fn checkpoint_interval(memory: u64) -> Option<u64> {
-    Some(memory / INTERVAL_FACTOR).filter(|bytes| *bytes < quorate::limits::CHECKPOINT_BYTES)
+/// Returns the size at which the log delays writes.
+pub(super) fn log_limit(memory: u64) -> u64 {
+    memory / 8
 }
 
 fn physical(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
@@ -107,7 +104,5 @@ mod tests {
     fn a_small_memory_still_gets_a_limit() {
         assert_eq!(state_limit(1000 << 20), 200 << 20);
         assert_eq!(state_limit(128 << 20), 4 << 20);
-        assert_eq!(checkpoint_interval(256 << 20), Some(4 << 20));
-        assert_eq!(checkpoint_interval(2 << 30), None);
     }
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use quorate::{CheckpointPolicy, Group, GroupBuilder, GroupStatus};
+use quorate::{Group, GroupBuilder, GroupStatus};
 use quorate_http::unstable::{digest_mismatch, quota_warning, upgrade_hold};
 
 use super::memory;
@@ -77,8 +77,7 @@ impl Hold {
 }
 
 impl SafeguardArgs {
-    /// Applies the options, and stores or loads the hold in `data_dir`. Call this before setting
-    /// the checkpoint policy, whose default depends on the memory.
+    /// Applies the options, and stores or loads the hold in `data_dir`.
     pub(super) fn apply(
         &self,
         mut builder: GroupBuilder,
@@ -93,13 +92,8 @@ impl SafeguardArgs {
             );
             event(Level::Warn, &text);
         }
-        if let Some(bytes) = memory.and_then(memory::checkpoint_interval) {
-            builder = builder.checkpoints(CheckpointPolicy {
-                entries: None,
-                bytes: Some(bytes),
-                interval: None,
-                only_restored: false,
-            });
+        if let Some(memory) = memory {
+            builder = builder.max_log_bytes(memory::log_limit(memory));
         }
         builder = match (self.max_state_bytes, memory.map(memory::state_limit)) {
             (Some(Optional(Some(bytes))), _) => builder.max_state_bytes(bytes),
