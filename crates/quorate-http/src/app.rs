@@ -16,7 +16,7 @@ use crate::{
 
 use super::{event_cache::SharedEvents, local_peer::LocalPeer, writer::Writer};
 
-/// The header that says where an answer stands in the group's log.
+/// The header that carries a response's position in the group's log.
 pub(crate) const CURSOR: HeaderName = HeaderName::from_static("quorate-cursor");
 
 /// The state of the routes for keys, leases and locks.
@@ -25,17 +25,17 @@ pub(crate) struct App {
     peer: Arc<LocalPeer>,
     /// The group.
     pub(crate) group: Group,
-    /// Its keys and values.
+    /// The map `kv` of the group.
     pub(crate) kv: Map<Vec<u8>, Blob>,
-    /// What gives writes without a name one.
+    /// Supplies idempotency keys for writes that arrive without one.
     pub(crate) writer: Writer,
-    /// Room for watchers.
+    /// Limits the number of open watches.
     pub(crate) watchers: Arc<Semaphore>,
     /// The encoded events that watchers share.
     pub(super) events: SharedEvents,
-    /// Room for exports.
+    /// Limits the number of running exports.
     pub(super) exports: Arc<Semaphore>,
-    /// Room for requests that wait for a lock.
+    /// Limits the number of requests that wait for a lock.
     pub(super) lock_waits: Semaphore,
 }
 
@@ -62,7 +62,7 @@ impl Deref for App {
     }
 }
 
-/// Says in an answer where it stands in the log.
+/// Sets the `Quorate-Cursor` header of `response`, if `position` is known.
 pub(crate) fn mark(response: &mut Response, position: Option<Position>) {
     let Some(position) = position else { return };
     let text = position.to_string();

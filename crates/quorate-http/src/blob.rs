@@ -1,4 +1,4 @@
-//! Values as they are: bytes, in whatever form they came.
+//! The value type of the map `kv`: raw bytes.
 
 use std::fmt;
 

@@ -1,9 +1,9 @@
-//! Taking a request's body, as much as is allowed and as long as is allowed.
+//! Reads a request's body, within a size limit and a time limit.
 //!
-//! A body that says it is too large is refused before any of it is read; one that turns out to be
-//! is refused there. Either way some of the rest is read and dropped in the background: a client
-//! that sends everything before it listens would otherwise see a broken connection instead of its
-//! answer.
+//! A body whose declared length is too large is refused before it is read. Any other body is
+//! refused as soon as it exceeds the limit. In both cases a background task reads and discards some
+//! of the rest. A client that sends its whole request before it reads would otherwise see a broken
+//! connection instead of the response.
 
 use axum::{
     body::Body,
@@ -20,7 +20,7 @@ use crate::limits::{BODY_TIME, DRAIN, DRAIN_TIME};
 
 use super::error::ApiError;
 
-/// Takes a JSON body of at most `most` bytes; `shape` tells who sent another what to send.
+/// Reads a JSON body of at most `most` bytes. `shape` is the hint for a body that fails to parse.
 pub async fn json<T: DeserializeOwned>(
     request: Request,
     most: usize,
@@ -32,7 +32,7 @@ pub async fn json<T: DeserializeOwned>(
         .map_err(|error| ApiError::malformed(format!("invalid request body: {error}"), shape))
 }
 
-/// Takes a whole body of at most `most` bytes.
+/// Reads a whole body of at most `most` bytes.
 pub(crate) async fn take(mut body: Body, most: usize) -> Result<Bytes, ApiError> {
     let said = body.size_hint().lower();
     if said > most as u64 {
@@ -73,7 +73,7 @@ pub(super) fn check_type(headers: &HeaderMap, wanted: &str) -> Result<(), ApiErr
     ))
 }
 
-/// Gathers the body; nothing if it is larger than `most`.
+/// Collects the body. Returns `None` if it is larger than `most` bytes.
 async fn gather(body: &mut Body, most: usize) -> Result<Option<Bytes>, axum::Error> {
     let mut gathered = BytesMut::new();
     while let Some(frame) = body.frame().await {
@@ -87,7 +87,7 @@ async fn gather(body: &mut Body, most: usize) -> Result<Option<Bytes>, axum::Err
     Ok(Some(gathered.freeze()))
 }
 
-/// Reads and drops what is still coming, within limits.
+/// Reads and discards the rest of a body, for at most `DRAIN` bytes and `DRAIN_TIME`.
 pub(super) async fn drain(mut body: Body) {
     let draining = async {
         let mut left = DRAIN;
@@ -98,6 +98,6 @@ pub(super) async fn drain(mut body: Body) {
             }
         }
     };
-    // Whatever is left after that is the client's loss.
+    // A client that is still sending after this may not receive the response.
     timeout(DRAIN_TIME, draining).await.unwrap_or_default();
 }

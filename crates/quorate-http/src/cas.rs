@@ -4,8 +4,8 @@
 //! {"expect":"d29ybGQ=","value":null}  ->  {"swapped":true,"current":null}
 //! ```
 //!
-//! Values are base64, and `null` is no value. `current` is the value after the command. The type
-//! must be said to be JSON, which a form on a foreign web page cannot do.
+//! Values are base64, and `null` is no value. `current` is the value after the command. The
+//! `Content-Type` must be JSON, which a form on another site's web page cannot send.
 
 use std::sync::Arc;
 

@@ -7,8 +7,8 @@
 //!          "directory":"/srv/shop-1"}
 //! ```
 //!
-//! The state is forked at once and written in the background, so writes go on. Who asks is answered
-//! when it is durable.
+//! The state is forked at once and written in the background, so writes continue. The response is
+//! sent once the checkpoint is durable.
 
 use std::{
     sync::Arc,
@@ -230,7 +230,7 @@ pub(crate) async fn create(
     Ok(json(StatusCode::OK, &answer))
 }
 
-/// Returns the name that the checkpoint is to have.
+/// Returns the checkpoint name that the request gives, if any.
 fn identifier(params: &Params) -> Result<Option<String>, ApiError> {
     let Some(bytes) = params.bytes("identifier") else {
         return Ok(None);
@@ -288,7 +288,7 @@ async fn name(
     }
 }
 
-/// Says why no checkpoint came about: it failed meanwhile, or there was not enough time.
+/// Returns the error for a checkpoint that was not written: a new failure, or else a timeout.
 fn not_written(before: &Checkpoints, now: Option<Checkpoints>) -> ApiError {
     let failure = now.and_then(|now| now.failure);
     match failure.filter(|failure| before.failure.as_ref() != Some(failure)) {

@@ -1,5 +1,5 @@
-//! `POST /v1/clients`: registering a client, whose named requests are applied once; and the
-//! header that names them.
+//! `POST /v1/clients`, which registers a client, and the header `Quorate-Request`, which carries an
+//! idempotency key of that client. A write with a key is applied at most once.
 //!
 //! ```text
 //! POST /v1/clients                                  -> {"client":"GENESIS/INDEX"}
@@ -7,9 +7,9 @@
 //! PUT  /v1/kv/k   Quorate-Request: GENESIS/INDEX/1  -> the same answer, and nothing else
 //! ```
 //!
-//! The second may go to any peer, also after the first one was lost. Where the client is not known
-//! any more, or has said by OPEN that it would not ask again, the answer is 410: this request has
-//! changed nothing.
+//! The retry may go to any peer, even if the first request was lost. The response is 410 if the
+//! client has expired, or if its OPEN number has ruled out a retry of this write. In that case this
+//! request has changed nothing.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `GET /v1/digest`: the digest of what this peer holds, to be compared with another's.
+//! `GET /v1/digest`: the digest of this peer's state, for comparison with other peers.
 
 use std::sync::Arc;
 

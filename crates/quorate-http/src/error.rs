@@ -4,8 +4,8 @@
 //! {"error":"no_quorum","message":"...","hint":"..."}
 //! ```
 //!
-//! The code says whether anything was changed: 504 means that nobody knows; every other one means
-//! that this request changed nothing.
+//! The status code says whether anything was changed. After a 504 the outcome is unknown. Every
+//! other error status means that this request changed nothing.
 
 use axum::{
     body::Body,
@@ -49,7 +49,7 @@ impl ApiError {
         Self::new(StatusCode::BAD_REQUEST, "malformed", message, hint)
     }
 
-    /// What was sent is larger than `most` bytes.
+    /// The request's body is larger than `most` bytes.
     pub(crate) fn too_large(most: usize) -> Self {
         Self::new(
             StatusCode::PAYLOAD_TOO_LARGE,
@@ -92,7 +92,7 @@ impl ApiError {
         )
     }
 
-    /// The address takes only `methods`.
+    /// The route accepts only `methods`.
     pub(crate) fn wrong_method(methods: &str) -> Self {
         let known = ["GET, HEAD", "PUT", "POST", "DELETE"].into_iter();
         let allowed: Vec<_> = known.filter(|it| methods.contains(&it[..3])).collect();
@@ -113,7 +113,7 @@ impl ApiError {
         serde_json::to_string(&self.body).expect("the body has only strings")
     }
 
-    /// There is no leader or no quorum, as far as this peer can see; `why` says more, if known.
+    /// This peer sees no leader or no quorum. `why` adds the cause, if it is known.
     pub(crate) fn no_quorum(why: Option<String>) -> Self {
         let message = "timed out without a leader or a quorum: nothing was changed";
         Self::new(
@@ -124,14 +124,14 @@ impl ApiError {
         )
     }
 
-    /// A change of the members did not come about in time, and may yet; `why` says why the group
-    /// cannot decide, if it cannot.
+    /// A membership change or a leadership transfer was not confirmed, and may still complete.
+    /// `why` is the reason why the group is stalled, if it is.
     pub(crate) fn not_done(why: Option<String>, what: &str, hint: &str) -> Self {
         let what = why.map_or_else(|| what.to_owned(), |why| format!("{what}; {why}"));
         Self::new(StatusCode::GATEWAY_TIMEOUT, "unknown", what, hint)
     }
 
-    /// The state here has not come as far as a read asks for.
+    /// This peer has not yet applied the cursor that a request asks for.
     pub(crate) fn not_here_yet(asked: Cursor, applied: Cursor) -> Self {
         Self::new(
             StatusCode::GATEWAY_TIMEOUT,
@@ -146,7 +146,7 @@ impl ApiError {
         self.status
     }
 
-    /// This peer takes no part in its group any more.
+    /// This peer has stopped participating in its group.
     pub(crate) fn poisoned(reason: &str) -> Self {
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -156,7 +156,7 @@ impl ApiError {
         )
     }
 
-    /// The name of a write belongs to another one.
+    /// The write's idempotency key was already used for a different write.
     pub(crate) fn name_in_use(name: &str) -> Self {
         Self::new(
             StatusCode::CONFLICT,
@@ -176,7 +176,7 @@ impl ApiError {
         )
     }
 
-    /// What is stored is of another type than this interface reads and writes.
+    /// The stored data does not have the types that this API reads and writes.
     pub(crate) fn foreign(reason: &str) -> Self {
         Self::new(
             StatusCode::INTERNAL_SERVER_ERROR,
@@ -187,7 +187,7 @@ impl ApiError {
         )
     }
 
-    /// A read was not answered.
+    /// Converts the error of a read. `why` is the reason why the group is stalled, if it is.
     pub(crate) fn of_read(error: &ReadError, why: Option<String>) -> Self {
         match error {
             ReadError::Busy => Self::busy(error),
@@ -206,7 +206,7 @@ impl ApiError {
         }
     }
 
-    /// A write was not committed, or nobody knows.
+    /// Converts the error of a write that failed or whose outcome is unknown.
     pub(crate) fn of_write<I>(error: &WriteError<I>, why: Option<String>) -> Self
     where
         WriteError<I>: std::fmt::Display,

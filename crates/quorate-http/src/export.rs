@@ -55,7 +55,7 @@ pub(crate) async fn export(
     let permit = permit.map_err(|_| ApiError::at_limit(EXPORTS, "running exports"))?;
     let position = app.place(snapshot.cursor());
     let items = entries(&app, &snapshot, &range)?;
-    // The permit moves along, so that a scan counts even if its client has gone.
+    // The permit moves into the task, so that a scan counts even after its client has gone.
     let measured = spawn_blocking(move || (length(items), permit)).await;
     let (length, permit) = measured.map_err(|_| ApiError::stopping())?;
     let length = length?;

@@ -1,13 +1,14 @@
 //! Access control for the HTTP API.
 //!
-//! The interface listens on this machine, and so do the browsers of its users. A page from
-//! anywhere can make a browser send requests to 127.0.0.1, and, by answering a lookup of its own
-//! name with 127.0.0.1, can even read the answers. Both show: the first in the header `Origin`,
-//! which then differs from `Host`, the second in `Host`, which then is a name that is not
-//! ours. Both are refused. Names that mean this machine are `localhost` and literal addresses.
+//! The API listens on the machine on which its users' browsers run. Any web page can make a browser
+//! send requests to 127.0.0.1. With DNS rebinding, the page can also read the responses. The guard
+//! refuses both attacks. A cross-origin request has an `Origin` that differs from `Host`, and DNS
+//! rebinding leaves the attacker's name in `Host`. Only `localhost` and IP addresses count as names
+//! of this machine.
 //!
-//! Beyond this machine a token is needed, and compared in constant time. A page cannot know the
-//! token, so a peer that has one accepts any `Host`, such as a service name or a proxy's.
+//! A server that other machines can reach needs a token, which is compared in constant time. A page
+//! cannot know the token, so a peer that has one accepts any `Host`, such as a service name or a
+//! proxy's.
 //!
 //! Load balancers and orchestrators have no token. The probe routes answer them with a status code
 //! and nothing else. The dashboard's files need no token either, because the page asks for it.
@@ -23,7 +24,7 @@ use subtle::ConstantTimeEq as _;
 
 use super::{app::CURSOR, error::ApiError, health, ui};
 
-/// What a request must show to be let in.
+/// The credentials that a request needs.
 #[derive(Debug)]
 #[allow(clippy::exhaustive_structs, reason = "unstable")]
 pub struct Guard {

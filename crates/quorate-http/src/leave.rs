@@ -4,7 +4,7 @@
 //! {"dissolve":false}  ->  {"left":true}
 //! ```
 //!
-//! The last voter is refused, since the group ends with it; `dissolve` says that this is meant.
+//! The last voter may leave only with `dissolve`, because its departure ends the group.
 
 use std::{sync::Arc, time::Duration};
 
@@ -43,7 +43,7 @@ pub(crate) async fn leave(
     let shape = "send {\"dissolve\":false}";
     let input: LeaveBody = body::json(request, SMALL_BODY, shape).await?;
     app.joined()?;
-    // Goes on if its caller hangs up: a removed peer has to stop.
+    // The task outlives a client that disconnects, because a removed peer has to stop.
     let leaving = tokio::spawn(async move { leave_and_stop(&app, input.dissolve, timeout).await });
     leaving.await.map_err(|_| ApiError::stopping())??;
     Ok(error::json(StatusCode::OK, &LeftBody { left: true }))

@@ -16,7 +16,7 @@ pub(crate) const SHUTDOWN_TIME: Duration = Duration::from_secs(1);
 /// log retention: a voter that lags further may need a snapshot before it can help to commit.
 pub(crate) const SPARE_LAG: u64 = 8_192;
 
-/// Bytes of a compare-and-set's body: a largest command's values in base64, and the JSON around.
+/// Bytes of a compare-and-swap body: the largest command in base64, plus the JSON around it.
 pub(crate) const CAS_BODY: usize = COMMAND / 3 * 4 + (4 << 10);
 
 /// Requests that wait for a lock at a time. The other half of the connections stays free for
@@ -26,21 +26,21 @@ pub(crate) const LOCK_WAITS: usize = CONNECTIONS / 2;
 /// Waiters that are listed per lock, which keeps a response below a client's limit.
 pub(crate) const LISTED_WAITERS: usize = 100;
 
-/// Bytes of a body that was refused for its size which are still read and dropped, so that a
-/// client that sends before it listens gets its answer instead of a broken connection.
+/// Bytes of a refused body that are still read and discarded. A client that sends its whole request
+/// before it reads then gets the response instead of a broken connection.
 pub(crate) const DRAIN: usize = 16 << 20;
 
-/// How long such a body is still read.
+/// How long the server keeps discarding a refused body.
 pub(crate) const DRAIN_TIME: Duration = Duration::from_secs(2);
 
-/// How long the bytes of a body may take: a megabyte over a bad wireless link.
+/// How long a body may take to arrive: enough for a megabyte over a bad wireless link.
 pub(crate) const BODY_TIME: Duration = Duration::from_secs(30);
 
 /// How long the head of a request may take, or a connection may be idle.
 pub(crate) const HEAD_TIME: Duration = Duration::from_secs(60);
 
-/// How long a client may take nothing of what it is sent. Who watches is sent something more often,
-/// and can go on from the last change that it saw.
+/// How long a write to a client may block. A watch sends more often than this, and a disconnected
+/// watcher can resume from the last change that it saw.
 pub(crate) const TAKE_TIME: Duration = Duration::from_secs(60);
 
 /// Bytes of a request's head: a key of the largest size, percent-encoded, and the headers.
@@ -55,7 +55,7 @@ pub(crate) const REFUSALS: usize = 64;
 /// File descriptors that HTTP clients leave for the log, checkpoints and the peer's own sockets.
 pub(crate) const RESERVED_FILES: usize = 128;
 
-/// Watchers at a time: each may have a queue of changes behind it.
+/// Open watches at a time. Each watch may hold a queue of changes.
 pub(crate) const WATCHERS: usize = 256;
 
 /// How long a peer may be without a quorum before its watches end: longer than an election.
@@ -76,11 +76,12 @@ pub(crate) const PAGE_BYTES: usize = 1 << 20;
 /// Exports at a time. Each keeps the values that are overwritten meanwhile in memory.
 pub(crate) const EXPORTS: usize = 8;
 
-/// How long the client that a peer is itself may rest before it is replaced: well below the
-/// quarter of an hour after which a group may forget it.
+/// How long the peer's own client may be idle before it is replaced: well below the 15 minutes
+/// after which the group may expire it.
 pub(crate) const OWN_CLIENT_IDLE: Duration = Duration::from_secs(300);
 
-/// Between two reads of the certificate files, which are small. A renewal is rarely urgent.
+/// The interval between two reads of the certificate files, which are small. A renewal is rarely
+/// urgent.
 pub(crate) const CERTIFICATE_POLL: Duration = Duration::from_secs(2);
 
 /// How long a client may take for its TLS handshake, during which it holds a connection slot.

@@ -25,7 +25,7 @@ pub struct LocalPeer {
     pub(crate) network: String,
     /// The group.
     pub(crate) group: Box<dyn AnyGroup>,
-    /// Becomes true when the server stops, which ends the responses that have no end.
+    /// Becomes true when the server stops, which ends watches and long polls.
     pub(crate) stopping: watch::Receiver<bool>,
     /// Notified once the peer has left the group.
     pub left: Notify,
@@ -56,7 +56,7 @@ impl LocalPeer {
         }
     }
 
-    /// Returns where this peer's state stands, once it is part of a history.
+    /// Returns this peer's applied position, or `None` if it has not joined a history yet.
     pub(crate) fn position(&self) -> Option<Position> {
         let status = self.group.status();
         Some(Position {
@@ -90,17 +90,17 @@ impl LocalPeer {
         self.group.status().version >= 2
     }
 
-    /// Returns the history that this peer is part of.
+    /// Returns this peer's applied position.
     ///
     /// # Errors
-    /// It is part of none yet.
+    /// The peer has not joined a history yet.
     pub(crate) fn joined(&self) -> Result<Position, ApiError> {
         self.position().ok_or_else(|| {
             ApiError::no_quorum(Some("this peer has not joined a group yet".to_owned()))
         })
     }
 
-    /// Refuses where this peer takes no part in its group any more.
+    /// Fails if this peer has stopped participating in its group.
     pub(crate) fn check_participating(&self) -> Result<(), ApiError> {
         match self.group.status().poisoned {
             Some(reason) => Err(ApiError::poisoned(reason)),
@@ -140,7 +140,7 @@ impl LocalPeer {
                 return ApiError::poisoned(reason);
             }
             match (&error, read) {
-                // There is a leader; what was asked for just has not come here yet.
+                // The group has a leader, but this peer has not applied the cursor yet.
                 (ReadError::Unavailable, Read::AtLeast(cursor)) if status.leader.is_some() => {
                     ApiError::not_here_yet(cursor, status.applied)
                 }
@@ -149,7 +149,7 @@ impl LocalPeer {
         })
     }
 
-    /// Says why a write was not committed.
+    /// Converts the error of a write, and adds the cause if this peer is poisoned or stalled.
     pub(crate) fn write_error<I>(&self, error: &WriteError<I>) -> ApiError
     where
         WriteError<I>: std::fmt::Display,

@@ -1,4 +1,4 @@
-//! `GET /metrics`: what the peer counts, in the OpenMetrics text format.
+//! `GET /metrics`: the peer's metrics, in the OpenMetrics text format.
 
 use std::sync::Arc;
 

@@ -20,7 +20,7 @@ pub(crate) struct Params {
 }
 
 impl Params {
-    /// Reads the parameters of `uri`, of which only those in `known` may be there.
+    /// Parses the parameters of `uri`. Refuses a duplicate, and any name that is not in `known`.
     pub(crate) fn of(uri: &Uri, known: &[&str]) -> Result<Self, ApiError> {
         let mut pairs: Vec<(String, Vec<u8>)> = Vec::new();
         let parts = uri.query().unwrap_or_default().split('&');
@@ -190,7 +190,7 @@ pub(crate) fn of_this_history(app: &App, text: &str) -> Result<Position, ApiErro
     Ok(position)
 }
 
-/// What was asked for is no longer there.
+/// Returns the error for a cursor whose changes or history are no longer available.
 pub(crate) fn gone(message: impl Into<String>, hint: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::GONE, "gone", message, hint)
 }
@@ -221,7 +221,7 @@ pub(super) fn path_part(uri: &Uri, head: &str, tail: &str) -> Result<Vec<u8>, Ap
     Ok(percent_decode_str(path).collect())
 }
 
-/// Undoes the encoding of a parameter: `+` is a blank, `%2B` a plus.
+/// Percent-decodes a parameter, in which `+` is a space and `%2B` is a plus sign.
 fn decoded(text: &str) -> Vec<u8> {
     percent_decode_str(&text.replace('+', " ")).collect()
 }

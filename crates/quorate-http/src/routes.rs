@@ -202,7 +202,7 @@ async fn no_route() -> ApiError {
     )
 }
 
-/// Answers requests of another method than those that an address takes.
+/// Returns a handler that responds with 405 and lists `methods` as the accepted ones.
 pub fn method(methods: &'static str) -> impl Fn() -> std::future::Ready<ApiError> + Clone {
     move || std::future::ready(ApiError::wrong_method(methods))
 }

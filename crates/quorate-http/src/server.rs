@@ -34,7 +34,7 @@ use super::{
     tls::{self, Accepted, Stream, Tls},
 };
 
-/// Serves `service` until `stopping` says so; then ends what is under way, within `grace`.
+/// Serves `service` until `stopping` is true, then waits up to `grace` for responses in flight.
 pub async fn serve(
     listener: TcpListener,
     tls: Option<Tls>,
@@ -61,7 +61,7 @@ pub async fn serve(
             accepted = listener.accept() => accepted,
         };
         let Ok((stream, _)) = accepted else {
-            // Out of file descriptors, most often: others must end first.
+            // The usual cause is a lack of file descriptors, so wait for connections to close.
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
@@ -180,7 +180,7 @@ impl Refusals {
         }));
     }
 
-    /// Tells the operator, on another thread because stderr may be blocked.
+    /// Warns the operator. Uses a blocking thread, because stderr may be blocked.
     fn warn(&mut self) {
         let recent = |(task, at): &(JoinHandle<()>, Instant)| {
             !task.is_finished() || at.elapsed() < WARNING_PAUSE
@@ -195,17 +195,17 @@ impl Refusals {
     }
 }
 
-/// Has writing to a client fail that takes nothing for too long: it would hold its place for ever.
+/// Adds a write timeout, so that a client that stops reading cannot hold its slot for ever.
 fn patient<S: AsyncRead + AsyncWrite>(stream: S) -> TokioIo<Pin<Box<TimeoutStream<S>>>> {
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(TAKE_TIME));
     TokioIo::new(Box::pin(stream))
 }
 
-/// Between two attempts to accept when the system refuses.
+/// The pause after `accept` has failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Between two warnings that connections are refused.
+/// The minimum interval between two warnings about refused connections.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

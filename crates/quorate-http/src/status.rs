@@ -1,4 +1,4 @@
-//! `GET /v1/status`: how the group stands on this peer.
+//! `GET /v1/status`: this peer's view of the group.
 
 use std::{fmt, sync::Arc};
 

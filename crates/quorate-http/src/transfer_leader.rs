@@ -5,9 +5,9 @@
 //! {"to":null}           ->  {"leader":"7f9c24e8b1..."}      to whichever voter is best caught up
 //! ```
 //!
-//! `to` is a voter's name, its id, or a prefix of the id that no other voter shares.
-//! While it runs, writes, reads and changes of the members wait, for a round
-//! trip or two; if the voter does not take the lead in time, the leader goes on.
+//! `to` is a voter's name, its id, or a prefix of the id that no other voter shares. During the
+//! transfer, writes, reads and membership changes wait for a round trip or two. If the target does
+//! not become leader in time, the old leader continues.
 
 use std::sync::Arc;
 

@@ -17,12 +17,12 @@ pub fn durability(network: &Network) -> &'static str {
     }
 }
 
-/// Says up to where the state is kept in a checkpoint, or what keeps it from that; nothing where
-/// there is neither.
+/// Describes the latest checkpoint and any problem with the next one. Returns `None` if there is no
+/// checkpoint and no problem.
 pub(crate) fn checkpoint(checkpoints: &Checkpoints, status: &GroupStatus) -> Option<String> {
     let latest = checkpoints.latest();
     let failure = checkpoints.failure.as_ref();
-    // What is kept is of no use as long as the peer could not take it up.
+    // A checkpoint is of no use while the peer has failed to load it.
     if status.applied == Cursor::ZERO
         && let Some(failure) = failure
     {
@@ -30,7 +30,7 @@ pub(crate) fn checkpoint(checkpoints: &Checkpoints, status: &GroupStatus) -> Opt
     }
     let trouble = match &checkpoints.activity {
         Activity::Delayed { reason, .. } => Some(format!("delayed: {reason}")),
-        // What was kept may be there, and not be readable.
+        // A checkpoint may exist on disk but be unreadable.
         _ if latest.is_none() => failure.map(|failure| format!("failed: {}", failure.text)),
         _ => None,
     };
@@ -41,7 +41,7 @@ pub(crate) fn checkpoint(checkpoints: &Checkpoints, status: &GroupStatus) -> Opt
     }
 }
 
-/// Returns what a peer is in its group, in one word.
+/// Returns the peer's role in its group, as one word.
 pub(crate) fn role(status: &GroupStatus) -> &'static str {
     if status.is_learner() {
         return "learner";
@@ -74,7 +74,7 @@ pub fn disk(status: &GroupStatus) -> Option<&'static str> {
     status.lacks_space.then_some(text)
 }
 
-/// Says how the link to a peer stands.
+/// Describes the state of the link to a peer.
 pub(crate) fn link(peer: &PeerStatus) -> String {
     let state = match peer.link {
         LinkState::Up => "up",

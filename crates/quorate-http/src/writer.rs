@@ -38,7 +38,7 @@ impl WriteOptions {
     }
 }
 
-/// The client that this peer is itself, once it has written.
+/// The client that this peer registers at its first write without an idempotency key.
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
     own: Mutex<Option<Own>>,
@@ -51,8 +51,8 @@ struct Own {
 }
 
 impl App {
-    /// Sends a write under the name it was given, or under one of this peer's, and waits for what
-    /// becomes of it.
+    /// Sends a write and waits for its outcome. Uses the request's idempotency key, or else a key
+    /// of this peer's own client.
     pub(super) async fn write<I, O>(
         &self,
         write: Write<I, O>,
@@ -65,7 +65,7 @@ impl App {
         if let Some(name) = options.key {
             let done = write.idempotency_key(name).timeout(within).await;
             return done.map_err(|error| match error {
-                // The answer is that of a write of another kind.
+                // The stored outcome belongs to a write of another kind.
                 WriteError::Decoding { .. } => ApiError::name_in_use(&name.to_string()),
                 error => self.write_error(&error),
             });
@@ -74,8 +74,8 @@ impl App {
         done.ok_or_else(|| self.write_error(&WriteError::<I>::Unknown))
     }
 
-    /// Sends a write under a name of this peer's. Returns `None` if the write was applied but its
-    /// outcome was too large to keep.
+    /// Sends a write with an idempotency key of this peer's own client. Returns `None` if the write
+    /// was applied but its outcome was too large to keep.
     pub(crate) async fn commit<I, O>(
         &self,
         write: Write<I, O>,
@@ -96,7 +96,7 @@ impl App {
         };
         match done {
             Ok(done) => Ok(Some(done)),
-            // Its caller knows of no client that could be.
+            // The HTTP caller does not know this client, so report a retryable error instead.
             Err(WriteError::Expired { .. }) => {
                 *self.writer.own.lock().await = None;
                 Err(ApiError::busy("this peer must register as a client again"))
@@ -106,9 +106,9 @@ impl App {
         }
     }
 
-    /// Returns the client that this peer is, registered if need be; waits for a leader meanwhile.
+    /// Returns this peer's own client. Registers a new one if necessary, which waits for a leader.
     ///
-    /// Cancel-safe: a registration that nobody waits for makes a client that is never used.
+    /// Cancel-safe: an abandoned registration only creates a client that is never used.
     async fn own_client(&self) -> Result<Client, ClientError> {
         let mut own = self.writer.own.lock().await;
         let genesis = self.group.status().genesis;
@@ -129,7 +129,7 @@ impl App {
                     return Ok(client);
                 }
                 Err(error @ (ClientError::Busy | ClientError::Closed)) => return Err(error),
-                // As long as the caller's patience lasts.
+                // Retry until the caller's timeout cancels this future.
                 Err(_) => {}
             }
         }
