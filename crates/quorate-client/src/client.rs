@@ -160,7 +160,7 @@ impl Client {
         ApiRequest::new(method, path, self.shared.selector.timeout).with_allowance()
     }
 
-    /// Runs one public call, which gets the time after which it starts no new attempt.
+    /// Runs one public call. `call` receives the deadline after which it must start no attempt.
     pub(crate) async fn call<T, F>(&self, call: impl FnOnce(Instant) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,

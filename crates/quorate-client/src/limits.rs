@@ -27,14 +27,14 @@ pub(crate) const WATCH_BATCH: usize = 64 << 20;
 /// How long a client waits for a connection.
 pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(2);
 
-/// How much longer than the operation itself a client waits for the answer: the help of
-/// `--timeout-ms` says it.
+/// How much longer than the operation's timeout a client waits for the response. The help of
+/// `--timeout-ms` states this value.
 pub const ANSWER_TIME: Duration = Duration::from_secs(3);
 
-/// Bytes of an answer that a client takes: the largest value, in base64, with room.
+/// Bytes of a response that a client accepts: the largest value in base64, plus a margin.
 pub(crate) const ANSWER: usize = 4 << 20;
 
-/// Bytes of one event of a watch: the largest key and value in base64, with room.
+/// Bytes of one event of a watch: the largest key and value in base64, plus a margin.
 pub(crate) const EVENT: usize = 4 << 20;
 
 /// How long a watch that lost its peer looks for another.

@@ -10,12 +10,12 @@ use quorate_api::{
 };
 use serde::de::DeserializeOwned;
 
-/// A whole answer.
+/// A complete HTTP response.
 #[derive(Clone, Debug)]
 pub struct Answer {
     pub status: StatusCode,
     pub headers: HeaderMap,
-    /// Its body.
+    /// The whole body.
     pub body: Bytes,
 }
 
@@ -54,7 +54,7 @@ const COMMAND_TERMS: [(&str, &str); 9] = [
     ),
 ];
 
-/// Takes the rest of an answer, of at most `most` bytes.
+/// Reads the body of a response. Fails if it is longer than `most` bytes.
 pub(super) async fn take(response: Response<Incoming>, most: usize) -> Result<Answer, Failure> {
     let (head, mut body) = response.into_parts();
     let mut gathered = BytesMut::new();
@@ -75,7 +75,7 @@ pub(super) async fn take(response: Response<Incoming>, most: usize) -> Result<An
 }
 
 impl Answer {
-    /// Returns the answer if it is one of success, and what failed otherwise.
+    /// Returns the response if its status is a success, and otherwise converts it to a failure.
     pub fn judged(self) -> Result<Self, Failure> {
         if self.status.is_success() {
             return Ok(self);
@@ -131,18 +131,18 @@ impl Answer {
         !self.status.is_success() && self.json::<ErrorBody>().is_ok_and(|it| it.error == code)
     }
 
-    /// Returns where the answer stands in the log.
+    /// Returns the response's position in the log, from the `Quorate-Cursor` header.
     pub fn cursor(&self) -> Option<&str> {
         self.headers.get("quorate-cursor")?.to_str().ok()
     }
 
-    /// Reads the body.
+    /// Parses the body as JSON.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {
         serde_json::from_slice(&self.body).map_err(|error| foreign(&error.to_string()))
     }
 }
 
-/// What answered is no peer of this version.
+/// Returns the failure for a response that no peer of this release would send.
 pub fn foreign(why: &str) -> Failure {
     Failure::new(
         Code::Failed,

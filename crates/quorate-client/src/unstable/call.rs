@@ -85,7 +85,7 @@ impl ApiRequest {
         self
     }
 
-    /// Asks for what is at `path`.
+    /// Makes a `GET` request for `path`. Unlike `new`, it does not tell the peer the `timeout`.
     pub fn get(path: impl Into<String>, timeout: Duration) -> Self {
         Self {
             method: Method::GET,
@@ -140,7 +140,7 @@ impl Peer {
         self.exchange(call).await.map_err(CallError::failure)
     }
 
-    /// Like [`Self::ask_once`], but tells how far a failed request came.
+    /// Like [`Self::ask_once`], but the error says whether the peer may have seen the request.
     pub async fn exchange(&self, call: ApiRequest) -> Result<Answer, CallError> {
         let endpoint = self.current().clone();
         endpoint.exchange(call).await
@@ -198,7 +198,7 @@ fn may_repeat(method: &Method, error: &CallError) -> bool {
     }
 }
 
-/// What need not be encoded in an address.
+/// The characters to percent-encode: all except the unreserved characters of a URL.
 pub const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
@@ -213,7 +213,7 @@ pub fn parameter(name: &str, value: impl AsRef<[u8]>) -> String {
 /// Encodes a key as one segment of a path.
 pub fn segment(key: impl AsRef<[u8]>) -> String {
     let segment = percent_encode(key.as_ref(), PLAIN).to_string();
-    // Alone, dots mean another place.
+    // Unencoded, the segments `.` and `..` would be resolved as relative paths.
     match segment.as_str() {
         "." => "%2E".to_owned(),
         ".." => "%2E%2E".to_owned(),

@@ -178,7 +178,7 @@ impl Contender {
                     version = Some(state.version);
                 }
                 Ok(_) => return,
-                // Whether the peer's refusal is final shows in the renewals.
+                // The renewals find out whether the peer's refusal is final.
                 Err(_) => sleep(LOCK_POLL).await,
             }
         }

@@ -54,7 +54,7 @@ pub struct Endpoint {
     pool: Option<Arc<Pool>>,
 }
 
-/// Why a request did not succeed, by what the peer may have seen of it.
+/// Why a request failed, classified by whether the peer may have seen it.
 #[derive(Debug)]
 pub enum CallError {
     /// No byte of the request was sent.

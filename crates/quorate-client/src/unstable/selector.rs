@@ -14,7 +14,8 @@ pub trait Endpoints: fmt::Debug + Send + Sync {
     /// Returns at least one endpoint.
     fn endpoints(&self) -> Result<Vec<Endpoint>, Failure>;
 
-    /// Returns true if the user has named the endpoints. A single one is then used unasked.
+    /// Returns true if the user has named the endpoints. A single one is then used without a
+    /// survey.
     fn are_named(&self) -> bool;
 }
 

@@ -1,33 +1,33 @@
-//! Server-sent events, on the side that reads: bytes in, events out.
+//! A parser for server-sent events.
 
 use quorate_api::failure::{Code, Failure};
 
 use crate::limits::EVENT;
 
-/// One event. A block of an id alone comes as an event without kind and data.
+/// One event. A block that has only an id becomes an event with an empty kind and empty data.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Event {
-    /// From where to come back once it is seen.
+    /// The `id` field: the cursor from which to resume after this event.
     pub id: Option<String>,
-    /// What happened.
+    /// The `event` field, such as `put`.
     pub kind: String,
-    /// The rest.
+    /// The `data` lines, joined by newlines.
     pub data: String,
 }
 
-/// Events in a stream of bytes.
+/// An incremental parser that splits a stream of bytes into events.
 #[derive(Debug, Default)]
 pub(super) struct Events {
     bytes: Vec<u8>,
-    /// How many of them have been taken.
+    /// The length of the prefix of `bytes` that has been parsed.
     taken: usize,
-    /// How many of them are known to contain no further line end.
+    /// The offset in `bytes` at which the search for the next line end continues.
     searched: usize,
     event: Event,
 }
 
 impl Events {
-    /// Adds what has come.
+    /// Appends received bytes.
     pub(super) fn feed(&mut self, bytes: &[u8]) {
         self.bytes.drain(..self.taken);
         self.searched -= self.taken;
@@ -35,10 +35,10 @@ impl Events {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Takes the next whole event.
+    /// Returns the next complete event, if one has arrived.
     ///
     /// # Errors
-    /// It is larger than any event of a peer.
+    /// The event exceeds the size limit, which no event from a peer does.
     pub(super) fn next(&mut self) -> Result<Option<Event>, Failure> {
         while let Some(end) = self.bytes[self.searched..]
             .iter()
@@ -66,7 +66,7 @@ impl Events {
                     }
                     self.event.data.push_str(value);
                 }
-                // Comments, and what is not known.
+                // Comments and unknown fields are ignored.
                 _ => {}
             }
         }

@@ -32,7 +32,7 @@ use super::{
 /// The pause between two attempts to resume.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Silence after which a peer is taken for gone: it would have said that it is there.
+/// The silence after which the connection counts as lost. A live peer sends keep-alives sooner.
 const SILENCE: Duration = WATCH_ALIVE.saturating_mul(3);
 
 /// A watch of one prefix.
@@ -210,7 +210,7 @@ impl Stream {
 }
 
 impl Query {
-    /// Asks whichever peer can be found, for a while.
+    /// Reopens the watch on any available peer, and retries until the time `until`.
     async fn again(
         &self,
         needs_quorum: bool,
@@ -226,7 +226,7 @@ impl Query {
                 Ok((peer, response))
             };
             match asked.await {
-                // What is no longer remembered will not come back.
+                // A retry cannot bring back discarded changes, or resolve a split brain.
                 Err(failure) if failure.code == Code::Damaged => return Err(failure),
                 Err(failure) if Instant::now() >= until => return Err(failure),
                 Err(_) => sleep(PAUSE).await,
