@@ -3,7 +3,7 @@
 /// The cause of a failed operation, and the next step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failure {
-    /// The kind, as the shell is told it.
+    /// The kind of failure, which is also the exit code.
     pub code: Code,
     /// What happened.
     pub message: String,
@@ -16,24 +16,24 @@ pub struct Failure {
 /// The kinds of failure, by exit code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Code {
-    /// Nothing more can be said.
+    /// Any failure without a more specific kind.
     Failed = 1,
-    /// The command was called the wrong way.
+    /// The arguments or the request are invalid.
     Usage = 2,
-    /// What was asked for is not there.
+    /// The requested item does not exist.
     NotFound = 3,
     /// The group has no leader or no quorum.
     NoQuorum = 4,
-    /// The deadline came first.
+    /// The operation timed out.
     Timeout = 5,
-    /// Data is damaged, or belongs to something else.
+    /// Data is damaged or gone, or belongs to another history or application.
     Damaged = 6,
-    /// Somebody else has it.
+    /// Another process or client holds the lock.
     Locked = 7,
 }
 
 impl Failure {
-    /// Says what failed, and what to do about it.
+    /// Creates a failure from its kind, its cause and the next step.
     pub fn new(code: Code, message: impl Into<String>, hint: impl Into<String>) -> Self {
         Self {
             code,
@@ -43,7 +43,7 @@ impl Failure {
         }
     }
 
-    /// Says that the command was called the wrong way.
+    /// Creates a failure of the kind `Usage`.
     pub fn usage(message: impl Into<String>, hint: impl Into<String>) -> Self {
         Self::new(Code::Usage, message, hint)
     }

@@ -11,8 +11,7 @@ pub const KEY_BYTES: usize = 8 << 10;
 /// The longest TTL. `quorate-http` asserts that the peer has the same limit.
 pub const MAX_TTL: Duration = Duration::from_secs(3_650 * 24 * 60 * 60);
 
-/// Bytes of the command that writes a value, without its key and the value: which map it is for,
-/// and how long they are.
+/// Bytes that a write command needs beside its key and value: the map's name and the lengths.
 pub const AROUND_VALUE: usize = 15;
 
 /// Bytes of a key: the state's limit, less the 5 bytes that name the map.
@@ -21,22 +20,22 @@ pub const KEY: usize = KEY_BYTES - 5;
 /// Bytes of a transaction's JSON: a largest command in base64, and the fields of its operations.
 pub const TXN_BODY: usize = 2 << 20;
 
-/// Bytes of a body that says a word or two.
+/// Bytes of a small JSON body, such as that of a membership change.
 pub const SMALL_BODY: usize = 4 << 10;
 
-/// Silence on a watch after which a comment is sent: well below what proxies take for death.
+/// Silence on a watch after which a comment is sent: well below the idle timeouts of proxies.
 pub const WATCH_ALIVE: Duration = Duration::from_secs(10);
 
 /// Keys in a page of a list, unless the request says otherwise.
 pub const PAGE_ITEMS_DEFAULT: usize = 1_000;
 
-/// Bytes of one import request, and of one line of its input: the largest entry, with room.
+/// Bytes of one import request, and of one line of its input: the largest entry, plus a margin.
 pub const IMPORT_BODY: usize = 2 << 20;
 
-/// How long an operation waits unless it is told otherwise.
+/// The default timeout of an operation.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The longest an operation may be told to wait.
+/// The longest timeout that a request may set.
 pub const LONGEST_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Bytes of a PEM file: several times a system's bundle of root certificates.

@@ -2,12 +2,12 @@
 
 use serde::Serialize;
 
-/// Shortens an id for people, unless they want all of it.
+/// Shortens an id to 10 characters, unless `full` is set.
 pub fn id(id: &str, full: bool) -> &str {
     if full { id } else { id.get(..10).unwrap_or(id) }
 }
 
-/// Says how many of something there are.
+/// Formats a count with its noun in the singular or plural, such as `1 key` or `2 entries`.
 pub fn count(n: u64, what: &str) -> String {
     match what.strip_suffix('y') {
         _ if n == 1 => format!("1 {what}"),
@@ -16,14 +16,14 @@ pub fn count(n: u64, what: &str) -> String {
     }
 }
 
-/// Puts a value on one line of JSON.
+/// Serializes a value as one line of JSON, with a final newline.
 pub fn line(value: &impl Serialize) -> String {
     let mut line = serde_json::to_string(value).expect("these types have only string keys");
     line.push('\n');
     line
 }
 
-/// Says how much so many bytes are.
+/// Formats a number of bytes with a decimal unit, such as `1.5 MB`.
 pub fn size(bytes: u64) -> String {
     match bytes {
         0..1_000 => format!("{bytes} B"),

@@ -47,7 +47,7 @@ pub struct Exchanged {
     pub current: Option<String>,
 }
 
-/// Takes a value or `null`, but not nothing.
+/// Deserializes a field that may be `null` but must be present.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     Option::deserialize(deserializer)
 }

@@ -232,7 +232,7 @@ impl StatusSummary {
         self.genesis.as_deref() == Some(genesis) && self.conflict.is_none()
     }
 
-    /// A lower rank is better.
+    /// Returns the key by which a client orders peers. A lower rank is better.
     pub fn rank(&self) -> impl Ord + use<> {
         (
             !self.is_available(),
