@@ -1,9 +1,9 @@
 //! The `quorate` command.
 //!
-//! Data goes to stdout, everything else to stderr. Every error says what to do next, and the exit
-//! code says what kind it is: 0 well, 1 failed, 2 called the wrong way, 3 not found, 4 no quorum,
-//! 5 deadline, 6 data damaged or not matching, 7 in use by somebody else. (`demo` and `simulate`
-//! know only the first three.)
+//! Data goes to stdout, and everything else to stderr. Every error gives a next step. The exit code
+//! is 0 for success, 1 for a general failure, 2 for a usage error, 3 for not found, 4 for no
+//! quorum, 5 for a timeout, 6 for damaged or mismatching data, and 7 for a resource that is locked.
+//! `demo` and `simulate` use only 0, 1 and 2.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout)] // The only crate that prints; to stderr with `output::say`.
@@ -22,8 +22,8 @@ use commands::{
     ticket, up,
 };
 
-// What one task allocates (a frame, a command), another one frees; the system's allocator spends
-// almost half of a busy peer's time on that.
+// Frames and commands are allocated by one task and freed by another. The system's allocator spends
+// almost half of a busy peer's time on that pattern.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

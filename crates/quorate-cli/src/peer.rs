@@ -35,7 +35,8 @@ pub(crate) fn network_name(given: Option<&String>, tickets: &[Ticket]) -> Result
     }
 }
 
-/// Returns the network's secret as the key file or the tickets have it, if there are any.
+/// Returns the network's secret from `QUORATE_SECRET`, the key file or the tickets, if any of them
+/// is given. Fails if they disagree.
 pub(crate) fn given_secret(
     tickets: &[Ticket],
     key_file: Option<&Path>,

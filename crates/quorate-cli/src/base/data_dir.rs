@@ -11,7 +11,7 @@ use crate::base::outcome::{Code, Failure};
 pub(crate) const AS_OWNER: &str = "run the command as that user, for example with `sudo -u`, so \
                                    that the peer can read the new files";
 
-/// Says why a data directory cannot be used, and the way out.
+/// Returns the message, hint and exit code for a data directory that cannot be used.
 pub(crate) fn failure(error: &DataDirError) -> Failure {
     let (code, hint) = match error {
         DataDirError::Locked { .. } => (
@@ -53,8 +53,8 @@ pub(crate) fn failure(error: &DataDirError) -> Failure {
     Failure::new(code, with_causes(error), hint)
 }
 
-/// As [`failure`], of a directory that was named to look into it or to change what is there: it has
-/// to be there, and is named without an option.
+/// Like [`failure`], for commands that inspect or change a directory. Such a directory must exist,
+/// and is a positional argument, so the hints do not mention `--data-dir`.
 pub(crate) fn failure_of_named(error: &DataDirError) -> Failure {
     let (code, hint) = match error {
         DataDirError::Foreign { .. } => (
@@ -103,7 +103,7 @@ pub(crate) fn other_group(path: &Path, group: &str) -> Failure {
     )
 }
 
-/// Says that a peer was refused as a copy and has stopped.
+/// Returns the failure of a peer that has stopped because its data directory is a stale copy.
 pub(crate) fn stale() -> Failure {
     Failure::new(
         Code::Damaged,

@@ -25,23 +25,23 @@ pub(crate) const IMPORT_ITEMS: usize = 2_000;
 /// enough to commit within the default timeout on a slow link.
 pub(crate) const IMPORT_BYTES: usize = 256 << 10;
 
-/// How long a peer waits for others that are choosing their directories: reading a log takes a part
-/// of it.
+/// How long a peer waits for a lock that another starting peer holds, such as while that peer
+/// chooses its data directory and reads the log.
 pub(crate) const TURN: Duration = Duration::from_secs(5);
 
-/// Between two looks whether they have.
+/// The interval between two attempts to take that lock.
 pub(crate) const TURN_LOOK: Duration = Duration::from_millis(10);
 
 /// How long an orderly stop may take in all.
 pub(crate) const STOP_TIME: Duration = Duration::from_secs(2);
 
-/// Bytes of a key file or a token file: more is another kind of file.
+/// Bytes that are read of a key file or a token file. A longer file is some other kind of file.
 pub(crate) const SECRET_FILE: usize = 4 << 10;
 
 /// Bytes of a configuration file: hundreds of tickets.
 pub(crate) const CONFIG_FILE: usize = 256 << 10;
 
-/// Letters of a network's or a group's name.
+/// Characters of a network's or a group's name.
 pub(crate) const NAME: usize = 64;
 
 /// Bytes of one streamed reply of `quorate serve`. A longer line is sent in parts.

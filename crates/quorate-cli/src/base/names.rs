@@ -2,10 +2,10 @@
 
 use crate::base::limits::NAME;
 
-/// The network where none is named.
+/// The default network.
 pub(crate) const NETWORK: &str = "default";
 
-/// The group where none is named.
+/// The default group.
 pub(crate) const GROUP: &str = "kv";
 
 /// Returns the command that starts a peer of this group.

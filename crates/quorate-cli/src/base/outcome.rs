@@ -12,17 +12,17 @@ pub(crate) use redact::{looks_like_secret, parse_arguments, redact, without_secr
 /// How a command ended.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// Everything is well.
+    /// The command succeeded.
     Well,
-    /// The command did what it was asked for, and the result is bad; it has said so itself.
+    /// The command ran, but its result is a failure that it has already reported. Exits with 1.
     Bad,
     /// The exit code of another program is passed on.
     Exit(u8),
     /// The command failed.
     Failed(anyhow::Error),
-    /// The command was called the wrong way; the text says what to do instead.
+    /// The arguments are invalid. The text says what to do instead.
     Usage(String),
-    /// The command ended early; what, why, and what to run next.
+    /// The command failed with a message, a hint and a specific exit code.
     Stopped(Failure),
 }
 
@@ -42,7 +42,7 @@ impl From<Result<(), Failure>> for Outcome {
 }
 
 impl Outcome {
-    /// Tells the user, and the shell. Secrets are removed from the message.
+    /// Prints the error, if any, without secrets, and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         let (code, error) = match self {
             Self::Well => (0, None),

@@ -35,7 +35,7 @@ pub(crate) struct OutputArgs {
 }
 
 impl OutputArgs {
-    /// Returns the form asked for.
+    /// Returns the requested format.
     pub(crate) fn format(self) -> Format {
         if self.json { Format::Json } else { self.output }
     }
@@ -44,12 +44,12 @@ impl OutputArgs {
 /// Prints a result to stdout.
 ///
 /// # Errors
-/// Nobody takes it; a reader that has gone away has had enough, and is none.
+/// The write failed. A closed pipe is not an error, because the reader wants no more output.
 pub(crate) fn print(bytes: &[u8]) -> std::io::Result<()> {
     print_on(bytes).map(|_| ())
 }
 
-/// As [`print`], for what goes on: tells whether anybody still takes it.
+/// Like [`print`], for streaming output. Returns false if the reader has closed the pipe.
 pub(crate) fn print_on(bytes: &[u8]) -> std::io::Result<bool> {
     let mut out = std::io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
@@ -72,17 +72,17 @@ fn write_stderr(line: String) {
     }
 }
 
-/// Shows on stderr how far something is, in the place of what was shown before.
+/// Draws a progress line on stderr, over the previous one.
 pub(crate) fn progress(how_far: impl std::fmt::Display) {
     write!(std::io::stderr().lock(), "\r{how_far} ").unwrap_or_default();
 }
 
-/// Tells whether a person looks at stdout.
+/// Returns true if stdout is a terminal.
 pub(crate) fn is_terminal() -> bool {
     std::io::stdout().is_terminal()
 }
 
-/// Sets texts in columns, two blanks apart; the last column is not filled up.
+/// Aligns rows in columns that are two spaces apart. Lines have no trailing spaces.
 pub(crate) fn columns(rows: &[Vec<String>]) -> String {
     let wide = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column));

@@ -47,7 +47,7 @@ fn build(mut builder: Builder) -> io::Result<Runtime> {
 pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> Outcome {
     let runtime = Builder::new_current_thread().enable_all().build();
     match runtime {
-        // Behind a pointer, so that the runtime is not compiled once for each command.
+        // The future is boxed, so that `block_on` is not compiled once for each command.
         Ok(runtime) => {
             let command: Pin<Box<dyn Future<Output = _>>> = Box::pin(command);
             runtime.block_on(command).into()

@@ -4,7 +4,8 @@
 //! quotes around the digits and a byte order mark are ignored. The first peer that needs the file
 //! creates it.
 //!
-//! A secret that others can read is none: such a file is refused, with the command that fixes it.
+//! A file that other users can read is refused, and the error gives the command that fixes its
+//! mode.
 
 pub(crate) mod create;
 
@@ -39,7 +40,7 @@ pub(crate) fn default_key_path(network: &str) -> Option<PathBuf> {
     user_data().map(|data| data.join("quorate").join(network).join("key"))
 }
 
-/// The user's directory for data, as the system has it.
+/// Returns the user's data directory: `XDG_DATA_HOME`, or else the system's default.
 pub(crate) fn user_data() -> Option<PathBuf> {
     let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
     if let Some(data) = set("XDG_DATA_HOME") {
@@ -135,7 +136,7 @@ fn refuse_secret_as_path(path: &Path) -> Result<(), Failure> {
     ))
 }
 
-/// Writes a secret into `path`, whole, in the place of what was there.
+/// Writes a secret to `path`, and replaces an existing file atomically.
 pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
     let new = path.with_extension("new");
     let written = write_new(&new, text).and_then(|()| fs::rename(&new, path));
@@ -148,7 +149,7 @@ pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
     })
 }
 
-/// Reads the token in `path`: its first line that is not blank, without blanks around it.
+/// Reads the token in `path`: its first line that is not blank, without the white space around it.
 pub(crate) fn token(path: &Path) -> Result<String, Failure> {
     let text = match read(path) {
         Ok(text) => text,
@@ -280,7 +281,7 @@ fn write_new(path: &Path, text: &str) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Makes a directory, with those above it, for this user alone.
+/// Creates a directory and its missing parents, accessible only to this user.
 pub(crate) fn make_directory(path: &Path) -> io::Result<()> {
     let mut builder = fs::DirBuilder::new();
     builder.recursive(true);
@@ -293,8 +294,8 @@ pub(crate) fn make_directory(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives what root has created to the owner of its directory, who could not open it otherwise.
-/// A root that may not change owners keeps it.
+/// Gives a file or directory that root has created to the owner of its parent, who could not open
+/// it otherwise. If root may not change owners, the owner stays root.
 fn inherit_owner(path: &Path) {
     #[cfg(unix)]
     {

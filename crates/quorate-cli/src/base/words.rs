@@ -13,12 +13,12 @@ pub(crate) const CONFLICT: &str = "choose the history to keep (after `quorate re
     directory and start it again. Writes that only that history has are lost unless you copy them \
     first with `quorate export`";
 
-/// What to do where peers have different data at one cursor.
+/// The next step when peers have different states at the same cursor.
 pub(crate) const DIVERGED: &str = "a peer that differs from a majority of voters fetches their \
     state automatically, and without such a majority all peers wait; check for a mismatched \
     program or faulty memory";
 
-/// Shows a time as it is here.
+/// Formats an RFC 3339 time in the local time zone. Returns other text unchanged.
 pub(crate) fn time(time: &str) -> String {
     match DateTime::parse_from_rfc3339(time) {
         Ok(time) => time.with_timezone(&Local).format("%F %T").to_string(),

@@ -191,7 +191,7 @@ fn id(text: &str) -> Result<CheckpointId, String> {
     id.map_err(|_| "expected a number, as shown by `quorate checkpoint list`".to_owned())
 }
 
-/// Does what is asked of checkpoints.
+/// Runs `quorate checkpoint`.
 pub(crate) fn run(args: CheckpointArgs) -> Outcome {
     use CheckpointCommand as Command;
     match args.command {
@@ -206,18 +206,18 @@ pub(crate) fn run(args: CheckpointArgs) -> Outcome {
     }
 }
 
-/// Returns the histories of which a data directory has checkpoints, and where they lie.
+/// Returns each history that has checkpoints in a data directory, with the path of its vault.
 fn vaults(directory: &Path) -> Result<Vec<(GenesisId, PathBuf)>, Failure> {
     data_dir::vaults(directory).map_err(|error| failure::of_directory(&error))
 }
 
 impl HistoryArgs {
-    /// Keeps peers away from the directory.
+    /// Locks the directory, so that no peer can start in it.
     fn hold(&self) -> Result<Held, Failure> {
         data_dir::hold(&self.directory).map_err(|error| failure::of_directory(&error))
     }
 
-    /// Finds the history that is meant, and where its checkpoints lie.
+    /// Returns the history that `--history` selects, or else the only one, with its vault's path.
     fn vault(&self) -> Result<(GenesisId, PathBuf), Failure> {
         let all = vaults(&self.directory)?;
         let directory = self.directory.display();

@@ -38,7 +38,7 @@ use report::Report;
 /// The map that the entries are loaded into.
 const ENTRIES: &str = "entries";
 
-/// The map that is written to meanwhile.
+/// The map that receives the live writes during the catch-up.
 const LIVE: &str = "live";
 
 /// Applied entries that the log retains: enough for an initial peer that lags a little.
@@ -47,17 +47,17 @@ const LOG_RETENTION: u64 = 64;
 /// How long the peers have to find each other and elect a leader.
 const BOOTSTRAP_TIME: Duration = Duration::from_secs(30);
 
-/// How long the peers have to come to one cursor once nothing is written any more.
+/// How long the peers have to reach the same cursor after the writes have stopped.
 const SETTLING: Duration = Duration::from_secs(60);
 
-/// Runs the demonstration; `started` is when the process did.
+/// Runs the demo. `started` is the time at which the process started.
 pub(crate) fn run(args: DemoArgs, started: Instant) -> Outcome {
     let entries = match args.source() {
         Ok(entries) => Arc::new(entries),
         Err(what) => return Outcome::Usage(what),
     };
-    // Looks at the sockets often: at tokio's default a busy runtime lets small frames wait behind
-    // bulk for a tenth of a second.
+    // Poll the sockets often. At tokio's default event interval, a busy runtime delays small frames
+    // behind bulk transfers by about 100 ms.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .event_interval(7)
         .enable_all()
@@ -96,7 +96,7 @@ pub(crate) fn run(args: DemoArgs, started: Instant) -> Outcome {
     }
 }
 
-/// The demonstration under way.
+/// A running demo.
 #[derive(Debug)]
 struct Demo {
     args: DemoArgs,
@@ -205,7 +205,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Waits until no peer's log begins at the beginning any more, whatever the size of the input.
+    /// Waits until every peer has compacted its log, so that the late peer needs a snapshot.
     async fn await_compaction(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
         for i in cluster.living() {
             let when = cluster.peer(i).group.when();
@@ -219,7 +219,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Brings all living peers to one cursor and compares their digests there.
+    /// Waits until all running peers are at the same cursor, and compares their digests.
     async fn compare(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
         let (leader, term) = tokio::time::timeout(SETTLING, cluster.leader())
             .await
@@ -268,7 +268,7 @@ impl Demo {
     }
 }
 
-/// What the console calls a peer.
+/// Returns a peer's name in the console output: its short id.
 fn name(peer: &ClusterPeer) -> String {
     peer.net.peer().short()
 }

@@ -48,7 +48,7 @@ struct InspectArgs {
     output: OutputArgs,
 }
 
-/// Looks into a data directory.
+/// Runs `quorate log`.
 pub(crate) fn run(args: &LogArgs) -> Outcome {
     let looked = match &args.command {
         LogCommand::Inspect(look) => print(look, Report::table),

@@ -29,7 +29,7 @@ use crate::base::outcome::Outcome;
 
 pub(crate) use self::args::SimulateArgs;
 
-/// Threads that run seeds: one for each core of the smallest machine this is made for.
+/// The number of threads that run seeds: one per core of the smallest targeted machine.
 const THREADS: usize = 2;
 
 /// Failing seeds that get a full report.
@@ -46,9 +46,9 @@ const LEFT_OUT: [(&str, &str); 4] = [
     ("nothing to damage", "there was no data to damage"),
 ];
 
-/// What is run.
+/// The runs that the arguments ask for.
 enum Work {
-    /// Seeds, each drawn.
+    /// A range of seeds, each of which generates a scenario.
     Seeds(Range<u64>, GenOptions),
     /// One scenario, and the command that runs it.
     One(Box<Scenario>, String),
@@ -63,7 +63,7 @@ impl Work {
     }
 }
 
-/// Runs the seeds and says what became of them.
+/// Runs the seeds or the scenario, and reports the results.
 pub(crate) fn run(args: &SimulateArgs) -> Outcome {
     match work(args) {
         Ok(work) => carry_out(args, &work).unwrap_or_else(Outcome::Failed),
@@ -159,14 +159,13 @@ fn note_skipped_faults(batch: &Batch) {
     }
 }
 
-/// Returns how long this process has kept cores busy; a machine that does other things as well
-/// makes nothing slower by this clock.
+/// Returns the CPU time of this process. Unlike wall time, it excludes other load on the machine.
 fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     Duration::try_from(time).unwrap_or_default()
 }
 
-/// Cuts the first seed that failed down, if one has, and writes what is left.
+/// Shrinks the scenario of the first failing seed, if there is one, and writes the result.
 fn shrink(
     args: &SimulateArgs,
     work: &Work,
@@ -183,11 +182,11 @@ fn shrink(
     files::shrink_and_write(scenario, report, violation.clone(), &file, args).map(Some)
 }
 
-/// Runs one scenario, and writes its history where that is wanted.
+/// Runs one scenario, and writes its client history to `history`, if that is given.
 fn run_one(scenario: &Scenario, replay: String, history: Option<&Path>) -> anyhow::Result<Batch> {
     let mut report = match history {
         Some(path) => {
-            // Before the run, which may take hours.
+            // Check that the file is writable before the run, which may take hours.
             files::write_history(path, &[])?;
             let seconds = scenario.safety.as_secs();
             let report = run_scenario(scenario.clone(), seconds, Keep::History);
@@ -247,18 +246,18 @@ fn run_all(range: &Range<u64>, options: &GenOptions, json: bool) -> Batch {
         .batch
 }
 
-/// Reports in the order of their seeds.
+/// Collects reports in the order of their seeds.
 struct Done {
     batch: Batch,
     next: u64,
-    /// Reports of seeds that came before their turn.
+    /// Reports that wait for an earlier seed to finish.
     waiting: BTreeMap<u64, Report>,
     /// Whether the batch ends with the first seed that fails.
     until_bad: bool,
 }
 
 impl Done {
-    /// Adds a report; tells whether there is more to do.
+    /// Adds a report. Returns false once the batch has ended at a failing seed.
     fn add(&mut self, report: Report) -> bool {
         self.waiting.insert(report.seed, report);
         while !self.is_over()

@@ -1,12 +1,13 @@
 //! `quorate up`: one peer of a group of keys and values, with an HTTP interface.
 //!
-//! Started without flags it needs nothing: the network's secret is in a file that the first peer
-//! of this user makes, each peer takes a free directory for its data, the peers of one machine
-//! find each other in a directory, and the group forms by itself. What it is and where it can be
-//! reached goes to stdout, at once; what happens to it, and what it waits for, goes to stderr.
+//! The command needs no flags. The user's first peer creates the file with the network's secret,
+//! and each peer takes a free data directory. The peers of one machine discover each other through
+//! the rendezvous directory, and bootstrap the group by themselves. The peer's id and addresses go
+//! to stdout at the start. Its events, and what it waits for, go to stderr.
 //!
-//! Ctrl-C and SIGTERM stop it in good order within two seconds; a second Ctrl-C stops it at once. A
-//! blocked stdout or stderr stops neither the peer nor its shutdown: see [`output::background`].
+//! Ctrl-C and SIGTERM stop the peer gracefully within two seconds. A second Ctrl-C stops it at
+//! once. A blocked stdout or stderr stops neither the peer nor its shutdown: see
+//! [`output::background`].
 
 mod backup;
 mod banner;
@@ -61,7 +62,7 @@ pub(crate) fn run(args: UpArgs) -> Outcome {
         Err(error) => return Outcome::Failed(error.into()),
     };
     let ended = runtime.block_on(up(args));
-    // What still runs has had its time.
+    // The grace period is over, so do not wait for the remaining tasks.
     runtime.shutdown_background();
     ended.into()
 }
@@ -164,17 +165,17 @@ fn check_end(network: &Network) -> Result<(), Failure> {
     })
 }
 
-/// Lets this process have as many files open as it may, within reason.
+/// Raises the soft limit on open files to the hard limit, or to 65,536 if that is lower.
 ///
-/// Usually it may have 1,024 unless it asks for more, and as many connections are served. Without a
-/// file left, the log could not go on.
+/// The usual soft limit is 1,024, which is also the server's limit on connections. The WAL cannot
+/// continue without a free file descriptor.
 fn raise_open_files() {
     const ENOUGH: u64 = 65_536;
     let mut limit = getrlimit(Resource::Nofile);
     let most = limit.maximum.map_or(ENOUGH, |most| most.min(ENOUGH));
     if limit.current.is_some_and(|now| now < most) {
         limit.current = Some(most);
-        // It goes on with what it has.
+        // After a failure, the peer runs with the current limit.
         setrlimit(Resource::Nofile, limit).unwrap_or_default();
     }
 }

@@ -30,7 +30,7 @@ pub(crate) fn text(secret: &[u8; 32]) -> String {
     format!("{0}\n{0}\n", HEXLOWER.encode(secret))
 }
 
-/// What a directory's file says.
+/// The state of a directory's key file.
 #[derive(PartialEq, Eq, Debug)]
 enum Stored {
     Nothing,
@@ -38,19 +38,19 @@ enum Stored {
     Secret([u8; 32]),
 }
 
-/// Tells whether a data directory was used with another secret than this one.
+/// Returns true if a data directory was used with a secret other than `secret`.
 pub(crate) fn is_of_another(directory: &Path, secret: &[u8; 32]) -> Result<bool, DataDirError> {
     let kept = read(&file(directory))?;
     Ok(matches!(kept, Stored::Secret(kept) if kept != *secret))
 }
 
-/// Tells whether the secret in a data directory cannot be read any more.
+/// Returns true if the secret in a data directory is damaged.
 pub(crate) fn is_damaged(directory: &Path) -> bool {
     matches!(read(&file(directory)), Ok(Stored::Damaged))
 }
 
-/// Returns the network's secret where none was given: what the data directory was used with
-/// before, or this user's, or a new one if the user has no place for a key.
+/// Returns the network's secret if no option gave one: the data directory's stored secret, else the
+/// user's default key, else a new secret if the user has no directory for a default key.
 pub(crate) fn find(network: &Network, group: &str) -> Result<[u8; 32], Failure> {
     let own = || secret_file::default_key(network.name());
     let Some(found) = network.recovery() else {
@@ -98,7 +98,7 @@ fn create(network: &Network) -> Result<[u8; 32], Failure> {
     Ok(secret)
 }
 
-/// Keeps the secret in the data directory, if there is one.
+/// Stores the secret in the data directory, if there is one.
 pub(crate) fn keep(network: &Network, secret: &[u8; 32]) -> Result<(), Failure> {
     let Some(found) = network.recovery() else {
         return Ok(());
@@ -129,7 +129,7 @@ fn read(path: &Path) -> Result<Stored, DataDirError> {
     };
     let text = String::from_utf8_lossy(&without_bom(bytes)).replace("\r\n", "\n");
     let text = text.trim_end();
-    // Cut short after the first line it is still whole.
+    // A file that was truncated after its first line still holds a complete secret.
     let (one, other) = text.split_once('\n').unwrap_or((text, text));
     let secret = HEXLOWER.decode(one.as_bytes()).ok();
     Ok(match secret.and_then(|secret| secret.try_into().ok()) {

@@ -1,7 +1,7 @@
 //! `checkpoint gc`, `pin`, `unpin`, `rollback` and `rebuild-catalog`: changes to the catalog.
 //!
-//! All of them hold the data directory first, so that no peer starts meanwhile and finds its
-//! checkpoints in use.
+//! Each command locks the data directory first, so that no peer can start meanwhile and find its
+//! checkpoints locked.
 
 use std::path::Path;
 
@@ -28,7 +28,7 @@ use super::{
     inspect::table,
 };
 
-/// Removes what is not needed.
+/// Removes the checkpoints that are no longer needed.
 pub(super) async fn gc(args: GcArgs) -> Result<(), Failure> {
     let _held = args.place.hold()?;
     let (_, path) = args.place.vault()?;
@@ -74,7 +74,7 @@ pub(super) async fn pin(
     print(output, &text, &json!({"id": pick.id.0, "pinned": reason}))
 }
 
-/// Takes newer checkpoints off the list.
+/// Removes the checkpoints that are newer than the chosen one from the catalog.
 pub(super) async fn roll_back(args: RollbackArgs) -> Result<(), Failure> {
     let CheckpointRef { place, id } = &args.pick;
     let directory = &place.directory;
@@ -83,7 +83,7 @@ pub(super) async fn roll_back(args: RollbackArgs) -> Result<(), Failure> {
     let mut vault = open(&path, directory).await?;
     let chosen = find(&vault, *id, directory)?;
     check_log(directory, history, &chosen, &vault)?;
-    // If it were damaged, nothing would be left to start from.
+    // If the chosen checkpoint were damaged, the peer could have nothing left to start from.
     let looked = vault.vault().verify(Depth::Deep).await;
     let problems = looked.map_err(|error| of_vault(&error, directory))?;
     if let Some(problem) = problems.iter().find(|problem| problem.hurts.contains(id)) {
@@ -106,7 +106,8 @@ pub(super) async fn roll_back(args: RollbackArgs) -> Result<(), Failure> {
     print(args.output, &text, &object)
 }
 
-/// Refuses to go back to where the log does not lead on from, up to the end of what would go.
+/// Refuses a rollback unless the log covers every entry from the chosen checkpoint to the newest
+/// one, which the rollback removes.
 fn check_log(
     directory: &Path,
     history: GenesisId,
@@ -133,7 +134,7 @@ fn check_log(
             "{chosen} is too old: the log begins after index {base}"
         ));
     }
-    // What a crash or damage has taken from the log's end may be in a newer checkpoint only.
+    // Entries that a crash or damage has cut from the log may exist only in a newer checkpoint.
     let newest = vault.list().last().filter(|newest| newest.id != chosen.id);
     let newest = newest.map_or(0, |newest| index(newest.about.cursor));
     if last < newest {
@@ -145,7 +146,7 @@ fn check_log(
     Ok(())
 }
 
-/// Restores a lost list.
+/// Rebuilds a lost or damaged catalog.
 pub(super) async fn rebuild(args: RebuildArgs) -> Result<(), Failure> {
     let _held = args.place.hold()?;
     let (history, path) = args.place.vault()?;
@@ -186,7 +187,7 @@ async fn open(path: &Path, directory: &Path) -> Result<Checkpointer, Failure> {
     Ok(vault)
 }
 
-/// Finds a checkpoint on the list.
+/// Finds a checkpoint in the catalog.
 fn find(
     vault: &Checkpointer,
     id: CheckpointId,

@@ -13,10 +13,10 @@ use crate::base::{
     outcome::{Code, Failure},
 };
 
-/// The way out where a peer uses what is to be changed.
+/// The hint for checkpoints that a running peer has locked.
 const IN_USE: &str = "stop the peer first: checkpoints cannot be changed while it is running";
 
-/// The way out where this user may not do what was asked for.
+/// The hint for a permission error.
 const GIVE_RIGHT: &str = "give this user read and write access to the directory and its contents, \
     or run the command as the peer's user";
 
@@ -50,7 +50,7 @@ pub(super) fn of_vault(error: &VaultError, directory: &Path) -> Failure {
     Failure::new(code, with_causes(error), hint)
 }
 
-/// Says why the list of the checkpoints in `directory` was not changed.
+/// Says why the catalog of the checkpoints in `directory` was not changed.
 pub(super) fn of_change(error: &ChangeError, directory: &Path) -> Failure {
     let place = directory.display();
     let (code, hint) = match error {
@@ -71,7 +71,7 @@ pub(super) fn of_change(error: &ChangeError, directory: &Path) -> Failure {
     Failure::new(code, with_causes(error), hint)
 }
 
-/// The way out where the list of the checkpoints in `directory` is lost.
+/// Returns the hint for a lost catalog in `directory`.
 pub(super) fn rebuild(directory: &Path) -> String {
     let directory = directory.display();
     format!(

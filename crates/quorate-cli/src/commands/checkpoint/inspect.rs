@@ -23,12 +23,12 @@ use super::{
     vaults,
 };
 
-/// What is wrong with one object.
+/// A problem with one stored object.
 #[derive(Debug, Serialize)]
 struct ProblemBody {
     history: String,
     object: String,
-    /// What is wrong with it, in words.
+    /// The description of the problem.
     problem: String,
     /// The checkpoints that cannot be used because of it.
     hurts: Vec<u64>,
@@ -37,7 +37,7 @@ struct ProblemBody {
 /// Lists the checkpoints of all histories.
 pub(super) async fn list(args: ListArgs) -> Result<(), Failure> {
     let mut checkpoints = Vec::new();
-    // One history whose list is lost does not hide the others.
+    // A history whose catalog is lost must not hide the other histories.
     let mut failed = None;
     for (history, path) in vaults(&args.directory)? {
         match read(&path).await {
@@ -72,7 +72,7 @@ async fn read(path: &Path) -> Result<Listing, VaultError> {
     Vault::local(path)?.list().await
 }
 
-/// Sets checkpoints in columns; their history is one if there are several.
+/// Formats checkpoints as a table.
 pub(super) fn table(checkpoints: &[CheckpointBody], output: OutputArgs) -> String {
     let head = [
         "ID",
@@ -105,14 +105,14 @@ pub(super) fn table(checkpoints: &[CheckpointBody], output: OutputArgs) -> Strin
     columns(&rows)
 }
 
-/// Says what is wrong with the checkpoints of all histories.
+/// Checks the checkpoints of all histories, and reports their problems.
 pub(super) async fn verify(args: VerifyArgs) -> Result<(), Failure> {
     let depth = if args.deep {
         Depth::Deep
     } else {
         Depth::Shallow
     };
-    // Before the checkpoints: a log is compacted only up to an existing checkpoint.
+    // Read the log first: a running peer compacts it only up to a checkpoint that already exists.
     let mut begins = log_begins(&args.directory);
     let mut problems = Vec::new();
     let (mut seen, mut lost) = (0, false);
@@ -170,8 +170,8 @@ pub(super) async fn verify(args: VerifyArgs) -> Result<(), Failure> {
     Err(Failure::new(Code::Damaged, message, hint))
 }
 
-/// Returns after which index the logs begin that do not go back to the beginning, as far as a
-/// directory has a log that can be read.
+/// Returns the base index of each history whose log has been compacted. The result is empty if the
+/// directory has no readable log.
 fn log_begins(directory: &Path) -> BTreeMap<GenesisId, Index> {
     let inspection = data_dir::inspect(directory);
     let groups = inspection.map(|it| it.log.groups).unwrap_or_default();
@@ -187,7 +187,7 @@ async fn look(
     let vault = Vault::local(path)?;
     let listed = vault.list().await?.checkpoints;
     let mut found = vault.verify(depth).await?;
-    // What this user may not read is not damaged: nobody knows.
+    // A permission error says nothing about damage, so it fails the check instead.
     if let Some(at) = found.iter().position(|one| is_denied(&one.why)) {
         return Err(found.swap_remove(at).why.into());
     }

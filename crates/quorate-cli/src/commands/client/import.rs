@@ -70,10 +70,10 @@ pub(crate) struct ImportArgs {
     output: OutputArgs,
 }
 
-/// Between two lines of progress when stderr is not a terminal.
+/// The interval between two progress lines when stderr is not a terminal.
 const REPORT: Duration = Duration::from_secs(2);
 
-/// Before a batch is sent again to a busy peer.
+/// The pause before a batch is sent again to a busy peer.
 const BACKOFF: Duration = Duration::from_millis(200);
 
 const NOTHING: &str = "nothing was imported";

@@ -244,7 +244,7 @@ fn at(key: &str, target: &Target, more: &str) -> String {
     format!("/v1/kv/{}?timeout_ms={ms}{more}", segment(key))
 }
 
-/// Shows a cursor: without its history, which rarely changes, unless all of it is wanted.
+/// Formats a cursor as `(TERM, INDEX)`. The genesis rarely changes, so only `full` includes it.
 pub(super) fn short(cursor: Option<&str>, full: bool) -> String {
     match cursor {
         Some(cursor) if full => cursor.to_owned(),
@@ -260,7 +260,7 @@ pub(super) fn from_file(path: &Path, most: usize) -> Result<Bytes, Failure> {
     check_size(input::file(path, most)?, &path.display().to_string(), most)
 }
 
-/// Reads a value of at most so many bytes: the peer would refuse a larger one.
+/// Reads a value of at most `most` bytes, because the peer would refuse a larger one.
 pub(super) fn limited(source: impl Read, name: &str, most: usize) -> Result<Bytes, Failure> {
     check_size(input::read(source, name, most)?, name, most)
 }

@@ -34,7 +34,7 @@ pub(crate) struct LeaveArgs {
     output: OutputArgs,
 }
 
-/// Has a peer leave.
+/// Runs `quorate leave`.
 pub(crate) fn leave(args: LeaveArgs) -> Outcome {
     run(async {
         let peer = args.target.only_peer()?;

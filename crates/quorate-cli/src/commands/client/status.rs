@@ -38,10 +38,10 @@ pub(crate) struct StatusArgs {
     output: OutputArgs,
 }
 
-/// Between two looks of `status --watch`.
+/// The interval between two requests of `status --watch`.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Prints how the group stands.
+/// Prints a peer's status.
 pub(crate) fn status(args: StatusArgs) -> Outcome {
     run(async {
         let peer = args.target.peer_to_diagnose().await?;
@@ -60,9 +60,10 @@ pub(super) async fn ask(peer: &Peer, target: &Target) -> Result<StatusBody, Fail
     answer.json()
 }
 
-/// Prints the status again and again: in its place on a terminal, below otherwise.
+/// Prints the status whenever it changes. A table on a terminal is redrawn in place, and any other
+/// output is appended.
 ///
-/// A peer that goes away is replaced by another, if another can be found.
+/// If the peer becomes unreachable, the command continues with another one, if there is one.
 async fn watch(mut peer: Peer, args: &StatusArgs) -> Result<(), Failure> {
     let in_place = args.output.format() == Format::Table && std::io::stdout().is_terminal();
     let mut last = String::new();
@@ -173,7 +174,7 @@ fn state(status: &StatusBody) -> String {
     text
 }
 
-/// Says how far a catch-up is.
+/// Describes the progress of a catch-up.
 fn catch_up(session: &SessionBody) -> String {
     let SessionBody {
         phase,
@@ -191,7 +192,7 @@ fn catch_up(session: &SessionBody) -> String {
     text
 }
 
-/// Shows what each provider has brought of the whole.
+/// Returns a table of each provider's share of the snapshot.
 fn lanes(session: &SessionBody, full: bool) -> String {
     let head = ["PROVIDER", "SHARE", "ITEMS", "BYTES", "BYTES/S"];
     let rows = session.sources.iter().map(|source| {
@@ -207,7 +208,7 @@ fn lanes(session: &SessionBody, full: bool) -> String {
     columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
 }
 
-/// Draws a part of a whole, as a lane that is run through in part.
+/// Draws a progress bar for `part` of `whole`.
 fn lane(part: u64, whole: u64) -> String {
     const WIDTH: usize = 30;
     let run = (part as f64 / whole.max(1) as f64 * WIDTH as f64).round() as usize;
@@ -215,7 +216,7 @@ fn lane(part: u64, whole: u64) -> String {
     format!("{}{}", "#".repeat(run), "-".repeat(WIDTH - run))
 }
 
-/// Returns what somebody should see to.
+/// Returns the rows for the problems that need an operator's attention.
 fn alarms(status: &StatusBody, full: bool) -> Vec<(&'static str, String)> {
     let mut rows = Vec::new();
     if let Some(other) = &status.conflict {

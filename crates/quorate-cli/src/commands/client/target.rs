@@ -153,7 +153,7 @@ impl Target {
                 endpoint.trust = Some(trust.clone());
             }
         } else if !secure.is_empty() {
-            // Errors advise the address of a local peer, which its certificate may not name.
+            // Hints suggest a local peer's address, which its certificate may not name.
             for local in find::in_network(&self.network).unwrap_or_default() {
                 for endpoint in secure.iter_mut().filter(|it| ***it == local.endpoint) {
                     endpoint.trust.clone_from(&local.endpoint.trust);

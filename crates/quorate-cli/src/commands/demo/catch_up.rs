@@ -21,7 +21,7 @@ use super::{
     writers::Writers,
 };
 
-/// How long the catch-up may stand still.
+/// How long the catch-up may make no progress.
 const STALL: Duration = Duration::from_secs(60);
 
 /// An event with the number of the peer it happened on.
@@ -32,7 +32,7 @@ type PeerEvent = (usize, Result<Event, EventsLagged>);
 struct Watch {
     late: usize,
     began: Instant,
-    /// Live writes acknowledged before.
+    /// The number of live writes that were acknowledged before the catch-up began.
     before: u64,
     /// When the restore began.
     restoring: Option<Instant>,
@@ -40,7 +40,7 @@ struct Watch {
     total: u64,
     /// Items and bytes by provider.
     received: BTreeMap<PeerId, (u64, u64)>,
-    /// Who cut a snapshot, by anchor.
+    /// The peers that have taken a snapshot, by the snapshot's cursor.
     cut: BTreeMap<Cursor, BTreeSet<usize>>,
     restored: Option<Cursor>,
     leader_killed: bool,
@@ -48,8 +48,8 @@ struct Watch {
 }
 
 impl Demo {
-    /// Adds a peer with an empty state and follows it until it follows the live log; returns its
-    /// number.
+    /// Adds a peer with an empty state, and reports its progress until it has caught up. Returns
+    /// the peer's number.
     pub(super) async fn catch_up(
         &mut self,
         cluster: &mut Cluster,
@@ -72,7 +72,7 @@ impl Demo {
             let next =
                 next.with_context(|| format!("the catch-up made no progress for {}", span(STALL)))?;
             let (peer, event) = next.context("the late peer stopped")?;
-            // A watcher that lags has lost details of the console, nothing else.
+            // Events that were dropped because this reader lagged only cost console output.
             let Ok(Event::Group { event, .. }) = event else {
                 continue;
             };
@@ -87,7 +87,7 @@ impl Demo {
         Ok(late)
     }
 
-    /// Takes one event of an initial peer.
+    /// Handles one event of an initial peer.
     fn on_initial_peer_event(
         &self,
         cluster: &Cluster,
@@ -119,7 +119,7 @@ impl Demo {
         }
     }
 
-    /// Takes one event of the late peer; true once it follows the live log.
+    /// Handles one event of the late peer. Returns true once the peer has caught up.
     fn on_late_peer_event(
         &mut self,
         cluster: &mut Cluster,
@@ -222,8 +222,9 @@ impl Demo {
         }
     }
 
-    /// Kills whom the user wants to be killed: the leader, if there is one at this moment, and
-    /// another peer that has just received something.
+    /// Kills the peers that `--kill-leader` and `--kill-provider` ask for, each once: the current
+    /// leader, if there is one, and the follower `from`, which has just sent a part of the
+    /// snapshot.
     fn kill(
         &self,
         cluster: &mut Cluster,

@@ -11,10 +11,10 @@ use super::{
     writers::{self, Written},
 };
 
-/// Compares every living peer's items with what was acknowledged.
+/// Compares the items of every running peer with the acknowledged writes.
 ///
 /// # Errors
-/// What a peer lacks, or has and should not.
+/// A peer lacks an acknowledged write, or has a wrong or surplus item.
 pub(super) async fn contents(
     cluster: &Cluster,
     entries: &Entries,

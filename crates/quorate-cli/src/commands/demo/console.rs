@@ -12,16 +12,16 @@ use quorate::PeerId;
 
 use crate::base::words;
 
-/// Tells the steps as they happen, and shows bars during the catch-up.
+/// Prints the steps as they happen, and shows progress bars during the catch-up.
 #[derive(Debug)]
 pub(crate) struct Console {
     started: Instant,
-    /// Whether stdout is kept for JSON.
+    /// Whether to write to stderr, because stdout is reserved for JSON.
     use_stderr: bool,
     bars: Option<Bars>,
 }
 
-/// The whole, and below it a lane for each provider.
+/// A bar for the whole snapshot, and below it a bar for each provider.
 #[derive(Debug)]
 struct Bars {
     all: MultiProgress,
@@ -39,7 +39,7 @@ impl Console {
         }
     }
 
-    /// Tells one step.
+    /// Prints a step with the time since the start.
     pub(crate) fn step(&self, step: impl AsRef<str>) {
         let line = format!(
             "{:>8.3} s  {}\n",
@@ -49,13 +49,13 @@ impl Console {
         self.write_above(&line);
     }
 
-    /// Tells a part of the step before.
+    /// Prints an indented detail of the previous step.
     pub(crate) fn detail(&self, detail: impl AsRef<str>) {
         let line = format!("            {}\n", detail.as_ref());
         self.write_above(&line);
     }
 
-    /// Shows how far the catch-up is, if a person is looking.
+    /// Shows the progress of the catch-up, if stderr is a terminal.
     pub(crate) fn progress(&mut self, done: u64, total: u64) {
         if !std::io::stderr().is_terminal() {
             return;
@@ -74,7 +74,7 @@ impl Console {
         bars.whole.set_position(done);
     }
 
-    /// Shows what each provider has received, below how far all of it is.
+    /// Shows the items and bytes that were received from each provider, below the overall bar.
     pub(crate) fn lanes(&mut self, received: &BTreeMap<PeerId, (u64, u64)>) {
         let Some(bars) = &mut self.bars else { return };
         let total = bars.whole.length().unwrap_or(0);
@@ -90,7 +90,7 @@ impl Console {
         }
     }
 
-    /// Takes the bars away.
+    /// Removes the bars.
     pub(crate) fn end_progress(&mut self) {
         let Some(bars) = self.bars.take() else { return };
         for bar in bars.lanes.values().chain([&bars.whole]) {
@@ -127,7 +127,7 @@ fn styled(template: &str) -> ProgressStyle {
     style.unwrap_or_else(|_| ProgressStyle::default_bar())
 }
 
-/// A count with thousands set apart.
+/// Formats a count with thousands separators.
 pub(crate) fn count(n: u64) -> String {
     let digits = n.to_string();
     let mut text = String::new();
@@ -140,7 +140,7 @@ pub(crate) fn count(n: u64) -> String {
     text
 }
 
-/// A duration for people.
+/// Formats a duration in milliseconds or seconds.
 pub(crate) fn span(time: Duration) -> String {
     if time < Duration::from_secs(1) {
         format!("{:.0} ms", time.as_secs_f64() * 1e3)
@@ -149,7 +149,7 @@ pub(crate) fn span(time: Duration) -> String {
     }
 }
 
-/// So many per second, for people.
+/// Formats the rate of `n` events in `time`, per second.
 pub(crate) fn rate(n: u64, time: Duration) -> String {
     let per_second = n as f64 / time.as_secs_f64().max(1e-6);
     format!("{}/s", count(per_second as u64))
@@ -158,7 +158,7 @@ pub(crate) fn rate(n: u64, time: Duration) -> String {
 /// Writes how many items come per second, without fractions of items.
 fn whole_rate(state: &ProgressState, out: &mut dyn fmt::Write) {
     let rate = format!("{}/s", count(state.per_sec() as u64));
-    // A rate that cannot be written is a rate that is not shown.
+    // A failed write only leaves the rate out of the bar.
     out.write_str(&rate).unwrap_or_default();
 }
 

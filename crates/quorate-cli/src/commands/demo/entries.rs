@@ -8,22 +8,22 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Visitor};
 /// Bytes of a generated entry.
 const GENERATED: usize = 100;
 
-/// Bytes of a line that fit a command, with room for what else is in it.
+/// The longest line: the limit of one command, less 1 KiB for the command's other fields.
 const LINE: usize = (1 << 20) - (1 << 10);
 
-/// What is loaded; entry `i` has key `i`, counted from 1.
+/// The entries to load. Entry `i` has the key `i`, counted from 1.
 #[derive(Debug)]
 pub(crate) enum Entries {
-    /// As many entries, from a seed.
+    /// Entries that are generated from a seed.
     Generated {
-        /// How many.
+        /// The number of entries.
         count: u64,
         /// The seed.
         seed: u64,
     },
     /// The lines of a file.
     Lines {
-        /// The file.
+        /// The file's content.
         text: Vec<u8>,
         /// Where lines end, the line feed not included.
         ends: Vec<usize>,
@@ -40,7 +40,7 @@ impl Entries {
     /// UTF-16 is converted so that its line breaks are found.
     ///
     /// # Errors
-    /// Why the file cannot be the input, and what to do.
+    /// The file is unreadable or empty, or a line is too long. The message gives the next step.
     pub(crate) fn lines_of(path: &Path) -> Result<Self, String> {
         let name = path.display();
         let text = std::fs::read(path).map_err(|error| {
@@ -93,7 +93,7 @@ impl Entries {
         }
     }
 
-    /// Tells whether `line` is entry `i`.
+    /// Returns true if `line` equals entry `i`.
     pub(crate) fn is(&self, i: u64, line: &Line) -> bool {
         match self {
             _ if i == 0 || i > self.count() => false,
@@ -116,7 +116,7 @@ impl Entries {
     }
 }
 
-/// Makes 100 bytes of text from a seed and a number; the same ones everywhere.
+/// Generates 100 bytes of text from a seed and a number. The result is the same on every machine.
 pub(crate) fn generate(seed: u64, i: u64) -> Line {
     const LETTERS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz012345";
     let mut state = seed ^ i.wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -12,20 +12,20 @@ use super::{
     entries::{Entries, Line},
 };
 
-/// Writes that one loader has under way: enough to fill batches, and a small part of what a group
-/// lets wait.
+/// Writes that one loader has in flight: enough to fill batches, and well below the group's limit
+/// on pending writes.
 const WINDOW: usize = 2_048;
 
-/// Bytes of entries that one loader has under way, for inputs with long lines.
+/// Bytes of entries that one loader has in flight, for inputs with long lines.
 const WINDOW_BYTES: u32 = 4 << 20;
 
-/// How long one write may take: the machine is busy, and nobody waits for a single one.
+/// The timeout of one write. It is long because the machine is busy and only throughput matters.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a loader waits when the group has too much under way.
+/// The backoff after the group has refused a write as busy.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// Writes all entries but the first, which is there already; returns the last cursor.
+/// Writes all entries except the first, which the bootstrap has written. Returns the last cursor.
 pub(super) async fn load(cluster: &Cluster, entries: &Arc<Entries>) -> anyhow::Result<Cursor> {
     let living = cluster.living();
     let step = living.len() as u64;
@@ -78,7 +78,7 @@ async fn write_in(
 
 /// Writes entry `i`, which is `line`, until it is acknowledged.
 ///
-/// Writing the same entry again is harmless, so an unknown outcome is settled by doing it.
+/// Writing the same entry again is harmless, so a write with an unknown outcome is retried.
 pub(super) async fn write(
     map: &Map<u64, Line>,
     entries: &Entries,

@@ -64,7 +64,7 @@ impl DemoArgs {
     /// Reads the input, or prepares to generate it.
     ///
     /// # Errors
-    /// What is wrong with the options together, and what to do.
+    /// The options conflict, or the input file is unusable. The message gives the next step.
     pub(crate) fn source(&self) -> Result<Entries, String> {
         if self.ui && self.peers > PLAYGROUND_PEERS {
             return Err(format!(
@@ -109,5 +109,5 @@ fn entries(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Entries that may be generated: six copies are kept in memory.
+/// The most entries that may be generated. By default, six peers each keep a copy in memory.
 const MOST_ENTRIES: u64 = 100_000_000;

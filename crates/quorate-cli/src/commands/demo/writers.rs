@@ -1,4 +1,4 @@
-//! Writes that go on while the late peer catches up.
+//! The live writes, which continue while the late peer catches up.
 
 use std::{
     sync::{
@@ -17,11 +17,11 @@ use super::{
     entries::{Line, generate},
 };
 
-/// How long a writer waits for one write: what a leader that is killed had under way stays unknown,
-/// and the writers are to go on.
+/// The timeout of one write. It is short because a write in flight at a killed leader never gets an
+/// outcome, and the writer must continue.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a writer waits when the group has too much under way.
+/// The backoff after the group has refused a write as busy.
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// One writer per initial peer, each writing one entry after the other.
@@ -37,16 +37,16 @@ struct Shared {
     acknowledged: AtomicU64,
 }
 
-/// What was written, and what became of it.
+/// The outcomes of the live writes.
 #[derive(Debug, Default)]
 pub(super) struct Written {
     /// Keys of acknowledged writes.
     keys: Vec<u64>,
-    /// Writes of which nobody knows whether they were applied.
+    /// The number of writes with an unknown outcome.
     pub(super) unknown: u64,
 }
 
-/// Starts to write through every living peer.
+/// Starts one writer on each running peer.
 pub(super) fn start(cluster: &Cluster, seed: u64) -> Writers {
     let shared = Arc::new(Shared::default());
     let tasks = cluster
@@ -60,7 +60,7 @@ pub(super) fn start(cluster: &Cluster, seed: u64) -> Writers {
     Writers { tasks, shared }
 }
 
-/// Returns what a live write with this key says.
+/// Returns the value of the live write with this key.
 pub(super) fn value(seed: u64, key: u64) -> Line {
     generate(!seed, key)
 }
@@ -71,7 +71,7 @@ impl Writers {
         self.shared.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Stops after the writes under way; returns what was written.
+    /// Stops the writers after their writes in flight, and returns the outcomes.
     pub(super) async fn stop(self) -> anyhow::Result<Written> {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut all = Written::default();
@@ -85,7 +85,7 @@ impl Writers {
 }
 
 impl Written {
-    /// Says what was written, for those who test what is made of it.
+    /// Builds the outcomes for a test of the final check.
     #[cfg(test)]
     pub(super) fn of(keys: Vec<u64>, unknown: u64) -> Self {
         Self { keys, unknown }

@@ -18,14 +18,14 @@ pub(super) struct Report {
     peer: String,
     /// The directory's incarnation, in hexadecimal.
     incarnation: Option<String>,
-    /// Its latest start, counting those that a member has talked to.
+    /// The directory's boot count, which includes only the starts that a member has talked to.
     boot: u64,
     in_use: bool,
     segments: Vec<SegmentReport>,
     groups: Vec<GroupReport>,
-    /// What was promised and is damaged or gone.
+    /// Fsynced data that is damaged or missing.
     damage: Vec<String>,
-    /// What costs nothing: the next start repairs it.
+    /// Findings that lose no log data, such as a torn tail that the next start truncates.
     notes: Vec<String>,
 }
 
@@ -76,12 +76,12 @@ impl Report {
         }
     }
 
-    /// Tells whether nothing that was promised is damaged or gone.
+    /// Returns true if no fsynced data is damaged or missing.
     pub(super) fn is_intact(&self) -> bool {
         self.damage.is_empty()
     }
 
-    /// Returns all of it, for people.
+    /// Formats the whole report as text.
     pub(super) fn table(&self, full: bool) -> String {
         let id = |id: &str| words::id(id, full).to_owned();
         let incarnation = match &self.incarnation {
@@ -122,7 +122,7 @@ impl Report {
         text + &self.verdict(full)
     }
 
-    /// Returns what is wrong, for people; one line if nothing is.
+    /// Formats the damage and the notes, and an `ok` line if there is no damage.
     pub(super) fn verdict(&self, _full: bool) -> String {
         let mut text = String::new();
         for problem in &self.damage {
@@ -166,7 +166,7 @@ fn damage(inspection: &Inspection) -> Vec<String> {
     log.damage.iter().map(describe).chain(lacking).collect()
 }
 
-/// Says what was damaged, and whose it was.
+/// Describes the location of damage, and the group that it affects.
 pub(crate) fn describe(damage: &Damage) -> String {
     let place = damage.at.map(|at| {
         let (segment, offset) = (at.segment, at.offset);

@@ -84,7 +84,7 @@ pub(crate) struct SimulateArgs {
 }
 
 impl SimulateArgs {
-    /// Tells whether nothing says which seeds to hunt a bug in.
+    /// Returns true if `--bug` is given without seeds, so that the default range is searched.
     fn hunts(&self) -> bool {
         self.bug.is_some() && self.seed.is_none() && self.seeds.is_none()
     }
@@ -114,7 +114,7 @@ impl SimulateArgs {
         length.map_or(otherwise, |length| length.as_secs())
     }
 
-    /// Returns what seeds are drawn for; an unknown name ends the command.
+    /// Returns the options for generating scenarios. Fails for an unknown fault or bug.
     pub(crate) fn gen_options(&self) -> Result<GenOptions, Outcome> {
         Ok(GenOptions {
             nodes: self.nodes,
@@ -125,10 +125,10 @@ impl SimulateArgs {
     }
 }
 
-/// Seconds of a seed where nothing says how many.
+/// The default number of simulated seconds per seed.
 const SECONDS: u64 = 60;
 
-/// Refuses a name, and says which there are, one alone a line.
+/// Returns the usage error for an unknown name, which lists the valid names, one per line.
 fn unknown(what: &str, name: &str, names: &[&str]) -> Outcome {
     let names = names.join("\n");
     Outcome::Usage(format!("unknown {what} '{name}'; use one of:\n{names}"))

@@ -24,7 +24,7 @@ const SHRINK_TIMEOUT: Duration = Duration::from_secs(110);
 pub(crate) fn read(path: &Path) -> anyhow::Result<ScenarioFile> {
     let name = path.display();
     let hint = || format!("{name} cannot be read; pass a file that `--shrink` wrote");
-    // A pipe or a device tells no size.
+    // Limit the read itself, because a pipe or a device reports no size.
     let (mut bytes, most) = (Vec::new(), limits::FILE_BYTES);
     fs::File::open(path)
         .and_then(|file| file.take(most as u64 + 1).read_to_end(&mut bytes))
@@ -36,14 +36,14 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<ScenarioFile> {
     let text = String::from_utf8(without_bom(bytes))
         .with_context(|| format!("{name} cannot be read as text; save it as UTF-8"))?;
     let parsed = ScenarioFile::parse(&text).and_then(|file| match file.scenario.subject {
-        // The peers of this program run a map.
+        // This program simulates only the built-in map, not a user's state machine.
         Some(other) => Err(ScenarioError::Subject(other)),
         None => Ok(file),
     });
     parsed.with_context(refused)
 }
 
-/// Writes a history: one event a line.
+/// Writes a client history, one JSON event per line.
 pub(crate) fn write_history(path: &Path, events: &[history::Event]) -> anyhow::Result<()> {
     let write = || {
         let mut file = std::io::BufWriter::new(fs::File::create(path)?);
@@ -55,7 +55,7 @@ pub(crate) fn write_history(path: &Path, events: &[history::Event]) -> anyhow::R
     write().with_context(|| format!("the history cannot be written to {}", path.display()))
 }
 
-/// Returns where a failing scenario is written when it is cut down; what is there stays there.
+/// Returns the file name for a shrunk scenario. Fails if the file exists, to avoid overwriting it.
 pub(crate) fn place(report: &Report, violation: &Violation) -> anyhow::Result<PathBuf> {
     let name = format!("seed-{}-{}.json", report.seed, violation.invariant);
     let file = PathBuf::from(name);
@@ -69,7 +69,7 @@ pub(crate) fn place(report: &Report, violation: &Violation) -> anyhow::Result<Pa
     }
 }
 
-/// Cuts a failing scenario down, writes what is left beside the caller, and shows it.
+/// Shrinks a failing scenario, writes the result to `file`, and prints its failure.
 pub(crate) fn shrink_and_write(
     scenario: Scenario,
     report: &Report,
@@ -129,7 +129,7 @@ fn write(shrunk: &Shrunk, report: &Report, file: &Path) -> anyhow::Result<()> {
         story: format!("violates {invariant}; shrunk from `{}`", report.replay),
         scenario: shrunk.scenario.clone(),
     };
-    // Whoever came meanwhile is not overwritten either.
+    // Do not overwrite a file that was created while the shrinking ran.
     fs::File::create_new(file)
         .and_then(|mut made| made.write_all(scenario.to_json().as_bytes()))
         .with_context(|| format!("the scenario cannot be written to {}", file.display()))

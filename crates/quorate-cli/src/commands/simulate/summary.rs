@@ -7,10 +7,10 @@ use serde::Serialize;
 
 use crate::base::output;
 
-/// Failing seeds that are listed in JSON: the first ones say enough of thousands.
+/// The most violations that the JSON lists. Among thousands, the first ones are enough.
 const LISTED: usize = 100;
 
-/// What is printed.
+/// The summary of a batch.
 #[derive(Debug, Serialize)]
 pub(crate) struct Summary {
     seeds: u64,
@@ -18,20 +18,20 @@ pub(crate) struct Summary {
     events: u64,
     /// Injected faults by stable name. Scripts depend on these keys.
     faults: BTreeMap<&'static str, u64>,
-    /// How often each named situation was reached.
+    /// How often each coverage mark was reached.
     marks: BTreeMap<&'static str, u64>,
     pub(crate) violations: u64,
-    /// What did not hold, of the first seeds that failed.
+    /// The violations of the first failing seeds.
     details: Vec<Detail>,
-    /// Simulated seconds per second that a core worked on them.
+    /// Simulated seconds per second of CPU time.
     speed: f64,
     trace_hash: String,
-    /// What `--shrink` made of the first seed that failed.
+    /// The result of `--shrink` for the first failing seed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) shrunk: Option<ShrunkDetail>,
 }
 
-/// What did not hold in one seed.
+/// One violation of an invariant.
 #[derive(Debug, Serialize)]
 struct Detail {
     seed: u64,
@@ -43,7 +43,7 @@ struct Detail {
     replay: String,
 }
 
-/// What is left of a scenario.
+/// The file and the size of a shrunk scenario.
 #[derive(Debug, Serialize)]
 pub(crate) struct ShrunkDetail {
     pub(crate) file: String,
@@ -55,7 +55,7 @@ pub(crate) struct ShrunkDetail {
 }
 
 impl Summary {
-    /// Sums a batch up that took so much of the cores' time.
+    /// Summarizes a batch that took `worked` of CPU time.
     pub(crate) fn of(batch: &Batch, worked: Duration) -> Self {
         let simulated = batch.simulated.as_secs_f64();
         let violations = batch.failures.iter().map(|report| report.violations.len());
@@ -78,7 +78,7 @@ impl Summary {
         }
     }
 
-    /// Prints it as one line of JSON, or for people.
+    /// Prints the summary as one line of JSON, or as a table.
     pub(crate) fn print(&self, json: bool) -> std::io::Result<()> {
         if json {
             return output::print(output::line(self).as_bytes());

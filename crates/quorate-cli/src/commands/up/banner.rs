@@ -13,7 +13,7 @@ use crate::base::{
 
 use super::UpArgs;
 
-/// Prints who the peer is that made `ticket`, and where it can be reached: lines, or an object.
+/// Prints the peer's id, addresses and ticket, as lines of text or as one JSON object.
 pub(super) fn print(
     args: &UpArgs,
     network: &Network,

@@ -5,10 +5,10 @@
 //! DATA/quorate/NETWORK/GROUP/1, 2, ...     DATA is the user's directory for data
 //! ```
 //!
-//! So three terminals are three peers, and three terminals tomorrow are the same three again.
+//! Three terminals therefore run three peers, and a later start resumes the same three peers.
 //!
-//! Networks of one name may have different secrets: one's own, and that of a ticket. A peer that is
-//! given a secret passes over the directories that were used with another one.
+//! Networks with the same name may have different secrets, such as the user's own and a ticket's. A
+//! peer that is given a secret skips the directories that were used with another secret.
 
 use std::{
     collections::BTreeSet,
@@ -34,13 +34,13 @@ use crate::{
 
 use super::event_log::EventLog;
 
-/// The file that is locked by the peer whose turn it is to choose.
+/// The file that a peer locks while it chooses a directory.
 const LOCK: &str = "lock";
 
-/// How many directories of other groups are named.
+/// The most directories of other groups that the log names.
 const NAMED: usize = 5;
 
-/// Returns where the directories of a group's peers are.
+/// Returns the directory that holds the default data directories of a group.
 pub(super) fn of_group(network: &str, group: &str) -> Result<PathBuf, Failure> {
     let data = user_data().ok_or_else(|| {
         Failure::new(
@@ -54,8 +54,8 @@ pub(super) fn of_group(network: &str, group: &str) -> Result<PathBuf, Failure> {
     Ok(data.join("quorate").join(network).join(group))
 }
 
-/// Makes a peer in the first directory below `place` that is free and, if there is a `secret`, was
-/// not used with another one.
+/// Builds a peer in the first directory below `place` that is free and, if there is a `secret`, was
+/// not used with another secret.
 pub(super) async fn build(
     place: &Path,
     secret: Option<&[u8; 32]>,
@@ -78,7 +78,7 @@ pub(super) async fn build(
             continue;
         }
         if data_dir::is_held(&directory) {
-            // By a command on its checkpoints. With another directory this would be another peer.
+            // A `quorate checkpoint` command holds it. Skipping it would start a different peer.
             let (path, holder) = (directory, None);
             return Err(BuildError::DataDir(DataDirError::Locked { path, holder }));
         }
@@ -87,7 +87,7 @@ pub(super) async fn build(
         }
         let builder = secret_notes::note_file(builder(), &stored_secret::file(&directory));
         match builder.data_dir(&directory).build().await {
-            // Somebody named it by hand just now.
+            // Another process has just taken this directory with --data-dir.
             Err(BuildError::DataDir(DataDirError::Locked { .. })) => {}
             built => {
                 drop(turn);
@@ -125,17 +125,18 @@ pub(super) fn name_others(network: &Network, secret: &[u8; 32], log: &EventLog) 
     }
 }
 
-/// Returns the numbers of the directories that are there. They come first: where one was moved
-/// away, a new peer in its place would bootstrap a second group if it started first.
+/// Returns the numbers of the existing directories, which are tried before any unused number. If a
+/// directory was moved away, a new peer in its place could start first and bootstrap a second
+/// group.
 fn used(place: &Path) -> BTreeSet<u64> {
     let entries = std::fs::read_dir(place).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     names.filter_map(|name| name.parse().ok()).collect()
 }
 
-/// Waits until no other peer chooses: two that start at once would want the same directory, and who
-/// comes second would wait for it. Whoever takes too long is not waited for: the directories have
-/// locks of their own.
+/// Takes the lock for choosing a directory. Two peers that start together would otherwise pick the
+/// same directory, and the second would wait for it. After `TURN` the peer continues without this
+/// lock, which is safe because each directory has a lock of its own.
 async fn turn(place: &Path) -> io::Result<File> {
     secret_file::make_directory(place)?;
     let mut options = OpenOptions::new();

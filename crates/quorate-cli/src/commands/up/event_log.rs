@@ -24,7 +24,7 @@ use crate::base::{
 
 use super::UpArgs;
 
-/// Tells what happens to a peer.
+/// Logs the events and the state changes of a peer.
 #[derive(Debug)]
 pub(super) struct EventLog {
     group: Group,
@@ -33,9 +33,9 @@ pub(super) struct EventLog {
     bar: Option<ProgressBar>,
     /// The earliest time at which the progress line is drawn again.
     next_draw: Instant,
-    /// The state that was told last.
+    /// The state that was logged last.
     told: State,
-    /// Who was told to be refused, and why.
+    /// The refused peers that have been logged, each with its reason.
     refused: BTreeSet<(PeerId, CloseCode)>,
     /// The checkpoint that the state was last reported to be loaded from.
     started_from: Option<StartedFrom>,
@@ -43,17 +43,17 @@ pub(super) struct EventLog {
     checkpoint_failure: Option<String>,
 }
 
-/// How many refusals are remembered, so that each is told once.
+/// How many refusals are remembered, so that each is logged once.
 const REFUSED: usize = 256;
 
-/// How long a state must last before it is worth a line: an election is shorter.
+/// How long a state must last before it is logged. An election is shorter.
 const LASTING: Duration = Duration::from_millis(300);
 
-/// How long it may take to be let into a group, or to find the others after all were started again,
-/// before that is worth a line.
+/// How long joining a group, or finding the other members after a full restart, may take before the
+/// wait is logged.
 const ADMISSION: Duration = Duration::from_secs(3);
 
-/// The least time between two looks at a status that keeps changing.
+/// The minimum interval between two reads of a status that keeps changing.
 const STATUS_PAUSE: Duration = Duration::from_millis(50);
 
 /// The time between two drawings of the progress line.
@@ -69,7 +69,7 @@ const STEPPED_ASIDE: &str = "this peer has stepped aside, and waits to join anot
 
 const LOOKING: &str = "looking for a group to join; will bootstrap one if there is none";
 
-/// Leaves out for how long something has been so where it has just begun: that is not worth a word.
+/// Removes a duration of zero ("for 0 s") from the description of a stall.
 fn without_no_time(text: &str) -> String {
     text.replace(", for 0 s", "").replace(" for 0 s", "")
 }
@@ -93,7 +93,7 @@ impl EventLog {
         }
     }
 
-    /// Tells one thing.
+    /// Logs a line at the level `info`, unless its prefix sets another level.
     pub(super) fn line(&self, what: impl AsRef<str>) {
         output::log::event(Level::Info, what.as_ref());
     }
@@ -103,7 +103,7 @@ impl EventLog {
         output::log::event(Level::Warn, what.as_ref());
     }
 
-    /// Tells what happens until the peer has stopped.
+    /// Logs events and state changes until the peer has stopped.
     pub(super) async fn run(&mut self) {
         let Ok(mut events) = self.group.events().await else {
             return;
@@ -115,7 +115,7 @@ impl EventLog {
         if may_bootstrap && matches!(status.form, Bootstrap::Auto { .. }) {
             self.told = State::of(LOOKING.to_owned());
         } else if status.configuration.voters.len() > 1 && status.stall().is_some() {
-            // It has just begun: nobody can have answered yet.
+            // The peer has just started, so no other member can have answered yet.
             self.told = State::of(RETURNING.to_owned());
         }
         self.line(&self.told.text);
@@ -142,8 +142,8 @@ impl EventLog {
         }
     }
 
-    /// Tells from which checkpoint the state goes on, what was wrong with newer ones, and what
-    /// fails.
+    /// Logs a new checkpoint failure, the checkpoint that the state was loaded from, and the
+    /// damaged checkpoints that were skipped.
     fn log_checkpoints(&mut self, kept: Checkpoints) {
         let failed = kept.failure.map(|failure| failure.text);
         if let Some(why) = &failed
@@ -256,7 +256,7 @@ impl EventLog {
         status.configuration.life_of(peer).is_some()
     }
 
-    /// Shows how far a catch-up is, if a person is looking.
+    /// Shows the progress of a catch-up, if stderr is a terminal.
     fn progress(&mut self, done: u64, total: u64) {
         let has_escapes = std::env::var_os("TERM").is_some_and(|term| term != "dumb");
         if !has_escapes || !std::io::stderr().is_terminal() {
@@ -287,8 +287,8 @@ fn progress_line(done: u64, total: u64, left: Duration) -> String {
     format!("          {bar} {done} of {total} items, {left:#} left")
 }
 
-/// Waits until the group has been in a state other than `told` for a moment; nothing once the
-/// peer has stopped.
+/// Waits until a state other than `told` has lasted long enough to be logged. Returns `None` once
+/// the peer has stopped.
 async fn lasting(group: &Group, words: &Formatter, told: &State) -> Option<State> {
     let mut state = words.state(&group.status());
     loop {
@@ -322,12 +322,12 @@ async fn next_state(group: &Group, words: &Formatter, state: &State) -> Option<S
     }
 }
 
-/// How a group stands: what is told, and what it is about.
+/// A state of the group. `text` is its log line, and `key` identifies it without varying details.
 #[derive(Clone, Debug, Default)]
 struct State {
     key: String,
     text: String,
-    /// How long it must last before it is told.
+    /// How long the state must last before it is logged.
     lasting: Duration,
 }
 
@@ -343,12 +343,12 @@ impl State {
 
 impl PartialEq for State {
     fn eq(&self, other: &Self) -> bool {
-        // And the same words are not said twice, whatever they are about.
+        // The same text is never logged twice in a row, even if the keys differ.
         self.key == other.key || self.text == other.text
     }
 }
 
-/// How this peer's user wants things called.
+/// Words the log lines according to the peer's options.
 #[derive(Debug)]
 struct Formatter {
     full_ids: bool,
@@ -361,7 +361,7 @@ struct Formatter {
 }
 
 impl Formatter {
-    /// Says how the group stands here: what is waited for, or that all is well.
+    /// Describes the group's state on this peer: what the peer waits for, or that it is ready.
     fn state(&self, status: &GroupStatus) -> State {
         if let Some(what) = words::disk(status) {
             return State::of(format!("ALARM: disk: {what}"));
@@ -401,7 +401,7 @@ impl Formatter {
             ),
             _ => without_no_time(&stall.to_string()),
         };
-        // What is counted, and for how long, changes all the time; what it is about does not.
+        // The key leaves out progress counts and durations, which change all the time.
         let missing = stall.missing.iter().map(|peer| peer.peer.short());
         let missing: Vec<String> = missing.collect();
         let about = match &stall.cause {

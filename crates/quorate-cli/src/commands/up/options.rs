@@ -184,10 +184,10 @@ impl UpArgs {
         }
     }
 
-    /// Returns the name of the network: the one that was given, else the tickets', else the usual.
+    /// Returns the name of the network: that of `--network`, else the tickets', else the default.
     ///
     /// # Errors
-    /// They do not agree.
+    /// A ticket is for another network than `--network` or the other tickets.
     pub(crate) fn network(&self) -> Result<String, Failure> {
         network_name(self.network.as_ref(), &self.peer)
     }
@@ -209,7 +209,7 @@ impl UpArgs {
         command
     }
 
-    /// Checks what the options mean together.
+    /// Checks the combination of options.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.role.check(self.bootstrap())?;
         if !self.http.ip().is_loopback() && self.http_token_file.is_none() {

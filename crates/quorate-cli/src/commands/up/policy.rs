@@ -20,7 +20,7 @@ pub(crate) struct Policy(pub(super) Option<CheckpointPolicy>);
 const EXPECTED: &str = "expected a size (32MiB), an entry count (100000), a duration (60s), \
     several of these separated by commas, manual or never";
 
-/// Reads a policy.
+/// Parses a value of `--checkpoint`.
 pub(super) fn policy(text: &str) -> Result<Policy, String> {
     match text.trim().to_ascii_lowercase().as_str() {
         "never" => return Ok(Policy(None)),

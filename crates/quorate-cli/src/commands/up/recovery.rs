@@ -6,10 +6,10 @@ use crate::{base::words, commands::log::describe};
 
 use super::event_log::EventLog;
 
-/// How many damaged places are named.
+/// The most damaged locations that the log line lists.
 const PLACES: usize = 8;
 
-/// Tells what a peer found in its data directory; nothing if that was new.
+/// Logs what recovery found in the data directory. Logs nothing for a new directory.
 pub(super) fn report(found: &RecoveryReport, log: &EventLog) {
     let path = found.path.display();
     if found.ended && found.bad_copies == 2 {
@@ -43,7 +43,7 @@ pub(super) fn report(found: &RecoveryReport, log: &EventLog) {
             "renamed {files} in {path} to lost-*: named like a segment, but without log data"
         ));
     }
-    // Recovery repairs the log: after this nobody can look it up.
+    // Recovery repairs the log, so this line is the only record of where it was damaged.
     if !found.damage.is_empty() {
         let mut places: Vec<String> = found.damage.iter().map(describe).collect();
         if places.len() > PLACES {

@@ -1,4 +1,4 @@
-//! The playground's peers, and the faults that can be done to them.
+//! The playground's peers, and the faults that can be injected into them.
 
 use std::{
     path::Path,

@@ -66,7 +66,7 @@ impl JoinPolicy {
             && args.bootstrap() == Some(Bootstrap::Alone)
             && !is_stored
         {
-            // The user starts again. A record that cannot be removed only asks for the flag again.
+            // The user bootstraps anew. If the removal fails, the flag is just needed once more.
             fs::remove_file(record).unwrap_or_default();
         }
         let has_other_secret =

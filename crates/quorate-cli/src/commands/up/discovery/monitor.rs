@@ -16,10 +16,11 @@ use tokio::{
 use super::JoinPolicy;
 use crate::base::output;
 
-/// The time between two looks at the status.
+/// The interval between two polls of the discovery status.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a problem must be gone before its return is logged, so that flapping floods nothing.
+/// How long a problem must be gone before its return is logged, so that a flapping problem does not
+/// flood the log.
 const QUIET: Duration = Duration::from_secs(300);
 
 /// The most problems that are remembered, and so logged, at a time.
