@@ -140,6 +140,11 @@ fn refuse_secret_as_path(path: &Path) -> Result<(), Failure> {
 pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
     let new = path.with_extension("new");
     let written = write_new(&new, text).and_then(|()| fs::rename(&new, path));
+    if let Some(directory) = path.parent() {
+        // Not every file system can fsync a directory.
+        let synced = File::open(directory).and_then(|it| it.sync_all());
+        synced.unwrap_or_default();
+    }
     written.map_err(|error| {
         Failure::new(
             Code::Failed,
