@@ -59,10 +59,10 @@ pub struct StatusBody {
     /// Present if this peer has had a backup and was started without one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_warning: Option<String>,
-    /// The version of the state machine in effect here.
+    /// The active version of the state machine on this peer.
     #[serde(default = "first_version")]
     pub version: u32,
-    /// Items of the state here.
+    /// The number of items in this peer's state.
     pub items: u64,
     /// Bytes of their keys and values.
     pub bytes: u64,
@@ -112,9 +112,9 @@ pub struct StatusBody {
     /// Another peer that has other data, and at which cursor.
     #[serde(default)]
     pub diverged: Option<String>,
-    /// The catch-up under way here.
+    /// This peer's running catch-up.
     pub session: Option<SessionBody>,
-    /// What is wrong with the disk of the log here, if anything is.
+    /// A problem with the disk of this peer's log.
     #[serde(default)]
     pub disk: Option<String>,
     /// Why this peer stopped participating in the group, if it did.
@@ -146,7 +146,7 @@ pub struct PeerBody {
     pub peer: String,
     /// The state of the link, as text.
     pub link: String,
-    /// Since when, in the form of RFC 3339.
+    /// The time at which the link entered that state, in RFC 3339.
     pub since: String,
     /// The address that the link uses, or else the last known one.
     #[serde(default)]
@@ -174,23 +174,23 @@ pub struct SessionBody {
     pub phase: String,
     /// Where the snapshot was cut, once one is chosen.
     pub anchor: Option<CursorBody>,
-    /// Items that are there.
+    /// The items received so far.
     pub items: u64,
-    /// Items in all.
+    /// The items in the snapshot.
     pub items_total: u64,
     /// Bytes that were fetched.
     pub bytes: u64,
-    /// Bytes in all.
+    /// The bytes in the snapshot.
     pub bytes_total: u64,
     /// Bytes per second.
     pub rate: u64,
     /// How long the rest will take, in milliseconds, if that is known.
     pub left_ms: Option<u64>,
-    /// What each provider brought.
+    /// The amount received from each provider.
     pub sources: Vec<SourceBody>,
 }
 
-/// What one provider brought.
+/// The amount received from one provider.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct SourceBody {
@@ -209,7 +209,7 @@ pub struct SourceBody {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct CreatedBody {
-    /// The checkpoint's number, unless it is gone again already.
+    /// The checkpoint's number, unless it has been deleted already.
     pub id: Option<u64>,
     /// Its name, if any.
     #[serde(default)]

@@ -176,7 +176,7 @@ struct HistoryArgs {
     history: Option<String>,
 }
 
-/// One of them.
+/// One checkpoint of a history.
 #[derive(Debug, Args)]
 struct CheckpointRef {
     #[command(flatten)]

@@ -154,8 +154,8 @@ async fn run_recover(args: &RecoverArgs) -> Result<(), Failure> {
     print(args.output, &report.table(args.output.full_ids), &report)?;
     let up = escape::inert(&names::up(&survivor.network, names::GROUP));
     output::say(format_args!(
-        "next: start this peer as before, with `{up} --data-dir {directory}`. Run `quorate \
-         step-aside DIR` on any other old member before you start it"
+        "next: start this peer as before, with `{up} --data-dir {directory}` and its --group if \
+         it had one. Run `quorate step-aside DIR` on any other old member before you start it"
     ));
     Ok(())
 }
@@ -179,8 +179,8 @@ async fn run_step_aside(args: &StepAsideArgs) -> Result<(), Failure> {
     });
     print(args.output, &text, &object)?;
     output::say(format_args!(
-        "next: start this peer as before, with `quorate up --data-dir {}`. It joins the other \
-         history",
+        "next: start this peer as before, with `quorate up --data-dir {}` and its --network and \
+         --group if it had them. It joins the other history",
         target.word()
     ));
     Ok(())
