@@ -96,7 +96,7 @@ impl<'a> GroupView<'a> {
     }
 
     /// Returns the members with their names, and with the leader's answer to the latest
-    /// [`crate::Peer::query_members`].
+    /// [`crate::PeerInput::QueryMembers`].
     pub fn membership(&self) -> Membership {
         self.raft().map(Raft::membership).unwrap_or_default()
     }

@@ -103,8 +103,8 @@ pub enum LogFetch {
 }
 
 impl LogFetch {
-    /// Returns true if the frame is one of these messages, which [`crate::Peer::step`] does not
-    /// handle.
+    /// Returns true if the frame is one of these messages, which a driver must handle itself
+    /// instead of passing them to [`crate::Peer::handle`].
     pub fn is_frame(lane: Lane, frame: &[u8]) -> bool {
         match lane {
             Lane::Control => frame.starts_with(REQUEST),

@@ -40,7 +40,7 @@ pub(crate) enum TapRequest {
     Machine(oneshot::Sender<Arc<dyn Machine>>),
 }
 
-/// The entries that log compaction must keep; see [`quorate_core::Peer::hold_log`].
+/// The entries that log compaction must keep; see [`quorate_core::PeerInput::HoldLog`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Hold {
     pub(crate) after: Index,
