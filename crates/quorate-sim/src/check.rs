@@ -1,8 +1,8 @@
 //! The invariant checkers, which run after every step. Each file checks one invariant.
 //!
-//! Checkers look at a peer after each of its steps through its view, at what it sends and writes,
-//! and at what its clients are told. They keep their own books and trust nothing that a peer says
-//! of itself. What one finds is a [`Violation`]; a run ends with the first.
+//! The checkers see a peer's view after each of its steps, its messages and disk writes, and the
+//! replies to its clients. They keep their own records and do not trust a peer's claims about
+//! itself. A failed check is a [`Violation`], and the first violation ends the run.
 
 mod amplification;
 pub(crate) mod bounds;
@@ -69,7 +69,7 @@ pub(crate) use clients::{Asked, Clients};
 pub(crate) use order::Cursors;
 pub(crate) use synced::Synced;
 
-/// Everything the checkers know of one history.
+/// The checkers' state for one history of the group.
 #[derive(Debug)]
 struct History {
     matching: Matching,
@@ -78,27 +78,27 @@ struct History {
     fold: StateModel,
 }
 
-/// Everything the checkers know of one start of a peer.
+/// The checkers' state for one peer, from a start until the next crash or stop.
 #[derive(Debug, Default)]
 struct Life {
     member: Option<Member>,
     versions: Option<Versions>,
     genesis: Option<GenesisId>,
-    /// The history that the replica is of: it follows the peer's.
+    /// The history that the replica belongs to. It can lag behind `genesis`.
     state: Option<GenesisId>,
-    /// What it looked like when it was last looked at.
+    /// A summary of the peer's view at the last check.
     glance: Option<ChangeDetector>,
     bounds: Bounds,
-    /// Where its log began then.
+    /// The base index of the peer's log at the last check.
     base: Index,
     mirror: Mirror,
     cursors: Cursors,
     copies: CommitQuorum,
     effective: Effective,
     message_rate: MessageRate,
-    /// Whether its disk failed under it.
+    /// Whether the peer's disk has failed since the start.
     disk_failed: bool,
-    /// Whether its machine is to fail more than once.
+    /// Whether the state machine is set to panic more than once, which poisons the group.
     machine_fails: bool,
 }
 
@@ -112,21 +112,22 @@ pub(crate) struct Checkers {
     damaged: BTreeSet<usize>,
     /// Peers on a limited volume, whose free space also limits what snapshots may pin.
     pub(crate) limited_volumes: BTreeSet<usize>,
-    /// Whose directory it is that a machine was started with, if that is a copy.
+    /// For each peer that runs from a copied data directory, the member that was copied.
     copied: BTreeMap<usize, Member>,
-    /// By member; what it acknowledged stays in its own book, whatever a copy of it holds.
+    /// Each member's durable data. Copied directories are tracked in `twin`, so that a copy does
+    /// not change the record of what the original acknowledged.
     synced: BTreeMap<Member, Synced>,
     twin: BTreeMap<Member, Synced>,
     upgrades: Upgrades,
     pub(crate) snapshots: Snapshots,
-    /// Peers whose state was made to differ from what the log gives.
+    /// Peers whose state was made to diverge from the log.
     pub(crate) diverged: BTreeSet<usize>,
     limits: ClientLimits,
     /// The user's machine, if there is one.
     tested: Option<Tested>,
-    /// Whether the group may be founded more than once.
+    /// Whether the scenario allows a split bootstrap.
     apart: bool,
-    // Kept to keep its memory.
+    // A decoding buffer, reused to avoid allocations.
     messages: Vec<wire::Control>,
     /// The clients' operations.
     pub(crate) clients: Clients,
@@ -134,7 +135,7 @@ pub(crate) struct Checkers {
     pub(crate) built_in: BuiltIn,
     /// The checker of transactions, leases and locks, in a scenario that has them.
     pub(crate) tasks: Option<TaskChecker>,
-    /// The first thing that did not hold.
+    /// The first violation.
     pub(crate) violation: Option<Violation>,
 }
 
@@ -172,14 +173,14 @@ impl Checkers {
         }
     }
 
-    /// Notes what a checker found.
+    /// Records a failed check, unless there is an earlier violation.
     pub(crate) fn note(&mut self, spot: Spot, result: Result<(), Found>) {
         if let (Err(found), None) = (result, &self.violation) {
             self.violation = Some(found.at(spot, self.lives.len()));
         }
     }
 
-    /// Takes the start of a peer and what its disk held.
+    /// Records a peer's start, and checks that the peer recovered what it had synced.
     pub(crate) fn started(
         &mut self,
         spot: Spot,
@@ -202,36 +203,36 @@ impl Checkers {
         self.note(spot, result);
     }
 
-    /// Takes note that a peer's disk was damaged: what it recovers may be less than was synced.
+    /// Records damage to a peer's disk. The peer may then recover less than it had synced.
     pub(crate) fn damaged(&mut self, peer: usize) {
         self.damaged.insert(peer);
     }
 
-    /// Takes note that a peer's disk failed under it; tells whether that is news.
+    /// Records the failure of a peer's disk. Returns true for the first failure since its start.
     pub(crate) fn disk_failed(&mut self, peer: usize) -> bool {
         !std::mem::replace(&mut self.lives[peer].disk_failed, true)
     }
 
-    /// Takes note that a peer's machine is to fail so often that the peer is poisoned.
+    /// Records that a peer's state machine will panic often enough to poison the group.
     pub(crate) fn machine_fails(&mut self, peer: usize) {
         self.lives[peer].machine_fails = true;
     }
 
-    /// Returns how far the history that lives is committed.
+    /// Returns the commit index of the active history.
     pub(crate) fn committed(&self) -> Index {
         self.living()
             .map_or(Index(0), |history| history.matching.committed())
     }
 
-    /// Tells whether a peer would start, from what its disk holds for sure, with the end of its log
-    /// missing.
+    /// Returns true if a peer that restarts from its durable data would lack the end of its log.
     pub(crate) fn lacks_its_end(&self, member: Member) -> bool {
         let book = self.synced.get(&member);
         let log = book.and_then(|book| book.log(self.group));
         log.is_some_and(DurableLog::lacks_its_end)
     }
 
-    /// Returns who votes in the genesis that is on its way to the disk of a peer, in this life.
+    /// Returns the initial configuration of the genesis that a peer is writing, or else of its
+    /// durable genesis.
     pub(crate) fn founding(&self, peer: usize, member: Member) -> Option<Configuration> {
         let copied = self.copied.get(&peer) == Some(&member);
         let ghost = if copied { &self.twin } else { &self.synced };
@@ -239,7 +240,7 @@ impl Checkers {
         Some(genesis.configuration())
     }
 
-    /// Returns what the disk of a machine holds for sure.
+    /// Returns the record of a peer's durable data.
     fn book(&mut self, peer: usize, member: Member) -> &mut Synced {
         let copied = self.copied.get(&peer) == Some(&member);
         let ghost = if copied {
@@ -250,23 +251,23 @@ impl Checkers {
         ghost.entry(member).or_default()
     }
 
-    /// Returns what the disk of a peer holds for sure, for when an older state of it comes back.
+    /// Copies the record of a member's durable data, for a fault that restores an old directory.
     pub(crate) fn copy_book(&self, member: Member) -> Synced {
         self.synced.get(&member).cloned().unwrap_or_default()
     }
 
-    /// Takes note that a machine's disk holds what `member`'s held when the book was copied.
+    /// Records that the disk of `peer` now holds the copy of `member`'s data that `book` describes.
     pub(crate) fn put_book_back(&mut self, peer: usize, member: Member, book: Synced) {
         self.copied.insert(peer, member);
         self.twin.insert(member, book);
     }
 
-    /// Takes the end of a peer.
+    /// Records that a peer's process has ended.
     pub(crate) fn died(&mut self, peer: usize) {
         self.clients.died(peer);
     }
 
-    /// Takes a disk operation that a peer asked for.
+    /// Records and checks a disk operation that a peer submitted.
     pub(crate) fn submitted(&mut self, spot: Spot, op: &DiskOp) {
         let peer = spot.peer;
         if let Some(member) = self.lives[peer].member {
@@ -294,14 +295,14 @@ impl Checkers {
         self.lives.get(peer)?.genesis
     }
 
-    /// Takes a disk operation that has finished well.
+    /// Records a disk operation that succeeded.
     pub(crate) fn finished(&mut self, peer: usize, id: DiskId) {
         if let Some(member) = self.lives[peer].member {
             self.book(peer, member).finished(id);
         }
     }
 
-    /// Tells whether a peer has changed, at a glance, since this was asked last.
+    /// Returns true if the summary of a peer's view has changed since the last call.
     #[inline(always)]
     pub(crate) fn has_changed(&mut self, peer: usize, view: &GroupView<'_>) -> bool {
         let glance = Some(ChangeDetector::at(view));
@@ -313,7 +314,7 @@ impl Checkers {
         changed
     }
 
-    /// Looks at a peer that has changed in a step.
+    /// Checks a peer that has changed in a step.
     pub(crate) fn observe(&mut self, spot: Spot, view: &GroupView<'_>) {
         let before = std::mem::replace(&mut self.lives[spot.peer].base, view.base.index);
         if !self.limited_volumes.contains(&spot.peer) {
@@ -325,7 +326,7 @@ impl Checkers {
 
     fn look(&mut self, peer: usize, view: &GroupView<'_>) -> Result<(), Found> {
         if let Some(reason) = view.poisoned {
-            // Until then it is looked at: what was synced before may commit at the same moment.
+            // The checks stop only now: an earlier fsync may commit entries as the fault hits.
             if self.lives[peer].disk_failed || self.lives[peer].machine_fails {
                 return Ok(());
             }
@@ -342,7 +343,7 @@ impl Checkers {
         }
         let (limits, tested, built_in) = (self.limits, self.tested.as_ref(), self.built_in);
         if life.genesis != Some(genesis) {
-            // A genesis that was accepted and came to nothing leaves no trace.
+            // The peer abandoned any genesis that it accepted earlier, so start afresh.
             life.mirror = Mirror::default();
             life.cursors = Cursors::default();
             life.copies = CommitQuorum::default();
@@ -390,8 +391,8 @@ impl Checkers {
         Ok(())
     }
 
-    /// At most one history of the group lives (has committed more than its genesis), unless it was
-    /// founded by peers that could not see each other.
+    /// Checks that at most one history has committed more than its genesis, unless the scenario
+    /// allows a split bootstrap.
     fn one_history(&self) -> Result<(), Found> {
         if self.apart {
             return Ok(());
@@ -417,7 +418,7 @@ impl Checkers {
         self.note(spot, result);
     }
 
-    /// Looks at a frame that a peer sends to another.
+    /// Checks a frame that a peer sends.
     pub(crate) fn sent(&mut self, spot: Spot, to: PeerId, lane: Lane, frame: &Bytes) {
         let Some(from) = self.lives[spot.peer].member else {
             return;
@@ -456,7 +457,7 @@ impl Checkers {
         self.note(spot, result);
     }
 
-    /// Looks at a replica that has carried out an operation.
+    /// Checks a replica after it has executed an operation.
     pub(crate) fn executed(
         &mut self,
         spot: Spot,
@@ -490,7 +491,7 @@ impl Checkers {
         }
     }
 
-    /// Looks at what a replica is about to do.
+    /// Checks an operation before the replica executes it.
     pub(crate) fn asked(&mut self, spot: Spot, replica: &Replica, op: &StateOp) {
         if let Some(versions) = self.lives[spot.peer].versions {
             let result = upgrades::judge(versions, replica, op);
@@ -498,7 +499,7 @@ impl Checkers {
         }
     }
 
-    /// Looks at what a client is told.
+    /// Checks a reply to a client.
     pub(crate) fn replied(&mut self, spot: Spot, number: usize, reply: &Reply, replica: &Replica) {
         let genesis = self.genesis(spot.peer).unwrap_or(GenesisId([0; 16]));
         let result = self.clients.reply(number, genesis, reply, replica);
@@ -519,7 +520,7 @@ impl Checkers {
         }
     }
 
-    /// Allows a peer only what one with nothing to do needs to say.
+    /// Lowers a peer's allowed message rate to that of an idle peer.
     pub(crate) fn rest(&mut self, peer: usize, profile: &GroupProfile) {
         let others = self.lives.len();
         self.lives[peer]
@@ -527,7 +528,7 @@ impl Checkers {
             .rest(others, profile.heartbeat);
     }
 
-    /// Looks at what a peer keeps after it had nothing to do for a while.
+    /// Checks the resources that a peer still holds after an idle period.
     pub(crate) fn observe_idle(
         &mut self,
         spot: Spot,
@@ -538,7 +539,7 @@ impl Checkers {
         self.note(spot, result);
     }
 
-    /// Returns the configuration after the last committed entry of the history that lives.
+    /// Returns the latest committed configuration of the active history.
     pub(crate) fn configuration(&self) -> Option<&Configuration> {
         self.living()?.fold.configurations().next_back()
     }
@@ -560,7 +561,7 @@ impl Checkers {
             .collect()
     }
 
-    /// Returns every committed configuration of the history that lives, in order.
+    /// Returns every committed configuration of the active history, in order.
     pub(crate) fn configurations(&self) -> Vec<Configuration> {
         let fold = self.living().map(|history| &history.fold);
         fold.into_iter()
@@ -587,7 +588,7 @@ impl Checkers {
         }
     }
 
-    /// Returns how many states were compared with the fold of the log, and how many could not be.
+    /// Returns how many states were compared with the model, and how many could not be compared.
     pub(crate) fn compared(&self) -> (u64, u64) {
         self.histories.values().fold((0, 0), |sum, history| {
             let (compared, missed) = history.fold.counts();
