@@ -1,8 +1,8 @@
 //! Scenarios: the complete description of a run, as plain data generated beforehand.
 //!
-//! The run adds nothing of its own but the draws of [`crate::util::rng`], so a scenario can be
-//! changed by hand (fewer peers, one fault less) and is still a scenario.
-//! [`crate::scenario::generate::swarm`] draws them.
+//! A run depends only on its scenario and on the seeded draws of [`crate::util::rng`]. An edited
+//! scenario, for example with fewer peers or faults, therefore still runs deterministically.
+//! [`crate::scenario::generate::swarm`] generates scenarios.
 
 mod describe;
 pub(crate) mod extra_groups;
@@ -127,7 +127,7 @@ pub struct Scenario {
     pub bug: Option<Canary>,
 }
 
-/// The machine on which the copy of a directory is started.
+/// The number of the extra machine that runs a copied data directory.
 const BESIDE: u64 = 1 << 32;
 
 impl Scenario {
@@ -145,14 +145,14 @@ impl Scenario {
         base + Duration::from_nanos(self.network.delay.high) * 6
     }
 
-    /// Returns the machine that a peer runs on; after the last, the one beside all others.
+    /// Returns the number of a peer's machine. A position after the last peer is the extra machine.
     pub(crate) fn machine(&self, peer: usize) -> u64 {
         let plan = self.peers.get(peer);
         plan.map_or(BESIDE, |plan| plan.machine.unwrap_or(peer as u64))
     }
 
-    /// Returns what the binary of a peer reads that is started for the `start`th time: of a cluster
-    /// that is mended, everything that any binary does.
+    /// Returns the versions that a peer's binary supports at its `start`th start, counted from 1.
+    /// Once the faults have ended (`mended`), every peer supports all versions.
     pub(crate) fn versions(&self, peer: usize, start: u64, mended: bool) -> Versions {
         if mended {
             return self.all_versions();
@@ -223,7 +223,7 @@ impl PeerPlan {
     }
 }
 
-/// The profile for one machine, with the waits of state sync cut down: simulated time is not free.
+/// Returns the LAN profile with shorter timeouts, because simulated time costs CPU time.
 fn quick_profile() -> GroupProfile {
     GroupProfile {
         replace_after: Duration::from_secs(3),
@@ -234,5 +234,5 @@ fn quick_profile() -> GroupProfile {
     }
 }
 
-/// How long a client waits in this phase.
+/// A client's timeout in the liveness phase.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(3);

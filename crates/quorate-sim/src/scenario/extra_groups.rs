@@ -9,13 +9,13 @@ use super::{
 use crate::util::rng::{DurationRange, Rng};
 use serde::{Deserialize, Serialize};
 
-/// How many operations in one group have numbers of their own, as a power of two.
+/// The bits of an operation's number that count the operations within one group.
 pub(crate) const OPERATIONS: u32 = 40;
 
-/// Of how many runs with disks one has such groups.
+/// One in this many runs with disks has extra groups.
 const RARITY: u64 = 3;
 
-/// Faults that may take what was synced.
+/// The faults that may destroy synced data.
 const LOSSES: [&str; 10] = [
     "bit-rot",
     "misdirected-write",
@@ -40,7 +40,7 @@ pub struct ExtraGroup {
     pub operations: Vec<Operation>,
 }
 
-/// Draws these groups, if the run is one of those, and leaves out what they would not survive.
+/// Adds extra groups if the seed selects them, and removes the faults that they might not survive.
 pub(crate) fn draw(scenario: &mut Scenario, on: &Features) {
     let mut rng = Rng::new(scenario.seed, "groups beside", u64::MAX);
     if scenario.storage != Storage::Disk || rng.below(RARITY) != 0 {
@@ -66,7 +66,7 @@ pub(crate) fn draw(scenario: &mut Scenario, on: &Features) {
     scenario.faults.retain(|fault| !takes_synced(&fault.kind));
 }
 
-/// Tells whether a fault may take what was synced.
+/// Returns true if a fault may destroy synced data.
 pub(crate) fn takes_synced(kind: &FaultKind) -> bool {
     LOSSES.contains(&kind.name())
 }

@@ -537,31 +537,31 @@ impl FaultKind {
     }
 }
 
-/// What happens to synced bytes of a disk.
+/// Damage to the synced data on a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Damage {
-    /// A bit is another one.
+    /// One bit is flipped.
     Rot { place: Place },
-    /// What was meant for one place is at another one.
+    /// A write for the position `meant` landed at `place`.
     Misdirected { meant: Place, place: Place },
-    /// A file has lost its end.
+    /// A log file is truncated.
     Truncated { place: Place },
-    /// A file is gone.
+    /// A log file is missing.
     Missing { place: Place },
-    /// The newest file of the log is gone.
+    /// The newest log file is missing.
     LostName,
-    /// One copy of the superblock is bad.
+    /// One copy of the superblock is corrupt.
     Superblock { second: bool },
-    /// Both copies of the superblock are bad.
+    /// Both copies of the superblock are corrupt.
     Superblocks,
-    /// The latest checkpoint is bad.
+    /// The latest checkpoint is corrupt.
     Checkpoint,
-    /// Nothing is left.
+    /// The disk is empty.
     Wiped,
 }
 
 impl Damage {
-    /// Returns what a fault does to which peer's disk, and how long that peer is away.
+    /// Returns the affected peer, the damage and the downtime, if the fault damages a disk.
     pub(crate) fn of(kind: &FaultKind) -> Option<(usize, Self, Duration)> {
         Some(match *kind {
             FaultKind::BitRot { peer, place, away } => (peer, Self::Rot { place }, away),
@@ -586,7 +586,7 @@ impl Damage {
         })
     }
 
-    /// Tells whether the peer comes back as another incarnation.
+    /// Returns true if the peer restarts as a new incarnation.
     pub(crate) fn ends_incarnation(self) -> bool {
         matches!(self, Self::Superblocks | Self::Wiped)
     }

@@ -1,15 +1,15 @@
 //! The scenario file format, in which a failing run is saved, shared and replayed.
 //!
-//! JSON with a format number, one fault and one operation a line, so that people read it, change
-//! it, and see in a comparison what was changed. What a scenario is made of derives its own form,
-//! so a new kind of fault can be written and read without a word here; durations alone are put
-//! into text (`"1500ms"`) and back, because `{"secs": 1, "nanos": 500000000}` is for nobody.
+//! A file is JSON with a format number. It has one fault or operation per line, so that people can
+//! read, edit and diff it. The scenario's types derive their serialization, so a new kind of fault
+//! needs no code here. Only durations are converted, to text such as `"1500ms"`, because
+//! `{"secs": 1, "nanos": 500000000}` is hard to read.
 //!
-//! Reading is strict. A name that is misspelled must not be a fault that silently never happens:
-//! unknown names are refused, and so are peers that do not exist, times out of order, and a cluster
-//! in which nobody can ever bootstrap the group, which would pass every check by doing nothing.
-//! Each refusal says where it is and what to do. A file may come from anybody, so it is bounded in
-//! every direction before a world is built of it.
+//! Parsing is strict, so that a misspelled name cannot become a fault that silently never happens.
+//! The parser refuses unknown names, peers that do not exist and times out of order. It also
+//! refuses a cluster that can never bootstrap, which would pass every check by doing nothing. Each
+//! error gives the position and the remedy. A file is untrusted input, so every size is checked
+//! against a limit before a world is built.
 
 pub(crate) mod viability;
 
@@ -37,11 +37,11 @@ use crate::{
 
 /// The newest format, which is the one that is written.
 ///
-/// A field that is added later has a default, so that files kept before it still say what they
-/// said; the number goes up when that is not possible.
+/// A new field gets a default, so that older files keep their meaning. The format number increases
+/// only when that is not possible.
 pub(crate) const FORMAT: u64 = 1;
 
-/// The fields that hold numbers of peers, in faults.
+/// The fields of faults that hold peer numbers.
 const PEER_FIELDS: [&str; 8] = [
     "peer", "one", "other", "to", "from", "side", "peers", "spared",
 ];
@@ -153,7 +153,7 @@ impl ScenarioFile {
     }
 }
 
-/// What a file holds beside its format.
+/// The fields of a file other than `format`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Body {
@@ -161,8 +161,8 @@ struct Body {
     scenario: Value,
 }
 
-/// Returns the peers that a fault names, or changes them: a peer for which `change` gives nothing
-/// is one that the fault cannot do without.
+/// Renumbers a fault's peers with `change`. A peer for which `change` returns `None` is dropped
+/// from a list of peers. Returns `None` if that empties the list, or if the peer is not in a list.
 pub(crate) fn renumber(fault: &Fault, change: &dyn Fn(usize) -> Option<usize>) -> Option<Fault> {
     let mut value = value_of(fault);
     let kind = value.get_mut("kind")?.as_object_mut()?;
@@ -194,14 +194,14 @@ fn value_of(data: &impl Serialize) -> Value {
     serde_json::to_value(data).expect("plain data with string keys has a form in JSON")
 }
 
-/// Reads a part, and says which one if it is not as it should be.
+/// Deserializes a part of the file. An error names the part as `place`.
 fn read_at<T: DeserializeOwned>(place: &str, value: Value) -> Result<T, ScenarioError> {
     serde_json::from_value(value).map_err(|error| malformed(place, &error))
 }
 
-/// Says where a part is not as it should be, and how.
+/// Returns the error for a malformed part at `place`.
 fn malformed(place: &str, error: &serde_json::Error) -> ScenarioError {
-    // What is expected is told by the names of types, which are not how things are written here.
+    // serde names the expected Rust type, but a file writes durations as text.
     let duration = "a duration such as \"50ms\"";
     let what = error.to_string().replace("struct Duration", duration);
     ScenarioError::Malformed(format!("{place}: {what}"))
@@ -226,7 +226,7 @@ fn read_scenario(value: Value) -> Result<Scenario, ScenarioError> {
         Ok(scenario) => return Ok(scenario),
         Err(error) => malformed("the scenario", &error),
     };
-    // Which of a thousand lines is wrong is worth a second look.
+    // Parse the parts separately, so that the error can name the wrong line.
     each_at::<PeerPlan>("peers", &value)?;
     each_at::<Fault>("faults", &value)?;
     each_at::<Operation>("operations", &value)?;
@@ -235,7 +235,7 @@ fn read_scenario(value: Value) -> Result<Scenario, ScenarioError> {
     Err(whole)
 }
 
-/// Finds the field of a part that spoils a `good` one.
+/// Finds the malformed field of a part, by putting each of its fields into a `good` value.
 fn field_at<T>(part: &str, value: &Value, good: &T) -> Result<(), ScenarioError>
 where
     T: Serialize + DeserializeOwned,
@@ -270,7 +270,7 @@ fn each_at<T: DeserializeOwned>(list: &str, value: &Value) -> Result<(), Scenari
     Ok(())
 }
 
-/// Writes a list one item a line, and everything else in one line.
+/// Formats a list with one item per line, and any other value on one line.
 fn lines(value: &Value) -> String {
     match value {
         Value::Array(items) if !items.is_empty() => {
@@ -281,7 +281,7 @@ fn lines(value: &Value) -> String {
     }
 }
 
-/// Puts every duration into text.
+/// Converts every duration to text.
 fn durations_to_text(value: &mut Value) {
     let number = |value: Option<&Value>| value.and_then(Value::as_u64);
     match value {
@@ -298,7 +298,7 @@ fn durations_to_text(value: &mut Value) {
     }
 }
 
-/// Puts every text that is a duration back into what it stands for.
+/// Converts every string that parses as a duration back to serde's form.
 fn durations_from_text(value: &mut Value) {
     match value {
         Value::String(text) => {
@@ -308,7 +308,7 @@ fn durations_from_text(value: &mut Value) {
         }
         Value::Object(fields) => fields
             .iter_mut()
-            // What a user's command says is no duration, whatever it looks like.
+            // A user's command is never a duration, even if its text looks like one.
             .filter(|(name, _)| *name != "command")
             .for_each(|(_, value)| durations_from_text(value)),
         Value::Array(items) => items.iter_mut().for_each(durations_from_text),
@@ -316,7 +316,7 @@ fn durations_from_text(value: &mut Value) {
     }
 }
 
-/// Refuses durations that are too long, and were not written as text.
+/// Refuses durations that are too long, including those that were not written as text.
 fn check_durations(name: &str, value: &Value) -> Result<(), ScenarioError> {
     match value {
         _ if value["secs"].as_u64() > Some(limits::LASTS.as_secs()) => Err(ScenarioError::Unfit(
@@ -330,7 +330,7 @@ fn check_durations(name: &str, value: &Value) -> Result<(), ScenarioError> {
     }
 }
 
-/// Refuses what cannot be run, or would show nothing.
+/// Refuses a scenario that cannot run or would test nothing.
 pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
     let unfit = |what: String| Err(ScenarioError::Unfit(what));
     let peers = scenario.peers.len();
@@ -391,7 +391,7 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
     Ok(())
 }
 
-/// Refuses a fault that leaves no quorum with what it had synced, or with anything.
+/// Refuses a fault that destroys the synced data of a quorum, or the state of all in-memory peers.
 fn check_losses(
     scenario: &Scenario,
     losses: &mut Losses,
@@ -416,7 +416,7 @@ fn check_losses(
     )))
 }
 
-/// Refuses other groups that could not come back, or with operations that cannot be done.
+/// Refuses extra groups that might not recover, or that have invalid operations.
 fn check_extra_groups(scenario: &Scenario) -> Result<(), ScenarioError> {
     let unfit = |what: &str| {
         Err(ScenarioError::Unfit(format!(
@@ -450,7 +450,7 @@ fn check_extra_groups(scenario: &Scenario) -> Result<(), ScenarioError> {
     Ok(())
 }
 
-/// Refuses peers that stay broken and are not there, or are named twice.
+/// Refuses permanent faults that name an unknown peer, or the same peer twice.
 fn check_permanent_faults(
     broken: &[PermanentFault],
     exists: &dyn Fn(usize) -> Option<usize>,
@@ -567,7 +567,7 @@ fn check_operation(number: usize, one: &Operation, peers: usize) -> Result<(), S
     }
 }
 
-/// Refuses commands without a machine to apply them, and writes to a map that is not there.
+/// Refuses commands in a scenario without a subject, and map writes in a scenario with one.
 fn check_subject(
     number: usize,
     one: &Operation,

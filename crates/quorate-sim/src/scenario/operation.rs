@@ -77,13 +77,12 @@ pub enum Action {
 }
 
 impl Action {
-    /// Tells whether it reads, and changes nothing.
     pub(crate) fn is_read(&self) -> bool {
         matches!(self, Self::Read { .. })
     }
 }
 
-/// What the clients of a run do on average.
+/// The rate and the mix of a run's client operations.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct OperationPlan {
     per_second: u64,
@@ -96,7 +95,7 @@ pub(crate) struct OperationPlan {
 }
 
 impl OperationPlan {
-    /// Draws how much is done, and of what.
+    /// Draws a plan that uses only the features in `on`.
     pub(crate) fn draw(on: &Features, rng: &mut Rng) -> Self {
         let share = |name, drawn| if on.has(name) { drawn } else { 0 };
         Self {
@@ -110,7 +109,7 @@ impl OperationPlan {
         }
     }
 
-    /// Draws a plan of little but reads, many of them.
+    /// Draws a read-heavy plan with a high rate and few keys.
     pub(crate) fn reading(rng: &mut Rng) -> Self {
         Self {
             per_second: rng.scaled(50, 200),
@@ -123,7 +122,7 @@ impl OperationPlan {
         }
     }
 
-    /// Draws the operations themselves.
+    /// Draws the operations of a run that lasts `whole`.
     pub(crate) fn operations(&self, nodes: usize, whole: Duration, seed: u64) -> Vec<Operation> {
         let mut rng = Rng::new(seed, "operations", 0);
         let mut names = Rng::new(seed, "named operations", 0);
@@ -165,7 +164,7 @@ impl OperationPlan {
             usual
         } as u32;
         let what = rng.below(100);
-        // Drawn whether used or not: what one operation is must not re-roll the next.
+        // Drawn even if unused, so that one operation's kind does not change later draws.
         let (coin, informed) = (rng.coin(), rng.below(4) > 0);
         let (fresh, local) = (
             self.on.has("linearizable-reads"),

@@ -1,9 +1,9 @@
 //! Permanent faults, which persist while the rest of the cluster must recover.
 //!
-//! A cluster that comes back once everything is healed proves less than it seems: whoever is well
-//! may be waiting for whoever is not. So the scenario lists peers that stay broken, and how; at the
-//! end of the safety phase each of them does, in this order, if those who are well can decide
-//! without it ([`crate::world::liveness::heal`]).
+//! Recovery after every fault has ended proves little, because the healthy peers may have waited
+//! for a faulty one. A scenario therefore lists permanent faults. At the end of the safety phase
+//! they are applied in order, each only if the healthy peers still have a quorum without the
+//! affected peer ([`crate::world::liveness::heal`]).
 
 use std::collections::BTreeSet;
 
@@ -58,7 +58,7 @@ impl PermanentFaultKind {
     ];
 }
 
-/// Draws who stays broken, and how: in one seed of three nobody, so that the rest takes no longer.
+/// Draws the permanent faults. One seed in three has none, which keeps its liveness phase short.
 pub(crate) fn draw(seed: u64, nodes: usize) -> Vec<PermanentFault> {
     let mut rng = Rng::new(seed, "broken", 0);
     if rng.below(3) == 0 {
@@ -74,7 +74,7 @@ pub(crate) fn draw(seed: u64, nodes: usize) -> Vec<PermanentFault> {
     peers.into_iter().map(how).collect()
 }
 
-/// Returns the list with other numbers; without the peers for which `change` gives none.
+/// Renumbers the peers with `change`, and drops the faults of peers for which it returns `None`.
 pub(crate) fn renumber(
     list: &[PermanentFault],
     change: &dyn Fn(usize) -> Option<usize>,

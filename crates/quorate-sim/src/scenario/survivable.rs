@@ -1,9 +1,9 @@
 //! Static limits on faults. A scenario that no quorum could survive is never generated, and is
 //! refused in a file.
 //!
-//! Only what the scenario alone tells is judged here. What hangs on the moment (who votes by now,
-//! and who has what) is weighed while it runs, and a fault left out then: see
-//! [`crate::world::faults::atlas`].
+//! This module checks only what follows from the scenario alone. Limits that depend on the run,
+//! such as the current voters and the data that each holds, are checked when a fault is due. The
+//! run may then skip the fault; see [`crate::world::faults::atlas`].
 
 use std::time::Duration;
 
@@ -12,19 +12,19 @@ use super::{
     fault::{Damage, Fault, FaultKind},
 };
 
-/// Returns how many voters a group has in the end that wants so many: as it grows by two, it has an
-/// odd number of them.
+/// Returns the final number of voters in a group that wants `wanted`. The number is odd, because
+/// voters are added in pairs.
 pub(crate) fn voters(nodes: usize, wanted: usize) -> usize {
     let voters = wanted.min(nodes);
     voters.saturating_sub(usize::from(voters.is_multiple_of(2)))
 }
 
-/// Returns how many of `nodes` a quorum can do without, of as many voters as the group wants.
+/// Returns how many of `nodes` peers can fail while a quorum's worth of peers remains.
 pub(crate) fn without(nodes: usize, wanted: usize) -> usize {
     nodes.saturating_sub(voters(nodes, wanted) / 2 + 1)
 }
 
-/// Leaves out of a drawn scenario what no quorum would survive.
+/// Removes the faults that no quorum would survive from a generated scenario.
 pub(crate) fn spare(scenario: &mut Scenario) {
     let most = without(scenario.peers.len(), scenario.profile.voters);
     scenario.broken.truncate(most);
@@ -36,34 +36,34 @@ pub(crate) fn spare(scenario: &mut Scenario) {
     }
 }
 
-/// Tells whether a fault leaves nothing of a group in memory.
+/// Returns true if a fault erases every copy of an in-memory group.
 pub(crate) fn forgets_all(fault: &Fault) -> bool {
     matches!(fault.kind, FaultKind::Darkness { .. })
 }
 
-/// Whose disks are lost, fault by fault.
+/// Tracks the peers that have lost their disks, over the faults of a scenario.
 #[derive(Debug)]
 pub(crate) struct Losses {
     most: usize,
-    /// Each with when it is back.
+    /// Each such peer, with the time of its restart.
     gone: Vec<(usize, Duration)>,
 }
 
 impl Losses {
-    /// Starts with a cluster that can do without `most` of its peers.
+    /// Creates a tracker for a cluster that tolerates the loss of `most` peers.
     pub(crate) fn new(most: usize) -> Self {
         let gone = Vec::new();
         Self { most, gone }
     }
 
-    /// Returns how many may be without their disks at one time.
+    /// Returns how many peers may lack their disks at the same time.
     pub(crate) fn most(&self) -> usize {
         self.most
     }
 
-    /// Takes the next fault, in order of time; tells whether a quorum keeps its disks.
+    /// Records the next fault in time order. Returns true if a quorum keeps its disks.
     ///
-    /// A fault that takes one too many does not count.
+    /// A fault that would exceed the limit is not recorded.
     pub(crate) fn survive(&mut self, fault: &Fault) -> bool {
         let lost = Damage::of(&fault.kind).filter(|(_, damage, _)| damage.ends_incarnation());
         let Some((peer, _, away)) = lost else {

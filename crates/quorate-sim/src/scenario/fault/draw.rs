@@ -74,7 +74,7 @@ impl FaultKind {
         }
     }
 
-    /// Draws what an operator does, or a crash.
+    /// Continues `draw` with operator actions and state machine panics.
     fn draw_stop(name: &str, peer: usize, other: usize, lasts: Duration, rng: &mut Rng) -> Self {
         match name {
             "transfer" => Self::Transfer {
@@ -97,7 +97,7 @@ impl FaultKind {
         }
     }
 
-    /// Draws what a hostile peer sends, or what befalls all.
+    /// Continues `draw` with corrupt messages and the power loss of all peers.
     fn draw_hostile(name: &str, peer: usize, lasts: Duration, rng: &mut Rng) -> Self {
         match name {
             "garbled-frames" => Self::GarbledFrames {
@@ -118,7 +118,7 @@ impl FaultKind {
         }
     }
 
-    /// Draws what a disk does wrong.
+    /// Continues `draw` with disk errors and the loss of unsynced writes.
     fn draw_disk(name: &str, peer: usize, lasts: Duration, rng: &mut Rng) -> Self {
         let away = lasts;
         match name {
@@ -138,7 +138,7 @@ impl FaultKind {
         }
     }
 
-    /// Draws what becomes of synced bytes, or a crash.
+    /// Continues `draw` with damage to synced data. Any other name draws a crash.
     fn draw_damage(name: &str, peer: usize, away: Duration, rng: &mut Rng) -> Self {
         let mut place = || rng.below(u64::from(MILLION)) as Place;
         match name {
@@ -188,7 +188,7 @@ impl FaultKind {
     }
 }
 
-/// Draws one side of a partition: half the time a single peer, else any that leaves somebody out.
+/// Draws one side of a partition: half the time a single peer, otherwise any proper subset.
 fn draw_side(peers: usize, rng: &mut Rng) -> Vec<usize> {
     let mut order: Vec<usize> = (0..peers).collect();
     rng.shuffle(&mut order);

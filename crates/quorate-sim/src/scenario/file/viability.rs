@@ -1,7 +1,8 @@
 //! Validation that refuses clusters that could not serve even without faults.
 //!
-//! To run one would blame the protocols for what the file asks. Only what is hopeless is refused:
-//! a cluster that is merely slow is run, and may miss the bounds of the liveness phase.
+//! Running such a cluster would blame the protocols for a mistake in the file. Only hopeless
+//! clusters are refused. A cluster that is merely slow runs, and may miss the bounds of the
+//! liveness phase.
 
 use std::time::Duration;
 
@@ -13,10 +14,10 @@ use crate::{
     util::{rng::MILLION, text::text},
 };
 
-/// Bytes that a way must carry in an election timeout: a greeting, or a vote and a heartbeat.
+/// The bytes that a link must carry per election timeout: a handshake, or a vote and a heartbeat.
 const LEAST_BYTES: u128 = 256;
 
-/// Refuses a cluster that can never be one group that answers.
+/// Refuses a cluster that can never form a single group that serves clients.
 pub(crate) fn check(scenario: &Scenario) -> Result<(), ScenarioError> {
     check_bootstrap(&scenario.peers)?;
     let alone = scenario

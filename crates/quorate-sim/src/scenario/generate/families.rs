@@ -201,7 +201,7 @@ pub(super) fn millis(rng: &mut Rng, low: u64, high: u64) -> Duration {
     Duration::from_millis(rng.scaled(low, high))
 }
 
-/// Adds faults of one kind from `from` on: each `draw` makes one, every `every` on average.
+/// Adds faults throughout the safety phase, by calling `draw` at a mean interval of `every`.
 pub(super) fn add(
     scenario: &mut Scenario,
     rng: &mut Rng,
@@ -220,7 +220,7 @@ pub(super) fn add(
     }
 }
 
-/// Adds faults of the kind called `name` as they are drawn anywhere, every `every` on average.
+/// Adds faults of the kind `name`, with the usual magnitudes, at a mean interval of `every`.
 pub(super) fn add_named(scenario: &mut Scenario, rng: &mut Rng, name: &str, every: Duration) {
     let peers = scenario.peers.len();
     add(scenario, rng, every, |rng, at| {
@@ -228,7 +228,7 @@ pub(super) fn add_named(scenario: &mut Scenario, rng: &mut Rng, name: &str, ever
     });
 }
 
-/// Peers that find each other fast, on links that outlast a short cut.
+/// Makes discovery and dials fast, and lets links outlast a short partition.
 pub(super) fn brisk(scenario: &mut Scenario, rng: &mut Rng) {
     let network = &mut scenario.network;
     network.discovery = DurationRange::micros(500, rng.scaled(1_000, 20_000));
@@ -236,7 +236,7 @@ pub(super) fn brisk(scenario: &mut Scenario, rng: &mut Rng) {
     network.idle = DurationRange::micros(1_500_000, 3_000_000);
 }
 
-/// Single frames that are late by up to a second or two, as if they had waited somewhere.
+/// Makes the network duplicate and reorder frames, with delays of up to 1.5 seconds.
 pub(super) fn late_frames(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.network.weather = PacketFaults {
         loss: 0,

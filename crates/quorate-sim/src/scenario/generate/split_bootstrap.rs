@@ -1,9 +1,9 @@
 //! The generator of split-brain scenarios: two partitions each bootstrap the group, and meet later.
 //!
-//! One seed in six draws that, on top of everything else. The peers are in two parts from the
-//! start, each part has a bootstrapping peer, and after a while the parts see each other. What
-//! clients do by then decides what must become of the two histories, so half of these runs are
-//! quiet until later, and some are quiet in one part only.
+//! One seed in six adds a split bootstrap to its other faults. The peers start on two sides of a
+//! partition, each side bootstraps the group, and the partition heals later. Whether a history
+//! survives depends on whether clients have used it by then. Clients therefore start late on both
+//! sides in half of these runs, and on one side in a quarter.
 
 use std::time::Duration;
 
@@ -17,22 +17,22 @@ use crate::{
     util::rng::Rng,
 };
 
-/// How a group is founded apart.
+/// The plan of a split bootstrap.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Apart {
-    /// How each peer opens the group at its first start, and at later ones.
+    /// Each peer's bootstrap mode at its first start. `again` has the modes at restarts.
     pub(crate) forms: Vec<Bootstrap>,
     pub(crate) again: Vec<Bootstrap>,
-    /// One of the two parts.
+    /// The peers on one side of the partition.
     side: Vec<usize>,
-    /// How long they do not see each other.
+    /// The duration of the partition.
     lasts: Duration,
-    /// When clients of the one part, and of the other, begin.
+    /// The start times of the clients outside `side`, and of those in it.
     quiet: [Duration; 2],
 }
 
 impl Apart {
-    /// Draws how, if the run is one of those.
+    /// Draws a plan for one seed in six.
     pub(crate) fn draw(
         nodes: usize,
         storage: Storage,
@@ -45,7 +45,7 @@ impl Apart {
         Some(Self::drawn(nodes, storage, safety, rng))
     }
 
-    /// Draws how, with clients that begin about when the two parts meet; for two peers or more.
+    /// Draws a plan whose clients start just after the partition heals. Needs at least two peers.
     pub(crate) fn draw_meeting(
         nodes: usize,
         storage: Storage,
@@ -67,7 +67,7 @@ impl Apart {
         rng.shuffle(&mut side);
         let rest = side.split_off(1 + rng.index(nodes - 1));
         let forms = draw_forms(nodes, &side, &rest, rng);
-        // What a memory peer founded alone it has forgotten when it comes back.
+        // A restarted in-memory peer has forgotten that it bootstrapped the group.
         let again = forms
             .iter()
             .map(|form| match form {
@@ -90,7 +90,7 @@ impl Apart {
         }
     }
 
-    /// Changes what else was drawn to it.
+    /// Adds the partition to `scenario`, and removes the operations before the clients' start.
     pub(crate) fn change(self, scenario: &mut Scenario) {
         let Self {
             side, lasts, quiet, ..
@@ -109,16 +109,16 @@ impl Apart {
     }
 }
 
-/// Draws who founds in each of the two parts.
+/// Draws the bootstrap modes, so that each side bootstraps the group.
 fn draw_forms(nodes: usize, side: &[usize], rest: &[usize], rng: &mut Rng) -> Vec<Bootstrap> {
     let how = rng.below(4);
-    // Founders that expect each other: as many as the smaller part has, so that each part can.
+    // Both sides can bootstrap if they expect only as many peers as the smaller side has.
     let smaller = side.len().min(rest.len());
     let mut forms = vec![Bootstrap::Join; nodes];
     match how {
         0 => forms.fill(Bootstrap::Auto { locked: false }),
         1 => forms.fill(Bootstrap::Expect(smaller)),
-        // As many as there are, or fewer: the two parts may expect different numbers.
+        // Each side expects at most its own size, so the two numbers may differ.
         2 => {
             for part in [side, rest] {
                 let count = 1 + rng.index(part.len());

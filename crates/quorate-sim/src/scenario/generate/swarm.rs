@@ -1,14 +1,16 @@
 //! The main scenario generator, which uses swarm testing.
 //!
-//! Each seed switches about half of the kinds of faults and half of the features off and draws
-//! magnitudes on a log scale: a run with a little of everything reaches less than many runs with a
-//! lot of something (Groce and others, *Swarm Testing*, 2012), because one kind hides what another
-//! would show. One seed in ten has everything on, one in ten no faults, so that what is slow or
-//! stuck by itself shows; one in ten is *lite*: links as QUIC's are, real limits, and a single kind
-//! of fault.
+//! Each seed disables about half of the fault kinds and half of the features, and draws magnitudes
+//! on a log scale. One kind of fault can hide the bugs that another would expose. Many runs with a
+//! few frequent kinds therefore cover more than runs with a little of everything (Groce and others,
+//! *Swarm Testing*, 2012).
 //!
-//! Every draw has its own RNG, by what it is for, and is made whether it is used or not: a switch
-//! that goes off does not re-roll anything else.
+//! One seed in ten enables everything. One in ten has no faults, which exposes stalls that need no
+//! fault. One in ten is *lite*: it has reliable links like QUIC's, production limits, and a single
+//! kind of fault.
+//!
+//! Each purpose has its own RNG, and a value is drawn even if it is unused. Disabling a feature
+//! therefore does not change any other draw.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -97,7 +99,7 @@ impl Kinds {
     }
 }
 
-/// What a seed is for.
+/// How a seed selects its faults and features.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum SwarmMode {
     Everything,
@@ -117,7 +119,7 @@ impl SwarmMode {
     }
 }
 
-/// Everything beside faults that a seed switches on or off.
+/// The features, other than faults, that a seed enables or disables.
 pub(crate) const FEATURES: [&str; 19] = [
     "named-clients",
     "linearizable-reads",
@@ -140,13 +142,13 @@ pub(crate) const FEATURES: [&str; 19] = [
     "readers",
 ];
 
-/// What a lite run still has: something to read, and clients that repeat.
+/// The features of a lite run: reads, and clients that retry with idempotency keys.
 const LITE: [&str; 3] = ["named-clients", "linearizable-reads", "local-reads"];
 
-/// When a joiner starts at the latest, where none comes late.
+/// The latest start of a joining peer, unless `late-joiners` is enabled.
 const EARLY: Duration = Duration::from_secs(1);
 
-/// The features that are on.
+/// The enabled features.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Features(BTreeSet<&'static str>);
 
@@ -170,7 +172,7 @@ impl Features {
         Self(FEATURES.into_iter().collect())
     }
 
-    /// Tells whether one is on.
+    /// Returns true if the feature is enabled.
     pub(crate) fn has(&self, name: &'static str) -> bool {
         self.0.contains(name)
     }
@@ -330,11 +332,11 @@ fn draw_profile(storage: Storage, nodes: usize, on: &Features, seed: u64) -> Gro
     profile
 }
 
-/// How much longer everything takes for peers across the Internet.
+/// The factor by which timeouts grow on a WAN.
 const FAR: u32 = 12;
 
-/// Tells whether the peers of a seed are at the ends of the Internet; few are, since less happens
-/// there.
+/// Returns true if the peers of a seed are on a WAN. Few seeds are, because such a run has fewer
+/// events.
 fn are_far_apart(on: &Features, seed: u64) -> bool {
     on.has("far-apart") && Rng::new(seed, "far apart", 0).below(4) == 0
 }
@@ -344,7 +346,7 @@ fn has_satellite_links(on: &Features, seed: u64) -> bool {
     are_far_apart(on, seed) && Rng::new(seed, "satellite", 0).coin()
 }
 
-/// Draws when peers with disks keep their states.
+/// Draws the checkpoint policy, or `None` for peers without disks.
 fn draw_checkpoints(storage: Storage, on: &Features, rng: &mut Rng) -> Option<CheckpointPolicy> {
     let policy = CheckpointPolicy {
         entries: rng.coin().then(|| rng.scaled(4, 4_000)),
@@ -361,8 +363,8 @@ fn draw_checkpoints(storage: Storage, on: &Features, rng: &mut Rng) -> Option<Ch
     (storage == Storage::Disk).then_some(policy)
 }
 
-/// Draws the limits of the client table: small ones, or those of real groups, which a short run
-/// hardly reaches.
+/// Draws the limits of the client table: small limits, or the defaults, which a short run rarely
+/// reaches.
 fn draw_client_limits(on: &Features, rng: &mut Rng) -> ClientLimits {
     if !on.has("small-client-table") {
         return ClientLimits::default();
@@ -389,7 +391,7 @@ fn draw_network(on: &Features, seed: u64) -> NetworkPlan {
     let idle = rng.scaled(300_000, 3_000_000);
     let dial = rng.scaled(50_000, 2_000_000);
     let found = rng.scaled(1_000, 1_000_000);
-    // Links do what QUIC's do, or they lose single frames all the time.
+    // Links are either reliable, like QUIC's, or have packet faults for the whole run.
     let weather = if !on.has("weather") {
         PacketFaults::FAIR
     } else {
@@ -425,12 +427,12 @@ fn draw_network(on: &Features, seed: u64) -> NetworkPlan {
     }
 }
 
-/// Draws who founds the group, and how each peer opens it at later starts.
+/// Draws each peer's bootstrap mode for its first start, and for its restarts.
 fn draw_forms(nodes: usize, storage: Storage, rng: &mut Rng) -> (Vec<Bootstrap>, Vec<Bootstrap>) {
     let founders = [1, 2, 3, 5][rng.index(4)].min(nodes);
     let alone = founders == 1 || rng.below(4) == 0;
     if rng.below(5) == 0 {
-        // Nobody says anything: a lock picks the founder, at the first start and at every other.
+        // No peer is configured: a lock picks the peer that bootstraps, at every start.
         let forms = vec![Bootstrap::Auto { locked: true }; nodes];
         return (forms.clone(), forms);
     }
@@ -441,8 +443,8 @@ fn draw_forms(nodes: usize, storage: Storage, rng: &mut Rng) -> (Vec<Bootstrap>,
             _ => Bootstrap::Join,
         })
         .collect();
-    // A memory peer that is started again has forgotten that it founded the group; told to found
-    // it alone once more, it would.
+    // A restarted in-memory peer has forgotten that it bootstrapped the group. With `Alone`, it
+    // would bootstrap a second one.
     let again = first
         .iter()
         .map(|form| match form {
@@ -461,7 +463,7 @@ fn draw_peer(
     rng: &mut Rng,
 ) -> PeerPlan {
     let latest = match form {
-        // Founders at any time and in any order; joiners also in the middle of the run.
+        // Initial voters start early, in any order. Joining peers may also start mid-run.
         Bootstrap::Alone => 0,
         Bootstrap::Expect(_) | Bootstrap::Auto { .. } => 2_000,
         Bootstrap::Join => u64::try_from(safety.as_millis() / 2).unwrap_or(u64::MAX),
@@ -495,25 +497,26 @@ fn draw_peer(
     plan
 }
 
-/// Draws whether a peer that joins never wants to vote: one in four of them.
+/// Draws whether a peer is a permanent learner. One in four joining peers is.
 fn draw_reader(form: Bootstrap, again: Bootstrap, seed: u64, peer: u64, on: &Features) -> bool {
     let joins = form == Bootstrap::Join && again == Bootstrap::Join;
     joins && on.has("readers") && Rng::new(seed, "readers", peer).below(4) == 0
 }
 
-/// Draws how long a peer takes to load a state: half of them no time, as if it were small.
+/// Draws a peer's time to load a state. Half of the peers need none, as if the state were small.
 fn draw_load_delay(seed: u64, peer: u64, on: &Features) -> Duration {
     let mut rng = Rng::new(seed, "slow states", peer);
     let slow = on.has("slow-states") && rng.coin();
     Duration::from_millis(if slow { rng.scaled(10, 8_000) } else { 0 })
 }
 
-/// Draws what the binary of a peer reads at each of its first starts: all begin with the same, most
-/// starts bring a newer one, and now and then somebody takes an older one.
+/// Draws the versions that a peer's binary supports at each of its first starts. All peers begin
+/// with the same newest version. A restart often upgrades the binary, and sometimes downgrades it.
 ///
-/// Most read the first version too, with whose commands a log begins. Whoever does not needs the
-/// state of somebody who did. But all read the second one then: binaries that have no version in
-/// common are more than an upgrade apart, and a group of them can order nothing.
+/// Most binaries also support version 1, in which a log's first commands are written. A peer
+/// without version 1 needs a snapshot from another peer. In such a seed, every binary supports
+/// version 2. Binaries with no common version are more than one upgrade apart, and their group
+/// could not accept any command.
 fn draw_reads(seed: u64, peer: u64, on: &Features) -> Vec<Versions> {
     let mut rng = Rng::new(seed, "first binary", 0);
     let least = if rng.below(3) == 0 { 2 } else { 1 };
@@ -534,7 +537,7 @@ fn draw_reads(seed: u64, peer: u64, on: &Features) -> Vec<Versions> {
     reads
 }
 
-/// Draws who stays broken at the end, where anything may be.
+/// Draws the permanent faults. A run with no faults or with only listed kinds has none.
 fn draw_broken(drawing: &GenOptions, mode: SwarmMode, seed: u64) -> Vec<PermanentFault> {
     match &drawing.faults {
         Kinds::Swarm if mode != SwarmMode::NoFaults => permanent::draw(seed, drawing.nodes.max(1)),
@@ -542,9 +545,9 @@ fn draw_broken(drawing: &GenOptions, mode: SwarmMode, seed: u64) -> Vec<Permanen
     }
 }
 
-/// Draws what goes wrong.
+/// Draws the faults of the safety phase.
 ///
-/// Each kind has its own dice, so which kinds are on does not re-roll what another one does.
+/// Each kind has its own RNG, so its faults do not depend on which other kinds are enabled.
 fn draw_faults(drawing: &GenOptions, mode: SwarmMode, safety: Duration, seed: u64) -> Vec<Fault> {
     let mut which = Rng::new(seed, "fault kinds", 0);
     let mut lite = Rng::new(seed, "lite", 0);
@@ -554,7 +557,7 @@ fn draw_faults(drawing: &GenOptions, mode: SwarmMode, safety: Duration, seed: u6
         // Drawn whether used or not, so that the kinds do not depend on each other.
         let coin = which.coin();
         let mut rng = Rng::new(seed, "faults", number as u64);
-        // On average one of a kind in 0.7 to 60 seconds.
+        // The mean interval between faults of this kind is 0.7 to 60 seconds.
         let every = rng.scaled(700, 60_000);
         let on = match &drawing.faults {
             listed @ Kinds::Only(_) => listed.lists(name),
