@@ -84,20 +84,20 @@ impl Event {
     }
 }
 
-/// A history while it is written.
+/// A client history that is being recorded.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     events: Vec<Event>,
-    /// What each operation that is under way began with.
+    /// The `invoke` event of each pending operation.
     open: BTreeMap<usize, Event>,
-    /// In which history of the group each event has its answer, once it has one.
+    /// The group history that answered each event's operation, by event index, once it is known.
     places: BTreeMap<u64, GenesisId>,
     free: BTreeSet<u64>,
     processes: u64,
 }
 
 impl History {
-    /// Returns the events so far, with a key for each history of the group.
+    /// Returns the events so far. After a split brain, each key carries the id of its log.
     pub(crate) fn told(&self) -> Vec<Event> {
         let places: BTreeSet<GenesisId> = self.places.values().copied().collect();
         if places.len() < 2 {
@@ -110,7 +110,7 @@ impl History {
                 if of.is_none_or(|of| of == place) {
                     told.push(Event {
                         index: told.len() as u64,
-                        // One that is told in each is another one there.
+                        // An event that is listed under several logs needs a process for each.
                         process: event.process * places.len() as u64 + nth,
                         key: format!("{}@{}", event.key, place.short()),
                         ..event.clone()
@@ -140,7 +140,8 @@ impl History {
         self.events.push(event);
     }
 
-    /// Ends an operation, in a history of the group if that is known; `read` is what a read found.
+    /// Ends an operation. `place` is the group history that answered, if known, and `read` is the
+    /// result of a read.
     pub(crate) fn end(
         &mut self,
         time: u64,
@@ -168,7 +169,7 @@ impl History {
         });
     }
 
-    /// Ends what is still under way: nobody knows what becomes of it.
+    /// Ends all pending operations with an unknown outcome.
     pub(crate) fn finish(&mut self, time: u64) {
         let open: Vec<usize> = self.open.keys().copied().collect();
         for number in open {

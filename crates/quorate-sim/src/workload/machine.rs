@@ -22,14 +22,14 @@ pub(crate) const DIVERGES: &str = "machine: diverges";
 /// The name of the clients' map.
 const MAP: &str = "simulated";
 
-/// The map in which the machine notes by which version it was run.
+/// The map in which the machine records the version under which it ran.
 const VERSIONS: &str = "versions";
 
-/// The map in which a machine diverges.
+/// The map that a machine writes in order to diverge.
 const STRAY: &str = "stray";
 
-/// The real collections. They also note each version that they do not know themselves, so a replica
-/// that runs a command by another version than the others do has another digest.
+/// The real collections. They also record each version that is newer than their own, so a replica
+/// that applies a command under the wrong version gets a different digest.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum BuiltIn {
     /// The collections of version 1 under every version, as scenarios without tasks expect.
@@ -69,26 +69,26 @@ fn note(cx: &mut ApplyContext<'_>, name: &str, number: u32) {
     Collections.apply_as(cx, Versions::BEGINNING, &command);
 }
 
-/// What a machine says that fails because injected by the fault machine-failure.
+/// The panic message of the `machine-failure` fault.
 pub(crate) const FAILS: &str = "injected by the fault machine-failure";
 
-/// How often a peer's machine still fails when it is given a command; and, unless it is 0, what it
-/// writes beside the next one.
+/// The faults pending in a peer's state machine: the number of panics, and a stray value that the
+/// next command also writes (0 for none).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Failures(Arc<AtomicU32>, pub(crate) Arc<AtomicU32>);
 
 impl Failures {
-    /// Has the machine fail with its next commands, so many times.
+    /// Makes the next `times` commands panic.
     pub(crate) fn add(&self, times: u32) {
         self.0.fetch_add(times, Ordering::Relaxed);
     }
 
-    /// Has it fail no more.
+    /// Cancels the pending panics.
     pub(crate) fn end(&self) {
         self.0.store(0, Ordering::Relaxed);
     }
 
-    /// Tells whether it will fail with its next command.
+    /// Returns true if the next command will panic.
     pub(crate) fn are_due(&self) -> bool {
         self.0.load(Ordering::Relaxed) > 0
     }
@@ -102,7 +102,7 @@ impl Failures {
     }
 }
 
-/// The machine of one peer, which fails when injected by the fault machine-failure.
+/// A peer's state machine, wrapped so that faults can make it panic or diverge.
 struct Faulty {
     machine: Arc<dyn Machine>,
     failures: Failures,
@@ -128,8 +128,8 @@ impl Machine for Faulty {
             note(cx, STRAY, stray.swap(0, Ordering::Relaxed));
         }
         if self.failures.take() {
-            // Half way: the changes are made, and nobody must see them. No hook prints a panic that
-            // is only passed on.
+            // Panic after the changes are made, to check that no reader sees them. `resume_unwind`
+            // skips the panic hook, so nothing is printed.
             std::panic::resume_unwind(Box::new(FAILS));
         }
         outcome
@@ -141,7 +141,7 @@ pub(crate) fn replica(tested: Option<&Tested>, limits: ClientLimits, planted: Pl
     of(under_test(tested, BuiltIn::Map), limits, planted)
 }
 
-/// Makes a replica that no fault reaches.
+/// Makes a replica for the checkers' model, without injected faults.
 pub(crate) fn replica_of_model(
     tested: Option<&Tested>,
     built_in: BuiltIn,
@@ -154,7 +154,7 @@ pub(crate) fn replica_of_model(
     of(under_test(tested, built_in), limits, planted)
 }
 
-/// Makes a peer's replica, whose machine fails when injected by the fault machine-failure.
+/// Makes a peer's replica, whose state machine suffers the faults in `failures`.
 pub(crate) fn replica_of_peer(
     tested: Option<&Tested>,
     built_in: BuiltIn,
@@ -192,7 +192,7 @@ pub(crate) fn remove(key: &[u8]) -> Bytes {
     encode(MapOp::Remove { key: Raw(key) })
 }
 
-/// Encodes the write of a value where the present one must be as expected.
+/// Encodes a compare-and-swap.
 pub(crate) fn exchange(key: &[u8], expect: Option<&[u8]>, value: &[u8]) -> Bytes {
     encode(MapOp::CompareExchange {
         key: Raw(key),
@@ -205,12 +205,12 @@ fn encode(op: MapOp<'_>) -> Bytes {
     Command::One(Op::Map { name: MAP, op }).encode()
 }
 
-/// What a command answered.
+/// The outcome of a map command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Answer {
-    /// The value that was there.
+    /// The previous value.
     Previous(Option<Bytes>),
-    /// Whether the expected value was there, and which is there now.
+    /// Whether the swap happened, and the current value.
     Exchanged(bool, Option<Bytes>),
 }
 
@@ -225,7 +225,7 @@ impl Text for Answer {
     }
 }
 
-/// Decodes what a command answered.
+/// Decodes the outcome of a map command.
 pub(crate) fn answer(outcome: &[u8]) -> Option<Answer> {
     let owned = |value: Option<Raw<'_>>| value.map(|value| Bytes::copy_from_slice(value.0));
     match Outcome::decode(outcome).ok()? {

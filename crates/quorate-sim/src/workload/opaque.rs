@@ -1,22 +1,22 @@
 //! Determinism checks for a state machine with opaque state.
 //!
-//! Such a machine says itself how its state is written and read, and that is where it goes wrong:
-//! a field that is left out, an order that is the memory's. Both show only at the peer that
-//! restores, long after. So each command is followed by what a snapshot and a restore would do: the
-//! state that it has left, and the one of a new instance, are written; both must be equal, and so
-//! must be what is written once more after it was read.
+//! Such a machine serializes its own state. Typical mistakes are an omitted field, or an order that
+//! depends on memory layout. Both would show only much later, at a peer that restores a snapshot.
+//! The checks therefore serialize the state after each command. The bytes must equal those of a new
+//! instance that applied the same command, and must not change in a round trip.
 
 use quorate_state::tree::{OpaqueKind, Tree};
 
 use super::subject::REPEATABLE;
 use crate::util::{panics, violation::Found};
 
-/// The invariant that a machine breaks whose state is another one after it was written and read.
+/// The invariant that a state is unchanged by serializing and deserializing it.
 const COMES_BACK: &str = "state-comes-back";
 
-/// Judges the state that a command has left, and the one that it leaves `again`.
+/// Checks the state `after` a command. `again` is the state after the same command in a new
+/// instance.
 ///
-/// Nothing is known of bytes that are not canonical but that they can be read.
+/// If the encoding is not canonical, this checks only that the bytes can be deserialized.
 pub(crate) fn judge(
     kind: OpaqueKind,
     after: &Tree,

@@ -1,12 +1,13 @@
 //! A user's state machine under test, with its invariants and the determinism check.
 //!
-//! What can go wrong in a machine beside its rules is that it is no function of its state and its
-//! commands: it looks at a clock, iterates over a hash map, or keeps something in `self` that
-//! snapshots do not carry. On one machine with one history nothing of that shows. So every command
-//! that a simulated peer applies is applied a second time, by an instance that has just been made,
-//! to a copy of the state before (which a persistent tree gives for nothing), and what both
-//! answered and changed is compared at once, at the command that differs. Comparing peers with each
-//! other would find the same much later, at the next digest, and could not say at which command.
+//! A machine must be a function of its state and its commands. It is not if it reads a clock,
+//! iterates over a hash map, or keeps data in `self` that snapshots do not carry. A test with one
+//! instance shows none of these mistakes.
+//!
+//! So each command that a simulated peer applies is applied again by a new instance, to a copy of
+//! the previous state. The copy is free, because the tree is persistent. The outcomes and the
+//! changes of both are compared at once. Comparing peers with each other would find the same bug
+//! only at the next digest, and could not name the command.
 
 use std::{fmt, marker::PhantomData, panic::resume_unwind, sync::Arc};
 
@@ -28,8 +29,7 @@ use crate::{
     util::{hex, panics, rng::Rng, violation::Found},
 };
 
-/// The invariant that a machine breaks whose outcomes or changes depend on something else than
-/// state and command.
+/// The invariant that outcomes and changes depend only on the state and the command.
 pub(crate) const REPEATABLE: &str = "apply-is-repeatable";
 
 /// The invariant that a machine breaks by panicking.
@@ -49,7 +49,7 @@ pub struct Subject<M> {
     machine: PhantomData<fn() -> M>,
 }
 
-/// A subject whose types are forgotten, as a world runs it.
+/// A type-erased `Subject`, as a world runs it.
 #[derive(Clone)]
 pub(crate) struct Tested {
     name: Arc<str>,
@@ -150,7 +150,7 @@ where
         + 'static,
     ) -> Self {
         let check = move |transition: &Transition<'_, Bytes, Bytes>| {
-            // What does not decode was not applied, and changed nothing.
+            // An undecodable command was not applied, and changed nothing.
             let Ok(command) = decode_value::<M::Command>(transition.command) else {
                 return Ok(());
             };
@@ -169,7 +169,7 @@ where
 }
 
 impl<M> Subject<M> {
-    /// Returns it without its types.
+    /// Returns the type-erased subject.
     pub(crate) fn tested(&self) -> Tested {
         self.tested.clone()
     }
@@ -211,7 +211,7 @@ impl Tested {
         &self.name
     }
 
-    /// Returns the names of what must hold.
+    /// Returns the names of the invariants.
     pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
         let states = self.states.iter().map(|(name, _)| *name);
         states.chain(self.transitions.iter().map(|(name, _)| *name))
@@ -222,12 +222,12 @@ impl Tested {
         (self.describe)(command)
     }
 
-    /// Draws a command; nothing if nobody said how.
+    /// Draws a command. Returns `None` if the subject has no command generator.
     pub(crate) fn draw(&self, rng: &mut Rng) -> Option<Result<Bytes, ValueError>> {
         self.generate.as_ref().map(|generate| generate(rng))
     }
 
-    /// Makes an instance of the machine, whose panics say by what command.
+    /// Makes an instance of the machine that adds the command to each panic message.
     pub(crate) fn machine(&self) -> Arc<dyn Machine> {
         Arc::new(Guarded {
             machine: (self.make)(),
@@ -235,13 +235,13 @@ impl Tested {
         })
     }
 
-    /// Tells whether equal states have equal digests.
+    /// Returns true if equal states have equal digests.
     pub(crate) fn is_canonical(&self) -> bool {
         let opaque = self.machine().opaque();
         opaque.is_none_or(|opaque| opaque.is_canonical())
     }
 
-    /// Has a replica carry out an operation, and looks at what it does to the machine's items.
+    /// Executes an operation on a replica, and checks its effect on the machine's state.
     pub(crate) fn execute(
         &self,
         replica: &mut Replica,
@@ -280,7 +280,7 @@ impl Tested {
         }
     }
 
-    /// Has a replica apply entries, and looks at each command that takes effect.
+    /// Applies entries one at a time, and checks each command that takes effect.
     fn apply(
         &self,
         replica: &mut Replica,
@@ -328,7 +328,7 @@ impl Tested {
         Ok(done)
     }
 
-    /// Applies a command again, and judges what it did.
+    /// Applies a command again in a new instance, compares the results, and checks the invariants.
     fn examine(
         &self,
         cursor: Cursor,
@@ -410,7 +410,7 @@ impl Action {
     }
 }
 
-/// Makes of what a check says, or panics with, what is reported.
+/// Runs a user's check, and reports its error or panic as a violation of `name`.
 fn judge(
     name: &'static str,
     check: impl FnOnce() -> Result<(), String>,
@@ -429,7 +429,7 @@ fn judge_rows(rows: &UndecodableRows, named: &dyn Fn() -> String) -> Result<(), 
     }
 }
 
-/// A machine whose panics say which command they are about.
+/// A wrapper that adds the command and its cursor to a machine's panic message.
 struct Guarded {
     machine: Arc<dyn Machine>,
     describe: fn(&[u8]) -> String,
