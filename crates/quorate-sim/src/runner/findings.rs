@@ -49,7 +49,7 @@ impl Findings {
         self.batch.failures.is_empty()
     }
 
-    /// Tells whether an invariant is among those that did not hold.
+    /// Returns true if there is a finding for `invariant`.
     pub(crate) fn has(&self, invariant: &str) -> bool {
         let mut found = self.found.iter();
         found.any(|finding| finding.violation.invariant == invariant)

@@ -1,16 +1,18 @@
 //! The shrinker, which reduces a failing scenario to a small one that still fails.
 //!
-//! A drawn scenario has hundreds of faults and thousands of operations, of which a bug needs a
-//! few. Parts are left out as long as *the same invariant* is violated (delta debugging: Zeller and
-//! Hildebrandt 2002, with halving pieces instead of their complements): faults first, because they
-//! are what a reader asks for, then operations, peers, and at last time and magnitudes. It works
-//! because the simulator's draws are counter-based and each has a purpose of its own: what is left
-//! out does not re-roll what stays, so a smaller scenario is a part of the run that failed and not
-//! another run. What comes after the violation cannot have caused it and goes first, for nothing.
+//! A generated scenario has hundreds of faults and thousands of operations, and a bug needs only a
+//! few. The shrinker removes parts as long as *the same invariant* is violated. This is delta
+//! debugging (Zeller and Hildebrandt, 2002), reduced to removing pieces of halving size. Events
+//! after the violation cannot have caused it, so they are removed without a run. Faults follow,
+//! because they matter most to a reader, then operations, peers, times and magnitudes.
 //!
-//! Another violation than the wanted one is not followed: a scenario cut down so far that it fails
-//! for another reason explains nothing. Each trial is one run, and their number is bounded; the
-//! caller may stop earlier, and has the best so far.
+//! Shrinking works because the simulator's random draws are counter-based and separate for each
+//! purpose. Removing a part does not change the draws of the rest, so a smaller scenario repeats a
+//! part of the failing run.
+//!
+//! A candidate that violates another invariant is rejected, because it does not explain the
+//! original failure. Each trial is one run, and the number of trials is limited. The caller may
+//! stop earlier, and then gets the smallest scenario so far.
 
 use std::time::Duration;
 
@@ -34,7 +36,7 @@ use crate::{
 /// The limit on runs per shrink. It allows minutes for a short scenario, and most need far fewer.
 pub const TRIALS: u64 = 3_000;
 
-/// Rounds over all parts: what one round leaves out may make another part needless.
+/// The limit on rounds over all parts. Removing one part may make another unnecessary.
 const ROUNDS: usize = 4;
 
 /// The result of [`shrink`].
@@ -106,7 +108,7 @@ where
     R: FnMut(&Scenario) -> Option<Violation>,
     M: FnMut(u64) -> bool,
 {
-    /// Takes `candidate` if it can be run and fails as the best one does; tells whether it did.
+    /// Accepts `candidate` if it is valid and violates the same invariant. Returns true if so.
     fn attempt(&mut self, candidate: Scenario) -> bool {
         if self.over || candidate == self.best || file::check(&candidate).is_err() {
             return false;
@@ -128,14 +130,14 @@ where
         true
     }
 
-    /// Takes a changed copy of the best one, if it fails as that does.
+    /// Attempts a copy of the best scenario, modified by `change`.
     fn attempt_with(&mut self, change: impl FnOnce(&mut Scenario)) -> bool {
         let mut candidate = self.best.clone();
         change(&mut candidate);
         self.attempt(candidate)
     }
 
-    /// Leaves out what comes after the violation; up to there nothing is different.
+    /// Removes the events after the violation, which cannot have caused it.
     fn cut_tail(&mut self) {
         let end = self.violation.at;
         let best = &mut self.best;
@@ -147,7 +149,7 @@ where
         best.safety = best.safety.min(end);
     }
 
-    /// Leaves out items of a list: all, then halves, quarters, down to single ones.
+    /// Tries to remove items of a list: all of them, then halves, quarters, down to single items.
     fn leave_out<T>(&mut self, list: impl Fn(&mut Scenario) -> &mut Vec<T>) {
         self.attempt_with(|scenario| list(scenario).clear());
         let mut size = list(&mut self.best).len().div_ceil(2);
@@ -170,14 +172,14 @@ where
         for peer in (0..self.best.peers.len()).rev() {
             let smaller = without_peer(&self.best, peer, false);
             if !smaller.is_some_and(|smaller| self.attempt(smaller)) {
-                // What its clients did may matter, and not where they did it.
+                // The peer's operations may matter even if the peer does not, so move them.
                 let smaller = without_peer(&self.best, peer, true);
                 smaller.map(|smaller| self.attempt(smaller));
             }
         }
     }
 
-    /// Lets everything happen sooner.
+    /// Tries earlier times for the starts, the faults and the operations.
     fn shorten(&mut self) {
         for peer in 0..self.best.peers.len() {
             self.attempt_with(|scenario| scenario.peers[peer].start = Duration::ZERO);
@@ -197,7 +199,7 @@ where
         }) {}
     }
 
-    /// Takes what is special away: weather, slow machines, small limits, large values.
+    /// Tries to remove packet faults, slow machines, small limits and large values.
     fn calm_down(&mut self) {
         let keep_log = self.best.profile.keep_log;
         self.attempt_with(|scenario| {
@@ -224,7 +226,7 @@ where
         }
     }
 
-    /// Lets faults last half as long, again and again.
+    /// Halves the durations of each fault, as long as the scenario still fails.
     fn soften_faults(&mut self) {
         let mut number = 0;
         while number < self.best.faults.len() {
@@ -242,7 +244,7 @@ where
     }
 }
 
-/// Gives a peer good clocks and a fast machine; when and how it starts stays.
+/// Gives a peer exact clocks and a fast machine. Keeps its start time and bootstrap modes.
 fn calm_peer(plan: &mut PeerPlan) {
     *plan = PeerPlan {
         machine: plan.machine,
@@ -253,7 +255,7 @@ fn calm_peer(plan: &mut PeerPlan) {
     };
 }
 
-/// Makes an operation one of a client without a name, with the smallest value.
+/// Removes an operation's idempotency key, and gives it the smallest value.
 fn plain(operation: &mut Operation) {
     operation.client = None;
     match &mut operation.action {
@@ -262,8 +264,11 @@ fn plain(operation: &mut Operation) {
     }
 }
 
-/// Returns the scenario without one peer; the others keep their machines, and with them their
-/// draws. Its clients go too, or to the next peer. Nothing if it is the only one.
+/// Returns the scenario without `peer`. The other peers keep their machine numbers, and therefore
+/// their random draws. The peer's operations move to the next peer if `clients_move` is set, and
+/// are dropped otherwise.
+///
+/// Returns `None` for the only peer, and for one of three or more peers with `Expect(2)`.
 fn without_peer(scenario: &Scenario, peer: usize, clients_move: bool) -> Option<Scenario> {
     if scenario.peers.len() < 2 {
         return None;
@@ -280,7 +285,7 @@ fn without_peer(scenario: &Scenario, peer: usize, clients_move: bool) -> Option<
     }
     for plan in &mut smaller.peers {
         if gone.form == pair && plan.form == pair {
-            // Who expects nobody else founds alone, which in memory may happen once only.
+            // The other peer now bootstraps alone. In memory, it must not do so after a restart.
             (plan.form, plan.again) = (Bootstrap::Alone, Bootstrap::Join);
             continue;
         }
@@ -313,7 +318,7 @@ fn without_peer(scenario: &Scenario, peer: usize, clients_move: bool) -> Option<
     Some(smaller)
 }
 
-/// Returns the fault with everything that lasts half as long, in whole milliseconds.
+/// Returns the fault with all its durations halved, in whole milliseconds.
 fn halved(fault: &Fault) -> Option<Fault> {
     let mut value = serde_json::to_value(&fault.kind).ok()?;
     let fields = value.as_object_mut()?.values_mut();

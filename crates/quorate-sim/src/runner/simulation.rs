@@ -1,10 +1,10 @@
 //! The runner for a user's state machine.
 //!
-//! The scenarios are those of the simulator's own seeds, with the user's commands in the place of
-//! the writes to a map: the same faults, the same swarm, the same liveness phase. Commands are
-//! drawn with the scenario, before the run, and are plain data in it, so that what fails is cut
-//! down and kept as a file like every other scenario. Commands drawn while the cluster runs could
-//! depend on what it answered, and then a scenario with one fault less would be another one.
+//! The scenarios are those of the simulator's own seeds, with the same faults and liveness phase.
+//! The user's commands replace the map's operations. Commands are drawn before the run and stored
+//! in the scenario, so a failure can be shrunk and saved like any other. Commands drawn during the
+//! run could depend on the cluster's replies, and removing one fault would then change the whole
+//! workload.
 
 use std::{collections::BTreeSet, ops::Range, time::Duration};
 
@@ -40,7 +40,7 @@ use crate::{
 /// How many events of each peer the report of a finding shows.
 const LAST_EVENTS: usize = 10;
 
-/// How many named clients there are; commands of no other have no name.
+/// The number of registered clients. Only their commands have idempotency keys.
 const CLIENTS: u64 = 4;
 
 /// Runs your state machine in simulated clusters with faults.
@@ -291,7 +291,7 @@ impl Simulation {
         page::render(build, "")
     }
 
-    /// Runs a scenario; if something does not hold, again with the last events of each peer kept.
+    /// Runs a scenario. A failing scenario is run a second time to record the event diagram.
     fn run_told(&self, scenario: &Scenario) -> Report {
         let mut report = self.run_one(scenario, Keep::Nothing);
         if !report.violations.is_empty() {
@@ -373,14 +373,14 @@ impl Simulation {
         Ok(())
     }
 
-    /// Draws what clients ask for: about so many operations a second, some of them at one instant.
+    /// Draws the client operations: about `per_second` per second, some of them in bursts.
     fn draw_operations(&self, seed: u64) -> Result<Vec<Operation>, SimulationError> {
         if self.per_second == 0 {
             return Ok(Vec::new());
         }
         let mut rng = Rng::new(seed, "operations of a subject", 0);
         let whole = self.drawing.seconds.saturating_mul(1_000_000);
-        // One in eight comes with the one before, so the pauses are a little longer.
+        // One operation in eight has no pause before it, so the other pauses are 8/7 as long.
         let longest = (2_000_000 * 8 / 7 / self.per_second).max(1);
         let mut operations = Vec::new();
         let mut at = rng.below(longest);
@@ -418,7 +418,7 @@ impl Simulation {
     }
 }
 
-/// Tells whether a name is words of small letters and digits with single dashes between.
+/// Returns true if a name is words of lowercase letters and digits, joined by single dashes.
 fn is_kebab(name: &str) -> bool {
     let word = |word: &str| {
         let known = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
