@@ -1,38 +1,38 @@
 //! The explorer: a bounded explicit-state model checker that steps the real peer.
 //!
-//! The simulator draws runs at random and runs them long. What lies in no paper (how a group forms,
-//! how two of them become one, how a new life of a voter takes its old one's place, what an install
-//! does to a log) deserves to be looked at from all sides: three peers, few faults, and every order
-//! in which peers take what has come, writes finish and timers fire. How many frames may be held
-//! back while others overtake them is a bound, too.
+//! The simulator samples long runs at random. The protocols that no paper covers deserve an
+//! exhaustive check: bootstrap, split-brain resolution, the replacement of a voter by its new
+//! incarnation, and the effect of a snapshot install on the log. The explorer uses three peers and
+//! few faults, and tries every order in which peers take their inputs, writes finish and timers
+//! fire. The number of queues that may be delayed while others overtake them is bounded too.
 //!
-//! A state is three hosts (the real `Peer`, the real `Replica`, a logical disk, a clock), the
-//! frames in flight, what may still happen unasked, and the books that the invariants need. From
-//! each the explorer takes every action that is possible. What follows from something is not
-//! limited, what comes out of the blue is ([`Bounds`]); so the number of states is finite, and an
-//! exploration that ends has seen all of them.
+//! A state has three hosts (the real `Peer`, the real `Replica`, a logical disk and a clock), the
+//! frames in flight, the remaining budget of spontaneous events, and the ghost state of the
+//! invariants. From each state the explorer takes every enabled action. [`Bounds`] limits the
+//! spontaneous events, but not their consequences. The state space is therefore finite, and a
+//! complete exploration has visited all of it.
 //!
-//! **Time.** Each host has a clock of its own, which moves only when the peer is woken (to the
-//! deadline it named) or when as long as an election timeout passes everywhere. Clocks of different
-//! hosts owe nothing to each other, so what is found safe here is safe with any drift and any
-//! pause. Between two deadlines of a peer no time passes, which leaves out nothing but finer
-//! timings.
+//! **Time.** Each host has its own clock. A clock advances only to the peer's deadline when its
+//! timer fires, or by an election timeout at all hosts at once. The clocks are independent, so a
+//! safety result holds under any drift and any pause. No time passes between two deadlines of a
+//! peer, which omits only finer timings.
 //!
-//! **When two states are one.** When hosts, frames, bounds and books are equal to the last bit,
-//! clocks and random counters included, by a hash of 128 bits. Nothing is abstracted, so nothing is
-//! missed that way (but for a collision); ways that differ only in what no longer matters stay
-//! apart, which costs states.
+//! **State equality.** Two states are equal if a 128-bit hash of their hosts, frames, bounds and
+//! ghost state is equal, including clocks and random counters. Nothing is abstracted, so only a
+//! hash collision can hide a state. The cost is more states: paths that differ only in irrelevant
+//! details are not merged.
 //!
-//! **What is coarser than reality, and may hide something.** A peer settles after each input. Both
-//! ends see the end of a link at once, with all that was in flight on it lost; the greetings of a
-//! new link are one action. A process dies between steps, never within one. A disk operation is on
-//! the disk or not: the records are the simulator's. Where an exploration says so the disk or the
-//! state is instant. There is no reduction by partial order: what commutes meets again.
+//! **Simplifications, which may hide bugs.** A peer settles after each input. Both ends notice the
+//! loss of a link at once, and all its frames in flight are lost. The handshake of a new link is
+//! one action. A process crashes between steps, never within one. A disk operation is atomic; the
+//! simulator covers torn records. Some explorations make disk or state operations instant. There is
+//! no partial-order reduction, but commuting actions lead to the same state.
 //!
-//! **After the end.** In a sample of the states in which nothing is allowed any more the cluster is
-//! left alone, and must come to its goal: nothing may be stuck.
+//! **Liveness.** From a sample of the states with no enabled action, the cluster runs without
+//! faults and must reach the exploration's goal.
 //!
-//! Rejected: a model in another language, which would be a second protocol to keep true.
+//! The explorer runs the real code, because a model in another language would be a second protocol
+//! to keep in step with it.
 
 mod action;
 mod bugs;
@@ -56,7 +56,7 @@ use quorate_core::canary::Canary;
 
 use explorations::{ALL, Exploration};
 
-/// How many states one exploration may see: what fits two gigabytes.
+/// The limit on states in one exploration. That many fit in 2 GB.
 const STATES: usize = 6_000_000;
 
 /// Returns the names of the explorations.

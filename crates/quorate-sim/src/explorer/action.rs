@@ -17,59 +17,60 @@ pub(super) enum Way {
     Control,
     /// Entries, in order.
     Entries,
-    /// Chunks, in no order.
+    /// Snapshot chunks, in any order.
     Bulk,
 }
 
-/// Something that keeps an order: what is in it can be held back together.
+/// A queue of pending work, which the explorer can delay as a whole.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) enum Queue {
     /// A lane from one host to another.
     Lane { from: u8, to: u8, way: Way },
-    /// A place of a host's disk.
+    /// The pending log writes or hard state writes of a host.
     Disk { host: u8, place: Place },
-    /// A host's state.
+    /// The pending state operations of a host.
     State { host: u8 },
 }
 
-/// One thing that may happen next.
+/// A transition of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Action {
-    /// The frame at this place of the lane from one host to another arrives.
+    /// The frame at position `place` of a lane arrives.
     Deliver {
         from: u8,
         to: u8,
         way: Way,
         place: u8,
     },
-    /// A disk finishes its oldest operation of a place.
+    /// A disk finishes its oldest pending write to the log or to the hard state.
     Finish { host: u8, place: Place },
-    /// A state does the next thing it was asked for.
+    /// A host executes its oldest pending state operation.
     Work { host: u8 },
-    /// The peer's next deadline comes, and it is woken.
+    /// A host's clock advances to the peer's next deadline, and the timer fires.
     Wake { host: u8 },
-    /// As long as the longest election timeout passes everywhere, and nobody is woken yet.
+    /// All clocks advance by the longest election timeout, but no timer fires yet.
     Elapse,
     /// A client writes.
     Write { host: u8 },
-    /// A process dies; of what its disk had under way, that many operations are done.
+    /// A process crashes. The first `log` log writes and `ballots` hard state writes that were
+    /// pending survive.
     Crash { host: u8, log: u8, ballots: u8 },
     /// A process dies and its disk is lost.
     Wipe { host: u8 },
     /// A process is started.
     Start { host: u8 },
-    /// The link of a pair is lost, with what is on its way.
+    /// The link of a pair is lost, with its frames in flight.
     Cut { pair: u8 },
-    /// A pair gets a link, and the two greet.
+    /// A pair connects and exchanges handshakes.
     Join { pair: u8 },
-    /// A queue stands still until it is released.
+    /// A queue is delayed until it is released.
     Hold { queue: Queue },
-    /// A queue that was held goes on.
+    /// A delayed queue resumes.
     Release { queue: Queue },
 }
 
 impl Action {
-    /// Returns the queue that the action takes from, and the host that it happens to.
+    /// Returns the queue that the action consumes from, and the host that executes it.
     pub(super) fn queue(&self) -> Option<(Queue, u8)> {
         match *self {
             Self::Deliver { from, to, way, .. } => Some((Queue::Lane { from, to, way }, to)),

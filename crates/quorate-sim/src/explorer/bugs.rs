@@ -1,11 +1,12 @@
 //! The planted bugs that the explorer finds, each with its exploration.
 //!
-//! The explorer is measured as the simulator is: a bug that it does not find says that an invariant
-//! or a bound is missing. Each is planted within bounds in which nothing is found without it.
+//! Planted bugs measure the explorer as they measure the simulator: a missed bug shows that an
+//! invariant or a bound is missing. Each bug is planted within bounds that have no violation
+//! without it.
 //!
-//! Others are out of its reach, and left to the simulator: what needs a frame that outlives its
-//! link (`raft-rs-571`), a tree of many chunks (`mixed-anchors`), or more peers that restore than
-//! one (`cockroach-87581`, `cut-past-the-marker`).
+//! The simulator covers the bugs that the explorer cannot reach. They need a frame that outlives
+//! its link (`raft-rs-571`), a tree of many chunks (`mixed-anchors`), or several restoring peers
+//! (`cockroach-87581`, `cut-past-the-marker`).
 
 use quorate_core::canary::Canary;
 
@@ -61,8 +62,8 @@ const TWO_LIVES_LOST: Bounds = Bounds {
     ..wakes([1, 0, 0])
 };
 
-/// In the order of the parts: formation, joint changes, replacing a voter, leaving, install,
-/// dissolve.
+/// The planted bugs, ordered by protocol: bootstrap, joint consensus, voter replacement, leaving,
+/// snapshot install and dissolve.
 pub(super) const PLANTINGS: [Planting; 17] = {
     use Canary::*;
     let quorum = "committed-on-a-quorum";

@@ -1,8 +1,8 @@
 //! The explorer's transition system: cluster states, enabled actions and successors.
 //!
-//! A state is small: it names its hosts, frames and books, which are kept once each. What becomes
-//! of a host is remembered with the host and the happening, because most ways through the cluster
-//! differ in their order only and meet the same hosts again and again.
+//! A state is small, because its hosts, frames and ghost state are interned and it holds only their
+//! ids. The successor of a host is cached by host and event, because most paths differ only in the
+//! order of their events and reach the same host states many times.
 
 mod links;
 
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::util::violation::Found;
 
-/// A frame on its way.
+/// A frame in flight.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 struct Flight {
     from: u8,
@@ -39,44 +39,44 @@ impl Flight {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct State {
     hosts: [u32; HOSTS],
-    /// By wire, and on each wire in the order sent.
+    /// Sorted by sender, receiver and lane, and then in the order of sending.
     flights: Vec<Flight>,
-    /// Which pairs have a link, by bit.
+    /// The pairs that have a link, one bit each.
     links: u8,
-    /// Which pairs get none for now, by bit.
+    /// The pairs that are partitioned, one bit each.
     apart: u8,
-    /// What may still happen unasked.
+    /// The remaining budget of spontaneous events.
     left: Bounds,
-    /// Which queues stand still, in order.
+    /// The delayed queues, sorted.
     held: Vec<Queue>,
-    /// Which host runs, where hosts take all that there is for them.
+    /// The host that is processing its queued inputs. Used only if the bounds limit `holds`.
     running: Option<u8>,
     ghost: u32,
 }
 
 impl State {
-    /// Lets every pair have links again.
+    /// Heals all partitions.
     pub(super) fn reunite(&mut self) {
         self.apart = 0;
     }
 
-    /// Returns which pairs get no links for now.
+    /// Returns the partitioned pairs, one bit each.
     pub(super) fn apart(&self) -> u8 {
         self.apart
     }
 
-    /// Says which pairs get no links for now.
+    /// Sets the partitioned pairs, one bit each.
     pub(super) fn keep_apart(&mut self, pairs: u8) {
         self.apart = pairs;
     }
 
-    /// Allows other things to happen from here on.
+    /// Replaces the budget of spontaneous events.
     pub(super) fn allow(&mut self, bounds: Bounds) {
         self.left = bounds;
     }
 }
 
-/// A host with what is often asked of it.
+/// An interned host, with cached answers to frequent queries.
 #[derive(Debug)]
 struct Hosted {
     host: Host,
@@ -96,7 +96,7 @@ struct Step {
     told: Rc<[ClientResult]>,
 }
 
-/// Every host, frame and book met so far, and what became of them.
+/// The interned hosts, frames and ghost states, and the cached transitions between them.
 pub(super) struct Cluster {
     pub(super) config: Config,
     hosted: Vec<Rc<Hosted>>,
@@ -108,7 +108,7 @@ pub(super) struct Cluster {
     steps: BTreeMap<(u32, u128), Step>,
     judged: BTreeMap<u128, u32>,
     models: Models,
-    /// How often each named situation was reached, by hosts that differ.
+    /// The count of each coverage mark, over distinct host transitions.
     pub(super) marks: BTreeMap<&'static str, u64>,
 }
 
@@ -145,22 +145,22 @@ impl Cluster {
         (cluster, state)
     }
 
-    /// Returns how many hosts that differ were met.
+    /// Returns the number of distinct host states so far.
     pub(super) fn hosted(&self) -> usize {
         self.hosted.len()
     }
 
-    /// Looks at a host of a state.
+    /// Returns a host of a state.
     pub(super) fn host(&self, state: &State, number: usize) -> &Host {
         &self.hosted[state.hosts[number] as usize].host
     }
 
-    /// Looks at the books of a state.
+    /// Returns the ghost state of a state.
     pub(super) fn ghost(&self, state: &State) -> &GhostState {
         &self.ghost[state.ghost as usize]
     }
 
-    /// Tells whether no host goes by a configuration of which a quorum has lost its disks.
+    /// Returns true if every host's configuration still has a quorum that has not lost its disks.
     pub(super) fn has_quorums(&self, state: &State) -> bool {
         let facts = state
             .hosts
@@ -171,7 +171,7 @@ impl Cluster {
             .all(|one| one.configuration.voters.is_empty() || one.configuration.quorum(lives))
     }
 
-    /// Returns a cluster that knows nothing but one state, to go on from there aside.
+    /// Copies one state into a new cluster, so that a run from it leaves this cluster unchanged.
     pub(super) fn aside(&self, state: &State) -> (Self, State) {
         let (mut cluster, mut start) = Self::new(self.config.clone());
         start.hosts = state
@@ -256,7 +256,7 @@ impl Cluster {
         id
     }
 
-    /// Lists what may happen next.
+    /// Lists the enabled actions.
     pub(super) fn actions(&self, state: &State) -> Vec<Action> {
         let mut queued = self.queued(state);
         let Some(holds) = state.left.holds else {
@@ -296,7 +296,7 @@ impl Cluster {
         actions
     }
 
-    /// Tells whether a host has something to take that is not held.
+    /// Returns true if a host has pending work in a queue that is not delayed.
     fn has_work(&self, state: &State, host: u8) -> bool {
         self.queued(state).iter().any(|action| {
             let queue = action.queue();
@@ -304,7 +304,7 @@ impl Cluster {
         })
     }
 
-    /// Lists what follows from what has happened, in the order of hosts and queues.
+    /// Lists the actions that consume pending work, in the order of hosts and queues.
     fn queued(&self, state: &State) -> Vec<Action> {
         let mut actions = Vec::new();
         for host in 0..HOSTS as u8 {
@@ -337,7 +337,7 @@ impl Cluster {
         actions
     }
 
-    /// Lists what may happen to pairs and to all.
+    /// Adds the spontaneous actions on links and on all clocks.
     fn unasked(&self, state: &State, actions: &mut Vec<Action>) {
         for (pair, (one, other)) in (0_u8..).zip(PAIRS) {
             let run = [one, other]
@@ -356,7 +356,7 @@ impl Cluster {
         }
     }
 
-    /// Lists what may happen to a host that nothing under way asked for.
+    /// Adds the spontaneous actions of one host.
     fn unasked_of(&self, state: &State, host: u8, actions: &mut Vec<Action>) {
         let seat = &self.hosted[state.hosts[usize::from(host)] as usize];
         let left = state.left;
@@ -382,7 +382,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the state that an action leads to, or what does not hold in it.
+    /// Returns the state after an action, or the invariant that the action violates.
     pub(super) fn after(&mut self, state: &State, action: Action) -> Result<State, Found> {
         let mut state = state.clone();
         if state.left.holds.is_some() {
@@ -452,7 +452,7 @@ impl Cluster {
         Ok(state)
     }
 
-    /// Has a process die and its disk lost.
+    /// Crashes a host and erases its disk.
     pub(super) fn wipe(&mut self, state: &mut State, host: usize) -> Result<(), Found> {
         let facts = self.hosted[state.hosts[host] as usize].facts.clone();
         let mut ghost = self.ghost(state).clone();
@@ -461,7 +461,7 @@ impl Cluster {
         self.stop(state, host, &SimEvent::Wipe)
     }
 
-    /// Lets time pass everywhere.
+    /// Advances all clocks.
     pub(super) fn pass(&mut self, state: &mut State, time: Duration) -> Result<(), Found> {
         for host in 0..HOSTS {
             self.happen(state, host, &SimEvent::Pass(time))?;
@@ -469,7 +469,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Has something happen to one host, and judges what it leads to.
+    /// Applies an event to one host, and checks the invariants.
     pub(super) fn happen(
         &mut self,
         state: &mut State,

@@ -14,7 +14,7 @@ impl Cluster {
         (0..HOSTS).map(line).collect::<Vec<_>>().join("\n")
     }
 
-    /// Describes the hosts that are others in `after` than in `before`.
+    /// Describes the hosts that differ between `before` and `after`.
     pub(super) fn difference(&self, before: &State, after: &State) -> Vec<String> {
         (0..HOSTS)
             .filter_map(|number| {
@@ -46,7 +46,7 @@ impl Cluster {
         )
     }
 
-    /// Says what an action delivers, if it delivers a frame.
+    /// Describes the frame that an action delivers, if any.
     pub(super) fn describe_frame(&self, state: &State, action: Action) -> String {
         let Some((lane, frame)) = self.flight_of(state, action) else {
             return String::new();

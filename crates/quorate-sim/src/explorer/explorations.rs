@@ -13,30 +13,29 @@ use super::{
 };
 use crate::util::violation::Found;
 
-/// One part of the protocols, and what is tried on it.
+/// An exploration of one part of the protocols.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Exploration {
-    /// Its name.
     pub(super) name: &'static str,
-    /// Where it starts, for people.
+    /// A description of the initial state.
     pub(super) from: &'static str,
-    /// What may happen where there is time.
+    /// The full bounds.
     pub(super) bounds: Bounds,
-    /// What may happen in a test between two edits.
+    /// The quick bounds, for ordinary test runs.
     pub(super) small: Bounds,
-    /// What the cluster comes to when left alone.
+    /// The condition that the cluster must reach in a fault-free run.
     pub(super) goal: fn(&Cluster, &State) -> bool,
     start: fn(Planted) -> (Cluster, Result<State, Found>),
 }
 
 impl Exploration {
-    /// Makes the cluster and the state to start from.
+    /// Creates the cluster and its initial state.
     pub(super) fn start(&self, planted: Planted) -> (Cluster, Result<State, Found>) {
         (self.start)(planted)
     }
 }
 
-/// Nothing is tried, and nothing that is sent is held back.
+/// Bounds with no spontaneous events and no delayed queues.
 pub(super) const ORDERLY: Bounds = Bounds {
     wakes: [0; HOSTS],
     elapses: 0,
@@ -47,12 +46,12 @@ pub(super) const ORDERLY: Bounds = Bounds {
     holds: Some(0),
 };
 
-/// The same, with each peer woken so often at its deadline.
+/// Like `ORDERLY`, but each peer's timer may fire the given number of times.
 pub(super) const fn wakes(wakes: [u8; HOSTS]) -> Bounds {
     Bounds { wakes, ..ORDERLY }
 }
 
-/// The same, and one process dies.
+/// Like `wakes`, with one crash.
 pub(super) const fn one_crash(awake: [u8; HOSTS]) -> Bounds {
     Bounds {
         crashes: 1,
@@ -60,7 +59,7 @@ pub(super) const fn one_crash(awake: [u8; HOSTS]) -> Bounds {
     }
 }
 
-/// Everything that is explored.
+/// All explorations.
 pub(super) const ALL: [Exploration; 11] = [
     Exploration {
         name: "formation",
@@ -180,7 +179,7 @@ pub(super) const ALL: [Exploration; 11] = [
     },
 ];
 
-/// Parameters that make the least of everything.
+/// Returns a profile with three voters and short timeouts for state sync.
 pub(super) fn profile() -> GroupProfile {
     GroupProfile {
         voters: 3,
@@ -193,8 +192,8 @@ pub(super) fn profile() -> GroupProfile {
     }
 }
 
-/// All three run, follow one leader in one history, vote in their present lives, and have applied
-/// the same.
+/// Returns true if all three hosts run, vote in their current incarnations, follow one leader in
+/// one history, and have applied the same log.
 pub(super) fn is_whole(cluster: &Cluster, state: &State) -> bool {
     let view = |number| cluster.host(state, number).view(&cluster.config);
     let Some(first) = view(0) else { return false };
@@ -208,7 +207,7 @@ pub(super) fn is_whole(cluster: &Cluster, state: &State) -> bool {
         })
 }
 
-/// All run; who has not left follows one leader, is a member, and has applied the same.
+/// Returns true if all hosts run, and all that have not left are members that agree with a leader.
 fn is_led(cluster: &Cluster, state: &State) -> bool {
     let views: Vec<_> = (0..HOSTS)
         .filter_map(|number| cluster.host(state, number).view(&cluster.config))
@@ -223,7 +222,8 @@ fn is_led(cluster: &Cluster, state: &State) -> bool {
             .all(|view| agree(view, leader) && view.configuration.contains(view.me))
 }
 
-/// Two follow one leader, and have committed and applied all of one log, in no joint configuration.
+/// Returns true if two hosts have the same leader and have applied the same whole log, outside a
+/// joint configuration.
 fn agree(one: &GroupView<'_>, other: &GroupView<'_>) -> bool {
     one.leader.is_some()
         && one.leader == other.leader
@@ -263,7 +263,7 @@ fn nobody_said_how(planted: Planted) -> (Cluster, Result<State, Found>) {
     (cluster, Ok(state))
 }
 
-/// Runs until something holds.
+/// Runs without faults until `wanted` holds.
 pub(super) fn go(
     cluster: &mut Cluster,
     state: State,
@@ -286,14 +286,14 @@ fn leader_of(cluster: &Cluster, state: &State) -> Option<usize> {
     })
 }
 
-/// The last state before a leader proposes a joint configuration, in a calm run.
+/// Returns the last state of a fault-free run before a leader proposes a joint configuration.
 fn brink(cluster: &mut Cluster, state: State) -> Result<State, Found> {
     brink_of(cluster, state, |cluster, state| {
         (0..HOSTS).any(|number| is_joint(cluster, state, number))
     })
 }
 
-/// The last state before something holds, in a calm run.
+/// Returns the last state of a fault-free run before `wanted` holds.
 fn brink_of(
     cluster: &mut Cluster,
     state: State,
@@ -315,7 +315,7 @@ fn is_joint(cluster: &Cluster, state: &State, number: usize) -> bool {
     view.is_some_and(|view| view.configuration.is_joint())
 }
 
-/// One machine founds alone, and two are to join; nothing runs.
+/// Returns a cluster in which one host will bootstrap alone and two will join. No host runs yet.
 fn one_founds(profile: GroupProfile, planted: Planted) -> (Cluster, State) {
     let forms =
         [Bootstrap::Alone, Bootstrap::Join, Bootstrap::Join].map(|form| (form, Bootstrap::Join));
@@ -354,7 +354,7 @@ fn about_to_leave(planted: Planted) -> (Cluster, Result<State, Found>) {
     (cluster, state)
 }
 
-/// Returns which host is to take the seat of host 0.
+/// Returns the host that is to replace host 0 as the voter.
 fn heir(cluster: &Cluster, state: &State) -> Option<usize> {
     let view = cluster.host(state, 0).view(&cluster.config)?;
     let one = *view.configuration.voters.first()?;

@@ -1,8 +1,8 @@
 //! Fault-free runs, which lead to an exploration's initial state and check recovery from its final
 //! states.
 //!
-//! Everything that is under way comes to its end before time passes; then it passes to the next
-//! deadline, for all alike. So there is one way from each state.
+//! All pending work finishes before time passes. All clocks then advance equally, to the earliest
+//! deadline. Each state therefore has a single successor.
 
 use quorate_core::Time;
 
@@ -13,18 +13,18 @@ use super::{
 };
 use crate::util::violation::Found;
 
-/// How a calm run ends.
+/// The result of a fault-free run.
 #[derive(Debug)]
 pub(super) enum Ended {
-    /// What was waited for holds.
+    /// The wanted condition holds.
     Reached(State),
-    /// It did not come to hold in time.
+    /// The condition did not hold within the limit on actions, or before the actions ran out.
     TimeOut(State),
-    /// Something that must hold does not.
+    /// An invariant is violated.
     Found(Found),
 }
 
-/// Runs until `wanted` holds, at most that many actions.
+/// Runs until `wanted` holds, for at most `most` actions.
 pub(super) fn run(
     cluster: &mut Cluster,
     mut state: State,

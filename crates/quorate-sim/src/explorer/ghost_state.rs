@@ -1,24 +1,25 @@
 //! The explorer's invariants, and the ghost state that they need.
 //!
-//! Most is told by the three hosts as they are. The rest is kept in books that belong to the state:
-//! who has led which term, what was committed, what a disk held that was lost. Two ways to one
-//! state of the hosts with different books are two states.
+//! Most invariants need only the current state of the three hosts. The others need the ghost state,
+//! which records the past: the leader of each term, the committed entries, and the content of lost
+//! disks. It is part of the cluster state, so equal hosts with different ghost states are different
+//! states.
 //!
-//! | invariant | |
+//! | Invariant | Meaning |
 //! |---|---|
-//! | one-leader-per-term | in each history (Raft, figure 3: Election Safety) |
-//! | log-matching | equal entries before an equal cursor (Log Matching) |
-//! | committed-same, committed-immutable | who commits an index commits one entry there |
-//! | leader-completeness | a later term's leader has what was committed (figure 3) |
-//! | commits-its-own-term, committed-on-a-quorum | what a leader counts, as the disks hold it |
-//! | configuration-is-the-logs-latest | that of the log, or of what its base stands for |
-//! | changes-overlap | voters change by a joint configuration; no half has two lives of a peer |
-//! | state-machine | the state, also an installed one, is the fold of the committed log |
-//! | one-history | at most one history commits more than its genesis, except in a split brain |
-//! | what follows from a dissolve and from a conflict | see [`endings`] |
+//! | one-leader-per-term | Election Safety (Raft, figure 3), in each history |
+//! | log-matching | Logs that agree at a cursor agree before it |
+//! | committed-same, committed-immutable | All hosts commit the same entry at an index |
+//! | leader-completeness | A leader has the committed entries of earlier terms (figure 3) |
+//! | commits-its-own-term, committed-on-a-quorum | The commit rule, checked against the disks |
+//! | configuration-is-the-logs-latest | A host uses its log's latest one, or that of its base |
+//! | changes-overlap | Voters change by joint consensus; a half has one incarnation per peer |
+//! | state-machine | Every state, even an installed one, results from the committed log |
+//! | one-history | At most one history commits more than its genesis, except in a split brain |
+//! | Invariants of dissolves and conflicts | See [`endings`] |
 //!
-//! What one peer can be judged by alone (monotone cursors, promises after their sync, bounds) is
-//! judged in [`super::host`].
+//! [`super::host`] checks the invariants of a single peer: monotonic cursors, promises only after
+//! their fsync, and resource bounds.
 
 mod endings;
 
@@ -43,7 +44,7 @@ use crate::{
     workload::machine,
 };
 
-/// An entry, as far as states are judged by it.
+/// The term and the hash of an entry, which suffice to compare logs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Trace {
     term: Term,
@@ -59,10 +60,10 @@ impl Trace {
     }
 }
 
-/// What the other hosts and the books are compared with.
+/// The part of a host's state that is compared with the other hosts and the ghost state.
 #[derive(Clone, Debug)]
 pub(super) struct Facts {
-    /// Tells facts that differ apart.
+    /// A hash of the other fields.
     pub(super) name: u128,
     pub(super) me: Member,
     genesis: Option<GenesisId>,
@@ -76,14 +77,14 @@ pub(super) struct Facts {
     applied: Cursor,
     digest: Digest,
     durable: DurableLog,
-    /// Histories that are no more, as far as the host knows, and what each dissolved into.
+    /// The dissolved histories that the host knows, each with the history that it dissolved into.
     tombstones: BTreeMap<GenesisId, GenesisId>,
-    /// Histories that it says its own is in conflict with.
+    /// The histories that the host reports as conflicting with its own.
     conflicts: BTreeSet<GenesisId>,
 }
 
 impl Facts {
-    /// Reads them off a host.
+    /// Extracts the facts of a host.
     pub(super) fn of(host: &Host, config: &Config) -> Self {
         let durable = DurableLog::of(host.model_disk.kept());
         let replica = &host.kept.replica;
@@ -151,43 +152,44 @@ impl Facts {
     }
 }
 
-/// An index that somebody has committed.
+/// An entry that at least one host has committed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Committed {
     trace: Trace,
     /// A hash over this entry and all before it.
     chain: u128,
-    /// The term of whoever was seen to commit it first: that of its leader, or a later one.
+    /// The term of the first host seen to commit the entry: the committing leader's, or a later
+    /// one.
     seen: Term,
-    /// A hash over the latest configuration with it.
+    /// A hash of the latest configuration up to and including this entry.
     configuration: u128,
-    /// What the history has become with it.
+    /// The status of the history after this entry.
     fate: HistoryStatus,
-    /// What it writes, if it is a write of a client that takes effect.
+    /// The written value, if the entry is a client's write that takes effect.
     writes: Option<u8>,
 }
 
-/// What is remembered of the way to a state.
+/// The facts about the path to a state that the invariants need.
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct GhostState {
     leaders: BTreeMap<(GenesisId, Term), Member>,
     histories: BTreeMap<GenesisId, Vec<Committed>>,
-    /// What disks held that are lost: a life kept its word as long as it could.
+    /// The last content of each lost disk. It still counts for the quorums that it was part of.
     lost: BTreeMap<Member, DurableLog>,
-    /// Which writes were acknowledged, and where they stand.
+    /// The history and the cursor of each acknowledged write, by its value.
     acknowledged: BTreeMap<u8, (GenesisId, Cursor)>,
-    /// Of which writes it was said that they never take effect.
+    /// The values of the writes that were reported as superseded, and must never take effect.
     superseded: BTreeSet<u8>,
 }
 
-/// The state after each committed prefix of a log, by its chain; shared by all states.
+/// The model's state after each committed log prefix, by chain hash. All cluster states share it.
 #[derive(Clone, Default)]
 pub(super) struct Models {
     states: BTreeMap<u128, (Replica, Digest)>,
 }
 
 impl Models {
-    /// Returns the digest of the state after `entry`, which follows `before`.
+    /// Applies `entry` to the state with the chain hash `before`, and stores it under `after`.
     fn apply(
         &mut self,
         genesis: GenesisId,
@@ -219,12 +221,12 @@ impl Models {
 }
 
 impl GhostState {
-    /// Takes note that a host's disk is lost.
+    /// Records the content of a disk that is being lost.
     pub(super) fn lose(&mut self, facts: &Facts) {
         self.lost.insert(facts.me, facts.durable.clone());
     }
 
-    /// Judges the state in which the facts of the host `changed` were others before.
+    /// Checks the invariants after the facts of the host `changed` have changed from `before`.
     pub(super) fn judge(
         &mut self,
         changed: usize,
@@ -270,7 +272,7 @@ impl GhostState {
         Err(Found::new("one-leader-per-term", detail))
     }
 
-    /// Compares what a host has committed with what was committed, and adds to it.
+    /// Compares a host's committed entries with the recorded ones, and records the new ones.
     fn commit(
         &mut self,
         genesis: GenesisId,
@@ -281,7 +283,7 @@ impl GhostState {
     ) -> Result<(), Found> {
         let fate = self.fate(genesis);
         let committed = self.histories.entry(genesis).or_default();
-        // What was committed and dropped in one turn is known from before it, or from others.
+        // An entry committed and compacted in one step is found in `before`, or at another host.
         let known_at = |index: Index| {
             [facts, before]
                 .into_iter()
@@ -339,7 +341,7 @@ impl GhostState {
         self.judge_end(genesis, fate)
     }
 
-    /// A leader moves its commit index to an entry of its own term that a quorum holds durably.
+    /// Checks that a leader commits only an entry of its own term that is durable on a quorum.
     fn judge_copies(&self, facts: &Facts, all: &[&Facts]) -> Result<(), Found> {
         let Some(term) = facts.term_at(facts.commit) else {
             return Ok(());
@@ -359,7 +361,7 @@ impl GhostState {
                 .map(|other| &other.durable)
                 .or_else(|| self.lost.get(&member));
             durable.is_some_and(|log| {
-                // Nothing behind the entry that gives a history up has an effect.
+                // A tombstone counts too, because entries after the dissolve have no effect.
                 let buried = |genesis| log.tombstones.contains(&genesis);
                 (log.genesis == facts.genesis && log.covers(cursor))
                     || facts.genesis.is_some_and(buried)
@@ -375,7 +377,7 @@ impl GhostState {
         Err(Found::new("committed-on-a-quorum", detail))
     }
 
-    /// The leader of a term has everything that was committed in earlier ones.
+    /// Checks that a leader has every entry that was committed in an earlier term.
     fn judge_completeness(&self, genesis: GenesisId, facts: &Facts) -> Result<(), Found> {
         let committed = self.histories.get(&genesis).filter(|_| facts.leads);
         for (place, known) in committed.into_iter().flatten().enumerate() {
@@ -395,7 +397,7 @@ impl GhostState {
         Ok(())
     }
 
-    /// A host goes by the latest configuration in its log, or by the one at its base.
+    /// Checks that a host uses the latest configuration in its log, or else the one at its base.
     fn judge_configuration(&self, genesis: GenesisId, facts: &Facts) -> Result<(), Found> {
         let in_log = facts
             .entries
@@ -422,7 +424,7 @@ impl GhostState {
         Err(Found::new("configuration-is-the-logs-latest", detail))
     }
 
-    /// The state at a cursor is the fold of the committed log up to it.
+    /// Checks that a host's state equals the result of applying the committed log up to its cursor.
     fn judge_state(&self, genesis: GenesisId, facts: &Facts, models: &Models) -> Result<(), Found> {
         let Some(place) = facts.applied.index.0.checked_sub(1) else {
             return Ok(());
@@ -444,7 +446,7 @@ impl GhostState {
         Err(Found::new("state-machine", detail))
     }
 
-    /// At most one history commits more than its genesis, where all can see each other.
+    /// Checks that at most one history commits more than its genesis. Not valid in a split brain.
     pub(super) fn judge_histories(&self) -> Result<(), Found> {
         let histories = self.histories.values();
         let living = histories.filter(|log| log.len() > 1).count();
@@ -459,7 +461,7 @@ impl GhostState {
     }
 }
 
-/// Two logs of one history that agree at a cursor agree before it.
+/// Checks Log Matching: two logs of one history that agree at a cursor agree before it.
 fn matches(one: &Facts, other: &Facts) -> Result<(), Found> {
     let first = one.base.index.max(other.base.index).next();
     let mut agreed = false;
@@ -482,7 +484,7 @@ fn matches(one: &Facts, other: &Facts) -> Result<(), Found> {
     Ok(())
 }
 
-/// From one configuration of a log to the next, every two quorums have a member in common.
+/// Checks that the quorums of consecutive configurations in a log always intersect.
 fn overlap(entries: &[Entry]) -> Result<(), Found> {
     let mut before: Option<&Configuration> = None;
     for entry in entries {

@@ -1,9 +1,9 @@
 //! One machine of an exploration: its process, state, disk and clock.
 //!
-//! A host is a value. What happens to it gives another one, and the frames that the peer sends: a
-//! function of nothing else, so that it is worked out once however many states of the cluster hold
-//! the host. The peer settles after each input, which is one of the ways in which a driver may
-//! gather inputs and the one with the fewest states.
+//! A host is a value. Applying an event yields a new host and the frames that the peer sends. That
+//! is a pure function, so it is computed once, however many cluster states contain the host. The
+//! peer settles after each input. A driver may batch its inputs in that way, and it gives the
+//! fewest states.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -41,24 +41,24 @@ pub(super) struct Config {
     pub(super) group: GroupId,
     /// The operational parameters of every peer.
     pub(super) profile: GroupProfile,
-    /// How each host opens the group, when first started and after that.
+    /// Each host's bootstrap mode at its first start, and at its restarts.
     pub(super) forms: Vec<(Bootstrap, Bootstrap)>,
-    /// Whether what is written is durable at once.
+    /// Whether disk writes are durable at once.
     pub(super) instant_disk: bool,
-    /// Whether what is asked of the state is done at once.
+    /// Whether state operations finish at once.
     pub(super) instant_state: bool,
-    /// Whether the group was founded by peers that did not see each other.
+    /// Whether partitioned peers may each bootstrap the group.
     pub(super) apart: bool,
-    /// Which host is told that it may found the group where nobody says how.
+    /// The host that holds the bootstrap lock, for `Bootstrap::Auto`.
     pub(super) founder: Option<usize>,
-    /// Tells clusters apart that are alike but for what is drawn at random.
+    /// Varies the peers' random seeds between otherwise equal clusters.
     pub(super) salt: u64,
     /// The bug that is planted in every peer, if one is.
     pub(super) planted: Planted,
 }
 
 impl Config {
-    /// Makes the ground for peers that open the group with these forms.
+    /// Creates the configuration for hosts with these bootstrap modes.
     pub(super) fn new(
         profile: GroupProfile,
         forms: &[(Bootstrap, Bootstrap)],
@@ -79,22 +79,23 @@ impl Config {
         }
     }
 
-    /// Returns the key of a host's peer; they are in the order of the hosts.
+    /// Returns the key of a host's peer. Keys sort in the order of the hosts.
     pub(super) fn peer(number: usize) -> PeerId {
         PeerId([u8::try_from(number + 1).unwrap_or(u8::MAX); 32])
     }
 }
 
-/// One thing that happens to a host.
+/// An event at one host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum SimEvent {
     /// The process is started.
     Start,
-    /// The process dies; of what its disk had under way, that many operations are done.
+    /// The process crashes. The first `log` log writes and `ballots` hard state writes that were
+    /// pending survive.
     Crash { log: usize, ballots: usize },
     /// The process dies and the disk is lost with it.
     Wipe,
-    /// There is a link to another host.
+    /// A link to another host comes up.
     Up(usize),
     /// The link to another host is gone.
     Down(usize),
@@ -104,23 +105,23 @@ pub(super) enum SimEvent {
         lane: Lane,
         frame: Bytes,
     },
-    /// The disk finishes its oldest operation of a place.
+    /// The disk finishes its oldest pending write to the log or to the hard state.
     Finish(Place),
-    /// The state does what it was asked first.
+    /// The oldest pending state operation is executed.
     Work,
-    /// The time that the peer wants to be woken at comes, and it is woken.
+    /// The clock advances to the peer's deadline, and the timer fires.
     Wake,
-    /// Time passes in which the process does not come to look at its clock.
+    /// The clock advances, but the peer does not run.
     Pass(Duration),
     /// A client writes a value.
     Write(u8),
     /// A client registers.
     Register,
-    /// An operator wishes that the peer left.
+    /// An operator asks the peer to leave the group.
     Leave,
 }
 
-/// A frame on its way out.
+/// An outgoing frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Sent {
     pub(super) to: usize,
@@ -128,16 +129,16 @@ pub(super) struct Sent {
     pub(super) frame: Bytes,
 }
 
-/// What a client is told of its write.
+/// The reply to a client's write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ClientResult {
-    /// What it wrote.
+    /// The written value.
     pub(super) value: u8,
-    /// Where it took effect; nowhere, for ever, if there is nothing.
+    /// The position at which the write took effect, or `None` if it never will.
     pub(super) stands: Option<(GenesisId, Cursor)>,
 }
 
-/// What became of a host.
+/// The result of an event at a host.
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) host: Host,
@@ -151,14 +152,14 @@ pub(super) struct Outcome {
 #[derive(Clone, Debug)]
 pub(super) struct Kept {
     pub(super) replica: Replica,
-    /// The history that it is the state of; not always the one the peer is in, which may have
-    /// asked for a new beginning.
+    /// The history that the replica belongs to. It lags behind the peer's history while a
+    /// `StateOp::Begin` is pending.
     pub(super) genesis: Option<GenesisId>,
-    /// A hash over the operations that left more behind than content: snapshots and restores.
+    /// A hash of the operations with effects beyond the content, such as snapshots and restores.
     trace: u128,
 }
 
-/// By content, and by the operations that content does not show.
+/// Hashes the content, and the operations that the content does not reflect.
 impl Hash for Kept {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.replica.applied().hash(state);
@@ -196,14 +197,14 @@ pub(super) struct Host {
     pub(super) now: Time,
     pub(super) model_disk: ModelDisk,
     pub(super) kept: Kept,
-    /// What the state is still to do.
+    /// The pending state operations.
     pub(super) asked: VecDeque<StateOp>,
-    /// How many disks the machine has had, and how often the present one was started.
+    /// The number of disks that the machine has had. `boots` counts the starts on the current one.
     disks: u64,
     boots: u64,
     links: BTreeMap<LinkId, usize>,
     next_link: u64,
-    /// What the process looked like when it was last looked at.
+    /// The peer's history at the last check. `cursors` has its cursors at that check.
     genesis: Option<GenesisId>,
     cursors: Cursors,
 }
@@ -227,7 +228,7 @@ impl Host {
         }
     }
 
-    /// Returns the life that it is in, or would be in.
+    /// Returns the host's current incarnation, even while the process is down.
     pub(super) fn member(&self) -> Member {
         Member {
             peer: Config::peer(self.number),
@@ -235,17 +236,17 @@ impl Host {
         }
     }
 
-    /// Returns when the peer wants to be woken.
+    /// Returns the peer's next deadline.
     pub(super) fn deadline(&self) -> Option<Time> {
         self.peer.as_ref()?.deadline()
     }
 
-    /// Looks into the group.
+    /// Returns the peer's view of the group, if the process runs.
     pub(super) fn view(&self, config: &Config) -> Option<GroupView<'_>> {
         self.peer.as_ref()?.view(config.group)
     }
 
-    /// Works out what becomes of it.
+    /// Computes the result of an event.
     pub(super) fn after(&self, config: &Config, sim_event: SimEvent) -> Outcome {
         let mut turn = Turn {
             config,
@@ -276,10 +277,10 @@ impl Host {
     }
 }
 
-/// How many steps may follow from one happening when the disk and the state are instant.
+/// The limit on instant disk and state operations that follow from one event.
 const AT_ONCE: usize = 10_000;
 
-/// One happening under way.
+/// The execution of one event at a host.
 struct Turn<'a> {
     config: &'a Config,
     outcome: Outcome,
@@ -364,7 +365,7 @@ impl Turn<'_> {
         };
         let known = host.boots > 1;
         let mut lineage = Lineage::unborn();
-        // No directory is copied here: that a boot is taken would only be more to explore.
+        // Confirm every boot. No directory is copied here, so confirmations would only add states.
         for boot in 0..host.boots {
             lineage.boot(boot);
             lineage.take();
@@ -445,7 +446,7 @@ impl Turn<'_> {
         });
     }
 
-    /// Gives the peer an input, lets it settle, and does what it wants.
+    /// Gives the peer an input, lets it settle, and executes its effects.
     fn give(&mut self, input: Input) {
         let mut output = PeerOutput::default();
         let host = &mut self.outcome.host;
@@ -509,7 +510,7 @@ impl Turn<'_> {
 
     fn answer(&mut self, request: RequestId, reply: &Reply) {
         let stands = match *reply {
-            // Said in the history that the host was in before it was given its last input.
+            // The reply belongs to the history that the host was in before its last input.
             Reply::Committed { cursor, .. } => {
                 self.outcome.host.genesis.map(|genesis| (genesis, cursor))
             }
@@ -534,7 +535,7 @@ impl Turn<'_> {
         self.note(Err(Found::new(invariant, event.text())));
     }
 
-    /// Looks at the peer as the simulator's checkers of one peer do.
+    /// Runs the simulator's single-peer checks.
     fn look(&mut self) -> Result<(), Found> {
         let host = &mut self.outcome.host;
         let Some(view) = host

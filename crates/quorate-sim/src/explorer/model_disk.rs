@@ -1,9 +1,9 @@
 //! The explorer's disk model, which works on logical disk operations.
 //!
-//! Records, torn writes and recovery are the simulator's business; here an operation on the log
-//! has reached the disk or has not. The log and the ballot lie apart, as they do in the store: each
-//! takes effect in order, neither waits for the other, and a crash leaves what has finished and any
-//! number of the operations after it, of either.
+//! The simulator covers records, torn writes and recovery. Here an operation has either reached the
+//! disk or not. The log and the hard state are separate, as in the store. Each applies its writes
+//! in order, and neither waits for the other. A crash keeps the finished writes, and any prefix of
+//! the pending writes of each.
 
 use std::{collections::VecDeque, fmt};
 
@@ -13,12 +13,12 @@ use quorate_core::{
 };
 use quorate_store::genesis_entry;
 
-/// Where an operation goes.
+/// The target of a disk operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) enum Place {
     /// The log, with the accepted and the refused histories.
     Log,
-    /// The ballot.
+    /// The hard state.
     Ballot,
 }
 
@@ -31,18 +31,18 @@ impl fmt::Display for Place {
     }
 }
 
-/// One group's durable log and ballot, and what is on its way there.
+/// One group's durable log and hard state, and the pending writes.
 #[derive(Clone, Hash, Debug)]
 pub(super) struct ModelDisk {
     kept: RecoveredGroup,
-    /// The boots of others; written at once.
+    /// The boots of other peers. They are durable at once.
     remembered: Vec<(Member, Boot)>,
     log: VecDeque<(DiskId, DiskWrite)>,
     ballots: VecDeque<(DiskId, HardState)>,
 }
 
 impl ModelDisk {
-    /// Makes an empty one.
+    /// Creates an empty disk.
     pub(super) fn new(group: GroupId) -> Self {
         Self {
             kept: RecoveredGroup {
@@ -63,22 +63,22 @@ impl ModelDisk {
         }
     }
 
-    /// Keeps the boots of others.
+    /// Stores the boots of other peers.
     pub(super) fn remember(&mut self, boots: Vec<(Member, Boot)>) {
         self.remembered = boots;
     }
 
-    /// Returns the boots of others.
+    /// Returns the boots of other peers.
     pub(super) fn remembered(&self) -> &[(Member, Boot)] {
         &self.remembered
     }
 
-    /// Returns what is there for sure.
+    /// Returns the durable data.
     pub(super) fn kept(&self) -> &RecoveredGroup {
         &self.kept
     }
 
-    /// Takes an operation.
+    /// Queues an operation.
     pub(super) fn submit(&mut self, op: DiskOp) {
         match op.write {
             DiskWrite::Ballot(ballot) => self.ballots.push_back((op.id, ballot)),
@@ -86,7 +86,7 @@ impl ModelDisk {
         }
     }
 
-    /// Returns how many operations are under way at a place.
+    /// Returns the number of pending writes to `place`.
     pub(super) fn under_way(&self, place: Place) -> usize {
         match place {
             Place::Log => self.log.len(),
@@ -94,7 +94,7 @@ impl ModelDisk {
         }
     }
 
-    /// Finishes the oldest operation of a place.
+    /// Finishes the oldest pending write to `place`.
     pub(super) fn finish(&mut self, place: Place) -> Option<DiskId> {
         match place {
             Place::Log => {
@@ -110,7 +110,8 @@ impl ModelDisk {
         }
     }
 
-    /// Crashes: of what is under way, that many operations of each place have reached the disk.
+    /// Crashes. The first `log` log writes and `ballots` hard state writes that were pending
+    /// survive.
     pub(super) fn crash(&mut self, log: usize, ballots: usize) {
         for _ in 0..log {
             self.finish(Place::Log);
@@ -120,7 +121,7 @@ impl ModelDisk {
         }
         self.log.clear();
         self.ballots.clear();
-        // Whoever has entries of a term has heard of the term.
+        // As in recovery, the current term is at least the term of the last entry.
         let heard = self.last().term;
         if heard > self.kept.ballot.term {
             self.kept.ballot = HardState {

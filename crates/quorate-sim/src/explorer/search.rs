@@ -1,8 +1,8 @@
 //! The explorer's breadth-first search.
 //!
-//! Breadth first, so that the first way to a violation is a shortest one. A state is dropped once
-//! what follows from it is known; of its way here a parent and an action stay, from which the way
-//! is told and taken again.
+//! The search is breadth-first, so the first path to a violation is a shortest one. A state is
+//! dropped once its successors are known. Only its parent and its action are kept, which suffice to
+//! replay and describe the path.
 
 use std::{collections::VecDeque, fmt};
 
@@ -56,16 +56,16 @@ pub struct Counterexample {
     pub way: Vec<String>,
 }
 
-/// How many actions a calm run may take.
+/// The limit on actions in a fault-free recovery run.
 const CALM: usize = 4_000;
 
-/// From how many last states it is tried whether the cluster comes back, spread over all of them.
+/// The limit on final states from which recovery is checked. They are sampled across the search.
 const TRIALS: usize = 200;
 
 struct Search {
     cluster: Cluster,
     visited: Visited,
-    /// By state, in the order in which they were seen: the state before it, and what happened.
+    /// The parent and the action of each state, in the order of discovery.
     trail: Vec<(u32, Action)>,
     frontier: VecDeque<(u32, State)>,
     transitions: u64,
@@ -74,7 +74,7 @@ struct Search {
     came_back: usize,
 }
 
-/// Explores, and sees at most `most` states.
+/// Runs an exploration, and stops at `most` states.
 pub(super) fn explore(
     exploration: &Exploration,
     bounds: Bounds,
@@ -177,13 +177,13 @@ impl Search {
         None
     }
 
-    /// Nothing is allowed any more: left alone, the cluster must come to what it is there for.
+    /// Checks that the cluster reaches its goal without faults from a state with no enabled action.
     fn come_back(&mut self, exploration: &Exploration, state: &State) -> Result<(), Found> {
         self.lasts += 1;
-        // The first few, and then ever fewer.
+        // Sample the first few final states, and later only some.
         let tried =
             self.lasts <= 16 || self.lasts.is_power_of_two() || self.lasts.is_multiple_of(97);
-        // Who has lost the disks of a quorum comes back by an operator's hand only.
+        // After the loss of a quorum's disks, only an operator can recover the group.
         if !tried || self.came_back >= TRIALS || !self.cluster.has_quorums(state) {
             return Ok(());
         }
@@ -217,7 +217,7 @@ impl Search {
         way
     }
 
-    /// Takes the way again and tells it.
+    /// Replays a path and describes each step.
     fn tell(
         &mut self,
         exploration: &Exploration,
@@ -249,7 +249,7 @@ impl Search {
     }
 }
 
-/// One line of figures; after a violation also the way to it.
+/// Prints one line of counts, and the path to the violation if there is one.
 impl fmt::Display for Explored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let end = match (&self.violation, self.complete) {

@@ -1,9 +1,9 @@
 //! Initial states for split-brain explorations: two separately bootstrapped histories meet.
 //!
-//! Hosts 0 and 1 have bootstrapped together, and host 2 alone. Then they connect. Which of the two
-//! histories has the lower id is drawn, so the start is the first draw in which it is as wanted.
-//! The state is not instant here: between the commit of a dissolve and the burial somebody must be
-//! able to see the log that says so.
+//! Hosts 0 and 1 have bootstrapped together, and host 2 alone. Then they connect. The ids of the
+//! two histories are random, so salts are tried until the ids have the required order. State
+//! operations are not instant here, because the checks must see the log between the commit of a
+//! dissolve and its tombstone.
 
 use std::collections::BTreeSet;
 
@@ -17,23 +17,23 @@ use super::{
 };
 use crate::util::violation::Found;
 
-/// The host that has founded alone.
+/// The host that bootstrapped alone.
 const LONE: usize = 2;
 
-/// How many draws are tried; each second one is as wanted.
+/// The limit on salts to try. Each gives the required order with probability 1/2.
 const DRAWS: u64 = 64;
 
-/// A history of two is to be given up for that of one.
+/// The lone host's history has the lower id, so the pair's history must dissolve.
 pub(super) fn two_go_to_one(planted: Planted) -> (Cluster, Result<State, Found>) {
     founded_apart(planted, |two, one| one < two)
 }
 
-/// A history of one is to be given up for that of two.
+/// The pair's history has the lower id, so the lone host's history must dissolve.
 pub(super) fn one_goes_to_two(planted: Planted) -> (Cluster, Result<State, Found>) {
     founded_apart(planted, |two, one| two < one)
 }
 
-/// A history of two is to be given up for that of one, which is used, and would not be for its id.
+/// The pair's history has the lower id, but must dissolve because the lone host's history is used.
 pub(super) fn two_meet_a_used_one(planted: Planted) -> (Cluster, Result<State, Found>) {
     let (mut cluster, state) = one_goes_to_two(planted);
     let state = state.and_then(|mut state| {
@@ -50,7 +50,7 @@ pub(super) fn two_meet_a_used_one(planted: Planted) -> (Cluster, Result<State, F
     (cluster, state)
 }
 
-/// Hosts 0 and 1 are in one history, host 2 is in another one, and they may meet from here on.
+/// Returns a state in which hosts 0 and 1 share a history, host 2 has another, and all may connect.
 fn founded_apart(
     planted: Planted,
     wanted: fn(GenesisId, GenesisId) -> bool,
@@ -87,7 +87,7 @@ fn view<'a>(cluster: &'a Cluster, state: &State, number: usize) -> Option<GroupV
     cluster.host(state, number).view(&cluster.config)
 }
 
-/// Every host is led, and nothing is under way in any log.
+/// Returns true if every host has a leader, has applied its whole log, and is in no joint change.
 fn is_settled(cluster: &Cluster, state: &State) -> bool {
     (0..HOSTS).all(|number| {
         view(cluster, state, number).is_some_and(|view| {
@@ -100,8 +100,8 @@ fn is_settled(cluster: &Cluster, state: &State) -> bool {
     })
 }
 
-/// One history is left, and it has every write that was acknowledged; or two are used, both are
-/// led, and all their members say that they do not mix.
+/// Returns true if the split brain is resolved and no acknowledged write is lost. Either one
+/// history remains, or both are used, both have a leader, and all members report the conflict.
 pub(super) fn have_met(cluster: &Cluster, state: &State) -> bool {
     if !is_settled(cluster, state) {
         return false;

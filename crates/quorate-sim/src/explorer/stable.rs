@@ -4,7 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use crate::util::hash::Rolling;
 
-/// Feeds what hashes itself into the 128 bits of [`Rolling`].
+/// Adapts the 128-bit [`Rolling`] hash to the `Hasher` trait.
 #[derive(Clone, Debug)]
 pub(super) struct Stable(Rolling);
 

@@ -1,12 +1,12 @@
 //! The set of visited states, stored as hashes.
 //!
-//! Sixteen bytes a state and a quarter more: a tree or a table of the standard library would take
-//! twice that, and the number of states that fit is what an exploration is worth.
+//! The table takes 16 bytes per slot and is up to 80% full. A set of the standard library would
+//! take about twice the memory, and memory limits how many states an exploration can cover.
 
 /// A set of hashes, with open addressing.
 #[derive(Debug)]
 pub(super) struct Visited {
-    /// Zero where there is nothing.
+    /// Zero marks an empty slot.
     table: Vec<u128>,
     length: usize,
 }
@@ -19,7 +19,7 @@ impl Visited {
         }
     }
 
-    /// Adds a hash; tells whether it is new.
+    /// Adds a hash. Returns true if it is new.
     pub(super) fn insert(&mut self, hash: u128) -> bool {
         let hash = hash.max(1);
         if self.length * 5 >= self.table.len() * 4 {
@@ -38,7 +38,7 @@ impl Visited {
         new
     }
 
-    /// Returns where a hash is, or would be.
+    /// Returns the slot that holds a hash, or else the empty slot where it belongs.
     fn place(&self, hash: u128) -> usize {
         let mask = self.table.len() - 1;
         let mut place = hash as usize & mask;

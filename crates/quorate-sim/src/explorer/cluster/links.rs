@@ -7,7 +7,7 @@ use crate::{
 };
 
 impl Cluster {
-    /// Takes the links of a host away; it gets none until it is allowed to.
+    /// Cuts the links of a host, and keeps it partitioned until the partition is healed.
     pub(in crate::explorer) fn isolate(
         &mut self,
         state: &mut State,
@@ -24,7 +24,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Has a process die, and its links with it.
+    /// Stops a host's process with `sim_event`, and cuts its links.
     pub(super) fn stop(
         &mut self,
         state: &mut State,
@@ -40,7 +40,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Takes the link of a pair away; both see it, and what was on its way is lost.
+    /// Cuts the link of a pair. Both hosts notice at once, and the frames in flight are lost.
     pub(super) fn part(&mut self, state: &mut State, pair: usize) -> Result<(), Found> {
         let (one, other) = PAIRS[pair];
         state.links &= !(1 << pair);
@@ -50,12 +50,12 @@ impl Cluster {
                 self.happen(state, here, &SimEvent::Down(there))?;
             }
         }
-        // What they say on their last breath goes nowhere.
+        // Frames that either host sent before it noticed the loss are dropped too.
         drop(take_between(state, one, other));
         Ok(())
     }
 
-    /// Gives a pair a link; what follows the greetings is on its way then.
+    /// Connects a pair and delivers the first handshake frames. The replies stay in flight.
     pub(super) fn join(&mut self, state: &mut State, pair: usize) -> Result<(), Found> {
         let (one, other) = PAIRS[pair];
         state.links |= 1 << pair;

@@ -1,19 +1,19 @@
 //! The explorer's invariants for split-brain resolution.
 //!
-//! | invariant | |
+//! | Invariant | Meaning |
 //! |---|---|
-//! | dissolves-downwards | into one that exists, and is used or has the lower id |
-//! | dissolved-by-its-own-log | whoever buries a history does what its committed log says |
-//! | followed-stays | a log that goes on after its genesis stays, or its history is buried |
-//! | acknowledged-stands | an acknowledged write is committed, and no dissolve precedes it |
-//! | superseded-never-applies | what was said to be superseded takes effect in no history |
-//! | conflict-is-true | both histories of a conflict have applied a command |
+//! | dissolves-downwards | The target history exists, and is used or has the lower id |
+//! | dissolved-by-its-own-log | A tombstone matches a dissolve in the history's committed log |
+//! | followed-stays | A log with entries after its genesis is dropped only with a tombstone |
+//! | acknowledged-stands | An acknowledged write is committed, and no dissolve precedes it |
+//! | superseded-never-applies | A write reported as superseded takes effect in no history |
+//! | conflict-is-true | Both histories of a conflict have applied a command |
 //!
-//! Together they say that no acknowledged write is given up: a history that has one is used, a used
-//! one is never told to dissolve by its own log, and nobody leaves a history but by that. What a
-//! single host may not do any more once it has buried a history is judged in
-//! [`super::super::host`]; that a conflict is said, and that one history is left where there is
-//! none, is what the cluster must come to when left alone.
+//! Together these invariants ensure that no acknowledged write is lost. A history with such a write
+//! is used, the log of a used history never dissolves it, and a host leaves a history only when its
+//! log dissolves it. [`super::super::host`] checks what a host must not do after it has stored a
+//! tombstone. The fault-free run at the end checks that a conflict is reported, and that only one
+//! history remains if there is no conflict.
 
 use quorate_core::{Body, Entry, Genesis, GenesisId, HistoryStatus};
 
@@ -24,7 +24,7 @@ use crate::{
 };
 
 impl GhostState {
-    /// Returns what has become of a history; nothing if nobody is known to have been in it.
+    /// Returns the status of a history, or `None` if no host has been seen in it.
     pub(in crate::explorer) fn fate(&self, genesis: GenesisId) -> Option<HistoryStatus> {
         let committed = self.histories.get(&genesis)?;
         Some(
@@ -39,7 +39,7 @@ impl GhostState {
         self.acknowledged.values().map(|(genesis, _)| *genesis)
     }
 
-    /// Takes what a client is told of its write.
+    /// Records and checks the reply to a client's write.
     pub(in crate::explorer) fn hear(&mut self, told: ClientResult) -> Result<(), Found> {
         let Some((genesis, cursor)) = told.stands else {
             self.superseded.insert(told.value);
@@ -61,7 +61,8 @@ impl GhostState {
         Ok(())
     }
 
-    /// Judges a history that was `fate` before, if that has changed.
+    /// Checks that no superseded write is committed, and checks a new dissolve. `fate` is the
+    /// history's previous status.
     pub(super) fn judge_end(
         &self,
         genesis: GenesisId,
@@ -78,7 +79,8 @@ impl GhostState {
         Ok(())
     }
 
-    /// Judges the tombstones that a host has and had not before, and the log that it had.
+    /// Checks a host's new tombstones, and that it drops a log with entries after the genesis only
+    /// with a tombstone.
     pub(super) fn judge_burials(&self, facts: &Facts, before: &Facts) -> Result<(), Found> {
         let new = |tombstone: &(&GenesisId, &GenesisId)| {
             before.me != facts.me || !before.tombstones.contains_key(tombstone.0)
@@ -98,7 +100,7 @@ impl GhostState {
         Ok(())
     }
 
-    /// Judges what a host says its history is in conflict with.
+    /// Checks that both histories of each conflict that a host reports are used.
     pub(super) fn judge_conflicts(&self, genesis: GenesisId, facts: &Facts) -> Result<(), Found> {
         let used = |genesis| self.fate(genesis).is_some_and(HistoryStatus::is_used);
         let both = |other: &GenesisId| used(genesis) && used(*other);
@@ -127,7 +129,7 @@ impl GhostState {
     }
 }
 
-/// Returns what an entry writes, in a history that has become `fate` before it.
+/// Returns the value that an entry writes, if any. `fate` is the history's status before the entry.
 pub(super) fn written(fate: HistoryStatus, entry: &Entry) -> Option<u8> {
     let Body::Command(command) = &entry.body else {
         return None;
