@@ -34,10 +34,10 @@ use crate::{
     model::{peers::PeerStatus, status::GroupStatus},
 };
 
-/// Between two looks whether the lock is free: as often as peers are looked for.
+/// The polling interval for the lock, which equals that of peer discovery.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Begins to look for the bootstrap lock; tells the driver when this peer has it.
+/// Starts a task that polls for the bootstrap lock, and notifies the driver once it holds the lock.
 pub(in crate::driver) fn seek(
     rendezvous: &Rendezvous,
     shared: &Arc<Shared>,
@@ -51,18 +51,18 @@ pub(in crate::driver) fn seek(
             // The lock covers only this machine, and mDNS may still find the group on another.
             tokio::time::sleep(LAN_SEARCH).await;
         }
-        // If the driver has stopped, nobody wants to know.
+        // The send fails only if the driver has stopped, and the report is then not needed.
         let tell = |of| drop(shared.mailbox.enter(Request::BootstrapGuard { group, of }));
         let home = shared.data_dir().map(Path::to_owned);
         if let Some(lock) = wait(rendezvous, group, home, status, tell).await {
-            // If the driver has stopped, the lock is free again.
+            // If the driver has stopped, dropping the request releases the lock.
             drop(shared.mailbox.enter(Request::BootstrapLock { group, lock }));
         }
     });
 }
 
-/// Waits for the lock, and until no other data directory has a history of the group, of which it
-/// tells; nothing once the lock is not needed any more.
+/// Waits until this peer holds the lock and no other data directory has a history of the group.
+/// Reports each change of that directory to `tell`. Returns `None` once the lock is not needed.
 async fn wait(
     rendezvous: Rendezvous,
     group: GroupId,
@@ -98,18 +98,18 @@ async fn wait(
             Ok(Err(error)) => {
                 tracing::warn!(%error, "cannot take the bootstrap lock");
             }
-            // The runtime is going down.
+            // The runtime is shutting down.
             Err(_) => return None,
         }
-        // An error is the end of the driver.
+        // An error from `wait_for` means that the driver has stopped.
         if timeout(LOOK, status.wait_for(over)).await.is_ok() {
             return None;
         }
     }
 }
 
-/// Returns another data directory that has a history of the group; sweeps out guards of those
-/// that are gone, or are somebody else's by now.
+/// Returns another data directory that has a history of the group. Removes the guards that it finds
+/// for directories that are gone or now belong to another peer.
 fn elsewhere(
     rendezvous: &Rendezvous,
     group: GroupId,
@@ -119,7 +119,7 @@ fn elsewhere(
         tracing::warn!(%error, "cannot read the bootstrap guards");
         Vec::new()
     });
-    // This peer's own history is in its own way nowhere. But one key may have had two directories.
+    // Skip only this peer's own directory. The same key may also have had another directory.
     let others = found.into_iter().filter(|it| Some(it) != own);
     let mut others = others.filter(|it| {
         let is_there = data_dir::is_home_of(&it.directory, it.peer);
@@ -131,15 +131,16 @@ fn elsewhere(
     others.next()
 }
 
-/// Tells whether the bootstrap lock is of no use any more.
+/// Returns true if the bootstrap lock is no longer needed.
 fn over(status: &GroupStatus) -> bool {
     status.closed || status.left || status.genesis.is_some()
 }
 
-/// Waits until this peer knows of all that the directory lists; tells whether it may still found.
+/// Waits until this peer has discovered every peer in the rendezvous directory. Returns true if it
+/// may still bootstrap the group.
 ///
-/// The lock is free as soon as its last holder has gone, and may be had before the directory was
-/// read for the first time. Whoever looked around then would see nobody, and found a second group.
+/// The lock is free as soon as its last holder exits, so this peer may get it before its first scan
+/// of the directory. It would then see no peers, and bootstrap a second group.
 async fn knows_all(rendezvous: &Rendezvous, status: &mut watch::Receiver<GroupStatus>) -> bool {
     loop {
         let looking = rendezvous.clone();
@@ -163,7 +164,7 @@ async fn knows_all(rendezvous: &Rendezvous, status: &mut watch::Receiver<GroupSt
         if known(&status.borrow()) {
             return true;
         }
-        // Looked at anew: who was there may have gone before it was seen.
+        // Scan again after a pause, because a listed peer may exit before it is discovered.
         if timeout(LOOK, status.wait_for(over)).await.is_ok() {
             return false;
         }

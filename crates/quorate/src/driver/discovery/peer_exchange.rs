@@ -29,33 +29,33 @@ use quorate_net::Address;
 
 use crate::{data_dir::AddressBook, limits::FORGET_DIALS};
 
-/// Where a peer can be reached.
+/// A peer and its addresses.
 pub(in crate::driver) type PeerAddrs = (PeerId, Vec<Address>);
 
-/// Who knows whom, as far as this peer is concerned.
+/// This peer's state of the peer exchange.
 #[derive(Debug, Default)]
 pub(in crate::driver) struct PeerExchange {
-    /// Links that stand, and whether their peers have proven a group's key.
+    /// The open links, each with its peer and whether that peer has proven a group's key.
     links: BTreeMap<LinkId, (PeerId, bool)>,
-    /// Where peers with a link say that they are.
+    /// The addresses that linked peers have announced for themselves.
     said: BTreeMap<PeerId, Vec<Address>>,
-    /// Peers of this peer's directory.
+    /// The peers in this peer's rendezvous directory.
     discovered: BTreeSet<PeerId>,
-    /// Peers that are in it no more, and to which there is a link all the same.
+    /// Linked peers whose rendezvous record has disappeared.
     missing: BTreeSet<PeerId>,
-    /// Peers that are known by being told of, and how often in a row they were not reached.
+    /// The peers known through peer exchange, each with its number of consecutive failed dials.
     told: BTreeMap<PeerId, u32>,
     book: AddressBook,
 }
 
-/// What follows from an introduction.
+/// The actions that follow from an announcement.
 #[derive(PartialEq, Eq, Debug, Default)]
 pub(in crate::driver) struct News {
-    /// Where a peer can be reached, in the place of what was known.
+    /// The sender's own addresses, which replace its known ones.
     pub(in crate::driver) found: Option<PeerAddrs>,
-    /// Where peers may be reached, too.
+    /// Forwarded addresses of other peers, which are added to their known ones.
     pub(in crate::driver) told: Vec<PeerAddrs>,
-    /// What to pass on, and to whom.
+    /// The announcement to forward, and the links to send it on.
     pub(in crate::driver) pass_on: Option<(PeerAddrs, Vec<LinkId>)>,
 }
 
@@ -70,7 +70,7 @@ impl PeerExchange {
         }
     }
 
-    /// Has the address book written if it has changed.
+    /// Starts a write of the address book if it has changed.
     pub(in crate::driver) fn keep(&mut self) {
         self.book.keep();
     }
@@ -80,7 +80,7 @@ impl PeerExchange {
         self.book.close().await;
     }
 
-    /// A link to a peer stands.
+    /// Records a new link.
     pub(in crate::driver) fn up(&mut self, link: LinkId, peer: PeerId) {
         self.links.insert(link, (peer, false));
         if let Some(failed) = self.told.get_mut(&peer) {
@@ -88,7 +88,7 @@ impl PeerExchange {
         }
     }
 
-    /// A link is gone; returns its peer if that is to be forgotten now.
+    /// Records the loss of a link. Returns its peer if that peer must now be forgotten.
     pub(in crate::driver) fn down(&mut self, link: LinkId) -> Option<PeerId> {
         let (peer, _) = self.links.remove(&link)?;
         if self.is_linked(peer) {
@@ -98,7 +98,7 @@ impl PeerExchange {
         self.missing.take(&peer)
     }
 
-    /// A peer is in the same directory.
+    /// Records that a peer is in the same rendezvous directory.
     pub(in crate::driver) fn discovered(&mut self, peer: PeerId) {
         self.discovered.insert(peer);
         self.missing.remove(&peer);
@@ -106,10 +106,10 @@ impl PeerExchange {
         self.book.forget(peer);
     }
 
-    /// A peer is not in the same directory any more; tells whether it is to be forgotten.
+    /// Records that a peer has left the rendezvous directory. Returns true if it must be forgotten.
     ///
-    /// Not while there is a link to it: then it lives, or did a moment ago, and it is the directory
-    /// that has lost its record.
+    /// A linked peer is not forgotten. It is alive, or was a moment ago, so the directory has
+    /// probably lost its record.
     pub(in crate::driver) fn lost(&mut self, peer: PeerId) -> bool {
         self.discovered.remove(&peer);
         let linked = self.is_linked(peer);
@@ -119,7 +119,7 @@ impl PeerExchange {
         !linked
     }
 
-    /// The peer of a link has proven a group's key; returns what to tell it.
+    /// Records that a link's peer has proven a group's key. Returns the addresses to send to it.
     pub(in crate::driver) fn proven(&mut self, link: LinkId, me: PeerAddrs) -> Vec<PeerAddrs> {
         let Some((peer, proven)) = self.links.get_mut(&link) else {
             return Vec::new();
@@ -138,7 +138,7 @@ impl PeerExchange {
         me.into_iter().chain(others).collect()
     }
 
-    /// The peer of a link says where peers can be reached.
+    /// Handles an announcement from a link's peer. Ignores it unless that peer has authenticated.
     pub(in crate::driver) fn hear(
         &mut self,
         link: LinkId,
@@ -173,8 +173,8 @@ impl PeerExchange {
         news
     }
 
-    /// A dial of a peer failed, which is a member of a group here or not; tells whether it is to be
-    /// forgotten.
+    /// Records a failed dial. Returns true if the peer must be forgotten. `is_member` says whether
+    /// the peer is a member of a local group, which is never forgotten.
     pub(in crate::driver) fn failed(&mut self, peer: PeerId, is_member: bool) -> bool {
         let Some(failed) = self.told.get_mut(&peer).filter(|_| !is_member) else {
             return false;
@@ -199,7 +199,7 @@ impl PeerExchange {
         self.links.values().any(|(other, _)| *other == peer)
     }
 
-    /// The links to those who should know where `peer` is.
+    /// Returns the links on which to forward the addresses of `peer`.
     fn to_be_told_of(&self, peer: PeerId) -> Vec<LinkId> {
         let discovered = self.discovered.contains(&peer);
         let wants =
