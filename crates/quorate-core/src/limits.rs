@@ -38,7 +38,7 @@ pub const BOOTS: usize = PEERS;
 /// Groups one peer takes part in.
 pub const GROUPS: usize = 4_096;
 
-/// A frame on the control lane: what fits a few packets, so that it never waits long.
+/// Bytes of a frame on the control lane: a few packets, so that the frame never waits long.
 pub const CONTROL_FRAME: usize = 4 << 10;
 
 /// The first frame of an unauthenticated peer: a handshake with a few proofs.
@@ -50,7 +50,7 @@ pub const HELLO_PROOFS: usize = 16;
 /// The largest command that a client may send, in bytes.
 pub const COMMAND: usize = 1 << 20;
 
-/// Bytes of entries in one frame: large enough for the wire, small enough to keep time slices.
+/// Bytes of entries in one frame: enough to use the link well, and few enough to keep steps short.
 pub const APPEND_BYTES: usize = 512 << 10;
 
 /// Entries in one frame.
@@ -114,7 +114,7 @@ pub const REFUSALS_UNDER_WAY: usize = 64;
 /// Dissolved histories of a group that a peer remembers. Each split brain adds one.
 pub const TOMBSTONES: usize = 64;
 
-/// Commands and reads that wait here for a leader or a commit, per group.
+/// Commands and reads that wait at one peer for a leader or a commit, per group.
 pub const WAITING: usize = 65_536;
 
 /// Proposals of all peers that wait for their entries' commits on the leader, per group: a few
@@ -141,7 +141,7 @@ pub const APPLY_BYTES: usize = 1 << 20;
 /// Entries handed to the state in one operation.
 pub const APPLY_ENTRIES: usize = 4_096;
 
-/// Snapshots one peer keeps per group; the oldest idle one goes first.
+/// Snapshots that one peer keeps per group. The oldest idle snapshot is dropped first.
 pub const SNAPSHOTS: usize = 4;
 
 /// Anchors for which a peer remembers the voters' digests: twice the number of live snapshots.
@@ -161,7 +161,7 @@ pub const PRUNED_ENTRIES: u64 = 16_384;
 /// checkpoint can shorten any longer log.
 pub const COPIED_LOG: u64 = 12 << 20;
 
-/// Requesters one marker names; the rest waits for the next.
+/// Requesters that one snapshot marker names. The others wait for the next marker.
 pub const REQUESTERS: usize = 64;
 
 /// Fetches one provider works on for one peer at a time.
@@ -180,7 +180,8 @@ pub const FETCH_ITEMS: u64 = 65_536;
 /// Bytes that a provider serves for one fetch, whatever the fetch requests.
 pub const FETCH_BYTES: u64 = 2 << 20;
 
-/// Bytes of entries after the anchor that a session stages; beyond, it asks for a newer anchor.
+/// Bytes of entries after the anchor that a session stages. Beyond that, the session requests a
+/// newer anchor.
 ///
 /// It exceeds a leader's uncommitted bytes, because their commit may depend on the staging voter,
 /// and an anchor is always committed.
