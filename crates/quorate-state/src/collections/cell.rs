@@ -86,7 +86,7 @@ pub(super) fn counter_value(stored: Option<ValueRef<'_>>) -> i64 {
     stored.and_then(record).unwrap_or(0)
 }
 
-/// One cell, to read.
+/// A read-only view of one cell.
 #[derive(Clone, Debug)]
 pub struct CellView<'a>(CollectionView<'a>);
 
@@ -102,7 +102,7 @@ impl<'a> CellView<'a> {
     }
 }
 
-/// One write-once cell, to read.
+/// A read-only view of one write-once cell.
 #[derive(Clone, Debug)]
 pub struct OnceView<'a>(CollectionView<'a>);
 
@@ -118,7 +118,7 @@ impl<'a> OnceView<'a> {
     }
 }
 
-/// One counter, to read.
+/// A read-only view of one counter.
 #[derive(Clone, Debug)]
 pub struct CounterView<'a>(CollectionView<'a>);
 

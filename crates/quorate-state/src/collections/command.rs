@@ -1,7 +1,7 @@
-//! Commands and what they answer, as bytes: a version, then postcard.
+//! Commands and their outcomes, encoded as a version byte followed by postcard.
 //!
-//! All types borrow from the bytes they were decoded from, so decoding allocates only
-//! lists. What does not decode is refused by an outcome, the same on every peer.
+//! All types borrow from the bytes that they were decoded from, so decoding allocates only lists.
+//! An undecodable command gets a refusal as its outcome, which is the same on every peer.
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -19,8 +19,8 @@ pub enum Command<'a> {
     /// One operation.
     #[serde(borrow)]
     One(Op<'a>),
-    /// All of these operations, in order, or none of them: a compare that does not hold or an
-    /// operation that is refused undoes those before it.
+    /// Runs these operations in order, atomically. A failed compare-and-exchange or a refused
+    /// operation undoes the earlier ones.
     All(#[serde(deserialize_with = "bounded")] Vec<Op<'a>>),
     /// Runs one of two lists of operations, atomically. A refused operation undoes the others.
     Transaction {
@@ -36,7 +36,7 @@ pub enum Command<'a> {
     },
 }
 
-/// What a command did.
+/// The result of a command.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Outcome<'a> {
@@ -81,7 +81,7 @@ pub enum Refusal {
         limits::TRANSACTION
     )]
     TooMany,
-    /// A compare within a transaction did not hold.
+    /// A compare-and-exchange in a `Command::All` found another value.
     #[error("operation {at} of the transaction found another value than expected")]
     Mismatch {
         /// The position of the operation.
@@ -304,7 +304,7 @@ where
 
 const _: () = assert!(limits::TRANSACTION <= limits::COMMAND_ITEMS);
 
-/// Bytes, encoded and decoded as such and not one by one.
+/// A byte slice that is serialized as one byte string, not as a sequence of numbers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Raw<'a>(pub &'a [u8]);

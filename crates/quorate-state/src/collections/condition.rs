@@ -249,7 +249,8 @@ fn metadata(view: View<'_>, map: Collection<'_>, key: &[u8]) -> Option<Metadata>
     map.get(view, key).map(|_| map::metadata(view, map, key))
 }
 
-/// An insert or an update leaves a later revision, and a removal alone changes the number of keys.
+/// Returns true if a range is unchanged since `since`. An insert or an update leaves a later
+/// revision, and a removal alone changes the number of keys.
 fn is_unchanged(
     view: View<'_>,
     map: Collection<'_>,

@@ -166,7 +166,8 @@ impl Outcomes {
         Self::new(cx, &empty, ops, true)
     }
 
-    /// Starts like `empty`, whose last byte stands for the number of outcomes.
+    /// Starts from the encoding of `empty`, and replaces its last byte, the list's length, by
+    /// `ops`.
     fn new(cx: &ApplyContext<'_>, empty: &Outcome<'_>, ops: usize, limited: bool) -> Self {
         let encoded = cx.wants_outcome().then(|| {
             let mut encoded = Vec::with_capacity(16);

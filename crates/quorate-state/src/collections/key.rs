@@ -1,18 +1,21 @@
-//! Keys of typed collections as bytes.
+//! The order-preserving encoding of the keys of typed collections.
 //!
-//! Keys are ordered by their encodings, so encodings keep the order of what they encode: integers
-//! are big-endian with the sign turned around, texts and byte strings are as they are, and where
-//! more follows they end in `0 1`, a zero within them being `0 255`. A general serialization would
-//! order texts by length, and would take types (hash maps, floats) of which equal values may have
-//! different bytes; a key must have exactly one encoding on every peer. So keys have a trait of
-//! their own. For values, see [`crate::value`].
+//! Keys are ordered by their encodings, so an encoding must preserve the order of its values.
+//! Integers are big-endian, with the sign bit flipped. Strings and byte strings are stored as they
+//! are, except that a zero byte is escaped as `0 255`. A string that is followed by another field
+//! ends with `0 1`.
+//!
+//! Keys have their own trait, because a key must have exactly one encoding on every peer. A general
+//! serialization would order strings by length. It would also accept types, such as hash maps and
+//! floats, whose equal values can have different bytes. For values, see [`crate::value`].
 
 use bytes::Bytes;
 
 /// A type whose values can be keys.
 ///
-/// Implementations MUST give equal values equal encodings, different values different ones, and
-/// SHOULD keep the order: build them from the implementations here, field by field.
+/// An implementation MUST give equal values equal encodings, and different values different
+/// encodings. It SHOULD preserve the order. To get both, encode each field with its own `Key`
+/// implementation.
 ///
 /// ```
 /// use quorate_state::collections::{Key, KeyReader, KeyWriter, decode_key, encode_key};
@@ -37,14 +40,14 @@ pub trait Key: Sized {
     /// Writes the key.
     fn encode(&self, out: &mut KeyWriter);
 
-    /// Reads a key back; nothing if the bytes are no encoding of one.
+    /// Reads a key. Returns `None` if the bytes are not a valid encoding.
     fn decode(from: &mut KeyReader<'_>) -> Option<Self>;
 }
 
 /// A borrowed form in which keys of type `K` can be looked up: `K` itself, `str` for `String`,
 /// byte slices for `Vec<u8>` and `Bytes`.
 pub trait Lookup<K> {
-    /// Writes the encoding that the key itself has.
+    /// Writes the same encoding as the owned key would.
     fn write(&self, out: &mut KeyWriter);
 }
 
@@ -77,7 +80,7 @@ pub fn encode_lookup<K>(key: &(impl Lookup<K> + ?Sized)) -> Vec<u8> {
     encode_lookup_after(Vec::new(), key)
 }
 
-/// As [`encode_lookup`], behind what is there `before`.
+/// Like [`encode_lookup`], but appends the encoding to `before`.
 pub(crate) fn encode_lookup_after<K>(before: Vec<u8>, key: &(impl Lookup<K> + ?Sized)) -> Vec<u8> {
     let mut out = KeyWriter {
         bytes: before,
@@ -104,29 +107,30 @@ pub fn decode_key<K: Key>(bytes: &[u8]) -> Option<K> {
     reader.rest.is_empty().then_some(key)
 }
 
-/// Where keys are written.
+/// The buffer into which a key is encoded.
 #[derive(Clone, Default, Debug)]
 pub struct KeyWriter {
     bytes: Vec<u8>,
-    /// Whether a string was written last, which ends here only if something follows.
+    /// Whether the last field was a string. Its terminator is written only if another field
+    /// follows.
     open: bool,
 }
 
-/// Where keys are read.
+/// The input from which a key is decoded.
 #[derive(Clone, Debug)]
 pub struct KeyReader<'a> {
     rest: &'a [u8],
-    /// Whether a string was read last, whose end was not consumed.
+    /// Whether the last field was a string, whose terminator has not been consumed.
     open: bool,
 }
 
-/// What ends a string before something else.
+/// The terminator of a string that is followed by another field.
 const END: [u8; 2] = [0, 1];
-/// What stands for a zero in a string.
+/// The escape sequence for a zero byte in a string.
 const ZERO: [u8; 2] = [0, 0xff];
 
 impl KeyWriter {
-    /// Writes bytes of which every encoding of the type has equally many.
+    /// Writes a fixed-length field. Every value of the type must write the same number of bytes.
     pub fn put_fixed(&mut self, bytes: &[u8]) {
         self.close();
         self.bytes.extend_from_slice(bytes);

@@ -48,7 +48,7 @@ use crate::{
 pub struct LeaseId(pub u64);
 
 impl LeaseId {
-    /// Stands for a TTL of its own in the metadata of a key. No lease has this id.
+    /// The id in the metadata of a key that has its own TTL. No lease has this id.
     pub const TTL: Self = Self(0);
 }
 
@@ -282,7 +282,7 @@ pub(super) fn apply(cx: &mut ApplyContext<'_>, op: &LeaseOp<'_>) -> Result<Lease
 /// Checks that lease `id` can be granted, and returns its TTL in milliseconds.
 pub(super) fn check_grant(state: View<'_>, id: LeaseId, ttl: Duration) -> Result<u64, Refusal> {
     let ttl = millis(ttl)?;
-    // A new lease would inherit the attachments that an ended one with its id has left.
+    // A new lease would inherit the remaining attachments of an ended lease with the same id.
     if id == LeaseId::TTL || records::is_ended(state, LeaseKey::current(state, id)) {
         return Err(LeaseRefusal::Expired.into());
     }

@@ -190,7 +190,7 @@ impl<'a> List<'a> {
     }
 }
 
-/// One list, to read.
+/// A read-only view of one list.
 #[derive(Clone, Debug)]
 pub struct ListView<'a>(CollectionView<'a>);
 

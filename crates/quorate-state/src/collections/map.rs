@@ -135,8 +135,8 @@ fn push_previous(out: &mut Outcomes, previous: Option<Value>) -> Result<(), Refu
     )))
 }
 
-/// Writes a key, and returns what `previous` makes of its previous value. The caller has attached
-/// the key to its new lease.
+/// Writes a key, and returns the result of calling `previous` with its previous value. The caller
+/// has attached the key to its new lease.
 fn put<T>(
     cx: &mut ApplyContext<'_>,
     open: &mut Open<'_>,
@@ -228,12 +228,12 @@ pub(super) fn metadata(view: View<'_>, map: Collection<'_>, key: &[u8]) -> Metad
     })
 }
 
-/// One map, to read.
+/// A read-only view of one map.
 #[derive(Clone, Debug)]
 pub struct MapView<'a>(CollectionView<'a>);
 
 impl<'a> MapView<'a> {
-    /// Looks at the map called `name`; nothing if no map can have that name.
+    /// Returns a view of the map called `name`, or `None` if the name is too long.
     pub fn new(state: View<'a>, name: &str) -> Option<Self> {
         CollectionView::new(state, Kind::Map, name).map(Self)
     }
@@ -264,7 +264,7 @@ impl<'a> MapView<'a> {
         self.0.len()
     }
 
-    /// Tells whether there is no item.
+    /// Returns true if the map has no items.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

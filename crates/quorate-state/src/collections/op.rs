@@ -171,9 +171,9 @@ pub enum MapOp<'a> {
     CompareExchange {
         /// The key's encoding.
         key: Raw<'a>,
-        /// The value that must be there; nothing if the key must be absent.
+        /// The expected value, or `None` if the key must be absent.
         expect: Option<Raw<'a>>,
-        /// The value to put there; nothing to remove the key.
+        /// The new value, or `None` to remove the key.
         value: Option<Raw<'a>>,
     },
     /// An insert with options. Returns [`MapOutcome::Previous`].
@@ -378,7 +378,7 @@ impl<'a> RawRange<'a> {
     }
 }
 
-/// What an operation on a collection did. Each operation names its variant.
+/// The result of an operation on a collection. Each operation's documentation names its variant.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum OpOutcome<'a> {
@@ -407,17 +407,17 @@ pub enum OpOutcome<'a> {
     Lease(LeaseOutcome),
 }
 
-/// What an operation on a map did.
+/// The result of a write to a map.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum MapOutcome<'a> {
-    /// Of an insert or a remove: the value that was there.
+    /// The value that an insert or a remove replaced.
     Previous(#[serde(borrow)] Option<Raw<'a>>),
-    /// Of a compare and exchange.
+    /// The result of a compare-and-exchange.
     Exchanged {
-        /// Whether the expected value was there.
+        /// Whether the key had the expected value.
         swapped: bool,
-        /// The value that is there now.
+        /// The value after the operation.
         current: Option<Raw<'a>>,
     },
 }

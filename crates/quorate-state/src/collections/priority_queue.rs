@@ -186,7 +186,7 @@ fn ordered_keys<'v>(
     runs.flatten().filter_map(|(_, key)| key.slices().next())
 }
 
-/// One priority queue, to read.
+/// A read-only view of one priority queue.
 #[derive(Clone, Debug)]
 pub struct PriorityQueueView<'a>(CollectionView<'a>);
 

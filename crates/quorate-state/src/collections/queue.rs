@@ -146,7 +146,7 @@ fn get<'v>(view: View<'v>, queue: Collection<'_>, id: u64) -> Option<Job<ValueRe
     })
 }
 
-/// One work queue, to read.
+/// A read-only view of one work queue.
 #[derive(Clone, Debug)]
 pub struct QueueView<'a>(CollectionView<'a>);
 

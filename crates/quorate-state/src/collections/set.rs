@@ -54,7 +54,7 @@ fn remove(cx: &mut ApplyContext<'_>, own: &[u8]) -> u64 {
     cx.remove_own(own).is_some().into()
 }
 
-/// One set, to read.
+/// A read-only view of one set.
 #[derive(Clone, Debug)]
 pub struct SetView<'a>(CollectionView<'a>);
 

@@ -75,8 +75,8 @@ impl LeaseKey {
     }
 }
 
-/// What a timer ends. Each class has its own index, so that a backlog of expired keys does not
-/// delay the release of a lock.
+/// The kind of thing that a timer expires. Each class has its own index, so that a backlog of
+/// expired keys does not delay the release of a lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Class {
     Lease = 0,

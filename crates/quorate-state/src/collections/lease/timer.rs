@@ -61,7 +61,7 @@ struct InFlight {
 }
 
 impl ExpiryTimer {
-    /// Plants a bug, for simulations; without the feature `canary` there is none to plant.
+    /// Plants a bug for a simulation. Has no effect without the feature `canary`.
     #[must_use]
     pub fn with_planted(mut self, planted: Planted) -> Self {
         self.bugs = PlantedBugs::new(planted);
