@@ -80,7 +80,7 @@ struct History {
 
 /// The checkers' state for one peer, from a start until the next crash or stop.
 #[derive(Debug, Default)]
-struct Life {
+struct Process {
     member: Option<Member>,
     versions: Option<Versions>,
     genesis: Option<GenesisId>,
@@ -107,7 +107,7 @@ struct Life {
 pub(crate) struct Checkers {
     group: GroupId,
     histories: BTreeMap<GenesisId, History>,
-    lives: Vec<Life>,
+    processes: Vec<Process>,
     /// Peers whose disk was damaged since they were last started.
     damaged: BTreeSet<usize>,
     /// Peers on a limited volume, whose free space also limits what snapshots may pin.
@@ -153,7 +153,7 @@ impl Checkers {
         Self {
             group,
             histories: BTreeMap::new(),
-            lives: (0..peers).map(|_| Life::default()).collect(),
+            processes: (0..peers).map(|_| Process::default()).collect(),
             damaged: BTreeSet::new(),
             limited_volumes: BTreeSet::new(),
             synced: BTreeMap::new(),
@@ -176,7 +176,7 @@ impl Checkers {
     /// Records a failed check, unless there is an earlier violation.
     pub(crate) fn note(&mut self, spot: Spot, result: Result<(), Found>) {
         if let (Err(found), None) = (result, &self.violation) {
-            self.violation = Some(found.at(spot, self.lives.len()));
+            self.violation = Some(found.at(spot, self.processes.len()));
         }
     }
 
@@ -189,11 +189,11 @@ impl Checkers {
         recovered: &Recovered,
     ) {
         self.upgrades.started(member, versions);
-        let life = &mut self.lives[spot.peer];
-        *life = Life {
+        let process = &mut self.processes[spot.peer];
+        *process = Process {
             member: Some(member),
             versions: Some(versions),
-            ..Life::default()
+            ..Process::default()
         };
         let damaged = self.damaged.remove(&spot.peer);
         let result = self
@@ -210,12 +210,12 @@ impl Checkers {
 
     /// Records the failure of a peer's disk. Returns true for the first failure since its start.
     pub(crate) fn disk_failed(&mut self, peer: usize) -> bool {
-        !std::mem::replace(&mut self.lives[peer].disk_failed, true)
+        !std::mem::replace(&mut self.processes[peer].disk_failed, true)
     }
 
     /// Records that a peer's state machine will panic often enough to poison the group.
     pub(crate) fn machine_fails(&mut self, peer: usize) {
-        self.lives[peer].machine_fails = true;
+        self.processes[peer].machine_fails = true;
     }
 
     /// Returns the commit index of the active history.
@@ -270,7 +270,7 @@ impl Checkers {
     /// Records and checks a disk operation that a peer submitted.
     pub(crate) fn submitted(&mut self, spot: Spot, op: &DiskOp) {
         let peer = spot.peer;
-        if let Some(member) = self.lives[peer].member {
+        if let Some(member) = self.processes[peer].member {
             let book = self.book(peer, member);
             let result = dissolved::judge_founding(member, &op.write, book.log(op.group));
             book.submitted(op);
@@ -292,12 +292,12 @@ impl Checkers {
 
     /// Returns the history that a peer takes part in, or took part in last.
     pub(crate) fn genesis(&self, peer: usize) -> Option<GenesisId> {
-        self.lives.get(peer)?.genesis
+        self.processes.get(peer)?.genesis
     }
 
     /// Records a disk operation that succeeded.
     pub(crate) fn finished(&mut self, peer: usize, id: DiskId) {
-        if let Some(member) = self.lives[peer].member {
+        if let Some(member) = self.processes[peer].member {
             self.book(peer, member).finished(id);
         }
     }
@@ -306,7 +306,7 @@ impl Checkers {
     #[inline(always)]
     pub(crate) fn has_changed(&mut self, peer: usize, view: &GroupView<'_>) -> bool {
         let glance = Some(ChangeDetector::at(view));
-        let before = &mut self.lives[peer].glance;
+        let before = &mut self.processes[peer].glance;
         let changed = *before != glance;
         if changed {
             *before = glance;
@@ -316,7 +316,7 @@ impl Checkers {
 
     /// Checks a peer that has changed in a step.
     pub(crate) fn observe(&mut self, spot: Spot, view: &GroupView<'_>) {
-        let before = std::mem::replace(&mut self.lives[spot.peer].base, view.base.index);
+        let before = std::mem::replace(&mut self.processes[spot.peer].base, view.base.index);
         if !self.limited_volumes.contains(&spot.peer) {
             self.note(spot, snapshots::judge_tail(view, before));
         }
@@ -327,28 +327,28 @@ impl Checkers {
     fn look(&mut self, peer: usize, view: &GroupView<'_>) -> Result<(), Found> {
         if let Some(reason) = view.poisoned {
             // The checks stop only now: an earlier fsync may commit entries as the fault hits.
-            if self.lives[peer].disk_failed || self.lives[peer].machine_fails {
+            if self.processes[peer].disk_failed || self.processes[peer].machine_fails {
                 return Ok(());
             }
             return Err(Found::new("not-poisoned", reason.to_owned()));
         }
-        self.lives[peer].bounds.observe(view)?;
+        self.processes[peer].bounds.observe(view)?;
         let Some(genesis) = view.genesis else {
             return Ok(());
         };
-        let life = &mut self.lives[peer];
-        if life.member != Some(view.me) {
-            let detail = text!("the running peer {} became {}", life.member, view.me);
+        let process = &mut self.processes[peer];
+        if process.member != Some(view.me) {
+            let detail = text!("the running peer {} became {}", process.member, view.me);
             return Err(Found::new("one-life", detail));
         }
         let (limits, tested, built_in) = (self.limits, self.tested.as_ref(), self.built_in);
-        if life.genesis != Some(genesis) {
+        if process.genesis != Some(genesis) {
             // The peer abandoned any genesis that it accepted earlier, so start afresh.
-            life.mirror = Mirror::default();
-            life.cursors = Cursors::default();
-            life.copies = CommitQuorum::default();
-            life.effective = Effective::default();
-            life.genesis = Some(genesis);
+            process.mirror = Mirror::default();
+            process.cursors = Cursors::default();
+            process.copies = CommitQuorum::default();
+            process.effective = Effective::default();
+            process.genesis = Some(genesis);
             self.histories.entry(genesis).or_insert_with(|| History {
                 matching: Matching::new(genesis),
                 elections: Elections::default(),
@@ -365,21 +365,22 @@ impl Checkers {
         let (upgrades, tasks) = (&self.upgrades, &mut self.tasks);
         history
             .matching
-            .observe(&mut life.mirror, view, |cursor, entry| {
+            .observe(&mut process.mirror, view, |cursor, entry| {
                 if folded.is_ok() {
                     folded = commit(fold, clients, tasks.as_mut(), genesis, cursor, entry)
                         .and_then(|()| upgrades.commit(cursor, entry, fold));
                 }
             })?;
         folded?;
-        life.cursors.observe(view)?;
-        life.effective
+        process.cursors.observe(view)?;
+        process
+            .effective
             .observe(view, &mut history.config_overlap, |index| {
                 history.fold.configuration_at(index)
             })?;
         let (synced, twin) = (&self.synced, &self.twin);
         let book = |member: Member| synced.get(&member).or_else(|| twin.get(&member));
-        life.copies.observe(self.group, view, book)?;
+        process.copies.observe(self.group, view, book)?;
         let more = history.matching.committed() > before;
         let ended = history.fold.fate().dissolved_into();
         if let Some(into) = ended.filter(|_| fate == HistoryStatus::Empty) {
@@ -414,13 +415,13 @@ impl Checkers {
 
     /// Counts a frame that a peer sends.
     pub(crate) fn count_frame(&mut self, spot: Spot) {
-        let result = self.lives[spot.peer].message_rate.count(spot.at);
+        let result = self.processes[spot.peer].message_rate.count(spot.at);
         self.note(spot, result);
     }
 
     /// Checks a frame that a peer sends.
     pub(crate) fn sent(&mut self, spot: Spot, to: PeerId, lane: Lane, frame: &Bytes) {
-        let Some(from) = self.lives[spot.peer].member else {
+        let Some(from) = self.processes[spot.peer].member else {
             return;
         };
         if lane != Lane::Control {
@@ -469,18 +470,18 @@ impl Checkers {
             genesis, restored, ..
         } = done
         {
-            let life = &mut self.lives[spot.peer];
-            life.state = Some(*genesis);
+            let process = &mut self.processes[spot.peer];
+            process.state = Some(*genesis);
             let kept = restored.as_ref().map(|restored| restored.anchor);
-            life.cursors.begins(kept.unwrap_or_default());
-            life.copies.begins(kept.unwrap_or_default());
+            process.cursors.begins(kept.unwrap_or_default());
+            process.copies.begins(kept.unwrap_or_default());
         }
         if let StateDone::Failed { text, .. } = done
             && text != machine::FAILS
         {
             self.note(spot, Err(Found::new(NO_PANIC, text.clone())));
         }
-        let genesis = self.lives[spot.peer].state;
+        let genesis = self.processes[spot.peer].state;
         let history = genesis.and_then(|genesis| self.histories.get_mut(&genesis));
         if matches!(done, StateDone::Installed { .. }) {
             self.diverged.remove(&spot.peer);
@@ -493,7 +494,7 @@ impl Checkers {
 
     /// Checks an operation before the replica executes it.
     pub(crate) fn asked(&mut self, spot: Spot, replica: &Replica, op: &StateOp) {
-        if let Some(versions) = self.lives[spot.peer].versions {
+        if let Some(versions) = self.processes[spot.peer].versions {
             let result = upgrades::judge(versions, replica, op);
             self.note(spot, result);
         }
@@ -522,8 +523,8 @@ impl Checkers {
 
     /// Lowers a peer's allowed message rate to that of an idle peer.
     pub(crate) fn rest(&mut self, peer: usize, profile: &GroupProfile) {
-        let others = self.lives.len();
-        self.lives[peer]
+        let others = self.processes.len();
+        self.processes[peer]
             .message_rate
             .rest(others, profile.heartbeat);
     }
@@ -580,8 +581,11 @@ impl Checkers {
 
     /// Returns the one history that has committed more than its genesis, if there is one.
     pub(crate) fn living_one(&self) -> Option<GenesisId> {
-        let lives = |history: &History| history.matching.committed() > Index(1);
-        let mut living = self.histories.iter().filter(|(_, history)| lives(history));
+        let processes = |history: &History| history.matching.committed() > Index(1);
+        let mut living = self
+            .histories
+            .iter()
+            .filter(|(_, history)| processes(history));
         match (living.next(), living.next()) {
             (Some((genesis, _)), None) => Some(*genesis),
             _ => None,

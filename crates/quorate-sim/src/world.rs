@@ -129,22 +129,22 @@ pub(crate) enum SimEvent {
     /// A peer handles its inbox.
     Turn {
         peer: usize,
-        life: u64,
+        process: u64,
     },
     /// A peer's deadline may have come.
     Wake {
         peer: usize,
-        life: u64,
+        process: u64,
     },
     /// A peer's disk does its next piece of work.
     Disk {
         peer: usize,
-        life: u64,
+        process: u64,
     },
     /// The deadline of a peer's store timer may have come.
     StoreTimer {
         peer: usize,
-        life: u64,
+        process: u64,
     },
     /// A state host runs its next operation.
     State(HostId),
@@ -155,7 +155,7 @@ pub(crate) enum SimEvent {
     /// An input reaches a peer's inbox.
     Tell {
         peer: usize,
-        life: u64,
+        process: u64,
         input: Box<Input>,
     },
     /// A peer is started for the first time.
@@ -178,7 +178,7 @@ pub(crate) enum SimEvent {
     /// The deadline of a peer's expiry timer may have come.
     Expiry {
         peer: usize,
-        life: u64,
+        process: u64,
     },
     /// A peer may take the bootstrap lock.
     Lock,
@@ -324,13 +324,17 @@ impl World {
 
     /// Returns a peer's view of the group, or `None` if it is down or has not opened the group.
     pub fn view(&self, peer: usize) -> Option<GroupView<'_>> {
-        let life = self.nodes.get(peer)?.life.as_ref()?;
-        life.peer.view(self.group)
+        let process = self.nodes.get(peer)?.process.as_ref()?;
+        process.peer.view(self.group)
     }
 
     /// Returns a peer's current incarnation, or `None` if it is down.
     pub fn member(&self, peer: usize) -> Option<Member> {
-        self.nodes.get(peer)?.life.as_ref().map(|life| life.member)
+        self.nodes
+            .get(peer)?
+            .process
+            .as_ref()
+            .map(|process| process.member)
     }
 
     /// Returns every configuration that was committed, in order.
@@ -401,7 +405,7 @@ impl World {
 
     /// Submits a client operation at `peer`. Returns its number, or `None` if the peer is down.
     pub fn ask(&mut self, peer: usize, action: Action, patience: Duration) -> Option<usize> {
-        self.nodes.get(peer)?.life.as_ref()?;
+        self.nodes.get(peer)?.process.as_ref()?;
         Some(self.begin(peer, action, patience))
     }
 
@@ -447,18 +451,24 @@ impl World {
     }
 
     /// Puts an input into a peer's inbox.
-    pub(crate) fn give(&mut self, number: usize, life: u64, input: Input) {
+    pub(crate) fn give(&mut self, number: usize, process: u64, input: Input) {
         let node = &mut self.nodes[number];
         let paused = node.paused > 0;
         let delay = node.step_delay();
-        let Some(life) = node.living(life) else {
+        let Some(process) = node.living(process) else {
             return;
         };
-        life.inbox.push_back(input);
-        if !life.awake && !paused {
-            life.awake = true;
-            let life = life.number;
-            self.schedule(self.at + delay(), SimEvent::Turn { peer: number, life });
+        process.inbox.push_back(input);
+        if !process.awake && !paused {
+            process.awake = true;
+            let process = process.number;
+            self.schedule(
+                self.at + delay(),
+                SimEvent::Turn {
+                    peer: number,
+                    process,
+                },
+            );
         }
     }
 
@@ -479,15 +489,19 @@ impl World {
     fn happen(&mut self, sim_event: SimEvent) {
         match sim_event {
             SimEvent::Network(event) => self.happen_in_network(event),
-            SimEvent::Turn { peer, life } => self.turn(peer, life),
-            SimEvent::Wake { peer, life } => self.wake(peer, life),
-            SimEvent::Disk { peer, life } => self.work_disk(peer, life),
-            SimEvent::StoreTimer { peer, life } => self.tick_store(peer, life),
+            SimEvent::Turn { peer, process } => self.turn(peer, process),
+            SimEvent::Wake { peer, process } => self.wake(peer, process),
+            SimEvent::Disk { peer, process } => self.work_disk(peer, process),
+            SimEvent::StoreTimer { peer, process } => self.tick_store(peer, process),
             SimEvent::State(host) => self.run_state_op(host),
             SimEvent::Checkpoint(host) => self.finish_checkpoint(host),
             SimEvent::Job(host, job) => self.finish_job(host, *job),
             SimEvent::ExtraGroupState { which, number } => self.operate_extra_group(which, number),
-            SimEvent::Tell { peer, life, input } => self.give(peer, life, *input),
+            SimEvent::Tell {
+                peer,
+                process,
+                input,
+            } => self.give(peer, process, *input),
             SimEvent::Start(peer) => self.end_fault(FaultEnd::Start(peer)),
             SimEvent::Fault(number) => {
                 if !self.calm {
@@ -500,7 +514,7 @@ impl World {
             SimEvent::Named(plan) => self.carry_out_plan(plan),
             SimEvent::Lock => self.try_lock(),
             SimEvent::Tasks => self.step_tasks(),
-            SimEvent::Expiry { peer, life } => self.wake_expiry(peer, life),
+            SimEvent::Expiry { peer, process } => self.wake_expiry(peer, process),
             SimEvent::Operation(number) => {
                 if !self.calm {
                     self.operate(number);
@@ -511,24 +525,34 @@ impl World {
     }
 
     /// Schedules an input of a peer.
-    pub(crate) fn tell(&mut self, at: u64, peer: usize, life: u64, input: Input) {
+    pub(crate) fn tell(&mut self, at: u64, peer: usize, process: u64, input: Input) {
         let input = Box::new(input);
-        self.schedule(at, SimEvent::Tell { peer, life, input });
+        self.schedule(
+            at,
+            SimEvent::Tell {
+                peer,
+                process,
+                input,
+            },
+        );
     }
 
     fn happen_in_network(&mut self, event: NetworkEvent) {
         let at = self.at;
         match event {
-            NetworkEvent::Dial { from, life, to } => {
-                if self.nodes[from].living(life).is_some() {
-                    let to_life = self.nodes[to].life.as_ref().map(|life| life.number);
+            NetworkEvent::Dial { from, process, to } => {
+                if self.nodes[from].living(process).is_some() {
+                    let to_process = self.nodes[to]
+                        .process
+                        .as_ref()
+                        .map(|process| process.number);
                     self.network
-                        .dialed(at, (from, life), (to, to_life), &mut self.later);
+                        .dialed(at, (from, process), (to, to_process), &mut self.later);
                 }
             }
-            NetworkEvent::Failed { from, life, to } => {
+            NetworkEvent::Failed { from, process, to } => {
                 let peer = self.nodes[to].peer;
-                self.give(from, life, Input::DialFailed(peer));
+                self.give(from, process, Input::DialFailed(peer));
             }
             NetworkEvent::Up { link, side } => self.link_up(link, side),
             NetworkEvent::Arrive {
@@ -547,17 +571,17 @@ impl World {
                         lane,
                         bytes,
                     };
-                    self.give(end.node, end.life, input);
+                    self.give(end.node, end.process, input);
                 }
             }
             NetworkEvent::Down { link, side, code } => {
                 if let Some(end) = self.network.down(link, side)
                     && let Some(id) = end.id
                 {
-                    if let Some(life) = self.nodes[end.node].living(end.life) {
-                        life.links.remove(&id);
+                    if let Some(process) = self.nodes[end.node].living(end.process) {
+                        process.links.remove(&id);
                     }
-                    self.give(end.node, end.life, Input::LinkDown { link: id, code });
+                    self.give(end.node, end.process, Input::LinkDown { link: id, code });
                 }
             }
             NetworkEvent::Idle { link, silence } => {
@@ -571,15 +595,15 @@ impl World {
         let Some(end) = self.network.end(link, side) else {
             return;
         };
-        let Some(life) = self.nodes[end.node].living(end.life) else {
+        let Some(process) = self.nodes[end.node].living(end.process) else {
             // The peer died during the dial.
             self.network
                 .close(self.at, link, side, None, &mut self.later);
             return;
         };
-        let id = LinkId(life.next_link);
-        life.next_link += 1;
-        life.links.insert(id, (link, side));
+        let id = LinkId(process.next_link);
+        process.next_link += 1;
+        process.links.insert(id, (link, side));
         if let Some(other) = self.network.up(link, side, id) {
             let mut exporter = [0; 32];
             exporter[..8].copy_from_slice(&self.scenario.seed.to_le_bytes());
@@ -591,7 +615,7 @@ impl World {
                 invited: true,
                 exporter,
             };
-            self.give(end.node, end.life, input);
+            self.give(end.node, end.process, input);
         }
     }
 }
@@ -640,8 +664,8 @@ impl SimEvent {
 impl World {
     /// Returns a peer's applied state, or `None` if it is down.
     pub fn items(&self, peer: usize) -> Option<View<'_>> {
-        let life = self.nodes.get(peer)?.life.as_ref()?;
-        Some(life.replica().view())
+        let process = self.nodes.get(peer)?.process.as_ref()?;
+        Some(process.replica().view())
     }
 
     /// Creates the world of a scenario whose peers run the subject's state machine, at time zero.

@@ -44,7 +44,7 @@ pub struct Checkpointer {
     /// The catalogs on the store, with their lengths.
     pub(crate) catalogs: BTreeMap<Name, u64>,
     /// Whether the newest catalog in the store may differ from `catalog`.
-    doubt: bool,
+    may_be_stale: bool,
     pub(crate) flight: Flight,
     lock: Option<DirLock>,
 }
@@ -100,7 +100,7 @@ impl Checkpointer {
             vault,
             catalog: Catalog::default(),
             catalogs: BTreeMap::new(),
-            doubt: true,
+            may_be_stale: true,
             flight: Flight::default(),
             lock,
         }
@@ -227,7 +227,7 @@ impl Checkpointer {
     /// Every operation calls this first. Returns the errors of newer catalogs that are damaged.
     pub(crate) async fn settle(&mut self) -> Result<Vec<Unusable>, VaultError> {
         self.flight.settle().await;
-        if !self.doubt {
+        if !self.may_be_stale {
             return Ok(Vec::new());
         }
         let damaged = self.read_again().await?;
@@ -266,7 +266,7 @@ impl Checkpointer {
         }
         match self.commit(self.catalog.clone()).await {
             // The damaged catalogs do no harm, and the next change deletes them.
-            Err(error) if !self.doubt => {
+            Err(error) if !self.may_be_stale => {
                 tracing::debug!(target: "quorate::vault", %error,
                     "cannot replace a damaged catalog"
                 );
@@ -283,10 +283,10 @@ impl Checkpointer {
 
     /// Reloads the newest intact catalog, and returns the errors of newer ones.
     async fn read_again(&mut self) -> Result<Vec<Unusable>, VaultError> {
-        self.doubt = true;
+        self.may_be_stale = true;
         let newest = Newest::find(&self.vault.objects).await?;
         let (catalog, newest) = newest.or_empty(&self.vault.objects).await?;
-        self.doubt = catalog.generation == 0 || !newest.damaged.is_empty();
+        self.may_be_stale = catalog.generation == 0 || !newest.damaged.is_empty();
         self.catalog = catalog;
         self.catalogs = newest.stored;
         Ok(newest.damaged)
@@ -321,7 +321,7 @@ impl Checkpointer {
         next.generation = Newest::next_generation(&self.catalogs);
         let name = Name::Catalog(next.generation);
         let bytes = encode(&next);
-        self.doubt = true;
+        self.may_be_stale = true;
         let objects = self.vault.objects.clone();
         let put = objects.put(name, bytes.clone(), PutMode::Create);
         let mut written = self.flight.alone(name, put).await;
@@ -335,7 +335,7 @@ impl Checkpointer {
         }
         let before = mem::replace(&mut self.catalog, next);
         self.catalogs.insert(name, bytes.len() as u64);
-        self.doubt = false;
+        self.may_be_stale = false;
         self.forget_catalogs(before.generation).await;
         Ok(())
     }

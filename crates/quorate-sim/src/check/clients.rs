@@ -362,12 +362,12 @@ impl Clients {
     /// Reassigns an operation's entry to an identical open command, if there is one.
     fn release(&mut self, number: usize) {
         let record = &self.records[number];
-        let heir = self.commands.get(&record.command).and_then(|senders| {
+        let successor = self.commands.get(&record.command).and_then(|senders| {
             let mut others = senders.iter().copied().filter(|one| *one != number);
             others.find(|one| self.records[*one].is_open())
         });
-        if let Some(heir) = heir {
-            self.records[heir].committed = self.records[number].committed.take();
+        if let Some(successor) = successor {
+            self.records[successor].committed = self.records[number].committed.take();
         }
     }
 

@@ -48,7 +48,7 @@ pub(crate) struct End {
     /// The peer's number.
     pub(crate) node: usize,
     /// The number of the peer's start that owns this end.
-    pub(crate) life: u64,
+    pub(crate) process: u64,
     /// The peer's id for the link, or `None` until the peer has been told of the link.
     pub(crate) id: Option<LinkId>,
     /// Whether the peer still considers the link open.
@@ -90,9 +90,17 @@ pub(crate) struct Sent {
 #[derive(Debug)]
 pub(crate) enum NetworkEvent {
     /// A dial reaches its target, and then succeeds or fails.
-    Dial { from: usize, life: u64, to: usize },
+    Dial {
+        from: usize,
+        process: u64,
+        to: usize,
+    },
     /// The dialer learns that its dial has failed.
-    Failed { from: usize, life: u64, to: usize },
+    Failed {
+        from: usize,
+        process: u64,
+        to: usize,
+    },
     /// An end learns that the link is up.
     Up { link: u64, side: usize },
     /// A frame arrives.
@@ -269,12 +277,19 @@ impl Network {
     }
 
     /// Starts a dial.
-    pub(crate) fn dial(&mut self, now: u64, from: usize, life: u64, to: usize, later: &mut Later) {
+    pub(crate) fn dial(
+        &mut self,
+        now: u64,
+        from: usize,
+        process: u64,
+        to: usize,
+        later: &mut Later,
+    ) {
         let there = self.rng[from][to].span(self.plan.delay);
         let back = self.rng[to][from].span(self.plan.delay);
         later.push((
             now + nanos(there + back),
-            NetworkEvent::Dial { from, life, to },
+            NetworkEvent::Dial { from, process, to },
         ));
     }
 
@@ -296,7 +311,7 @@ impl Network {
                 now + wait,
                 NetworkEvent::Failed {
                     from: from.0,
-                    life: from.1,
+                    process: from.1,
                     to: to.0,
                 },
             ));
@@ -305,9 +320,9 @@ impl Network {
         let number = self.next;
         self.next += 1;
         let delay = rng.nanos(self.plan.delay);
-        let end = |node, life| End {
+        let end = |node, process| End {
             node,
-            life,
+            process,
             id: None,
             open: true,
         };
@@ -533,7 +548,7 @@ impl Network {
         &mut self,
         now: u64,
         node: usize,
-        life: u64,
+        process: u64,
         code: Option<CloseCode>,
         later: &mut Later,
     ) {
@@ -544,7 +559,7 @@ impl Network {
                 let side = link
                     .ends
                     .iter()
-                    .position(|end| end.node == node && end.life == life && end.open)?;
+                    .position(|end| end.node == node && end.process == process && end.open)?;
                 Some((*number, side))
             })
             .collect();

@@ -57,7 +57,7 @@ const WIPES: Bounds = Bounds {
     ..ORDERLY
 };
 
-const TWO_LIVES_LOST: Bounds = Bounds {
+const TWO_INCARNATIONS_LOST: Bounds = Bounds {
     wipes: 1,
     ..wakes([1, 0, 0])
 };
@@ -73,7 +73,7 @@ pub(super) const PLANTINGS: [Planting; 17] = {
         planting(
             FollowedGenesisDropped,
             "replacement",
-            TWO_LIVES_LOST,
+            TWO_INCARNATIONS_LOST,
             "followed-stays",
         ),
         planting(VoteBeforeSync, "formation", ORDERLY, "promise-after-sync"),

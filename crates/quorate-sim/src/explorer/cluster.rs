@@ -100,7 +100,7 @@ struct Step {
 pub(super) struct Cluster {
     pub(super) config: Config,
     hosted: Vec<Rc<Hosted>>,
-    seat_names: BTreeMap<u128, u32>,
+    slot_names: BTreeMap<u128, u32>,
     frames: Vec<Bytes>,
     frame_names: BTreeMap<u128, u32>,
     ghost: Vec<Rc<GhostState>>,
@@ -118,7 +118,7 @@ impl Cluster {
         let mut cluster = Self {
             config,
             hosted: Vec::new(),
-            seat_names: BTreeMap::new(),
+            slot_names: BTreeMap::new(),
             frames: Vec::new(),
             frame_names: BTreeMap::new(),
             ghost: Vec::new(),
@@ -130,7 +130,7 @@ impl Cluster {
         };
         let hosts = std::array::from_fn(|number| {
             let host = Host::new(number, &cluster.config);
-            cluster.seat(host)
+            cluster.slot(host)
         });
         let state = State {
             hosts,
@@ -164,11 +164,11 @@ impl Cluster {
     pub(super) fn has_quorums(&self, state: &State) -> bool {
         let facts = state
             .hosts
-            .map(|seat| self.hosted[seat as usize].facts.clone());
-        let lives = |member| facts.iter().any(|one| one.me == member);
+            .map(|slot| self.hosted[slot as usize].facts.clone());
+        let starts = |member| facts.iter().any(|one| one.me == member);
         facts
             .iter()
-            .all(|one| one.configuration.voters.is_empty() || one.configuration.quorum(lives))
+            .all(|one| one.configuration.voters.is_empty() || one.configuration.quorum(starts))
     }
 
     /// Copies one state into a new cluster, so that a run from it leaves this cluster unchanged.
@@ -176,7 +176,7 @@ impl Cluster {
         let (mut cluster, mut start) = Self::new(self.config.clone());
         start.hosts = state
             .hosts
-            .map(|seat| cluster.seat(self.hosted[seat as usize].host.clone()));
+            .map(|slot| cluster.slot(self.hosted[slot as usize].host.clone()));
         for flight in &state.flights {
             let frame = cluster.frame(&self.frames[flight.frame as usize]);
             start.flights.push(Flight { frame, ..*flight });
@@ -213,14 +213,14 @@ impl Cluster {
         }
     }
 
-    fn seat(&mut self, host: Host) -> u32 {
+    fn slot(&mut self, host: Host) -> u32 {
         let name = Stable::of(&host);
-        if let Some(known) = self.seat_names.get(&name) {
+        if let Some(known) = self.slot_names.get(&name) {
             return *known;
         }
         let count = |place| u8::try_from(host.model_disk.under_way(place)).unwrap_or(u8::MAX);
         let view = host.view(&self.config);
-        let seat = Hosted {
+        let slot = Hosted {
             facts: Rc::new(Facts::of(&host, &self.config)),
             runs: host.peer.is_some(),
             log: count(Place::Log),
@@ -231,8 +231,8 @@ impl Cluster {
             host,
         };
         let id = number(self.hosted.len());
-        self.hosted.push(Rc::new(seat));
-        self.seat_names.insert(name, id);
+        self.hosted.push(Rc::new(slot));
+        self.slot_names.insert(name, id);
         id
     }
 
@@ -308,13 +308,13 @@ impl Cluster {
     fn queued(&self, state: &State) -> Vec<Action> {
         let mut actions = Vec::new();
         for host in 0..HOSTS as u8 {
-            let seat = &self.hosted[state.hosts[usize::from(host)] as usize];
-            for (place, count) in [(Place::Log, seat.log), (Place::Ballot, seat.ballots)] {
-                if count > 0 && seat.runs {
+            let slot = &self.hosted[state.hosts[usize::from(host)] as usize];
+            for (place, count) in [(Place::Log, slot.log), (Place::Ballot, slot.ballots)] {
+                if count > 0 && slot.runs {
                     actions.push(Action::Finish { host, place });
                 }
             }
-            if seat.works && seat.runs {
+            if slot.works && slot.runs {
                 actions.push(Action::Work { host });
             }
         }
@@ -358,21 +358,21 @@ impl Cluster {
 
     /// Adds the spontaneous actions of one host.
     fn unasked_of(&self, state: &State, host: u8, actions: &mut Vec<Action>) {
-        let seat = &self.hosted[state.hosts[usize::from(host)] as usize];
+        let slot = &self.hosted[state.hosts[usize::from(host)] as usize];
         let left = state.left;
-        if !seat.runs {
+        if !slot.runs {
             actions.push(Action::Start { host });
             return;
         }
-        if seat.due && left.wakes[usize::from(host)] > 0 {
+        if slot.due && left.wakes[usize::from(host)] > 0 {
             actions.push(Action::Wake { host });
         }
-        if seat.leads && left.writes > 0 {
+        if slot.leads && left.writes > 0 {
             actions.push(Action::Write { host });
         }
         if left.crashes > 0 {
-            for log in 0..=seat.log {
-                for ballots in 0..=seat.ballots {
+            for log in 0..=slot.log {
+                for ballots in 0..=slot.ballots {
                     actions.push(Action::Crash { host, log, ballots });
                 }
             }
@@ -503,16 +503,16 @@ impl Cluster {
         Ok(())
     }
 
-    fn work_out(&mut self, seat: u32, sim_event: SimEvent) -> Result<Step, Found> {
-        let seat = self.hosted[seat as usize].clone();
-        let outcome = seat.host.after(&self.config, sim_event);
+    fn work_out(&mut self, slot: u32, sim_event: SimEvent) -> Result<Step, Found> {
+        let slot = self.hosted[slot as usize].clone();
+        let outcome = slot.host.after(&self.config, sim_event);
         if let Some(found) = outcome.found {
             return Err(found);
         }
         for mark in outcome.marks {
             *self.marks.entry(mark).or_insert(0) += 1;
         }
-        let from = u8::try_from(seat.host.number).unwrap_or(u8::MAX);
+        let from = u8::try_from(slot.host.number).unwrap_or(u8::MAX);
         let mut sent = Vec::new();
         for Sent { to, lane, frame } in &outcome.sent {
             sent.push(Flight {
@@ -527,19 +527,19 @@ impl Cluster {
             });
         }
         Ok(Step {
-            host: self.seat(outcome.host),
+            host: self.slot(outcome.host),
             sent: sent.into(),
             told: outcome.told.into(),
         })
     }
 
     fn judge(&mut self, state: &mut State, changed: usize, before: u32) -> Result<(), Found> {
-        let facts = |seat: u32| &self.hosted[seat as usize].facts;
+        let facts = |slot: u32| &self.hosted[slot as usize].facts;
         let was = facts(before).clone();
         if was.name == facts(state.hosts[changed]).name {
             return Ok(());
         }
-        let all = state.hosts.map(|seat| facts(seat).clone());
+        let all = state.hosts.map(|slot| facts(slot).clone());
         let names = [all[0].name, all[1].name, all[2].name];
         let key = Stable::of(&(state.ghost, changed, was.name, names));
         if let Some(ghost) = self.judged.get(&key) {

@@ -345,8 +345,8 @@ fn about_to_leave(planted: Planted) -> (Cluster, Result<State, Found>) {
             (0..HOSTS).all(|number| is_joint(cluster, state, number))
         };
         let mut state = go(&mut cluster, state, all_joint)?;
-        let heir = heir(&cluster, &state).unwrap_or(1);
-        cluster.happen(&mut state, heir, &SimEvent::Leave)?;
+        let successor = successor(&cluster, &state).unwrap_or(1);
+        cluster.happen(&mut state, successor, &SimEvent::Leave)?;
         brink_of(&mut cluster, state, |cluster, state| {
             !is_joint(cluster, state, 0)
         })
@@ -355,7 +355,7 @@ fn about_to_leave(planted: Planted) -> (Cluster, Result<State, Found>) {
 }
 
 /// Returns the host that is to replace host 0 as the voter.
-fn heir(cluster: &Cluster, state: &State) -> Option<usize> {
+fn successor(cluster: &Cluster, state: &State) -> Option<usize> {
     let view = cluster.host(state, 0).view(&cluster.config)?;
     let one = *view.configuration.voters.first()?;
     (0..HOSTS).find(|number| cluster.host(state, *number).member() == one)

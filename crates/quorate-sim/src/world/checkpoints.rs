@@ -153,7 +153,7 @@ impl World {
     ///
     /// Compaction needs two checkpoints, because the latest may be damaged. A log that restarts
     /// after an installed snapshot needs that snapshot's checkpoint.
-    pub(super) fn check_compaction(&mut self, peer: usize, life: u64, op: &DiskOp) {
+    pub(super) fn check_compaction(&mut self, peer: usize, process: u64, op: &DiskOp) {
         let DiskWrite::Base { base, genesis, .. } = &op.write else {
             return;
         };
@@ -161,7 +161,11 @@ impl World {
             return;
         }
         let place = self.place_of(op.group);
-        let Some(hosted) = self.host(HostId { peer, life, place }) else {
+        let Some(hosted) = self.host(HostId {
+            peer,
+            process,
+            place,
+        }) else {
             return;
         };
         let (needed, invariant) = if *base == hosted.restored {

@@ -36,7 +36,7 @@ impl World {
         let replica =
             machine::replica_of_model(self.tested.as_ref(), self.checkers.built_in, limits);
         let node = &mut self.nodes[peer];
-        let opened = node.disk.open(node.rng.lives.draw(), &mut node.rng.lives);
+        let opened = node.disk.open(node.rng.starts.draw(), &mut node.rng.starts);
         let (recovered, _) = opened.expect("the survivor's disk is readable");
         let log = recovered.groups.iter().find(|log| log.group == group);
         let log = log.expect("the survivor has the group");
@@ -48,7 +48,7 @@ impl World {
             peer: node.peer,
             incarnation: recovered.incarnation,
         };
-        let origin = Origin::new(group, voter, node.rng.lives.draw(), self.at / 1_000_000);
+        let origin = Origin::new(group, voter, node.rng.starts.draw(), self.at / 1_000_000);
         let first = FirstState::new(state, origin).expect("the state can be serialized");
         self.checkers.recovered_history(voter, &first);
 
@@ -94,7 +94,7 @@ impl World {
         self.power_off(peer);
         let node = &mut self.nodes[peer];
         let (files, vault) = node.disk.copy();
-        let rng = &mut node.rng.lives;
+        let rng = &mut node.rng.starts;
         let options = StoreOptions::new(Incarnation(rng.draw()), rng.draw(), rng.draw());
         let opened = MemoryStore::open(options, files);
         let (mut store, recovered) = opened.expect("the disk is readable");

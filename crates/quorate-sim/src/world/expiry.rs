@@ -31,12 +31,12 @@ impl Expiry {
 
 impl World {
     /// Polls a peer's timer, proposes its command and schedules its deadline.
-    pub(super) fn poll_expiry(&mut self, peer: usize, life: u64) {
+    pub(super) fn poll_expiry(&mut self, peer: usize, process: u64) {
         let (at, node) = (self.at, &mut self.nodes[peer]);
         if self.checkers.tasks.is_none() || node.paused > 0 {
             return;
         }
-        let Some(living) = node.living(life) else {
+        let Some(living) = node.living(process) else {
             return;
         };
         let view = living.peer.view(self.group);
@@ -50,7 +50,7 @@ impl World {
             .filter(|due| *due < expiry.wake)
         {
             expiry.wake = due;
-            self.schedule(due, SimEvent::Expiry { peer, life });
+            self.schedule(due, SimEvent::Expiry { peer, process });
         }
         if let Some(hex) = command {
             let text = String::new();
@@ -58,14 +58,14 @@ impl World {
         }
     }
 
-    pub(super) fn wake_expiry(&mut self, peer: usize, life: u64) {
+    pub(super) fn wake_expiry(&mut self, peer: usize, process: u64) {
         let at = self.at;
         if let Some(living) = self.nodes[peer]
-            .living(life)
+            .living(process)
             .filter(|it| it.expiry.wake == at)
         {
             living.expiry.wake = u64::MAX;
-            self.poll_expiry(peer, life);
+            self.poll_expiry(peer, process);
         }
     }
 

@@ -19,7 +19,7 @@ const JOB_TIME: DurationRange = DurationRange::micros(100, 300_000);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HostId {
     pub(crate) peer: usize,
-    pub(crate) life: u64,
+    pub(crate) process: u64,
     /// The group's index in [`super::node::Life::hosted`].
     pub(crate) place: usize,
 }
@@ -27,12 +27,12 @@ pub(crate) struct HostId {
 impl World {
     /// Returns a host, unless its process has ended.
     pub(super) fn host(&mut self, id: HostId) -> Option<&mut Hosted> {
-        Some(&mut self.nodes[id.peer].living(id.life)?.hosted[id.place])
+        Some(&mut self.nodes[id.peer].living(id.process)?.hosted[id.place])
     }
 
     /// Returns a host together with the checkers of its group.
     fn checked_host(&mut self, id: HostId) -> Option<(&mut Hosted, &mut Checkers)> {
-        let hosted = &mut self.nodes[id.peer].living(id.life)?.hosted[id.place];
+        let hosted = &mut self.nodes[id.peer].living(id.process)?.hosted[id.place];
         let checkers = match id.place.checked_sub(1) {
             None => &mut self.checkers,
             Some(extra) => &mut self.beside[extra].checkers,
@@ -49,24 +49,32 @@ impl World {
     }
 
     /// Passes a group's event to the host of that group.
-    pub(super) fn notify_host(&mut self, peer: usize, life: u64, event: &Event) {
+    pub(super) fn notify_host(&mut self, peer: usize, process: u64, event: &Event) {
         if let Event::Group { group, event } = event {
             let place = self.place_of(*group);
-            if let Some(hosted) = self.host(HostId { peer, life, place }) {
+            if let Some(hosted) = self.host(HostId {
+                peer,
+                process,
+                place,
+            }) {
                 hosted.state.on_event(event);
             }
         }
     }
 
     /// Shows each host of a peer its group's status at the end of a turn.
-    pub(super) fn end_host_turns(&mut self, peer: usize, life: u64) {
+    pub(super) fn end_host_turns(&mut self, peer: usize, process: u64) {
         for place in 0..=self.beside.len() {
             let group = self.group_at(place);
-            if let Some(living) = self.nodes[peer].living(life)
+            if let Some(living) = self.nodes[peer].living(process)
                 && let Some(view) = living.peer.view(group)
             {
                 living.hosted[place].state.end_turn(&view);
-                self.run_host_effects(HostId { peer, life, place });
+                self.run_host_effects(HostId {
+                    peer,
+                    process,
+                    place,
+                });
             }
         }
     }
@@ -74,7 +82,7 @@ impl World {
     /// Runs a host's next operation.
     pub(super) fn run_state_op(&mut self, id: HostId) {
         let spot = self.spot(id.peer);
-        let Some(living) = self.nodes[id.peer].living(id.life) else {
+        let Some(living) = self.nodes[id.peer].living(id.process) else {
             return;
         };
         let hosted = &mut living.hosted[id.place];
@@ -148,7 +156,7 @@ impl World {
             _ => {}
         }
         let group = self.group_at(id.place);
-        self.give(id.peer, id.life, Input::State { group, done });
+        self.give(id.peer, id.process, Input::State { group, done });
     }
 
     /// Carries out a host's effects, then schedules its next operation.

@@ -348,7 +348,7 @@ impl World {
     /// must.
     fn lacks_voters(&self, view: &GroupView<'_>, side: &[usize], readers: usize) -> Option<String> {
         let peers = side.len();
-        let lives = |voter: &Member| match self.numbers.get(&voter.peer) {
+        let is_alive = |voter: &Member| match self.numbers.get(&voter.peer) {
             Some(number) if self.healed.contains(number) => self.member(*number) == Some(*voter),
             _ => true,
         };
@@ -363,7 +363,7 @@ impl World {
         let mut running = side.iter().filter_map(|peer| self.member(*peer));
         let replaceable = peers == self.healed.len()
             || running.any(|member| learners.contains(&member) && wants(&member));
-        let dead = voters.iter().find(|voter| !lives(voter));
+        let dead = voters.iter().find(|voter| !is_alive(voter));
         if let Some(dead) = dead.filter(|_| replaceable) {
             return Some(text!("{} is gone, but is still a voter", dead));
         }
@@ -415,11 +415,11 @@ impl World {
     pub(crate) fn verify_all(&mut self) {
         for number in 0..self.peers() {
             let spot = self.spot(number);
-            let Some(life) = self.nodes[number].life.as_ref() else {
+            let Some(process) = self.nodes[number].process.as_ref() else {
                 continue;
             };
-            if let Some(view) = life.peer.view(self.group) {
-                self.checkers.verify(spot, &view, life.replica());
+            if let Some(view) = process.peer.view(self.group) {
+                self.checkers.verify(spot, &view, process.replica());
             }
         }
     }
@@ -434,8 +434,8 @@ impl World {
         self.run_for(Duration::from_secs(2));
         for number in 0..self.peers() {
             let spot = self.spot(number);
-            if let Some(life) = self.nodes[number].life.as_ref()
-                && let Some(view) = life.peer.view(self.group)
+            if let Some(process) = self.nodes[number].process.as_ref()
+                && let Some(view) = process.peer.view(self.group)
             {
                 self.checkers.observe_idle(spot, &view, &profile);
             }

@@ -42,9 +42,9 @@ impl World {
     /// Lets a process that was just started try for the lock, if it was opened that way.
     pub(crate) fn want_lock(&mut self, number: usize, form: Bootstrap) {
         if form == (Bootstrap::Auto { locked: true })
-            && let Some(life) = &self.nodes[number].life
+            && let Some(process) = &self.nodes[number].process
         {
-            self.lock.wanted.push((number, life.number));
+            self.lock.wanted.push((number, process.number));
             self.look_for_lock();
         }
     }
@@ -87,18 +87,18 @@ impl World {
             self.lock.wanted.retain(|one| *one != able[place]);
             self.lock.holder = Some(able[place]);
         }
-        if let Some((number, life)) = self.lock.holder
+        if let Some((number, process)) = self.lock.holder
             && !self.lock.told
             && !self.is_formed(number)
         {
             self.lock.told = true;
             for other in 0..self.peers() {
-                if other != number && self.nodes[other].life.is_some() {
+                if other != number && self.nodes[other].process.is_some() {
                     let known = self.nodes[other].peer;
-                    self.give(number, life, Input::Found(known));
+                    self.give(number, process, Input::Found(known));
                 }
             }
-            self.give(number, life, Input::Founder(self.group));
+            self.give(number, process, Input::Founder(self.group));
         }
         self.look_for_lock();
     }

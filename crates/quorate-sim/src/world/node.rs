@@ -34,9 +34,9 @@ pub(crate) struct Node {
     pub(crate) disk: Disk,
     pub(crate) kept: Kept,
     /// How often the peer was started.
-    pub(crate) lives: u64,
+    pub(crate) starts: u64,
     /// The running process, if any.
-    pub(crate) life: Option<Life>,
+    pub(crate) process: Option<Process>,
     /// The number of faults that currently pause the process.
     pub(crate) paused: u32,
     /// A planned crash: the effects that are still executed, and the downtime.
@@ -68,7 +68,7 @@ pub(crate) struct NodeRng {
     pub(crate) disk: Rng,
     pub(crate) state: Rng,
     pub(crate) ties: Rng,
-    pub(crate) lives: Rng,
+    pub(crate) starts: Rng,
     pub(crate) finding: Rng,
     pub(crate) crash: Rng,
     pub(crate) reports: Rng,
@@ -82,7 +82,7 @@ pub(crate) struct NodeRng {
 
 /// One run of a peer's process, from its start to its end.
 #[derive(Debug)]
-pub(crate) struct Life {
+pub(crate) struct Process {
     pub(crate) number: u64,
     pub(crate) member: Member,
     /// The versions that its machine reads.
@@ -151,7 +151,7 @@ impl Hosted {
     }
 }
 
-impl Life {
+impl Process {
     /// Returns the replica of the group that the scenario is about.
     pub(crate) fn replica(&self) -> &Replica {
         self.hosted[0].replica()
@@ -167,8 +167,8 @@ impl Node {
             plan,
             disk,
             kept: Kept::default(),
-            lives: 0,
-            life: None,
+            starts: 0,
+            process: None,
             paused: 0,
             doomed: None,
             leaving_until: 0,
@@ -186,7 +186,7 @@ impl Node {
                 disk: rng("disk"),
                 state: rng("state"),
                 ties: rng("ties"),
-                lives: rng("lives"),
+                starts: rng("lives"),
                 finding: rng("finding"),
                 crash: rng("crash"),
                 reports: rng("reports"),
@@ -213,8 +213,8 @@ impl Node {
     }
 
     /// Returns the process with this number, if it is still running.
-    pub(crate) fn living(&mut self, life: u64) -> Option<&mut Life> {
-        self.life.as_mut().filter(|one| one.number == life)
+    pub(crate) fn living(&mut self, process: u64) -> Option<&mut Process> {
+        self.process.as_mut().filter(|one| one.number == process)
     }
 
     /// Draws how long the next turn waits for the processor, in nanoseconds.

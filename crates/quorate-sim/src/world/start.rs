@@ -17,7 +17,7 @@ use super::{
     MACHINE, World,
     expiry::Expiry,
     faults::inject::FaultEnd,
-    node::{Hosted, Life},
+    node::{Hosted, Process},
 };
 use crate::{
     util::{
@@ -33,16 +33,16 @@ const RESTART: Duration = Duration::from_millis(300);
 impl World {
     /// Starts a peer that does not run.
     pub fn start(&mut self, number: usize) {
-        if self.nodes[number].life.is_some() {
+        if self.nodes[number].process.is_some() {
             return;
         }
         let at = self.at;
         let (seed, machine) = (self.scenario.seed, self.scenario.machine(number));
         let node = &mut self.nodes[number];
-        node.lives += 1;
+        node.starts += 1;
         node.fails_for = None;
-        let lives = node.lives;
-        let nonce = Rng::new(seed, "boot nonce", machine * 1_000_000 + lives).draw();
+        let starts = node.starts;
+        let nonce = Rng::new(seed, "boot nonce", machine * 1_000_000 + starts).draw();
         let Some(recovered) = self.recover(number, nonce) else {
             return;
         };
@@ -52,7 +52,7 @@ impl World {
             incarnation: recovered.incarnation,
         };
         let spot = self.spot(number);
-        let versions = self.scenario.versions(number, lives, self.calm);
+        let versions = self.scenario.versions(number, starts, self.calm);
         self.checkers.started(spot, member, versions, &recovered);
         self.each_extra_group(|checkers| {
             checkers.started(spot, member, Versions::ONLY_THE_FIRST, &recovered);
@@ -60,7 +60,7 @@ impl World {
         self.trace.note(at, number, "starts");
         let node = &mut self.nodes[number];
         let clock = Clock::new(
-            node.rng.lives.below(1 << 40),
+            node.rng.starts.below(1 << 40),
             at,
             node.plan.drift,
             node.plan.skew,
@@ -68,15 +68,15 @@ impl World {
         let config = PeerConfig {
             peer: node.peer,
             network: NetworkId::from_name("simulated"),
-            seed: Rng::new(seed, "peer seed", machine * 1_000_000 + lives).draw(),
+            seed: Rng::new(seed, "peer seed", machine * 1_000_000 + starts).draw(),
             planted: self.planted,
         };
         node.kept.renew(member);
         let form = self.form_at_start(number);
         let failures = Failures::default();
         let hosted = self.new_hosts(&failures, versions);
-        self.nodes[number].life = Some(Life {
-            number: lives,
+        self.nodes[number].process = Some(Process {
+            number: starts,
             member,
             versions,
             peer: Peer::new(config, recovered),
@@ -95,9 +95,9 @@ impl World {
             writing: false,
             store_timer_at: u64::MAX,
         });
-        self.open(number, lives, form);
-        self.open_extra_groups(number, lives);
-        self.find(number, lives);
+        self.open(number, starts, form);
+        self.open_extra_groups(number, starts);
+        self.find(number, starts);
         self.want_lock(number, form);
     }
 
@@ -118,7 +118,7 @@ impl World {
     /// Returns how the present start of a peer opens the group.
     fn form_at_start(&self, number: usize) -> Bootstrap {
         let node = &self.nodes[number];
-        if node.lives == 1 {
+        if node.starts == 1 {
             node.plan.form
         } else if node.kept.emptied || !self.cannot_bootstrap_again(number) {
             // An operator who replaces a disk knows that the group exists. So does one who restarts
@@ -132,7 +132,7 @@ impl World {
     /// Recovers a peer's log. If the disk is unusable now, the start is retried later.
     fn recover(&mut self, number: usize, nonce: u64) -> Option<Recovered> {
         let node = &mut self.nodes[number];
-        match node.disk.open(nonce, &mut node.rng.lives) {
+        match node.disk.open(nonce, &mut node.rng.starts) {
             Ok((recovered, report)) => {
                 self.mark_report(&report);
                 Some(recovered)
@@ -164,8 +164,12 @@ impl World {
         }
     }
 
-    fn open(&mut self, number: usize, life: u64, form: Bootstrap) {
-        let Some(versions) = self.nodes[number].life.as_ref().map(|life| life.versions) else {
+    fn open(&mut self, number: usize, process: u64, form: Bootstrap) {
+        let Some(versions) = self.nodes[number]
+            .process
+            .as_ref()
+            .map(|process| process.versions)
+        else {
             return;
         };
         let profile = GroupProfile {
@@ -180,25 +184,29 @@ impl World {
             form,
             profile,
         });
-        self.give(number, life, Input::Open(open));
+        self.give(number, process, Input::Open(open));
     }
 
     /// Lets a peer that was just started and the others find each other.
-    fn find(&mut self, number: usize, life: u64) {
+    fn find(&mut self, number: usize, process: u64) {
         let span = self.scenario.network.discovery;
         for other in 0..self.nodes.len() {
-            if other == number || self.nodes[other].lives == 0 {
+            if other == number || self.nodes[other].starts == 0 {
                 continue;
             }
             let known = self.nodes[other].peer;
             let delay = nanos(self.nodes[number].rng.finding.span(span));
-            self.tell(self.at + delay, number, life, Input::Found(known));
-            let Some(life) = self.nodes[other].life.as_ref().map(|life| life.number) else {
+            self.tell(self.at + delay, number, process, Input::Found(known));
+            let Some(process) = self.nodes[other]
+                .process
+                .as_ref()
+                .map(|process| process.number)
+            else {
                 continue;
             };
             let known = self.nodes[number].peer;
             let delay = nanos(self.nodes[other].rng.finding.span(span));
-            self.tell(self.at + delay, other, life, Input::Found(known));
+            self.tell(self.at + delay, other, process, Input::Found(known));
         }
     }
 }

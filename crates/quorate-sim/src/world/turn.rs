@@ -35,13 +35,13 @@ impl World {
     }
 
     /// Runs one turn: a batch of inputs from the peer's inbox, and a settle.
-    pub(crate) fn turn(&mut self, number: usize, life: u64) {
+    pub(crate) fn turn(&mut self, number: usize, process: u64) {
         let node = &mut self.nodes[number];
         let paused = node.paused > 0;
         // The size of a driver's batch is random.
         let most = node.rng.steps.between(1, TURN_INPUTS);
         let delay = node.step_delay();
-        let Some(living) = node.living(life) else {
+        let Some(living) = node.living(process) else {
             return;
         };
         living.awake = false;
@@ -50,24 +50,24 @@ impl World {
         }
         let mut idle = true;
         let mut output = std::mem::take(&mut self.output);
-        self.report_links(number, life, &mut output);
-        self.tell_free_space(number, life, &mut output);
+        self.report_links(number, process, &mut output);
+        self.tell_free_space(number, process, &mut output);
         for _ in 0..most {
             let Some(input) = self.nodes[number]
-                .living(life)
+                .living(process)
                 .and_then(|living| living.inbox.pop_front())
             else {
                 break;
             };
             idle &= matches!(input, Input::Wake);
-            idle &= self.step(number, life, input, &mut output) == 0;
+            idle &= self.step(number, process, input, &mut output) == 0;
         }
-        idle &= self.let_settle(number, life, &mut output) == 0;
+        idle &= self.let_settle(number, process, &mut output) == 0;
         self.output = output;
         self.take_member_replies(number);
-        self.end_host_turns(number, life);
-        self.poll_expiry(number, life);
-        let Some(living) = self.nodes[number].living(life) else {
+        self.end_host_turns(number, process);
+        self.poll_expiry(number, process);
+        let Some(living) = self.nodes[number].living(process) else {
             return;
         };
         let now = living.clock.now(self.at).time;
@@ -85,9 +85,15 @@ impl World {
         }
         if !living.inbox.is_empty() {
             living.awake = true;
-            self.schedule(self.at + delay(), SimEvent::Turn { peer: number, life });
+            self.schedule(
+                self.at + delay(),
+                SimEvent::Turn {
+                    peer: number,
+                    process,
+                },
+            );
         }
-        self.plan_wake(number, life);
+        self.plan_wake(number, process);
     }
 
     /// Puts the log and the checkpoints of a peer on a volume of `bytes`, from its next turn on.
@@ -114,19 +120,19 @@ impl World {
     }
 
     /// Tells a peer the free space of its volume, if that has changed.
-    fn tell_free_space(&mut self, number: usize, life: u64, output: &mut PeerOutput) {
+    fn tell_free_space(&mut self, number: usize, process: u64, output: &mut PeerOutput) {
         let node = &mut self.nodes[number];
         if let Some(bytes) = node.disk.take_free_space() {
-            self.handle(number, life, PeerInput::FreeSpace { bytes }, output);
+            self.handle(number, process, PeerInput::FreeSpace { bytes }, output);
         }
     }
 
     /// Wakes a peer if its deadline has come.
-    pub(crate) fn wake(&mut self, number: usize, life: u64) {
+    pub(crate) fn wake(&mut self, number: usize, process: u64) {
         let at = self.at;
         let node = &mut self.nodes[number];
         let paused = node.paused > 0;
-        let Some(living) = node.living(life) else {
+        let Some(living) = node.living(process) else {
             return;
         };
         if living.wake == at {
@@ -135,19 +141,19 @@ impl World {
         let due = living.peer.deadline();
         if paused || due.is_none_or(|due| living.clock.now(at).time < due) {
             // The deadline has moved, or the peer is paused.
-            self.plan_wake(number, life);
+            self.plan_wake(number, process);
             return;
         }
-        self.give(number, life, Input::Wake);
+        self.give(number, process, Input::Wake);
     }
 
     /// Schedules the next wake-up, unless an earlier one is scheduled.
-    fn plan_wake(&mut self, number: usize, life: u64) {
+    fn plan_wake(&mut self, number: usize, process: u64) {
         let node = &mut self.nodes[number];
         if node.paused > 0 {
             return;
         }
-        let Some(living) = node.living(life) else {
+        let Some(living) = node.living(process) else {
             return;
         };
         let due = living.peer.deadline();
@@ -157,7 +163,13 @@ impl World {
         let due = due.max(self.at);
         if due < living.wake {
             living.wake = due;
-            self.schedule(due, SimEvent::Wake { peer: number, life });
+            self.schedule(
+                due,
+                SimEvent::Wake {
+                    peer: number,
+                    process,
+                },
+            );
         }
     }
 
@@ -168,33 +180,45 @@ impl World {
         if node.paused > 0 {
             return;
         }
-        let Some(living) = node.life.as_mut() else {
+        let Some(living) = node.process.as_mut() else {
             return;
         };
-        let life = living.number;
+        let process = living.number;
         if !living.awake {
             living.awake = true;
-            self.schedule(self.at, SimEvent::Turn { peer: number, life });
+            self.schedule(
+                self.at,
+                SimEvent::Turn {
+                    peer: number,
+                    process,
+                },
+            );
         }
     }
 
     /// Gives a peer one input from its inbox. Returns the number of effects.
-    fn step(&mut self, number: usize, life: u64, input: Input, output: &mut PeerOutput) -> usize {
+    fn step(
+        &mut self,
+        number: usize,
+        process: u64,
+        input: Input,
+        output: &mut PeerOutput,
+    ) -> usize {
         if self.violation().is_some() {
             return 0;
         }
         if self.is_for_another_history(number, &input) {
             return 1;
         }
-        self.handle(number, life, PeerInput::Io(input), output)
+        self.handle(number, process, PeerInput::Io(input), output)
     }
 
     /// Tells a peer the round-trip times and bulk traffic of its links, as the driver does.
-    fn report_links(&mut self, number: usize, life: u64, output: &mut PeerOutput) {
+    fn report_links(&mut self, number: usize, process: u64, output: &mut PeerOutput) {
         if self.violation().is_some() || !self.network.take_report_due(self.at, number) {
             return;
         }
-        let Some(living) = self.nodes[number].living(life) else {
+        let Some(living) = self.nodes[number].living(process) else {
             return;
         };
         let now = living.clock.now(self.at);
@@ -208,15 +232,15 @@ impl World {
                 living.peer.handle(now, input, output);
             }
         }
-        self.stepped(number, life, output);
+        self.stepped(number, process, output);
     }
 
     /// Ends a peer's batch of inputs. Returns the number of effects.
-    fn let_settle(&mut self, number: usize, life: u64, output: &mut PeerOutput) -> usize {
+    fn let_settle(&mut self, number: usize, process: u64, output: &mut PeerOutput) -> usize {
         if self.violation().is_some() {
             return 0;
         }
-        self.handle(number, life, PeerInput::Settle, output)
+        self.handle(number, process, PeerInput::Settle, output)
     }
 
     /// Records an input, gives it to a running peer and executes the effects. Returns their number.
@@ -226,27 +250,27 @@ impl World {
     pub(crate) fn handle(
         &mut self,
         number: usize,
-        life: u64,
+        process: u64,
         input: PeerInput,
         output: &mut PeerOutput,
     ) -> usize {
-        let Some(living) = self.nodes[number].living(life) else {
+        let Some(living) = self.nodes[number].living(process) else {
             return 0;
         };
         self.trace.input(self.at, number, &input);
         living.peer.handle(living.clock.now(self.at), input, output);
-        self.stepped(number, life, output)
+        self.stepped(number, process, output)
     }
 
     /// Checks a peer after an input, and executes the effects. Returns their number.
-    fn stepped(&mut self, number: usize, life: u64, output: &mut PeerOutput) -> usize {
+    fn stepped(&mut self, number: usize, process: u64, output: &mut PeerOutput) -> usize {
         if !output.member_replies.is_empty()
-            && let Some(living) = self.nodes[number].living(life)
+            && let Some(living) = self.nodes[number].living(process)
         {
             living.member_replies.append(&mut output.member_replies);
         }
         let spot = self.spot(number);
-        if let Some(living) = self.nodes[number].life.as_ref()
+        if let Some(living) = self.nodes[number].process.as_ref()
             && let Some(view) = living.peer.view(self.group)
             && self.checkers.has_changed(number, &view)
         {
@@ -260,12 +284,12 @@ impl World {
         }
         let wanted = output.effects.len();
         if wanted > 0 {
-            self.carry_out_all(number, life, &mut output.effects);
+            self.carry_out_all(number, process, &mut output.effects);
         }
         wanted
     }
 
-    fn carry_out_all(&mut self, number: usize, life: u64, effects: &mut Effects) {
+    fn carry_out_all(&mut self, number: usize, process: u64, effects: &mut Effects) {
         for effect in effects.drain(..) {
             if let Some((left, away)) = self.nodes[number].doomed {
                 self.nodes[number].doomed = Some((left.saturating_sub(1), away));
@@ -274,40 +298,47 @@ impl World {
                 }
             }
             self.trace.effect(self.at, number, &effect);
-            self.carry_out(number, life, effect);
-            if self.nodes[number].living(life).is_none() {
+            self.carry_out(number, process, effect);
+            if self.nodes[number].living(process).is_none() {
                 // The effect has ended the process.
                 break;
             }
         }
     }
 
-    fn carry_out(&mut self, number: usize, life: u64, effect: Effect) {
+    fn carry_out(&mut self, number: usize, process: u64, effect: Effect) {
         let at = self.at;
         match effect {
-            Effect::Send { link, lane, frame } => self.send(number, life, link, lane, frame),
+            Effect::Send { link, lane, frame } => self.send(number, process, link, lane, frame),
             Effect::Disk(op) => {
                 let spot = self.spot(number);
                 self.checkers.submitted(spot, &op);
                 self.each_extra_group(|checkers| checkers.submitted(spot, &op));
-                self.check_compaction(number, life, &op);
+                self.check_compaction(number, process, &op);
                 let mut done = Vec::new();
                 self.nodes[number].disk.submit(op, &mut done);
-                self.finish_disk(number, life, done);
+                self.finish_disk(number, process, done);
             }
             Effect::Remember(boots) => {
                 let mut done = Vec::new();
                 self.nodes[number].disk.remember(boots, &mut done);
-                self.finish_disk(number, life, done);
+                self.finish_disk(number, process, done);
             }
             Effect::EndIncarnation => {
                 let mut done = Vec::new();
                 self.nodes[number].disk.end_incarnation(&mut done);
-                self.finish_disk(number, life, done);
+                self.finish_disk(number, process, done);
             }
             Effect::State { group, op } => {
                 let (peer, place) = (number, self.place_of(group));
-                self.push_state_op(HostId { peer, life, place }, op);
+                self.push_state_op(
+                    HostId {
+                        peer,
+                        process,
+                        place,
+                    },
+                    op,
+                );
             }
             Effect::Reply { request, reply } if request.0 >= BESIDE => {
                 self.answered_extra_group(number, request, &reply);
@@ -321,37 +352,37 @@ impl World {
             Effect::Reply { request, reply } => self.answered(number, request, &reply),
             Effect::Dial(peer) => {
                 if let Some(to) = self.numbers.get(&peer).copied() {
-                    self.network.dial(at, number, life, to, &mut self.later);
+                    self.network.dial(at, number, process, to, &mut self.later);
                     self.schedule_network();
                 }
             }
             Effect::Close { link, code } => {
                 self.judge_close(number, link, code);
-                self.close(number, life, link, code);
+                self.close(number, process, link, code);
             }
             Effect::Event(event) => {
-                self.notify_host(number, life, &event);
+                self.notify_host(number, process, &event);
                 self.take_event(number, event);
             }
             Effect::Mark(name) => self.take_mark(number, name),
-            Effect::Authenticated(link) => self.open_gate(number, life, link),
+            Effect::Authenticated(link) => self.open_gate(number, process, link),
         }
     }
 
     /// Delivers the frames that arrived on a link before the other side authenticated.
-    fn open_gate(&mut self, number: usize, life: u64, id: LinkId) {
-        let early = (self.nodes[number].living(life))
+    fn open_gate(&mut self, number: usize, process: u64, id: LinkId) {
+        let early = (self.nodes[number].living(process))
             .and_then(|living| living.links.get(&id).copied())
             .and_then(|(link, side)| self.network.gate(link, side))
             .map(Gate::open);
         for (lane, bytes) in early.unwrap_or_default() {
             let link = id;
-            self.give(number, life, Input::Frame { link, lane, bytes });
+            self.give(number, process, Input::Frame { link, lane, bytes });
         }
     }
 
-    fn send(&mut self, number: usize, life: u64, link: LinkId, lane: Lane, frame: Bytes) {
-        let Some(living) = self.nodes[number].living(life) else {
+    fn send(&mut self, number: usize, process: u64, link: LinkId, lane: Lane, frame: Bytes) {
+        let Some(living) = self.nodes[number].living(process) else {
             return;
         };
         let Some((link, side)) = living.links.get(&link).copied() else {
@@ -377,15 +408,15 @@ impl World {
 
     fn answered(&mut self, number: usize, request: RequestId, reply: &Reply) {
         let spot = self.spot(number);
-        if let Some(living) = self.nodes[number].life.as_ref() {
+        if let Some(living) = self.nodes[number].process.as_ref() {
             let (reply, replica) = (living.hosted[0].client_reply(reply), living.replica());
             let operation = usize::try_from(request.0).unwrap_or(usize::MAX);
             self.checkers.replied(spot, operation, &reply, replica);
         }
     }
 
-    fn close(&mut self, number: usize, life: u64, link: LinkId, code: quorate_core::CloseCode) {
-        let Some(living) = self.nodes[number].living(life) else {
+    fn close(&mut self, number: usize, process: u64, link: LinkId, code: quorate_core::CloseCode) {
+        let Some(living) = self.nodes[number].living(process) else {
             return;
         };
         if let Some((link, side)) = living.links.remove(&link) {
@@ -402,21 +433,31 @@ impl World {
     }
 
     /// Schedules the end of a running sync.
-    fn schedule_sync(&mut self, number: usize, life: u64) {
+    fn schedule_sync(&mut self, number: usize, process: u64) {
         let node = &mut self.nodes[number];
         let delay = node.disk_delay();
         if node.disk.is_busy()
-            && let Some(living) = node.living(life)
+            && let Some(living) = node.living(process)
             && !std::mem::replace(&mut living.writing, true)
         {
-            self.schedule(self.at + delay(), SimEvent::Disk { peer: number, life });
+            self.schedule(
+                self.at + delay(),
+                SimEvent::Disk {
+                    peer: number,
+                    process,
+                },
+            );
         }
     }
 
     /// Schedules the store timer's deadline, unless an earlier event is scheduled.
-    fn schedule_store_timer(&mut self, number: usize, life: u64) {
+    fn schedule_store_timer(&mut self, number: usize, process: u64) {
         let node = &mut self.nodes[number];
-        let Some(living) = node.life.as_mut().filter(|living| living.number == life) else {
+        let Some(living) = node
+            .process
+            .as_mut()
+            .filter(|living| living.number == process)
+        else {
             return;
         };
         let deadline = node.disk.update_timer(living.clock.now(self.at).time);
@@ -424,43 +465,52 @@ impl World {
         let due = due.map_or(u64::MAX, |due| due.max(self.at));
         if due < living.store_timer_at {
             living.store_timer_at = due;
-            self.schedule(due, SimEvent::StoreTimer { peer: number, life });
+            self.schedule(
+                due,
+                SimEvent::StoreTimer {
+                    peer: number,
+                    process,
+                },
+            );
         }
     }
 
     /// Lets a peer's disk do its next piece of work.
-    pub(crate) fn work_disk(&mut self, number: usize, life: u64) {
+    pub(crate) fn work_disk(&mut self, number: usize, process: u64) {
         let node = &mut self.nodes[number];
-        let Some(living) = node.living(life) else {
+        let Some(living) = node.living(process) else {
             return;
         };
         living.writing = false;
         let mut done = Vec::new();
         node.disk.work(&mut done);
-        self.finish_disk(number, life, done);
+        self.finish_disk(number, process, done);
     }
 
     /// Seals a peer's log or retries a write, if that is due.
-    pub(crate) fn tick_store(&mut self, number: usize, life: u64) {
+    pub(crate) fn tick_store(&mut self, number: usize, process: u64) {
         let (at, node) = (self.at, &mut self.nodes[number]);
-        let Some(living) = node.living(life).filter(|it| it.store_timer_at == at) else {
+        let Some(living) = node.living(process).filter(|it| it.store_timer_at == at) else {
             return;
         };
         living.store_timer_at = u64::MAX;
         let now = living.clock.now(at).time;
         let mut done = Vec::new();
         node.disk.tick(now, &mut done);
-        self.finish_disk(number, life, done);
+        self.finish_disk(number, process, done);
     }
 
-    fn finish_disk(&mut self, number: usize, life: u64, done: Vec<DiskCompletion>) {
+    fn finish_disk(&mut self, number: usize, process: u64, done: Vec<DiskCompletion>) {
         // A failed disk ends the process even if no operation of the core waits for it.
         if self.nodes[number].disk.has_failed() && self.checkers.disk_failed(number) {
             self.each_extra_group(|checkers| {
                 checkers.disk_failed(number);
             });
             self.mark("disk: failed under a peer");
-            self.end_fault_after(Duration::from_millis(1), FaultEnd::DiskLost(number, life));
+            self.end_fault_after(
+                Duration::from_millis(1),
+                FaultEnd::DiskLost(number, process),
+            );
         }
         for DiskCompletion { id, result } in done {
             if result.is_ok() {
@@ -470,11 +520,11 @@ impl World {
             let input = Input::Disk { id, result };
             let node = &mut self.nodes[number];
             match node.late_reports {
-                None => self.give(number, life, input),
+                None => self.give(number, process, input),
                 // Each completion has its own delay, so completions are reordered.
                 Some(span) => {
                     let late = nanos(node.rng.reports.span(span));
-                    self.tell(self.at + late, number, life, input);
+                    self.tell(self.at + late, number, process, input);
                 }
             }
         }
@@ -482,20 +532,20 @@ impl World {
             return self.begin_anew(number);
         }
         for cold in self.nodes[number].disk.wants_copies(self.group) {
-            self.give(number, life, Input::Cold(cold));
+            self.give(number, process, Input::Cold(cold));
         }
         if let Some(enough) = self.nodes[number].disk.take_space_change() {
-            self.give(number, life, Input::Space { enough });
+            self.give(number, process, Input::Space { enough });
         }
-        self.schedule_sync(number, life);
-        self.schedule_store_timer(number, life);
+        self.schedule_sync(number, process);
+        self.schedule_store_timer(number, process);
     }
 
     /// Begins a client's operation at a peer that runs.
     pub(crate) fn begin(&mut self, number: usize, action: Action, patience: Duration) -> usize {
         let genesis = self.checkers.genesis(number);
         let (operation, asked) = self.checkers.clients.begin(number, genesis, action, false);
-        let Some(living) = self.nodes[number].life.as_ref() else {
+        let Some(living) = self.nodes[number].process.as_ref() else {
             return operation;
         };
         let deadline = living.clock.now(self.at).time.after(patience);
@@ -504,8 +554,8 @@ impl World {
             request: RequestId(operation as u64),
             op: asked.by(deadline),
         };
-        let life = living.number;
-        self.give(number, life, input);
+        let process = living.number;
+        self.give(number, process, input);
         operation
     }
 }

@@ -85,7 +85,7 @@ impl World {
 
     /// Checks a peer's view of each extra group.
     pub(crate) fn observe_extra_groups(&mut self, spot: Spot) {
-        let Some(living) = self.nodes[spot.peer].life.as_ref() else {
+        let Some(living) = self.nodes[spot.peer].process.as_ref() else {
             return;
         };
         for one in &mut self.beside {
@@ -100,7 +100,7 @@ impl World {
     }
 
     /// Has a peer that was just started open these groups, each in its time.
-    pub(crate) fn open_extra_groups(&mut self, number: usize, life: u64) {
+    pub(crate) fn open_extra_groups(&mut self, number: usize, process: u64) {
         for which in 0..self.beside.len() {
             let opened = self.scenario.beside[which].opened;
             let delay = nanos(self.nodes[number].rng.beside.span(opened));
@@ -116,7 +116,7 @@ impl World {
                 profile: self.scenario.profile.clone(),
             };
             let at = self.at + if self.calm { 0 } else { delay };
-            self.tell(at, number, life, Input::Open(Box::new(open)));
+            self.tell(at, number, process, Input::Open(Box::new(open)));
         }
     }
 
@@ -152,9 +152,9 @@ impl World {
         action: Action,
         patience: Duration,
     ) -> Option<usize> {
-        let living = self.nodes.get(peer)?.life.as_ref()?;
+        let living = self.nodes.get(peer)?.process.as_ref()?;
         let deadline = living.clock.now(self.at).time.after(patience);
-        let life = living.number;
+        let process = living.number;
         let one = &mut self.beside[which];
         let genesis = one.checkers.genesis(peer);
         let (operation, asked) = one.checkers.clients.begin(peer, genesis, action, false);
@@ -164,7 +164,7 @@ impl World {
             request: RequestId(request),
             op: asked.by(deadline),
         };
-        self.give(peer, life, input);
+        self.give(peer, process, input);
         Some(operation)
     }
 
@@ -179,7 +179,7 @@ impl World {
         let asked = request.0 & !BESIDE;
         let which = usize::try_from(asked >> OPERATIONS).unwrap_or(usize::MAX);
         let operation = usize::try_from(asked & ((1 << OPERATIONS) - 1)).unwrap_or(usize::MAX);
-        if let Some(living) = self.nodes[number].life.as_ref()
+        if let Some(living) = self.nodes[number].process.as_ref()
             && let Some(one) = self.beside.get_mut(which)
         {
             let hosted = &living.hosted[which + 1];
@@ -246,10 +246,10 @@ impl World {
         for peer in 0..self.peers() {
             let spot = self.spot(peer);
             let one = &mut self.beside[which];
-            if let Some(life) = self.nodes[peer].life.as_ref()
-                && let Some(view) = life.peer.view(one.group)
+            if let Some(process) = self.nodes[peer].process.as_ref()
+                && let Some(view) = process.peer.view(one.group)
             {
-                let replica = life.hosted[which + 1].replica();
+                let replica = process.hosted[which + 1].replica();
                 one.checkers.verify(spot, &view, replica);
             }
         }
@@ -279,7 +279,7 @@ impl World {
     }
 
     fn view_extra_group(&self, which: usize, peer: usize) -> Option<GroupView<'_>> {
-        let life = self.nodes[peer].life.as_ref()?;
-        life.peer.view(self.beside[which].group)
+        let process = self.nodes[peer].process.as_ref()?;
+        process.peer.view(self.beside[which].group)
     }
 }

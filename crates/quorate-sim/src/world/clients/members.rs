@@ -136,7 +136,7 @@ impl World {
         change: impl FnOnce(&mut MemberProfile),
     ) -> Option<()> {
         let node = self.nodes.get_mut(peer).filter(|node| node.paused == 0)?;
-        let profile = &mut node.life.as_mut()?.profile;
+        let profile = &mut node.process.as_mut()?.profile;
         change(profile);
         let (group, profile) = (self.group, profile.clone());
         self.call_peer(peer, |_| PeerInput::SetMemberProfile { group, profile })
@@ -146,16 +146,16 @@ impl World {
     /// gets the time on the peer's clock.
     fn call_peer(&mut self, number: usize, input: impl FnOnce(Time) -> PeerInput) -> Option<()> {
         let node = self.nodes.get(number).filter(|node| node.paused == 0)?;
-        let living = node.life.as_ref()?;
-        let (life, input) = (living.number, input(living.clock.now(self.at).time));
-        self.handle(number, life, input, &mut PeerOutput::default());
-        self.give(number, life, Input::Wake);
+        let living = node.process.as_ref()?;
+        let (process, input) = (living.number, input(living.clock.now(self.at).time));
+        self.handle(number, process, input, &mut PeerOutput::default());
+        self.give(number, process, Input::Wake);
         Some(())
     }
 
     /// Takes a peer's replies after its turn, and checks the committed configuration.
     pub(crate) fn take_member_replies(&mut self, number: usize) {
-        let living = self.nodes[number].life.as_mut();
+        let living = self.nodes[number].process.as_mut();
         let replies = living.map(|it| std::mem::take(&mut it.member_replies));
         for (request, outcome) in replies.unwrap_or_default() {
             self.finish_member_op(number, request.0, outcome);

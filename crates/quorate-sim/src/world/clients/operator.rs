@@ -91,9 +91,9 @@ impl World {
             What::Transfer(to) => to.map(|to| self.nodes[to].peer),
             _ => None,
         };
-        let life = self.nodes.get(peer)?.life.as_ref()?;
-        let deadline = life.clock.now(self.at).time.after(patience);
-        let (member, life) = (life.member, life.number);
+        let process = self.nodes.get(peer)?.process.as_ref()?;
+        let deadline = process.clock.now(self.at).time.after(patience);
+        let (member, process) = (process.member, process.number);
         let op = match what {
             What::Transfer(_) => ClientOp::Transfer { to, deadline },
             What::Stop(_) if self.scenario.storage == Storage::Disk => {
@@ -126,7 +126,7 @@ impl World {
             request: RequestId(number),
             op,
         };
-        self.give(peer, life, input);
+        self.give(peer, process, input);
         Some(number)
     }
 

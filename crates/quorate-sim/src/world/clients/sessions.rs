@@ -293,10 +293,10 @@ impl World {
 
     /// Sends a request of a named client to a peer; returns false if the peer does not run.
     fn request(&mut self, plan: Plan, peer: usize, patience: Duration, op: Asking) -> bool {
-        let Some(living) = self.nodes[peer].life.as_ref() else {
+        let Some(living) = self.nodes[peer].process.as_ref() else {
             return false;
         };
-        let life = living.number;
+        let process = living.number;
         let deadline = living.clock.now(self.at).time.after(patience);
         let number = self.named.next_try;
         self.named.next_try += 1;
@@ -310,7 +310,7 @@ impl World {
             request: RequestId(number),
             op,
         };
-        self.give(peer, life, input);
+        self.give(peer, process, input);
         true
     }
 

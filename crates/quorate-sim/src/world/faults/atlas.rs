@@ -128,14 +128,14 @@ impl VoterHealth {
             let mut whole = self.whole.iter();
             whole.any(|(member, home)| member == one && home.map_or(!self.several, here))
         };
-        let heirs = configuration
+        let successors = configuration
             .learners
             .iter()
             .filter(|one| self.hurt.contains(one))
             .count();
         let half = |voters: &[Member]| {
             let whole = voters.iter().filter(|one| is_whole(one));
-            let lost = voters.len() - whole.clone().count() + heirs;
+            let lost = voters.len() - whole.clone().count() + successors;
             let stay = whole.filter(|one| !self.leaving.contains(one)).count();
             lost == 0 || stay > lost
         };
@@ -337,7 +337,9 @@ impl World {
 
     /// Returns true if a peer without data can only rejoin the history that it was in.
     fn has_one_history(&self) -> bool {
-        let started = self.nodes[..self.peers()].iter().all(|node| node.lives > 0);
+        let started = self.nodes[..self.peers()]
+            .iter()
+            .all(|node| node.starts > 0);
         started && self.histories() == 1
     }
 

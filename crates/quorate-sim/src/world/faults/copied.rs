@@ -49,8 +49,8 @@ impl World {
         after: Duration,
         beside: Option<Duration>,
     ) {
-        let life = self.nodes[peer].life.as_ref();
-        let boot = life.map(|life| (life.member, life.peer.boot()));
+        let process = self.nodes[peer].process.as_ref();
+        let boot = process.map(|process| (process.member, process.peer.boot()));
         let configuration = self.view(peer).map(|view| view.configuration.clone());
         let (Storage::Disk, Some((member, boot)), Some(configuration)) =
             (self.scenario.storage, boot, configuration)
@@ -110,11 +110,11 @@ impl World {
     /// Returns true if every peer has stored a later boot of the original, and a quorum exists
     /// without it.
     fn disowns(&self, image: &Image) -> bool {
-        let Some(life) = self.nodes[image.peer].life.as_ref() else {
+        let Some(process) = self.nodes[image.peer].process.as_ref() else {
             return false;
         };
-        let boot = life.peer.boot();
-        let later = life.member == image.member && boot.number > image.boot.number;
+        let boot = process.peer.boot();
+        let later = process.member == image.member && boot.number > image.boot.number;
         let known = (0..self.peers()).filter(|peer| *peer != image.peer);
         let known = known.map(|peer| self.nodes[peer].disk.remembers(image.member));
         let replaceable = |configuration: &Configuration| {
@@ -160,11 +160,11 @@ impl World {
             return;
         };
         let twin = self.nodes.len() - 1;
-        if self.nodes[twin].life.is_some() {
+        if self.nodes[twin].process.is_some() {
             return self.unplug();
         }
         self.live_clone = None;
-        if self.nodes[copy.peer].life.is_none() || self.member(copy.peer) == Some(copy.member) {
+        if self.nodes[copy.peer].process.is_none() || self.member(copy.peer) == Some(copy.member) {
             self.mark("copy: emptied by an operator");
             self.end(copy.peer, "is emptied", None);
             self.nodes[copy.peer].disk.wipe();

@@ -265,7 +265,7 @@ impl World {
         };
         let at = self.at;
         let from = self.network.far_end(link, 1 - side);
-        let (Some(link), Some(living)) = (end.id, self.nodes[end.node].living(end.life)) else {
+        let (Some(link), Some(living)) = (end.id, self.nodes[end.node].living(end.process)) else {
             return;
         };
         let now = living.clock.now(at);
@@ -288,8 +288,8 @@ impl World {
 
     /// Checks that a peer closes a link only for a good reason.
     pub(crate) fn judge_close(&mut self, number: usize, link: LinkId, code: CloseCode) {
-        let life = self.nodes[number].life.as_ref();
-        let end = life.and_then(|life| life.links.get(&link).copied());
+        let process = self.nodes[number].process.as_ref();
+        let end = process.and_then(|process| process.links.get(&link).copied());
         let far = end.and_then(|(link, side)| self.network.far_end(link, side));
         let (true, Some(far)) = (code.blames(), far) else {
             return;

@@ -183,8 +183,8 @@ impl World {
                 lasts,
             } => self.throttle(one, other, rate, lasts),
             FaultKind::WallJump { peer, by } => {
-                if let Some(life) = &mut self.nodes[peer].life {
-                    life.clock.jump(by);
+                if let Some(process) = &mut self.nodes[peer].process {
+                    process.clock.jump(by);
                 }
             }
             FaultKind::Forgotten { peer, lasts } => {
@@ -305,7 +305,7 @@ impl World {
     }
 
     fn fail_disk(&mut self, number: usize, fails: Fails, power: bool, away: Duration) {
-        if self.nodes[number].life.is_none() || !self.outlives(number) {
+        if self.nodes[number].process.is_none() || !self.outlives(number) {
             return self.leave_out("fault left out: not survivable");
         }
         self.nodes[number].failing = Some((power, away));
@@ -328,7 +328,7 @@ impl World {
             self.nodes[number].fails_for = Some(away);
             self.checkers.machine_fails(number);
         }
-        if let Some(living) = self.nodes[number].life.as_ref() {
+        if let Some(living) = self.nodes[number].process.as_ref() {
             living.failures.add(times);
         }
     }
@@ -339,18 +339,21 @@ impl World {
         let Some(away) = node.fails_for.take() else {
             return;
         };
-        let Some(life) = node.life.as_ref().map(|life| life.number) else {
+        let Some(process) = node.process.as_ref().map(|process| process.number) else {
             return;
         };
         node.failing = Some((false, away));
         self.mark("machine: poisons a group");
-        self.end_fault_after(Duration::from_millis(1), FaultEnd::DiskLost(number, life));
+        self.end_fault_after(
+            Duration::from_millis(1),
+            FaultEnd::DiskLost(number, process),
+        );
     }
 
     /// Returns true if a peer has lost its state or is about to, whether or not it has noticed.
     pub(crate) fn lacks_state(&self, number: usize) -> bool {
-        let failing = self.nodes[number].life.as_ref();
-        failing.is_some_and(|life| life.failures.are_due() || life.replica().has_failed())
+        let failing = self.nodes[number].process.as_ref();
+        failing.is_some_and(|process| process.failures.are_due() || process.replica().has_failed())
             || self
                 .view(number)
                 .is_some_and(|view| view.state_lost.is_some())
@@ -364,8 +367,8 @@ impl World {
     }
 
     /// Ends a process whose disk has failed under it, and starts it again some time later.
-    fn disk_lost(&mut self, number: usize, life: u64) {
-        if self.nodes[number].living(life).is_none() {
+    fn disk_lost(&mut self, number: usize, process: u64) {
+        if self.nodes[number].living(process).is_none() {
             return;
         }
         let (power, away) = self.nodes[number].failing.take().unwrap_or_default();
@@ -401,7 +404,7 @@ impl World {
     /// Crashes a peer without a restart. Returns false and does nothing if the cluster might not
     /// survive the crash.
     pub fn kill(&mut self, number: usize) -> bool {
-        if self.nodes[number].life.is_none() {
+        if self.nodes[number].process.is_none() {
             self.leave_out("fault left out: nothing runs there");
             return false;
         }
@@ -433,13 +436,13 @@ impl World {
         }
         let node = &mut self.nodes[number];
         node.doomed = None;
-        let Some(life) = node.life.take() else {
+        let Some(process) = node.process.take() else {
             return;
         };
         self.trace.note(at, number, how);
         self.trace.record(|timeline| timeline.stopped(at, number));
         self.network
-            .died(at, number, life.number, code, &mut self.later);
+            .died(at, number, process.number, code, &mut self.later);
         let node = &mut self.nodes[number];
         node.kept.ended(log);
         let loses = std::mem::take(&mut node.loses);
@@ -488,8 +491,8 @@ impl World {
             let voters = configuration.voters.len();
             let enter = if voters.is_multiple_of(2) { 1 } else { 2 };
             let enter = enter.min(configuration.learners.len());
-            let heirs = configuration.learners.iter().filter(dead).count();
-            let lost = configuration.voters.iter().filter(dead).count() + heirs.min(enter);
+            let successors = configuration.learners.iter().filter(dead).count();
+            let lost = configuration.voters.iter().filter(dead).count() + successors.min(enter);
             configuration.quorum(keeps) && 2 * lost < voters + enter
         };
         let known = self.checkers.configuration();
@@ -584,7 +587,7 @@ impl World {
             FaultEnd::Dials => self.network.set_no_dials(0),
             FaultEnd::Full(peer) => self.nodes[peer].disk.set_full(false),
             FaultEnd::Unreadable(peer) => self.nodes[peer].disk.set_unreadable(false),
-            FaultEnd::DiskLost(peer, life) => self.disk_lost(peer, life),
+            FaultEnd::DiskLost(peer, process) => self.disk_lost(peer, process),
             FaultEnd::Copy(image) => self.start_copy(image),
             FaultEnd::Unplug => self.unplug(),
             FaultEnd::Hostile(peer) => self.nodes[peer].hostile.end(),
@@ -595,11 +598,14 @@ impl World {
     fn tell_others(&mut self, number: usize, input: impl Fn(quorate_core::PeerId) -> Input) {
         let peer = self.nodes[number].peer;
         for other in 0..self.peers() {
-            let life = self.nodes[other].life.as_ref().map(|life| life.number);
-            if let Some(life) = life
+            let process = self.nodes[other]
+                .process
+                .as_ref()
+                .map(|process| process.number);
+            if let Some(process) = process
                 && other != number
             {
-                self.give(other, life, input(peer));
+                self.give(other, process, input(peer));
             }
         }
     }
@@ -611,7 +617,7 @@ impl World {
     /// The peer's state is not compared with the log until it has restored a snapshot. No seed
     /// injects this fault, because a group correctly stalls when no majority of its voters agrees.
     pub fn diverge(&mut self, peer: usize) {
-        if let Some(living) = &self.nodes[peer].life {
+        if let Some(living) = &self.nodes[peer].process {
             let stray = &living.failures.1;
             stray.store(peer as u32 + 1, Ordering::Relaxed);
             self.checkers.diverged.insert(peer);

@@ -19,7 +19,7 @@ impl World {
         self.mark("power: fails everywhere at once");
         let mut after = away;
         for number in 0..self.peers() {
-            if self.nodes[number].life.is_none() {
+            if self.nodes[number].process.is_none() {
                 continue;
             }
             self.nodes[number].loses = Loses::Any;

@@ -34,7 +34,7 @@ impl World {
             return;
         };
         let at = self.at;
-        let Some(living) = self.nodes[end.node].living(end.life) else {
+        let Some(living) = self.nodes[end.node].living(end.process) else {
             return;
         };
         if living.peer.has_ended() {

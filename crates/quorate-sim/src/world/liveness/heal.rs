@@ -26,7 +26,7 @@ use crate::{
         permanent::{PermanentFault, PermanentFaultKind},
     },
     util::{rng::DurationRange, text::text},
-    world::{World, faults::inject::FaultEnd, node::Life},
+    world::{World, faults::inject::FaultEnd, node::Process},
 };
 
 /// The latency of a disk that stays slow.
@@ -174,13 +174,13 @@ impl World {
 
     /// Returns a leader and the members that it has heard recently.
     fn heard_by(&self, leader: usize) -> Option<Vec<Member>> {
-        let life = self.nodes[leader].life.as_ref()?;
-        let view = life.peer.view(self.group)?;
+        let process = self.nodes[leader].process.as_ref()?;
+        let view = process.peer.view(self.group)?;
         if view.role != Role::Leader {
             return None;
         }
         let patience = self.scenario.profile.replace_after / 2;
-        let now = life.clock.now(self.at).time;
+        let now = process.clock.now(self.at).time;
         let heard = view.members().into_iter().filter(|one| {
             let heard = one.heard.is_some_and(|heard| now.since(heard) < patience);
             heard && one.member != view.me
@@ -191,7 +191,7 @@ impl World {
     /// Returns true if the group survives the replacement of a voter by a learner that has just
     /// died. The members that the leader hears must be a majority without that learner.
     fn survives_dead_replacement(&self) -> bool {
-        let lives = |member: &&Member| {
+        let is_alive = |member: &&Member| {
             let number = self.numbers.get(&member.peer);
             number.is_some_and(|number| self.member(*number) == Some(**member))
         };
@@ -202,7 +202,7 @@ impl World {
             let voters = &view.configuration.voters;
             let heard = voters
                 .iter()
-                .filter(lives)
+                .filter(is_alive)
                 .filter(|one| heard.contains(one));
             heard.count() > voters.len() / 2
         })
@@ -226,8 +226,8 @@ impl World {
         let whole = match self.scenario.storage {
             Storage::Disk => node.kept.hurt().is_none(),
             Storage::Memory => {
-                let runs = |life: &Life| life.versions.contains(in_effect);
-                node.life.as_ref().is_some_and(runs) && !self.lacks_state(peer)
+                let runs = |process: &Process| process.versions.contains(in_effect);
+                node.process.as_ref().is_some_and(runs) && !self.lacks_state(peer)
             }
         };
         whole && self.at >= node.leaving_until
@@ -239,7 +239,7 @@ impl World {
         for number in self.healed.clone() {
             let node = &mut self.nodes[number];
             node.disk.mend();
-            if let Some(living) = &node.life {
+            if let Some(living) = &node.process {
                 living.failures.end();
             }
         }
@@ -342,7 +342,7 @@ impl World {
     /// Returns true if a peer cannot run the active version and cannot be restarted safely, such as
     /// one of two voters without disks.
     pub(crate) fn stays_too_old(&self, number: usize) -> bool {
-        let Some(living) = self.nodes[number].life.as_ref() else {
+        let Some(living) = self.nodes[number].process.as_ref() else {
             return false;
         };
         let in_effect = self.view(number).map(|view| view.version());
@@ -363,8 +363,8 @@ impl World {
 
     fn runs_old_binary(&self, number: usize) -> bool {
         let newest = self.scenario.all_versions();
-        let life = self.nodes[number].life.as_ref();
-        life.is_some_and(|life| life.versions != newest)
+        let process = self.nodes[number].process.as_ref();
+        process.is_some_and(|process| process.versions != newest)
     }
 
     /// Returns true if every voter runs and none is leaving, so that one may be restarted.
@@ -373,8 +373,8 @@ impl World {
             .filter_map(|peer| self.member(peer))
             .collect();
         let configuration = self.checkers.configuration();
-        let lives = |one: &Configuration| one.voters.iter().all(|voter| living.contains(voter));
-        !self.is_shrinking() && configuration.is_some_and(lives)
+        let is_alive = |one: &Configuration| one.voters.iter().all(|voter| living.contains(voter));
+        !self.is_shrinking() && configuration.is_some_and(is_alive)
     }
 
     fn is_renewable(&self, number: usize) -> bool {
@@ -416,7 +416,7 @@ impl World {
     /// Tells whether a peer takes part in a history, or will once it is started.
     pub(crate) fn comes_back(&self, number: usize) -> bool {
         let node = &self.nodes[number];
-        match &node.life {
+        match &node.process {
             Some(_) => self.view(number).is_some_and(|view| view.genesis.is_some()),
             None => {
                 let configuration = node.kept.configuration();
