@@ -89,7 +89,7 @@ fn back_up(world: &World, store_mode: u32, umask: &str) -> PathBuf {
     let up = ["up", "--data-dir", "data", "--backup", "store"];
     let mut up = Up::start(with_umask(world, umask, &up));
     eventually("a backup", || {
-        up.status()["backup"]["restorable_index"].as_u64()
+        up.status()["backup"]["snapshot_index"].as_u64()
     });
     up.stop("TERM");
     store
