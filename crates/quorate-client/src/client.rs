@@ -92,6 +92,7 @@ impl Builder {
             source: Arc::new(self.endpoints()?),
             timeout: self.timeout / 3,
             notify: |line| tracing::info!(target: "quorate::client", "{line}"),
+            history: Some(Arc::default()),
         };
         let shared = Arc::new(Shared {
             selector,

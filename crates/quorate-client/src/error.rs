@@ -28,7 +28,8 @@ pub enum ErrorKind {
     /// The group no longer has the changes after the cursor. List the keys again, and watch from
     /// the cursor of that listing.
     CursorExpired,
-    /// The peers belong to different histories of the group. An operator must choose one.
+    /// The peers belong to different histories of the group. An operator must choose one. A client
+    /// also never fails over to another history than its first, so build a new one after a restore.
     SplitBrain,
     /// Any other refusal, or a response that is not a peer's. See [`Error::code`].
     Other,

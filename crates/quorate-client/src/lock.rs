@@ -102,16 +102,19 @@ impl Drop for Waiter {
 }
 
 impl Lock {
-    /// Returns the fencing token. Every later holder of the lock has a greater token.
+    /// Returns the fencing token. Every later holder of the lock has a greater token, unless the
+    /// group has started again empty.
     pub fn token(&self) -> u128 {
         self.token
     }
 
     /// Returns the condition that this holder still has the lock when a transaction is applied.
     pub fn held(&self) -> Condition {
+        // A group that has started again empty can issue this token again. No holder has token 0.
+        let token = if self.is_lost() { 0 } else { self.token };
         Condition(ConditionBody {
             lock: Some(self.name.clone()),
-            token: Some(Scalar::Text(self.token.to_string())),
+            token: Some(Scalar::Text(token.to_string())),
             ..ConditionBody::default()
         })
     }

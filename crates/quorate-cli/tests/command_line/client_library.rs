@@ -335,3 +335,73 @@ async fn every_call_can_run_on_any_thread() {
     }));
     assert_eq!(calls.await.unwrap().unwrap().entries(), []);
 }
+
+#[tokio::test]
+async fn a_client_does_not_fail_over_to_another_history() {
+    let (world, other_world) = (World::new(), World::new());
+    let (mut first, second) = (world.alone(), other_world.alone());
+    second.signal("STOP");
+    let client = client([first.http, second.http], Duration::from_secs(6));
+    client.kv().put("k", "v").await.unwrap();
+    second.signal("CONT");
+    first.kill();
+    let error = client.kv().get("k").await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::SplitBrain, "{error}");
+}
+
+#[tokio::test]
+async fn a_watch_starts_on_the_peer_that_still_has_its_changes() {
+    let world = World::new();
+    let directory = world.path("leader");
+    let leader = world.up(&[
+        "--bootstrap",
+        "alone",
+        "--data-dir",
+        directory.to_str().unwrap(),
+        "--checkpoint",
+        "never",
+    ]);
+    leader.wait_ready();
+    let kv = client([leader.http], PATIENCE).kv();
+    let cursor = kv.put("n", "0").await.unwrap();
+    kv.put("n", "1").await.unwrap();
+    // A peer in memory has only a buffer of changes, which these writes overflow.
+    let reader = world.up(&["--reader"]);
+    reader.wait_ready();
+    for _ in 0..12 {
+        kv.put("large", vec![0; 900_000]).await.unwrap();
+    }
+    let alone = client([reader.http], PATIENCE).kv();
+    alone.get("n").await.unwrap();
+    let refused = alone.watch_after("n", &cursor).await.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::CursorExpired);
+    let both = client([reader.http, leader.http], PATIENCE).kv();
+    let mut watch = both.watch_after("n", &cursor).await.unwrap();
+    assert_eq!(next(&mut watch).await, ["n=1"]);
+}
+
+#[tokio::test]
+async fn a_lost_lock_does_not_pass_the_fence_of_a_group_that_started_again_empty() {
+    let (world, other_world) = (World::new(), World::new());
+    let (first, second) = (world.alone(), other_world.alone());
+    let (old, new) = (
+        client([first.http], PATIENCE),
+        client([second.http], PATIENCE),
+    );
+    let lost = old.lock("l", LONG).await.unwrap();
+    let _holder = new.lock("l", LONG).await.unwrap();
+    let holder = Request::get("/v1/locks/l").send(first.http).unwrap().json();
+    world
+        .run(&[
+            "lease",
+            "revoke",
+            holder["holder"]["lease"].as_str().unwrap(),
+        ])
+        .code(0);
+    timeout(PATIENCE, lost.lost()).await.unwrap();
+    let fenced = new
+        .transaction()
+        .when(lost.held())
+        .then(Operation::put("k", "v"));
+    assert!(!fenced.commit().await.unwrap().succeeded());
+}

@@ -99,6 +99,13 @@ impl Endpoint {
     /// Parses `HOST:PORT`, `http://HOST[:PORT]`, `https://HOST[:PORT]`, or a port of this machine
     /// as `8080` or `:8080`. An `https` endpoint trusts the system's roots.
     pub fn parse(address: &str) -> Result<Self, Failure> {
+        // The message must not repeat a password.
+        if address.contains('@') {
+            return Err(Failure::usage(
+                "an HTTP address cannot contain a user or a password",
+                "give only the host and the port, and pass a token separately",
+            ));
+        }
         let lower = address.trim().to_ascii_lowercase();
         let (bare, default_port, has_tls) = match lower.split_once("://") {
             Some(("http", rest)) => (rest, Some("80"), false),

@@ -1,8 +1,16 @@
 //! The choice of a peer among the known endpoints.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
-use quorate_api::failure::Failure;
+use quorate_api::{
+    escape,
+    failure::{Code, Failure},
+    text,
+};
 
 use super::{call::Peer, endpoint::Endpoint, survey::Survey};
 
@@ -36,6 +44,8 @@ pub struct Selector {
     /// How long one peer may take for one request.
     pub timeout: Duration,
     pub notify: Notify,
+    /// If present, the history of the first choice, which all later choices must have too.
+    pub history: Option<Arc<OnceLock<String>>>,
 }
 
 impl Selector {
@@ -63,7 +73,19 @@ impl Selector {
         }
         let survey = Survey::take_after(failed, &endpoints, self.timeout).await;
         survey.check_histories().or_else(on_conflict)?;
-        survey.choose(self.timeout, self.notify)
+        let peer = survey.choose(self.timeout, self.notify)?;
+        if let (Some(history), Some((endpoint, genesis))) = (&self.history, peer.origin()) {
+            let first = history.get_or_init(|| genesis.to_owned());
+            if first != genesis {
+                let (first, genesis) = (text::id(first, false), text::id(genesis, false));
+                let message = format!(
+                    "{endpoint} has the history {genesis}, but this client has used {first}"
+                );
+                let hint = "after a recovery or a restore, build a new client";
+                return Err(Failure::new(Code::Damaged, escape::inert(&message), hint));
+            }
+        }
+        Ok(peer)
     }
 
     pub(super) fn say(&self, what: fmt::Arguments<'_>) {

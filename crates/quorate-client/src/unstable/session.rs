@@ -10,7 +10,7 @@ use std::{
 };
 
 use hyper::StatusCode;
-use quorate_api::failure::Failure;
+use quorate_api::failure::{Code, Failure};
 use tokio::time::{Instant, sleep_until};
 
 use crate::limits::ANSWER_TIME;
@@ -71,7 +71,7 @@ impl Session {
         is_temporary: fn(&Answer) -> bool,
         may_be_applied: &mut bool,
     ) -> Result<(Answer, Instant), Failure> {
-        let began = Instant::now();
+        let (began, mut other_history) = (Instant::now(), None);
         loop {
             let (peer, sent) = (self.peer(), Instant::now());
             let before = std::mem::replace(may_be_applied, true);
@@ -89,17 +89,24 @@ impl Session {
             };
             *locked(&self.problem) = Some(failure.message.clone());
             if began.elapsed() >= patience {
-                return Err(failure);
+                return Err(other_history.unwrap_or(failure));
             }
             sleep_until(sent + PAUSE).await;
             // A concurrent request may have replaced the peer already.
             let is_current = || Arc::ptr_eq(&peer, &self.peer());
-            if is_current()
-                && let Ok(next) = self.selector.peer_after(&peer).await
-                && is_current()
-            {
-                *locked(&self.peer) = Arc::new(next);
+            if !is_current() {
+                continue;
             }
+            other_history = match self.selector.peer_after(&peer).await {
+                Ok(next) if is_current() => {
+                    *locked(&self.peer) = Arc::new(next);
+                    None
+                }
+                Err(failure) if self.selector.history.is_some() => {
+                    Some(failure).filter(|it| it.code == Code::Damaged)
+                }
+                _ => None,
+            };
         }
     }
 

@@ -1,8 +1,8 @@
 //! A stream of changes that outlives its peer.
 //!
 //! When a peer goes away or loses its quorum, the watcher resumes on a live peer from the last id,
-//! so that no change is lost. It fails if it finds no such peer within `WATCH_RETRY`, or if the
-//! peer no longer has the changes after that id.
+//! so that no change is lost. It fails if it finds no such peer within `WATCH_RETRY`, or if no
+//! peer has the changes after that id.
 //!
 //! The changes of one transaction are returned once the last has arrived, so a lost connection
 //! neither splits a transaction nor repeats its beginning.
@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::select_ok;
 use http_body_util::BodyExt as _;
 use hyper::{Response, body::Incoming, header::HeaderValue};
 use quorate_api::{
@@ -94,7 +95,7 @@ impl Watcher {
             from,
         };
         let peer = query.selector.peer().await?;
-        let response = query.ask(&peer).await?;
+        let (peer, response) = query.ask_any(peer).await?;
         // The connection may break before the first event has given a position.
         let start = response.headers().get("quorate-cursor");
         let start = start.and_then(|it| it.to_str().ok()).map(str::to_owned);
@@ -222,8 +223,7 @@ impl Query {
                 if needs_quorum && let Some(why) = status(&peer).await?.standstill {
                     return Err(self.no_quorum(&peer, &why));
                 }
-                let response = self.ask(&peer).await?;
-                Ok((peer, response))
+                self.ask_any(peer).await
             };
             match asked.await {
                 // A retry cannot bring back discarded changes, or resolve a split brain.
@@ -242,6 +242,28 @@ impl Query {
             format!("{peer} is not receiving changes: {}", escape::inert(why)),
             format!("run the watch again with --from {from} on a peer that has a quorum"),
         )
+    }
+
+    /// Asks `peer`, and all others if it lacks the changes, as it does after installing a snapshot.
+    async fn ask_any(&self, peer: Peer) -> Result<(Peer, Response<Incoming>), Failure> {
+        let failure = match self.ask(&peer).await {
+            Ok(response) => return Ok((peer, response)),
+            Err(failure) => failure,
+        };
+        let is_gone = failure.response.as_ref().is_some_and(|it| it.1 == "gone");
+        let endpoints = is_gone.then(|| self.selector.source.endpoints().ok());
+        let Some(endpoints) = endpoints.flatten().filter(|it| it.len() > 1) else {
+            return Err(failure);
+        };
+        let attempts = endpoints.into_iter().map(|endpoint| {
+            Box::pin(async move {
+                let peer = Peer::new(endpoint, None);
+                let response = self.ask(&peer).await?;
+                Ok::<_, Failure>((peer, response))
+            })
+        });
+        let found = select_ok(attempts).await;
+        found.map(|(found, _)| found).map_err(|_| failure)
     }
 
     async fn ask(&self, peer: &Peer) -> Result<Response<Incoming>, Failure> {

@@ -88,6 +88,7 @@ impl Target {
     /// Returns the selector for these options. Its notices go to stderr.
     pub(super) fn selector(&self) -> Selector {
         Selector {
+            history: None,
             source: Arc::new(self.clone()),
             timeout: self.timeout_ms,
             notify: |line| output::say(line),
