@@ -128,7 +128,9 @@ async fn one_member_holds_the_upgrade_until_it_is_gone() {
     let _b = open(place.path(), rows).await;
     let (holder, held) = open(place.path(), |it| rows(it).hold_upgrade(2)).await;
     until(&group, |it| it.version > 1 && !it.upgrade_holds.is_empty()).await;
-    soon(held.execute((1, 1))).await.unwrap();
+    let written = soon(held.execute((1, 1))).await.unwrap().cursor;
+    // The driver publishes the status after its replies.
+    until(&held, move |it| it.applied >= written).await;
     assert_eq!(group.status().upgrade_holds, [(held.status().peer, 2)]);
     assert_eq!(held.status().version, 2);
     holder.close().await;
