@@ -152,9 +152,9 @@ impl Scenario {
     }
 
     /// Returns the versions that a peer's binary supports at its `start`th start, counted from 1.
-    /// Once the faults have ended (`mended`), every peer supports all versions.
-    pub(crate) fn versions(&self, peer: usize, start: u64, mended: bool) -> Versions {
-        if mended {
+    /// Once the faults have ended (`healed`), every peer supports all versions.
+    pub(crate) fn versions(&self, peer: usize, start: u64, healed: bool) -> Versions {
+        if healed {
             return self.all_versions();
         }
         let reads = self.peers.get(peer).map_or(&[][..], |plan| &plan.reads);

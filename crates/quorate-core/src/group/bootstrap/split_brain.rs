@@ -16,8 +16,8 @@
 //! that its history is used. So any two histories that still coexist after [`UNRESOLVED`] are
 //! reported as a conflict too.
 //!
-//! **Reporting.** A member that is connected to the other history sends [`Message::Met`] to its
-//! fellow members, and the leader forwards the message. No other member forwards it, so the report
+//! **Reporting.** A member that is connected to the other history sends [`Message::Met`] to the
+//! members of its own history. Only the leader forwards the message, so the report
 //! ends when the last link to the other history does. `Met` implies that the other history has a
 //! leader. Only a used history, which cannot dissolve, sends it regardless.
 //!
@@ -302,7 +302,7 @@ impl Group {
         }
     }
 
-    /// Handles a fellow member's report of another history.
+    /// Handles a member's report of another history.
     pub(in crate::group) fn on_met(
         &mut self,
         now: Time,
