@@ -3,6 +3,9 @@
 //! `bench` starts this program for each such row and reads the line that it prints. It is a program
 //! and a workspace of its own because `mosaik` compiles only with an older version of a crate that
 //! Quorate uses too, and because who measures other rows need not build it.
+//!
+//! With the argument `relay`, the program is the relay server of Quorate's `relay` rows. That keeps
+//! the server's many dependencies out of `bench`.
 
 #![forbid(unsafe_code)]
 
@@ -32,6 +35,9 @@ const DEADLINE: Duration = Duration::from_mins(10);
 
 fn main() -> anyhow::Result<()> {
     let row = env::args().nth(1).context("which row?")?;
+    if row == "relay" {
+        return tokio::runtime::Runtime::new()?.block_on(relay::serve());
+    }
     let (done, measured) = mpsc::sync_channel(1);
     // Waited for from outside the runtime: a deadline within it would not pass if it stood still.
     thread::spawn({

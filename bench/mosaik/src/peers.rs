@@ -7,6 +7,7 @@
 use std::{
     collections::BTreeSet,
     net::{Ipv4Addr, SocketAddr},
+    time::Duration,
 };
 
 use anyhow::Context as _;
@@ -25,6 +26,9 @@ pub(crate) type Entries = MapWriter<u64, String>;
 /// Entries that a late peer asks for at once: 2.5 MB of them, as the library's documentation
 /// advises. Its default of 2,000 is for larger ones.
 const BATCH: u64 = 25_000;
+/// How long a provider may take for a batch, and how long it keeps an unused snapshot. A late peer
+/// drops a provider that misses the default of 5 s, and waits for ever once it has dropped all.
+const SYNC_PATIENCE: Duration = Duration::from_secs(120);
 /// Entries that one command writes while the map is filled.
 const BULK: u64 = 1_000;
 
@@ -103,7 +107,10 @@ impl Peers {
 
 /// Opens the map as a peer that writes too.
 pub(crate) fn open(network: &Network) -> Entries {
-    let sync = SyncConfig::default().with_fetch_batch_size(BATCH);
+    let sync = SyncConfig::default()
+        .with_fetch_batch_size(BATCH)
+        .with_fetch_timeout(SYNC_PATIENCE)
+        .with_snapshot_ttl(SYNC_PATIENCE);
     Entries::writer_with_config(network, "entries", CollectionConfig::from(sync))
 }
 

@@ -1,8 +1,8 @@
 //! A relay on loopback.
 //!
 //! A network of `mosaik` is built only once its endpoint has a relay. The public ones would do, but
-//! what is measured must not leave the machine. Nothing that is measured goes through it: the peers
-//! tell each other their addresses.
+//! what is measured must not leave the machine. No measured traffic of `mosaik` goes through the
+//! relay, because its peers tell each other their addresses.
 
 use std::net::Ipv4Addr;
 
@@ -27,10 +27,19 @@ impl Relay {
 
     /// Returns what an endpoint is told to use this relay and no other.
     pub(crate) fn mode(&self) -> anyhow::Result<RelayMode> {
-        let address = self
-            .server
-            .http_addr()
-            .context("the relay has no address")?;
-        Ok(RelayMode::custom([format!("http://{address}").parse()?]))
+        Ok(RelayMode::custom([self.url()?.parse()?]))
     }
+
+    fn url(&self) -> anyhow::Result<String> {
+        let address = self.server.http_addr();
+        let address = address.context("the relay has no address")?;
+        Ok(format!("http://{address}"))
+    }
+}
+
+/// Starts a relay, prints its URL, and serves until the process is killed.
+pub(crate) async fn serve() -> anyhow::Result<()> {
+    let relay = Relay::start().await?;
+    println!("{}", relay.url()?);
+    std::future::pending().await
 }
