@@ -11,19 +11,17 @@ use crate::{
     sample::{median, millis},
 };
 
-const ROUNDS: usize = 3;
-
 /// Measures from the start of a fourth peer, its endpoint included, until it follows the live log
 /// of three peers that hold `entries` entries of 100 bytes, in milliseconds.
-pub(crate) async fn entries_ms(entries: u64) -> anyhow::Result<f64> {
-    let mut rounds = Vec::new();
-    for _ in 0..ROUNDS {
+pub(crate) async fn entries_ms(entries: u64, rounds: usize) -> anyhow::Result<f64> {
+    let mut took = Vec::new();
+    for _ in 0..rounds {
         let mut cluster = cluster::start_with_short_log().await?;
         cluster::load(&cluster, entries).await?;
-        rounds.push(add_peer(&mut cluster).await?);
+        took.push(add_peer(&mut cluster).await?);
         cluster.close().await;
     }
-    Ok(median(rounds))
+    Ok(median(took))
 }
 
 /// Adds a peer; returns how many milliseconds it took to restore and to follow the live log.

@@ -1,16 +1,16 @@
-//! A cluster of the installed `etcd`, with its default options, and requests for its HTTP APIs.
+//! A cluster of the installed `etcd`, and requests for its HTTP APIs.
 
-use std::{net::SocketAddr, process::Command};
+use std::{net::SocketAddr, ops::Range, path::Path, process::Command};
 
 use data_encoding::BASE64;
 use serde_json::{Value, json};
 
 use crate::{
-    http_client::request,
+    cluster,
+    http_client::{JSON, request},
+    keys,
     servers::{Servers, free_addresses},
 };
-
-const JSON: &str = "application/json";
 
 /// One of etcd's two HTTP APIs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,29 +38,72 @@ pub(crate) fn apis() -> &'static [Api] {
     }
 }
 
-/// Starts three members.
+/// Starts three members with their default options.
 pub(crate) fn start(api: Api) -> anyhow::Result<Servers> {
-    let [a, b, c, peers @ ..] = free_addresses::<6>()?;
-    let clients = [a, b, c];
-    let member = |index: usize| format!("{index}=http://{}", peers[index]);
-    let cluster = [0, 1, 2].map(member).join(",");
-    Servers::start(clients, |index, directory| {
-        let mut command = Command::new("etcd");
+    let options = (api == Api::V2).then_some("--enable-v2");
+    Ok(start_with(options.as_slice())?.0)
+}
+
+/// Starts three members. Also returns the value of their `--initial-cluster`.
+pub(crate) fn start_with(options: &[&str]) -> anyhow::Result<(Servers, String)> {
+    let [a, b, c, d, e, f] = free_addresses()?;
+    let members = [(a, d), (b, e), (c, f)].map(|(client, peer)| Member { client, peer });
+    let cluster = members.map(Member::entry).join(",");
+    let mut servers = Servers::new(Path::new("etcd"))?;
+    for member in members {
+        member.start(&mut servers, &cluster, options)?;
+    }
+    Ok((servers, cluster))
+}
+
+/// The addresses of a member. Its name is its peer port.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Member {
+    pub(crate) client: SocketAddr,
+    pub(crate) peer: SocketAddr,
+}
+
+impl Member {
+    /// Returns the member's part of `--initial-cluster`.
+    pub(crate) fn entry(self) -> String {
+        format!("{}=http://{}", self.peer.port(), self.peer)
+    }
+
+    pub(crate) fn start(
+        self,
+        servers: &mut Servers,
+        cluster: &str,
+        options: &[&str],
+    ) -> anyhow::Result<()> {
+        let Self { client, peer } = self;
+        let mut command = servers.command();
         command
-            .arg(format!("--name={index}"))
+            .arg(format!("--name={}", peer.port()))
             .arg(format!("--initial-cluster={cluster}"))
-            .arg(format!("--listen-peer-urls=http://{}", peers[index]))
-            .arg(format!(
-                "--initial-advertise-peer-urls=http://{}",
-                peers[index]
-            ))
-            .arg(format!("--listen-client-urls=http://{}", clients[index]))
-            .arg(format!("--advertise-client-urls=http://{}", clients[index]))
-            .arg("--data-dir")
-            .arg(directory.join(index.to_string()))
-            .args((api == Api::V2).then_some("--enable-v2"));
-        command
-    })
+            .arg(format!("--listen-peer-urls=http://{peer}"))
+            .arg(format!("--initial-advertise-peer-urls=http://{peer}"))
+            .arg(format!("--listen-client-urls=http://{client}"))
+            .arg(format!("--advertise-client-urls=http://{client}"))
+            .args(options);
+        servers.add(client, command)
+    }
+}
+
+/// Encodes a request for the gateway.
+pub(crate) fn post(path: &str, body: &Value) -> Vec<u8> {
+    request("POST", path, JSON, &body.to_string())
+}
+
+/// Encodes a transaction that writes the keys with these numbers, at most 128.
+pub(crate) fn put_all(numbers: Range<u64>) -> Vec<u8> {
+    let put = |number| {
+        let (key, value) = (base64(&keys::key(number)), base64(&cluster::value(number)));
+        json!({"requestPut": {"key": key, "value": value}})
+    };
+    post(
+        "/v3/kv/txn",
+        &json!({"success": Vec::from_iter(numbers.map(put))}),
+    )
 }
 
 /// Waits for a leader and returns its address.
@@ -81,7 +124,7 @@ impl Api {
             }
             Self::Gateway => {
                 let body = json!({"key": base64(key), "value": base64(value)});
-                request("POST", "/v3/kv/put", JSON, &body.to_string())
+                post("/v3/kv/put", &body)
             }
         }
     }
@@ -90,14 +133,11 @@ impl Api {
     pub(crate) fn get(self, key: &str) -> Vec<u8> {
         match self {
             Self::V2 => request("GET", &format!("/v2/keys/{key}?quorum=true"), "", ""),
-            Self::Gateway => {
-                let body = json!({"key": base64(key)});
-                request("POST", "/v3/kv/range", JSON, &body.to_string())
-            }
+            Self::Gateway => post("/v3/kv/range", &json!({"key": base64(key)})),
         }
     }
 }
 
-fn base64(text: &str) -> String {
+pub(crate) fn base64(text: &str) -> String {
     BASE64.encode(text.as_bytes())
 }

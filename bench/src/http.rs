@@ -17,11 +17,13 @@ use tokio::task::JoinSet;
 use crate::{
     cluster, etcd,
     http_client::{Connection, request},
+    keys,
+    programs::QUORATE,
     sample::median,
     servers::Servers,
 };
 
-const ROUNDS: usize = 5;
+pub(crate) const ROUNDS: usize = 5;
 const ROUND: Duration = Duration::from_millis(1_500);
 
 /// A prime, so that consecutive requests use distant keys and still reach every key.
@@ -36,13 +38,13 @@ const LOADS: [(Method, usize); 4] = [
 ];
 
 #[derive(Clone, Copy, Debug)]
-enum Method {
+pub(crate) enum Method {
     Put,
     Get,
 }
 
 /// A running cluster, and its encoded requests for every key.
-struct System {
+pub(crate) struct System {
     /// `None` for Quorate.
     api: Option<etcd::Api>,
     servers: Servers,
@@ -53,18 +55,37 @@ struct System {
 
 /// Returns Quorate's requests per second for each of [`LOADS`], and then etcd's if it is installed.
 pub(crate) async fn per_s(keys: u64) -> anyhow::Result<Vec<f64>> {
-    // The client has one thread, as most load generators do.
-    let measure = move || {
+    on_one_thread(measure(keys)).await
+}
+
+/// Returns Quorate's writes per second over 64 TLS connections.
+pub(crate) async fn tls_put_per_s(keys: u64) -> anyhow::Result<f64> {
+    on_one_thread(async move {
+        let servers = Servers::quorate_with_tls(&QUORATE.path()?)?;
+        let (system, mut rates) = (System::start(None, servers, keys).await?, Vec::new());
+        for _ in 0..ROUNDS {
+            rates.push(system.round(Method::Put, 64).await?);
+        }
+        Ok(median(rates))
+    })
+    .await
+}
+
+/// Runs a client on one thread, as most load generators do.
+pub(crate) async fn on_one_thread<T: Send + 'static>(
+    client: impl Future<Output = anyhow::Result<T>> + Send + 'static,
+) -> anyhow::Result<T> {
+    let run = move || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        runtime.enable_all().build()?.block_on(measure(keys))
+        runtime.enable_all().build()?.block_on(client)
     };
-    tokio::task::spawn_blocking(measure).await?
+    tokio::task::spawn_blocking(run).await?
 }
 
 async fn measure(keys: u64) -> anyhow::Result<Vec<f64>> {
-    let mut systems = vec![System::start(None, keys).await?];
-    for api in etcd::apis() {
-        systems.push(System::start(Some(*api), keys).await?);
+    let mut systems = vec![System::start(None, Servers::quorate(&QUORATE.path()?)?, keys).await?];
+    for &api in etcd::apis() {
+        systems.push(System::start(Some(api), etcd::start(api)?, keys).await?);
     }
     if systems.len() == 1 {
         eprintln!("note: etcd is not installed, so its rows are left out (Debian: etcd-server)");
@@ -74,8 +95,7 @@ async fn measure(keys: u64) -> anyhow::Result<Vec<f64>> {
         let mut rates = vec![Vec::new(); systems.len()];
         for _ in 0..ROUNDS {
             for (system, rates) in systems.iter().zip(&mut rates) {
-                let until = |_, elapsed| elapsed >= ROUND;
-                rates.push(system.load(method, connections, until).await?);
+                rates.push(system.round(method, connections).await?);
             }
         }
         let mut medians = rates.into_iter().map(median);
@@ -86,10 +106,14 @@ async fn measure(keys: u64) -> anyhow::Result<Vec<f64>> {
 }
 
 impl System {
-    /// Starts a cluster and writes every key.
-    async fn start(api: Option<etcd::Api>, keys: u64) -> anyhow::Result<Arc<Self>> {
+    /// Writes every key to a new cluster.
+    pub(crate) async fn start(
+        api: Option<etcd::Api>,
+        servers: Servers,
+        keys: u64,
+    ) -> anyhow::Result<Arc<Self>> {
         let encode = |number| {
-            let (key, value) = (format!("key-{number:08}"), cluster::value(number));
+            let (key, value) = (keys::key(number), cluster::value(number));
             let path = format!("/v1/kv/{key}");
             match api {
                 Some(api) => (api.put(&key, &value), api.get(&key)),
@@ -102,7 +126,7 @@ impl System {
         let (puts, gets) = (0..keys).map(encode).unzip();
         let system = Arc::new(Self {
             api,
-            servers: api.map_or_else(Servers::quorate, etcd::start)?,
+            servers,
             puts,
             gets,
             sent: AtomicUsize::new(0),
@@ -110,6 +134,16 @@ impl System {
         let until = move |sent, _| sent >= keys as usize;
         system.load(Method::Put, 64, until).await?;
         Ok(system)
+    }
+
+    /// Returns the requests per second of one round.
+    pub(crate) async fn round(
+        self: &Arc<Self>,
+        method: Method,
+        connections: usize,
+    ) -> anyhow::Result<f64> {
+        self.load(method, connections, |_, elapsed| elapsed >= ROUND)
+            .await
     }
 
     async fn leader(&self) -> anyhow::Result<SocketAddr> {
@@ -128,7 +162,7 @@ impl System {
     ) -> anyhow::Result<f64> {
         let (leader, mut open) = (self.leader().await?, Vec::new());
         for _ in 0..connections {
-            open.push(Connection::open(leader).await?);
+            open.push(self.servers.connect(leader).await?);
         }
         let (first, began) = (self.sent.load(Ordering::Relaxed), Instant::now());
         let send = |mut connection: Connection| {

@@ -3,21 +3,30 @@
 //! The load generator shares its cores with the servers. A general client would take more of them,
 //! and most from the faster server.
 
-use std::net::SocketAddr;
+use std::{fmt::Debug, net::SocketAddr, sync::Arc};
 
 use anyhow::{Context as _, ensure};
 use httparse::{EMPTY_HEADER, Response, Status};
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::TcpStream,
 };
+use tokio_rustls::{TlsConnector, rustls::ClientConfig};
 
 /// A keep-alive connection with one request in flight.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     buffer: Vec<u8>,
 }
+
+/// TCP, with or without TLS.
+trait Stream: AsyncRead + AsyncWrite + Debug + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Debug + Send + Unpin> Stream for T {}
+
+/// The content type of JSON.
+pub(crate) const JSON: &str = "application/json";
 
 /// Encodes a request.
 pub(crate) fn request(method: &str, path: &str, content_type: &str, body: &str) -> Vec<u8> {
@@ -32,9 +41,16 @@ pub(crate) fn request(method: &str, path: &str, content_type: &str, body: &str) 
 }
 
 impl Connection {
-    pub(crate) async fn open(address: SocketAddr) -> anyhow::Result<Self> {
+    pub(crate) async fn open(
+        address: SocketAddr,
+        tls: Option<Arc<ClientConfig>>,
+    ) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
+        let stream: Box<dyn Stream> = match tls.map(TlsConnector::from) {
+            Some(tls) => Box::new(tls.connect(address.ip().into(), stream).await?),
+            None => Box::new(stream),
+        };
         let buffer = Vec::with_capacity(4 << 10);
         Ok(Self { stream, buffer })
     }
@@ -42,6 +58,7 @@ impl Connection {
     /// Sends an encoded request and returns the body of the response, which must be a success.
     pub(crate) async fn exchange(&mut self, request: &[u8]) -> anyhow::Result<Vec<u8>> {
         self.stream.write_all(request).await?;
+        self.stream.flush().await?;
         self.buffer.clear();
         loop {
             let read = self.stream.read_buf(&mut self.buffer).await?;

@@ -5,11 +5,14 @@
 
 #![forbid(unsafe_code)]
 
+mod against;
 mod backup;
 mod catch_up;
 mod cluster;
 mod core_loop;
+mod deadline;
 mod delta;
+mod disk;
 mod disturbance;
 mod durable;
 mod etcd;
@@ -18,6 +21,8 @@ mod http;
 mod http_client;
 mod idle;
 mod in_process;
+mod join;
+mod keys;
 mod measured;
 mod memory;
 mod mosaik;
@@ -25,9 +30,13 @@ mod openraft_nodes;
 mod order;
 mod paced;
 mod process;
+mod programs;
 mod providers;
 mod raft_rs;
 mod raw;
+mod relay;
+mod replica;
+mod restart;
 mod restore_memory;
 mod row;
 mod sample;
@@ -37,8 +46,11 @@ mod start;
 mod summing;
 mod sums;
 mod table;
+mod tls;
 mod version;
 mod write;
+
+use std::path::PathBuf;
 
 use clap::Parser;
 use quorate::Ticket;
@@ -56,6 +68,15 @@ struct Arguments {
     /// Measure only the rows whose names start with this; may be given more than once.
     #[arg(long, value_name = "PREFIX")]
     only: Vec<String>,
+    /// Compare the current `quorate` command with this one on five rows, in alternating rounds.
+    #[arg(long, value_name = "BINARY", conflicts_with = "only")]
+    against: Option<PathBuf>,
+    /// Run the benchmark of this row in this process.
+    #[arg(long = measured::ARGUMENT, hide = true)]
+    measure: Option<String>,
+    /// Run the comparison with this command in this process.
+    #[arg(long = against::ARGUMENT, hide = true)]
+    compare_with: Option<PathBuf>,
     /// Is the process whose memory is measured.
     #[arg(long = memory::ARGUMENT, hide = true)]
     measure_memory: bool,
@@ -103,13 +124,27 @@ async fn measure(arguments: Arguments) -> anyhow::Result<()> {
         println!("{}", backup::memory_here(items).await?);
         return Ok(());
     }
-    let wanted = row::select(&arguments.only)?;
-    let output = table::Output::new(arguments.json);
+    if let Some(name) = arguments.measure {
+        return deadline::serve((row::benchmark_of(&name)?.measure)()).await;
+    }
+    if let Some(other) = arguments.compare_with {
+        return deadline::serve(against::measure_here(other)).await;
+    }
+    tokio::task::spawn_blocking(move || match arguments.against {
+        Some(other) => against::print(&other, arguments.json),
+        None => print_rows(&arguments.only, arguments.json),
+    })
+    .await?
+}
+
+fn print_rows(prefixes: &[String], json: bool) -> anyhow::Result<()> {
+    let wanted = row::select(prefixes)?;
+    let output = table::Output::new(json);
     let mut measured = measured::Measured::default();
     for row in wanted {
-        if let Some(value) = measured.value_of(row.name).await? {
-            output.print(row, value, measured.bound_of(row).await?);
+        if let Some(value) = measured.value_of(row.name)? {
+            output.print(row, value, measured.bound_of(row)?);
         }
     }
-    Ok(())
+    measured.finish()
 }

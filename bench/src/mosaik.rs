@@ -1,18 +1,14 @@
 //! The rows of the crate `mosaik`, measured by a program of its own.
 //!
-//! It is built when the first of them is wanted, which takes minutes; the others start at once.
+//! Its endpoints use iroh's public preset, which contacts name servers, a public directory and the
+//! router. The program therefore runs in a network namespace that has only loopback.
 
 use std::process::{Command, Stdio};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use serde::Deserialize;
 
-/// Where the program lies.
-const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/mosaik");
-
-/// Its endpoints would tell a public directory where they are. Through this proxy, which nobody
-/// runs, they reach no one; what they say to each other and to their relay takes no proxy.
-const NOWHERE: &str = "http://127.0.0.1:9";
+use crate::programs::MOSAIK;
 
 /// The line that the program prints.
 #[derive(Debug, Deserialize)]
@@ -23,16 +19,9 @@ struct Line {
 
 /// Measures the row with this name.
 pub(crate) fn value_of(row: &str) -> anyhow::Result<f64> {
-    let built = Command::new(env!("CARGO"))
-        .args(["build", "--release", "--locked"])
-        .args(["--manifest-path", &format!("{DIRECTORY}/Cargo.toml")])
-        .args(["--target-dir", &format!("{DIRECTORY}/target")])
-        .status()?;
-    anyhow::ensure!(built.success(), "what measures {row} does not compile");
-    let program = format!("{DIRECTORY}/target/release/quorate-bench-mosaik");
-    let output = Command::new(program)
+    let output = network_namespace()?
+        .arg(MOSAIK.path()?)
         .arg(row)
-        .env("HTTPS_PROXY", NOWHERE)
         .stderr(Stdio::inherit())
         .output()?;
     anyhow::ensure!(output.status.success(), "{row} could not be measured");
@@ -40,4 +29,28 @@ pub(crate) fn value_of(row: &str) -> anyhow::Result<f64> {
         .with_context(|| format!("the program that measures {row} printed no value"))?;
     anyhow::ensure!(line.row == row, "{} was measured instead", line.row);
     Ok(line.value)
+}
+
+/// Returns a command that runs its arguments in a new network namespace with loopback up.
+fn network_namespace() -> anyhow::Result<Command> {
+    // A user's PATH may lack the directories of `ip`.
+    const SCRIPT: &str = r#"PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@""#;
+    let mut cause = String::new();
+    // Only root can do without a user namespace.
+    for options in [&["--net"][..], &["--net", "--map-root-user"]] {
+        let unshare = || {
+            let mut command = Command::new("unshare");
+            command.args(options).args(["sh", "-c", SCRIPT, "sh"]);
+            command
+        };
+        cause = match unshare().arg("true").output() {
+            Ok(output) if output.status.success() => return Ok(unshare()),
+            Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+            Err(error) => error.to_string(),
+        };
+    }
+    bail!(
+        "cannot create a network namespace: {cause}; install `unshare` and `ip` (Debian: \
+         util-linux, iproute2), and run as root or allow user namespaces"
+    )
 }

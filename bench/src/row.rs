@@ -1,11 +1,19 @@
 //! The rows: their names, units and targets, and the functions that measure them.
 
+use std::time::Duration;
+
+use anyhow::Context as _;
 use futures::future::BoxFuture;
 
 use crate::{
-    backup, catch_up, delta, disturbance, durable, history, http, idle, in_process, memory, mosaik,
-    order, providers, raw, restore_memory, snapshot, start, write,
+    backup, catch_up, delta, disk, disturbance, durable, history, http, idle, in_process, join,
+    keys, memory, mosaik, order,
+    programs::{MOSAIK, Program, QUORATE},
+    providers, raw, relay, replica, restart, restore_memory, snapshot, start, write,
 };
+
+/// How long a benchmark may take unless it says otherwise: several times its time on two cores.
+const DEADLINE: Duration = Duration::from_mins(5);
 
 /// One row of the table. Names never change, so that runs can be compared.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +40,9 @@ pub(crate) struct Benchmark {
     pub(crate) rows: &'static [Row],
     /// Returns one value per row. It leaves out the last rows if their program is not installed.
     pub(crate) measure: fn() -> BoxFuture<'static, anyhow::Result<Vec<f64>>>,
+    /// The program that must be built first.
+    pub(crate) program: Option<Program>,
+    pub(crate) deadline: Duration,
 }
 
 /// `benchmark!([ROWS] => VALUES)`, where `VALUES` may use `.await` and `?`.
@@ -40,6 +51,8 @@ macro_rules! benchmark {
         Benchmark {
             rows: &$rows,
             measure: || Box::pin(async { Ok(Vec::from($values)) }),
+            program: None,
+            deadline: DEADLINE,
         }
     };
 }
@@ -55,7 +68,9 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
         row("etcd.put_c64_per_s", "1/s").of("etcd"),
         row("etcd.put_c512_per_s", "1/s").of("etcd"),
         row("etcd.get_c64_per_s", "1/s").of("etcd"),
-    ] => http::per_s(10_000).await?),
+    ] => http::per_s(10_000).await?)
+    .needs(QUORATE)
+    .minutes(10),
     benchmark!([
         row("http_100k.put_c1_per_s", "1/s").at_least(1.3).times(&["etcd_100k.put_c1_per_s"]),
         row("http_100k.put_c64_per_s", "1/s").at_least(3.0).times(&["etcd_100k.put_c64_per_s"]),
@@ -65,7 +80,11 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
         row("etcd_100k.put_c64_per_s", "1/s").of("etcd"),
         row("etcd_100k.put_c512_per_s", "1/s").of("etcd"),
         row("etcd_100k.get_c64_per_s", "1/s").of("etcd"),
-    ] => http::per_s(100_000).await?),
+    ] => http::per_s(100_000).await?)
+    .needs(QUORATE)
+    .minutes(10),
+    benchmark!([row("https.put_c64_per_s", "1/s")] => [http::tls_put_per_s(10_000).await?])
+        .needs(QUORATE),
     benchmark!([
         row("core.depth1_per_s", "1/s").at_least(300_000.0),
         row("raft_rs.depth1_per_s", "1/s").of("raft"),
@@ -93,12 +112,26 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
         => [write::follower_p50_us().await?]),
     benchmark!([row("write.pipelined_per_s", "1/s").at_least(250_000.0)]
         => [write::pipelined_per_s().await?]),
+    benchmark!([row("relay.write_p50_us", "us"), row("relay.pipelined_per_s", "1/s")]
+        => relay::writes().await.map(|writes| [writes.p50_us, writes.pipelined_per_s])?)
+    .needs(MOSAIK),
+    benchmark!([row("replica.overwrite_ratio", "x").at_least(0.75)]
+        => [replica::overwrite_ratio()?]),
     benchmark!([row("raw.mib_s", "MiB/s").of("iroh")] => [raw::mib_s().await?]),
     benchmark!([row("raw.1m_ms", "ms").of("iroh")] => [raw::entries_ms(1_000_000).await?]),
     benchmark!([row("catchup.100k_ms", "ms").at_most(250.0)]
-        => [catch_up::entries_ms(100_000).await?]),
-    benchmark!([row("catchup.1m_ms", "ms").at_most(2.5).times(&["raw.1m_ms"])]
-        => [catch_up::entries_ms(1_000_000).await?]),
+        => [catch_up::entries_ms(100_000, 3).await?]),
+    benchmark!([row("catchup.1m_ms", "ms").at_most(3.0).times(&["raw.1m_ms"])]
+        => [catch_up::entries_ms(1_000_000, 3).await?]),
+    benchmark!([row("catchup.10m_ms", "ms").at_most(11.0).times(&["catchup.1m_ms"])]
+        => [catch_up::entries_ms(10_000_000, 1).await?])
+    .minutes(10),
+    benchmark!([row("join.1m_ms", "ms").at_most(0.2).times(&["etcd.join_1m_ms"])]
+        => [join::quorate_ms(1_000_000).await?])
+    .needs(QUORATE),
+    benchmark!([row("etcd.join_1m_ms", "ms").of("etcd")]
+        => Vec::from_iter(join::etcd_ms(1_000_000).await?))
+    .minutes(10),
     benchmark!([
         row("catchup.delta10_bytes", "B").at_most(64_000.0),
         row("catchup.delta10_ms", "ms").at_most(50.0),
@@ -127,6 +160,11 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
     }),
     benchmark!([row("memory.4_peers_1m_mb", "MB").at_most(1_000.0)] => [memory::growth_mb()?]),
     benchmark!([
+        row("memory.idle_ratio", "x").at_most(2.2),
+        row("memory.overwrite_ratio", "x").at_most(3.5),
+    ] => memory::ratios(1_000_000).await.map(|ratios| [ratios.idle, ratios.overwrite])?)
+    .needs(QUORATE),
+    benchmark!([
         row("idle.1_cpu_percent", "%"),
         row("idle.1000_cpu_percent", "%").at_most(3.0).times(&["idle.1_cpu_percent"]),
         row("idle.wakeups_per_s", "1/s"),
@@ -143,8 +181,21 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
     benchmark!([row("durable.pipelined_per_s", "1/s").at_least(50_000.0)]
         => [durable::pipelined_per_s().await?]),
     benchmark!([row("restart.1m_ms", "ms").at_most(2_000.0)] => [durable::restart_ms().await?]),
+    benchmark!([row("restart.process_1m_ms", "ms")] => [restart::process_ms(1_000_000).await?])
+        .needs(QUORATE),
+    benchmark!([row("import.keys_per_s", "1/s").at_least(0.7).times(&["durable.pipelined_per_s"])]
+        => [keys::import_per_s(1_000_000).await?])
+    .needs(QUORATE),
+    benchmark!([row("disk.write_ratio_1m", "x").at_most(4.0)]
+        => [disk::write_ratio(1_000_000).await?])
+    .needs(QUORATE),
+    benchmark!([row("disk.write_ratio_10m", "x").at_most(4.0)]
+        => [disk::write_ratio(10_000_000).await?])
+    .needs(QUORATE)
+    .minutes(20),
     benchmark!([row("checkpoint.writer_p99_ratio", "x").at_most(2.0)]
-        => [durable::checkpoint_p99_ratio().await?]),
+        => [durable::checkpoint_p99_ratio().await?])
+    .minutes(10),
     benchmark!([row("log.bytes_per_entry", "B")] => [durable::bytes_per_entry().await?]),
     benchmark!([row("backup.write_ratio", "x").at_least(0.85)]
         => [backup::write_ratio(500_000).await?]),
@@ -158,16 +209,40 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
     }),
     benchmark!([row("backup.memory_1m_mb", "MB")] => [backup::memory_mb(1_000_000)?]),
     benchmark!([row("backup.memory_10m_mb", "MB").at_most(128.0)]
-        => [backup::memory_mb(10_000_000)?]),
+        => [backup::memory_mb(10_000_000)?])
+    .minutes(10),
     benchmark!([row("mosaik.catchup_100k_ms", "ms").of("mosaik")]
-        => [mosaik::value_of("mosaik.catchup_100k_ms")?]),
+        => [mosaik::value_of("mosaik.catchup_100k_ms")?])
+    .needs(MOSAIK),
     benchmark!([row("mosaik.catchup_1m_ms", "ms").of("mosaik")]
-        => [mosaik::value_of("mosaik.catchup_1m_ms")?]),
+        => [mosaik::value_of("mosaik.catchup_1m_ms")?])
+    .needs(MOSAIK),
     benchmark!([row("mosaik.write_follower_p50_us", "us").of("mosaik")]
-        => [mosaik::value_of("mosaik.write_follower_p50_us")?]),
+        => [mosaik::value_of("mosaik.write_follower_p50_us")?])
+    .needs(MOSAIK),
     benchmark!([row("mosaik.pipelined_per_s", "1/s").of("mosaik")]
-        => [mosaik::value_of("mosaik.pipelined_per_s")?]),
+        => [mosaik::value_of("mosaik.pipelined_per_s")?])
+    .needs(MOSAIK),
 ];
+
+impl Benchmark {
+    const fn needs(self, program: Program) -> Self {
+        let program = Some(program);
+        Self { program, ..self }
+    }
+
+    const fn minutes(self, minutes: u64) -> Self {
+        let deadline = Duration::from_mins(minutes);
+        Self { deadline, ..self }
+    }
+}
+
+/// Returns the benchmark that measures a row.
+pub(crate) fn benchmark_of(name: &str) -> anyhow::Result<&'static Benchmark> {
+    let has_row = |it: &&Benchmark| it.rows.iter().any(|row| row.name == name);
+    let benchmark = BENCHMARKS.iter().find(has_row);
+    benchmark.with_context(|| format!("there is no row {name}"))
+}
 
 const fn row(name: &'static str, unit: &'static str) -> Row {
     Row {

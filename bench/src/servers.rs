@@ -1,4 +1,4 @@
-//! Three server processes on loopback, with data directories below the one for temporary files.
+//! Server processes on loopback, with data directories below the one for temporary files.
 
 use std::{
     fs::{self, File},
@@ -6,66 +6,171 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+use tokio_rustls::rustls::ClientConfig;
 
-use crate::http_client::{Connection, request};
-
-/// The main workspace.
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+use crate::{
+    http_client::{Connection, request},
+    tls,
+};
 
 /// How long the servers may take to elect a leader.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// How long a server may take to catch up or to start.
+const START_PATIENCE: Duration = Duration::from_secs(120);
+
+/// The pause between two requests to a server that is starting, and so the resolution of its time.
+const POLL: Duration = Duration::from_millis(5);
+
 /// The processes of one cluster. Dropping it kills them and removes their data.
 #[derive(Debug)]
 pub(crate) struct Servers {
-    processes: Vec<Child>,
-    /// The addresses for clients.
-    addresses: [SocketAddr; 3],
+    servers: Vec<Server>,
+    program: PathBuf,
+    tls: Option<Arc<ClientConfig>>,
     directory: TempDir,
 }
 
+#[derive(Debug)]
+struct Server {
+    command: Command,
+    process: Child,
+    /// The address for clients.
+    address: SocketAddr,
+}
+
 impl Servers {
-    /// Starts the three commands that `command` makes from an index and a shared directory.
-    pub(crate) fn start(
-        addresses: [SocketAddr; 3],
-        command: impl Fn(usize, &Path) -> Command,
-    ) -> anyhow::Result<Self> {
+    /// Returns a cluster of `program` that has no servers yet.
+    pub(crate) fn new(program: &Path) -> anyhow::Result<Self> {
         let private = fs::Permissions::from_mode(0o700);
-        let mut servers = Self {
-            processes: Vec::new(),
-            addresses,
+        Ok(Self {
+            servers: Vec::new(),
+            program: program.to_owned(),
+            tls: None,
             directory: tempfile::Builder::new().permissions(private).tempdir()?,
-        };
-        for index in 0..addresses.len() {
-            let log = File::create(servers.log(index))?;
-            let mut command = command(index, servers.directory.path());
-            let process = command.stdout(Stdio::null()).stderr(log).spawn();
-            let process = process.with_context(|| format!("cannot start {command:?}"))?;
-            servers.processes.push(process);
-        }
-        Ok(servers)
+        })
     }
 
     /// Starts three `quorate up` peers with their default options.
-    pub(crate) fn quorate() -> anyhow::Result<Self> {
-        let (program, addresses) = (quorate_program()?, free_addresses()?);
-        Self::start(addresses, |index, directory| {
-            let mut command = Command::new(&program);
-            // The peers must not find the user's own peers or secrets.
-            command.env_clear().env("HOME", directory);
-            command.env("XDG_RUNTIME_DIR", directory);
-            command.args(["up", "--expect", "3", "--no-ticket", "--http"]);
-            command.arg(addresses[index].to_string());
-            command
-                .arg("--data-dir")
-                .arg(directory.join(index.to_string()));
-            command
-        })
+    pub(crate) fn quorate(program: &Path) -> anyhow::Result<Self> {
+        Self::new(program)?.with_three_peers(&[])
+    }
+
+    /// Like [`Self::quorate`], with HTTPS.
+    pub(crate) fn quorate_with_tls(program: &Path) -> anyhow::Result<Self> {
+        let mut servers = Self::new(program)?;
+        servers.tls = Some(tls::certify(servers.directory.path())?);
+        servers.with_three_peers(&tls::OPTIONS)
+    }
+
+    /// Starts one `quorate up` peer, which is the only voter of its group.
+    pub(crate) fn single_voter(program: &Path) -> anyhow::Result<Self> {
+        let (mut servers, [address]) = (Self::new(program)?, free_addresses()?);
+        servers.add_peer(address, &["--form=alone"])?;
+        Ok(servers)
+    }
+
+    fn with_three_peers(mut self, options: &[&str]) -> anyhow::Result<Self> {
+        for address in free_addresses::<3>()? {
+            self.add_peer(address, &[&["--expect=3"], options].concat())?;
+        }
+        Ok(self)
+    }
+
+    /// Starts a `quorate up` peer. Every release must know the options, hence `--form`.
+    pub(crate) fn add_peer(&mut self, address: SocketAddr, options: &[&str]) -> anyhow::Result<()> {
+        let mut command = self.command();
+        // With `--json`, the ticket goes to stdout instead of the log.
+        command.args(["up", "--json", &format!("--http={address}")]);
+        command.args(options);
+        self.add(address, command)
+    }
+
+    /// Returns the program, which runs in the cluster's directory.
+    pub(crate) fn command(&self) -> Command {
+        let (mut command, directory) = (Command::new(&self.program), self.directory.path());
+        // The program must not find the user's own peers, secrets or options.
+        command.env_clear().env("HOME", directory);
+        command.env("XDG_RUNTIME_DIR", directory);
+        command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        command.current_dir(directory);
+        command
+    }
+
+    /// Starts a server for clients at `address`, and gives it a `--data-dir`.
+    pub(crate) fn add(&mut self, address: SocketAddr, mut command: Command) -> anyhow::Result<()> {
+        let index = self.servers.len();
+        command.arg("--data-dir").arg(self.data(index));
+        let log = File::create(self.log(index))?;
+        let process = command.stdout(Stdio::null()).stderr(log).spawn();
+        let process = process.with_context(|| format!("cannot start {command:?}"))?;
+        self.servers.push(Server {
+            command,
+            process,
+            address,
+        });
+        Ok(())
+    }
+
+    /// Kills the newest server and removes its data. Returns its log.
+    pub(crate) fn remove_newest(&mut self) -> anyhow::Result<String> {
+        drop(self.servers.pop());
+        fs::remove_dir_all(self.data(self.servers.len()))?;
+        Ok(fs::read_to_string(self.log(self.servers.len()))?)
+    }
+
+    /// Stops the newest server with SIGTERM and starts it again. Returns the time of the start.
+    pub(crate) fn restart_newest(&mut self) -> anyhow::Result<Instant> {
+        let server = self.servers.last_mut().context("there is no server")?;
+        kill_process(Pid::from_child(&server.process), Signal::TERM)?;
+        server.process.wait()?;
+        let began = Instant::now();
+        server.process = server.command.spawn()?;
+        Ok(began)
+    }
+
+    /// Returns each server's directory in `/proc`.
+    pub(crate) fn proc_directories(&self) -> Vec<PathBuf> {
+        let directory = |it: &Server| format!("/proc/{}", it.process.id()).into();
+        self.servers.iter().map(directory).collect()
+    }
+
+    /// Opens a connection to one of the servers.
+    pub(crate) async fn connect(&self, address: SocketAddr) -> anyhow::Result<Connection> {
+        Connection::open(address, self.tls.clone()).await
+    }
+
+    /// Repeats a request until it succeeds with a body that contains `wanted`. Returns the body.
+    pub(crate) async fn poll(
+        &self,
+        address: SocketAddr,
+        request: &[u8],
+        wanted: &str,
+    ) -> anyhow::Result<String> {
+        let began = Instant::now();
+        loop {
+            let ask = async {
+                let body = self.connect(address).await?.exchange(request).await?;
+                let body = String::from_utf8(body)?;
+                ensure!(body.contains(wanted), "the response lacks {wanted}: {body}");
+                Ok(body)
+            };
+            match ask.await {
+                Ok(body) => return Ok(body),
+                Err(_) if began.elapsed() < START_PATIENCE => tokio::time::sleep(POLL).await,
+                Err(error) => {
+                    let log = fs::read_to_string(self.log(self.servers.len() - 1))?;
+                    bail!("{error:#}, for {START_PATIENCE:?}; the newest server wrote:\n{log}")
+                }
+            }
+        }
     }
 
     /// Sends `status` to each server until `is_leader` is true of a response. Returns that address.
@@ -76,8 +181,8 @@ impl Servers {
     ) -> anyhow::Result<SocketAddr> {
         let began = Instant::now();
         while began.elapsed() < PATIENCE {
-            for address in self.addresses {
-                let ask = async { Connection::open(address).await?.json(status).await };
+            for &Server { address, .. } in &self.servers {
+                let ask = async { self.connect(address).await?.json(status).await };
                 let answer = tokio::time::timeout(Duration::from_secs(1), ask).await;
                 if matches!(answer, Ok(Ok(status)) if is_leader(&status)) {
                     return Ok(address);
@@ -97,17 +202,19 @@ impl Servers {
         self.leader(&status, is_leader).await
     }
 
+    fn data(&self, index: usize) -> PathBuf {
+        self.directory.path().join(index.to_string())
+    }
+
     fn log(&self, index: usize) -> PathBuf {
         self.directory.path().join(format!("{index}.log"))
     }
 }
 
-impl Drop for Servers {
+impl Drop for Server {
     fn drop(&mut self) {
-        for process in &mut self.processes {
-            // The only possible error is that the process has already ended.
-            drop(process.kill().and_then(|()| process.wait()));
-        }
+        // The only possible error is that the process has already ended.
+        drop(self.process.kill().and_then(|()| self.process.wait()));
     }
 }
 
@@ -121,18 +228,4 @@ pub(crate) fn free_addresses<const N: usize>() -> anyhow::Result<[SocketAddr; N]
         listeners.push(listener);
     }
     Ok(addresses)
-}
-
-/// Returns `QUORATE_BINARY`, or else builds the command as users get it.
-fn quorate_program() -> anyhow::Result<PathBuf> {
-    if let Some(program) = std::env::var_os("QUORATE_BINARY") {
-        return Ok(program.into());
-    }
-    let built = Command::new(env!("CARGO"))
-        .args(["build", "--release", "--locked", "--bin", "quorate"])
-        .args(["--target-dir", "target"])
-        .current_dir(ROOT)
-        .status()?;
-    ensure!(built.success(), "the quorate command does not compile");
-    Ok(Path::new(ROOT).join("target/release/quorate"))
 }

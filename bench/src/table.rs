@@ -68,13 +68,13 @@ fn verdict(target: Option<Bound>) -> String {
 }
 
 /// Keeps one digit behind the point, two of what is below ten: the machine does not repeat more.
-fn round(value: f64) -> f64 {
+pub(crate) fn round(value: f64) -> f64 {
     let parts = if value.abs() < 10.0 { 100.0 } else { 10.0 };
     (value * parts).round() / parts
 }
 
 /// Writes a number with its thousands set apart.
-fn number(value: f64) -> String {
+pub(crate) fn number(value: f64) -> String {
     let rounded = round(value).to_string();
     let (whole, fraction) = rounded.split_once('.').unwrap_or((&rounded, ""));
     let mut text = String::new();
