@@ -100,6 +100,10 @@ fuzz TARGET SECONDS="60":
 bench *ARGS:
     cargo run --release --manifest-path bench/Cargo.toml -- {{ARGS}}
 
+# Compare the command with that of a commit on five benchmark rows: `just bench-against b14a07e`
+bench-against COMMIT *ARGS:
+    .ci/bench-against {{COMMIT}} {{ARGS}}
+
 # Check advisories, licences and sources (needs cargo-deny)
 deny:
     cargo deny check
