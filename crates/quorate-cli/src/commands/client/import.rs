@@ -3,6 +3,9 @@
 //! A regular file is read twice, first to check every line and then to send it. A pipe can be read
 //! only once, so its batches are sent as they fill, and an error says how far the import came.
 //!
+//! A thread reads the next batch while one is being committed. Batches are sent one at a time, so
+//! that the keys are written in the order of their lines.
+//!
 //! Batches always have base64 values, which every release reads. A batch with TTLs is sent key by
 //! key if the peer refuses it: release 0.1.1 imports no TTLs, and later releases need a
 //! transaction for them, which has a limit on the values that it replaces.
@@ -11,7 +14,9 @@ use std::{
     fs::File,
     io::{self, BufReader, Seek as _, SeekFrom},
     os::fd::AsFd as _,
+    panic::resume_unwind,
     path::{Path, PathBuf},
+    thread,
     time::{Duration, Instant},
 };
 
@@ -32,7 +37,7 @@ use quorate_client::unstable::{
     call::{ApiRequest, Peer},
 };
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::{sync::mpsc, time::sleep};
 
 use crate::base::{
     limits::{IMPORT_BYTES, IMPORT_ITEMS},
@@ -86,12 +91,11 @@ pub(crate) fn import(args: ImportArgs) -> Outcome {
         let mut importer = Importer {
             peer: args.target.peer().await?,
             timeout: args.target.timeout_ms,
-            batch: Batch::default(),
             progress: Progress::new(total),
             cursor: None,
             binary: None,
         };
-        let ended = importer.import(&input).await;
+        let ended = importer.import(input).await;
         importer.progress.bar.finish_and_clear();
         let keys = importer.progress.keys;
         if keys > 0 && !args.text {
@@ -154,8 +158,33 @@ impl Input {
         Ok(Some(keys))
     }
 
+    /// Passes each batch to `send`, until that returns false.
+    fn read_batches(&self, mut send: impl FnMut(Batch) -> bool) -> Result<(), Failure> {
+        let (mut lines, mut batch) = (self.lines()?, Batch::default());
+        while let Some(entry) = self.next(&mut lines)? {
+            let fits = batch.body.len() + entry.line_len() <= IMPORT_BYTES;
+            if !fits && !send(std::mem::take(&mut batch)) {
+                return Ok(());
+            }
+            if batch.binary.is_none() && std::str::from_utf8(&entry.value).is_err() {
+                batch.binary = Some(lines.number());
+            }
+            entry.write_line(&mut batch.body);
+            batch.entries.push(entry);
+            batch.last_line = lines.number();
+            if batch.entries.len() == IMPORT_ITEMS && !send(std::mem::take(&mut batch)) {
+                return Ok(());
+            }
+        }
+        send(batch);
+        Ok(())
+    }
+
     fn lines(&self) -> Result<InputLines<'_>, Failure> {
-        let lines = Lines::new(BufReader::new(&self.file), IMPORT_BODY);
+        let lines = Lines::new(
+            BufReader::with_capacity(IMPORT_BYTES, &self.file),
+            IMPORT_BODY,
+        );
         lines.map_err(|error| unreadable(&self.name, &error))
     }
 
@@ -202,7 +231,6 @@ fn noting(note: &str) -> impl FnOnce(Failure) -> Failure {
 struct Importer {
     peer: Peer,
     timeout: Duration,
-    batch: Batch,
     progress: Progress,
     /// A position at or after the last committed batch.
     cursor: Option<String>,
@@ -215,34 +243,26 @@ struct Batch {
     body: String,
     entries: Vec<Entry>,
     last_line: u64,
+    /// The first line whose value is not UTF-8.
+    binary: Option<u64>,
 }
 
 impl Importer {
-    async fn import(&mut self, input: &Input) -> Result<(), Failure> {
-        let mut lines = input.lines()?;
-        loop {
-            let entry = input.next(&mut lines);
-            let entry = entry.map_err(|failure| noting(&self.progress.summary())(failure))?;
-            let Some(entry) = entry else {
-                return self.flush().await;
-            };
-            if self.batch.body.len() + entry.line_len() > IMPORT_BYTES {
-                self.flush().await?;
-            }
-            if self.binary.is_none() && std::str::from_utf8(&entry.value).is_err() {
-                self.binary = Some(lines.number());
-            }
-            entry.write_line(&mut self.batch.body);
-            self.batch.entries.push(entry);
-            self.batch.last_line = lines.number();
-            if self.batch.entries.len() == IMPORT_ITEMS {
-                self.flush().await?;
-            }
+    async fn import(&mut self, input: Input) -> Result<(), Failure> {
+        let (batches, mut received) = mpsc::channel(1);
+        // The runtime would wait at exit for a blocking task that reads an idle pipe.
+        let reader = thread::Builder::new()
+            .spawn(move || input.read_batches(|batch| batches.blocking_send(batch).is_ok()))
+            .map_err(|error| unreadable("the input", &error))?;
+        while let Some(batch) = received.recv().await {
+            self.commit(batch).await?;
         }
+        let read = reader.join().unwrap_or_else(|panic| resume_unwind(panic));
+        read.map_err(noting(&self.progress.summary()))
     }
 
-    async fn flush(&mut self) -> Result<(), Failure> {
-        let batch = std::mem::take(&mut self.batch);
+    async fn commit(&mut self, batch: Batch) -> Result<(), Failure> {
+        self.binary = self.binary.or(batch.binary);
         if batch.entries.is_empty() {
             return Ok(());
         }
