@@ -18,6 +18,7 @@ use crate::{
     programs::QUORATE,
     restart,
     sample::median,
+    server_memory,
     servers::Servers,
     table::{number, round},
 };
@@ -91,7 +92,11 @@ async fn memory_and_join(programs: &[PathBuf; 2]) -> anyhow::Result<Vec<Rounds>>
     let (mut clusters, mut rounds) = (Vec::new(), Vec::new());
     for program in programs {
         let servers = loaded(Servers::quorate(program)?).await?;
-        rounds.push(memory::ratio_of_each(&servers, memory::RESIDENT, KEYS)?);
+        rounds.push(server_memory::ratio_of_each(
+            &servers,
+            memory::RESIDENT,
+            KEYS,
+        )?);
         clusters.push(servers);
     }
     let mut took = [Vec::new(), Vec::new()];

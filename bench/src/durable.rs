@@ -15,7 +15,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use quorate::{Bootstrap, CheckpointPolicy, Group, GroupKey, Map, Network, Read, limits};
+use quorate::{Bootstrap, CheckpointPolicy, Group, GroupKey, Map, Network, Read};
 
 use crate::{
     cluster::{self, Entries},
@@ -36,14 +36,6 @@ const RESTARTS: u64 = 3;
 const IDLE: Duration = Duration::from_secs(12);
 /// How long a checkpoint may take.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-
-/// When peers keep their states unless they are told otherwise.
-const BY_DEFAULT: CheckpointPolicy = CheckpointPolicy {
-    entries: None,
-    bytes: Some(limits::CHECKPOINT_BYTES),
-    interval: None,
-    only_restored: false,
-};
 
 /// Measures one write of 4 KiB behind the last and its sync, in microseconds.
 pub(crate) fn sync_us() -> anyhow::Result<f64> {
@@ -202,7 +194,7 @@ pub(crate) struct Peer {
 
 impl Trio {
     pub(crate) async fn start() -> anyhow::Result<Self> {
-        Self::keeping(Some(BY_DEFAULT)).await
+        Self::keeping(None).await
     }
 
     async fn keeping(policy: Option<CheckpointPolicy>) -> anyhow::Result<Self> {
@@ -233,7 +225,7 @@ impl Trio {
 
 impl Peer {
     pub(crate) async fn start(place: &Path, meet: &Path, form: Bootstrap) -> anyhow::Result<Self> {
-        Self::keeping(Some(BY_DEFAULT), place, meet, form).await
+        Self::keeping(None, place, meet, form).await
     }
 
     async fn keeping(
@@ -245,7 +237,11 @@ impl Peer {
         let net = Network::builder("bench").data_dir(place).rendezvous(meet);
         let net = net.build().await?;
         let group = net.group(GroupKey::named("bench")).bootstrap(form);
-        let group = group.checkpoints(policy).open().await?;
+        let group = match policy {
+            Some(policy) => group.checkpoints(policy),
+            None => group,
+        };
+        let group = group.open().await?;
         Ok(Self { net, group })
     }
 

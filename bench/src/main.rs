@@ -40,6 +40,7 @@ mod restart;
 mod restore_memory;
 mod row;
 mod sample;
+mod server_memory;
 mod servers;
 mod snapshot;
 mod start;

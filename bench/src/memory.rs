@@ -1,13 +1,10 @@
 //! What a cluster costs in memory.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::Path};
 
 use anyhow::Context as _;
 
-use crate::{catch_up, cluster, join::SETTLE, keys, process, programs::QUORATE, servers::Servers};
+use crate::{catch_up, cluster, process};
 
 /// The hidden argument that makes this program measure itself.
 pub(crate) const ARGUMENT: &str = "measure-memory";
@@ -29,45 +26,6 @@ pub(crate) async fn measure_here() -> anyhow::Result<f64> {
     Ok(grown / 1e6)
 }
 
-/// The RSS of the largest of three `quorate up` processes, relative to their keys and values.
-#[derive(Debug)]
-pub(crate) struct Ratios {
-    /// A few seconds after the load.
-    pub(crate) idle: f64,
-    /// The peak during two passes of scattered overwrites.
-    pub(crate) overwrite: f64,
-}
-
-/// Measures three peers that hold `keys` keys.
-pub(crate) async fn ratios(keys: u64) -> anyhow::Result<Ratios> {
-    let servers = Servers::quorate(&QUORATE.path()?)?;
-    let largest = |name| {
-        anyhow::Ok(
-            ratio_of_each(&servers, name, keys)?
-                .into_iter()
-                .fold(0.0, f64::max),
-        )
-    };
-    keys::load(&servers, keys).await?;
-    tokio::time::sleep(SETTLE).await;
-    let idle = largest(RESIDENT)?;
-    for directory in servers.proc_directories() {
-        fs::write(directory.join("clear_refs"), "5").context("cannot reset the peak RSS")?;
-    }
-    for pass in 0..2 {
-        keys::overwrite(&servers, keys, pass * keys..(pass + 1) * keys).await?;
-    }
-    let overwrite = largest(PEAK)?;
-    Ok(Ratios { idle, overwrite })
-}
-
-/// Returns each server's [`RESIDENT`] or [`PEAK`] memory, relative to `keys` keys and their values.
-pub(crate) fn ratio_of_each(servers: &Servers, name: &str, keys: u64) -> anyhow::Result<Vec<f64>> {
-    let ratio =
-        |directory: &PathBuf| Ok(of_process(directory, name)? / (keys * keys::BYTES) as f64);
-    servers.proc_directories().iter().map(ratio).collect()
-}
-
 /// What Linux calls how much of a process is in memory now.
 pub(crate) const RESIDENT: &str = "VmRSS:";
 
@@ -79,7 +37,7 @@ pub(crate) fn of_this_process(name: &str) -> anyhow::Result<f64> {
     of_process(Path::new("/proc/self"), name)
 }
 
-fn of_process(directory: &Path, name: &str) -> anyhow::Result<f64> {
+pub(crate) fn of_process(directory: &Path, name: &str) -> anyhow::Result<f64> {
     let status =
         fs::read_to_string(directory.join("status")).context("memory is measured on Linux only")?;
     let kib: f64 = status

@@ -9,7 +9,7 @@ use crate::{
     backup, catch_up, delta, disk, disturbance, durable, history, http, idle, in_process, join,
     keys, memory, mosaik, order,
     programs::{MOSAIK, Program, QUORATE},
-    providers, raw, relay, replica, restart, restore_memory, snapshot, start, write,
+    providers, raw, relay, replica, restart, restore_memory, server_memory, snapshot, start, write,
 };
 
 /// How long a benchmark may take unless it says otherwise: several times its time on two cores.
@@ -162,7 +162,7 @@ pub(crate) const BENCHMARKS: &[Benchmark] = &[
     benchmark!([
         row("memory.idle_ratio", "x").at_most(2.2),
         row("memory.overwrite_ratio", "x").at_most(3.5),
-    ] => memory::ratios(1_000_000).await.map(|ratios| [ratios.idle, ratios.overwrite])?)
+    ] => server_memory::ratios(1_000_000).await.map(|ratios| [ratios.idle, ratios.overwrite])?)
     .needs(QUORATE),
     benchmark!([
         row("idle.1_cpu_percent", "%"),
