@@ -100,6 +100,15 @@ pub enum GroupEvent {
         /// The versions that the local state machine can run.
         runs: Versions,
     },
+    /// A peer has asked for a snapshot that its release cannot read, and was refused. It cannot
+    /// catch up until it is upgraded. The leader reports this once per link.
+    #[non_exhaustive]
+    SnapshotWithheld {
+        /// The peer that is too old.
+        peer: PeerId,
+        /// The group's active version.
+        version: u32,
+    },
     /// This peer has left the group. This incarnation will not rejoin.
     Left,
     /// A checkpoint was written. The next start resumes from it.

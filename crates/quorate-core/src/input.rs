@@ -64,6 +64,16 @@ pub enum PeerInput {
         /// The free bytes.
         bytes: u64,
     },
+    /// The bytes that the latest checkpoint has written, apart from those that it has reused.
+    ///
+    /// The policy's limit in bytes then grows in proportion, so that the checkpoints of a large
+    /// state cost about as much as its log. A driver that wants a fixed limit reports nothing.
+    CheckpointCost {
+        /// The group.
+        group: GroupId,
+        /// The written bytes.
+        bytes: u64,
+    },
     /// Sets this peer's name and leader priority in an open group, and announces them.
     SetMemberProfile {
         /// The group.

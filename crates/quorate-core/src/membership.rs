@@ -250,6 +250,9 @@ pub struct MemberProfile {
     /// The time between two comparisons of digests, while this peer leads. With `None`, the group
     /// makes no comparisons.
     pub digest_interval: Option<Duration>,
+    /// The state machine version from which snapshots have the second tree format. As the leader,
+    /// the peer refuses them to releases that lack it. This setting is not announced.
+    pub tree_2_version: Option<u32>,
 }
 
 /// The members of a group, as one peer sees them with the leader's help.
@@ -296,7 +299,7 @@ pub struct MemberStatus {
     /// The operator's decision that keeps the member a learner.
     pub hold: Option<Hold>,
     /// Whether the member is known to run an older program than other members: release 0.1.0, or a
-    /// state machine that lacks their newest version.
+    /// state machine that keeps the group from their newest version.
     pub outdated: bool,
 }
 

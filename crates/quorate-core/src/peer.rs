@@ -209,6 +209,11 @@ impl Peer {
                     group.set_member_profile(profile, out);
                 });
             }
+            PeerInput::CheckpointCost { group, bytes } => {
+                self.with_group(now, group, effects, |group, _| {
+                    group.note_checkpoint_cost(bytes)
+                });
+            }
             PeerInput::HoldLog {
                 group,
                 after,
@@ -574,12 +579,11 @@ impl Peer {
             return;
         }
         let shared = self.capabilities(member.peer).unwrap_or_default();
-        let capable = shared.contains(Capabilities::MEMBERSHIP);
         for id in groups {
             let trusted = invited || !self.keys.is_public(id);
             self.with_group(now, id, effects, |group, out| {
                 group.set_round_trip(member.peer, round_trip);
-                group.add_contact(now.time, member, capable, out);
+                group.add_contact(now.time, member, shared, out);
                 group.on_peer(now, member, trusted, out);
             });
         }

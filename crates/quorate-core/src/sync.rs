@@ -216,7 +216,7 @@ pub fn authorize(
 }
 
 /// Refuses a request for a snapshot.
-fn refuse_request(
+pub(crate) fn refuse_request(
     to: Member,
     session: SessionId,
     reason: Refusal,

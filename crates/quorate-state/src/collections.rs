@@ -9,8 +9,8 @@
 //! ```
 //!
 //! Machine version 1 has only maps, with insert, remove and compare-and-exchange. Version 2 adds
-//! everything else. It keeps its bookkeeping in hidden keys (see `layout.rs`), so the items of a
-//! map have the same bytes in both versions.
+//! everything else, and keeps its bookkeeping in hidden keys (see `layout.rs`). Version 3 has the
+//! same commands and outcomes, and stores a map key in one item instead of two (see `map.rs`).
 
 mod cell;
 mod command;
@@ -70,6 +70,9 @@ use lease::LeaseId;
 #[derive(Clone, Copy, Default, Debug)]
 #[allow(clippy::exhaustive_structs, reason = "released")]
 pub struct Collections;
+
+/// The first version of [`Collections`] whose trees have [`crate::tree::section::FORMAT_2`].
+pub const TREE_2_VERSION: u32 = 3;
 
 /// The kind of a collection. Numbers are part of the tree's keys: they are never re-used.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -131,7 +134,7 @@ impl Machine for Collections {
     }
 
     fn versions(&self) -> RangeInclusive<u32> {
-        1..=2
+        1..=TREE_2_VERSION
     }
 
     fn is_exempt_from_quota(&self, command: &[u8]) -> bool {
@@ -161,7 +164,7 @@ impl Collections {
 /// has been written again.
 fn is_attached(view: View<'_>, lease: LeaseId, item: &[u8]) -> bool {
     let owner = split_key(item).and_then(|(kind, name, key)| match kind {
-        Kind::Map => map::metadata(view, Collection { kind, name }, key).lease,
+        Kind::Map => map::entry(view, Collection { kind, name }, key)?.1.lease,
         Kind::Queue => queue::holder(view, Collection { kind, name }, key),
         _ => None,
     });

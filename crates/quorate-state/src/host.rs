@@ -4,7 +4,7 @@
 //! production uses. The host queues the core's operations, executes them in order, and asks its
 //! caller for all I/O through [`HostEffect`]s. The caller reports the results back.
 //!
-//! The queue stops in three cases:
+//! The queue stops in these cases:
 //!
 //! | After | The queue waits for | Reported through |
 //! |---|---|---|
@@ -12,11 +12,15 @@
 //! | `Install` of an opaque state | its deserialization | [`StateHost::job_finished`] |
 //! | `Install` | the snapshot's checkpoint | [`StateHost::checkpoint_written`] |
 //!
+//! With [workers](StateHost::with_workers), chunks are verified in parallel and answered in any
+//! order. A `Verify` then waits for a free worker, and an operation that changes the restore waits
+//! for all of them.
+//!
 //! Invariant: with storage, the core receives `Installed` only after the snapshot is durable. On
 //! that reply the core discards its log up to the snapshot and acknowledges later entries. A crash
 //! before the checkpoint would leave a log that no local state leads up to.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, num::NonZero};
 
 use bytes::Bytes;
 use quorate_core::{
@@ -24,7 +28,10 @@ use quorate_core::{
     StateDone, StateOp, Verdict,
 };
 
-use crate::{BlockingJob, Fork, Replica, tree::Assembly};
+use crate::{
+    BlockingJob, Fork, Replica, limits,
+    tree::{Assembly, Tree},
+};
 
 /// Executes one group's state operations and decides about checkpoints, staging and reads.
 ///
@@ -39,6 +46,12 @@ pub struct StateHost {
     /// Operations that have not run yet. The core bounds their number.
     queue: VecDeque<StateOp>,
     wait: Option<Wait>,
+    /// The most chunks that are verified at once, or 0 if each `Verify` does the work itself.
+    workers: usize,
+    /// The number of chunks that are being verified.
+    verifying: usize,
+    /// The bytes received since the last [`HostEffect::PrepareCheckpoint`].
+    unprepared: u64,
     effects: VecDeque<HostEffect>,
     /// Whether a slice of long work has run in this turn.
     slice_used: bool,
@@ -98,6 +111,10 @@ pub enum HostEffect {
     StageChunk(Bytes),
     /// Delete the staging files of the current history.
     ClearStaging,
+    /// The leading items of the snapshot that is being restored. All sections of this tree but the
+    /// last will be in the snapshot's checkpoint, so the caller may store them now. The caller may
+    /// also ignore the effect, which only a host with workers has.
+    PrepareCheckpoint(Tree),
 }
 
 /// What the replica did in one call.
@@ -129,6 +146,9 @@ impl StateHost {
             has_storage: false,
             queue: VecDeque::new(),
             wait: None,
+            workers: 0,
+            verifying: 0,
+            unprepared: 0,
             effects: VecDeque::new(),
             slice_used: false,
             has_staged: false,
@@ -142,6 +162,14 @@ impl StateHost {
     #[must_use]
     pub fn with_storage(mut self, has_storage: bool) -> Self {
         self.has_storage = has_storage;
+        self
+    }
+
+    /// Verifies up to `workers` chunks at once, each in a [`HostEffect::RunJob`].
+    #[must_use]
+    pub fn with_workers(mut self, workers: NonZero<usize>) -> Self {
+        self.workers = workers.get();
+        self.replica.use_jobs_for_chunks();
         self
     }
 
@@ -178,7 +206,7 @@ impl StateHost {
 
     /// Returns true if no operation can run until the caller pushes one or reports a result.
     pub fn is_idle(&self) -> bool {
-        self.wait.is_some() || (self.queue.is_empty() && !self.replica.needs_sweep())
+        self.is_stopped() || (self.queue.is_empty() && !self.replica.needs_sweep())
     }
 
     /// Returns true while a `Begin` is queued or waits for its checkpoint.
@@ -200,7 +228,7 @@ impl StateHost {
             .queue
             .front()
             .or(sweep)
-            .filter(|_| self.wait.is_none())?;
+            .filter(|_| !self.is_stopped())?;
         (!(self.slice_used && is_slice(op))).then_some(op)
     }
 
@@ -223,9 +251,7 @@ impl StateHost {
             Some(op) => {
                 let chunk = self.prepare_staging(&op);
                 let result = execute(&mut self.replica, op);
-                if let Some(chunk) = chunk.filter(|_| result.as_ref().is_some_and(is_new_chunk)) {
-                    self.effects.push_back(HostEffect::StageChunk(chunk));
-                }
+                self.stage(chunk, result.as_ref());
                 result
             }
         };
@@ -270,7 +296,10 @@ impl StateHost {
         if job.is_awaited() {
             self.wait = None;
         }
+        let chunk = job.chunk().cloned();
+        self.verifying -= usize::from(chunk.is_some());
         let result = self.replica.finish(job);
+        self.stage(chunk, result.as_ref());
         self.follow_up(result)
     }
 
@@ -309,6 +338,38 @@ impl StateHost {
     /// Returns true if a majority has reported another digest than this state's.
     pub fn is_outvoted(&self) -> bool {
         self.outvoted
+    }
+
+    fn is_stopped(&self) -> bool {
+        let waits_for_worker = |op: &StateOp| match op {
+            StateOp::Verify { .. } => self.verifying >= self.workers,
+            StateOp::Begin { .. }
+            | StateOp::Gather { .. }
+            | StateOp::Restore { .. }
+            | StateOp::Install { .. }
+            | StateOp::Abandon { .. } => true,
+            _ => false,
+        };
+        self.wait.is_some()
+            || (self.verifying > 0 && self.queue.front().is_some_and(waits_for_worker))
+    }
+
+    /// Stages a chunk if `result` says that it had new content.
+    fn stage(&mut self, chunk: Option<Bytes>, result: Option<&StateDone>) {
+        let Some(chunk) = chunk.filter(|_| self.has_storage && result.is_some_and(is_new_chunk))
+        else {
+            return;
+        };
+        self.unprepared += chunk.len() as u64;
+        self.effects.push_back(HostEffect::StageChunk(chunk));
+        if self.workers > 0
+            && self.unprepared >= limits::PREPARED_BYTES
+            && let Some(prefix) = self.replica.restored_prefix()
+        {
+            self.unprepared = 0;
+            let prepare = HostEffect::PrepareCheckpoint(prefix);
+            self.effects.push_back(prepare);
+        }
     }
 
     fn begin(&mut self, genesis: GenesisId) -> Option<StateDone> {
@@ -352,6 +413,7 @@ impl StateHost {
             if job.is_awaited() {
                 self.wait = Some(Wait::Job);
             }
+            self.verifying += usize::from(job.chunk().is_some());
             self.effects.push_back(HostEffect::RunJob(job));
         }
         let held = self.has_storage && self.request_checkpoint(result.as_ref());

@@ -16,6 +16,10 @@ pub const VALUE: u64 = 64 << 20;
 /// so that a leaf stays cheap to copy and to hash when one item changes.
 pub const INLINE_VALUE: u64 = 32 << 10;
 
+/// Bytes of an item's trailer, whose length is stored in one byte. A map key's revisions and lease
+/// take at most 72.
+pub(crate) const TRAILER: usize = 127;
+
 /// Bytes of a piece of a large value or an oversize leaf. A piece always fits into one reply, and
 /// takes well under a millisecond to hash.
 pub const PIECE: usize = quorate_core::limits::PIECE as usize;
@@ -39,6 +43,9 @@ pub const SECTION_BYTES: u64 = 1 << 20;
 /// Bytes of one part of a section. A section that is longer, usually because of a large value, is
 /// split into several parts.
 pub const SECTION_PART: usize = 4 << 20;
+
+/// Bytes that a restore receives before it offers more sections to the checkpoint's writer.
+pub(crate) const PREPARED_BYTES: u64 = 4 * SECTION_BYTES;
 
 /// Bytes of a collection's name: it is repeated in every key of the collection.
 pub const NAME: usize = 128;

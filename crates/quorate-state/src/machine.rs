@@ -19,7 +19,7 @@ use crate::{
     known_map::KnownMap,
     revision::Revision,
     space::MACHINE,
-    tree::{Difference, InsertError, Iter, Opaque, OpaqueKind, Tree, Value, ValueRef},
+    tree::{Difference, InsertError, Iter, Opaque, OpaqueKind, Tree, Value, ValueRef, Written},
     undo::Undo,
 };
 
@@ -438,6 +438,15 @@ impl<'a> ApplyContext<'a> {
         own: &[u8],
         change: impl FnOnce(Option<ValueRef<'_>>) -> Option<&'v [u8]>,
     ) -> Result<(), InsertError> {
+        self.update_item(own, |old| change(old).map(Written::from))
+    }
+
+    /// As [`Self::update_own`], with a trailer.
+    pub(crate) fn update_item<'v>(
+        &mut self,
+        own: &[u8],
+        change: impl FnOnce(Option<ValueRef<'_>>) -> Option<Written<'v>>,
+    ) -> Result<(), InsertError> {
         if let Some(value) = self.write(own, change)? {
             self.report(own, Some(value));
         }
@@ -446,8 +455,17 @@ impl<'a> ApplyContext<'a> {
 
     /// As [`Self::remove`], with the tree's own key.
     pub(crate) fn remove_own(&mut self, own: &[u8]) -> Option<Value> {
+        self.remove_item(own, |value| value.to_value())
+    }
+
+    /// As [`Self::remove_own`], and returns what `last` makes of the value.
+    pub(crate) fn remove_item<T>(
+        &mut self,
+        own: &[u8],
+        last: impl Fn(ValueRef<'_>) -> T,
+    ) -> Option<T> {
         let mut old = None;
-        self.take_out(own, |value| old = Some(value.to_value()));
+        self.take_out(own, |value| old = Some(last(value)));
         old.inspect(|_| self.report(own, None))
     }
 
@@ -467,7 +485,7 @@ impl<'a> ApplyContext<'a> {
         own: &[u8],
         change: impl FnOnce(Option<ValueRef<'_>>) -> &'v [u8],
     ) -> Result<(), InsertError> {
-        self.write(own, |value| Some(change(value)))?;
+        self.write(own, |value| Some(change(value).into()))?;
         Ok(())
     }
 
@@ -552,7 +570,7 @@ impl<'a> ApplyContext<'a> {
     fn write<'v>(
         &mut self,
         own: &[u8],
-        change: impl FnOnce(Option<ValueRef<'_>>) -> Option<&'v [u8]>,
+        change: impl FnOnce(Option<ValueRef<'_>>) -> Option<Written<'v>>,
     ) -> Result<Option<&'v [u8]>, InsertError> {
         let undo = self.undo.as_mut().and_then(|it| it.before_write(self.tree));
         self.tree.update(own, |old| {

@@ -27,7 +27,7 @@ use crate::{
     machine::Machine,
     replica::{Fork, Replica, salt},
     space,
-    tree::Builder,
+    tree::{Builder, Written},
 };
 
 /// The start of a new history: a state, and the log write that makes a peer adopt it.
@@ -86,7 +86,8 @@ impl FirstState {
         let mut builder = Builder::new(salt(genesis));
         for leaf in old.tree.into_leaves() {
             for (key, value) in leaf.iter().filter(|(key, _)| !space::is_client_table(key)) {
-                let pushed = builder.push(key, &value.in_one_piece());
+                let (trailer, value) = (value.trailer(), &*value.in_one_piece());
+                let pushed = builder.push_item(key, Written { value, trailer });
                 pushed.expect("the items of a tree are ordered and within its limits");
             }
         }

@@ -7,7 +7,7 @@
 //! Operations run between two steps of the core, so they must be short. Hashing and freeing run in
 //! slices. Every operation also frees a slice of the dropped nodes, so memory is released even
 //! without a sweep. There are two exceptions: applying a batch costs as much as its commands, and
-//! an install builds the inner nodes (about 50 ms for a million items).
+//! an install links the received nodes (a few milliseconds for a million items).
 
 mod blocking_job;
 mod checkpoint;
@@ -325,11 +325,7 @@ impl Replica {
                 fetch,
                 part,
                 chunk,
-            } => Some(StateDone::Verified {
-                session,
-                fetch,
-                verdict: self.verify(session, part, &chunk),
-            }),
+            } => self.verify((session, fetch), part, chunk),
             StateOp::Install { session } => self.install_read(session),
             StateOp::Abandon { session } => {
                 self.abandon(session);

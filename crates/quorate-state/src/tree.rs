@@ -19,6 +19,8 @@
 //! - *Large values* (over 32 KiB) are stored outside the leaf, in pieces of at most 256 KiB. The
 //!   leaf's encoding holds their hashes. They are hashed on insertion, so each value is hashed only
 //!   once and the leaf's encoding is always complete.
+//! - A *trailer* is a short record that this crate can store with a value. It counts in the digest
+//!   and in the byte counts, but no public method shows it, and a public write removes it.
 //!
 //! Nodes have no minimum or maximum size, because a size limit would make a boundary depend on
 //! neighbouring keys. The transfer format copes with any node size instead: see [`chunk`].
@@ -44,11 +46,13 @@ pub mod outline;
 mod packed;
 mod pieces;
 mod proof;
+mod rebuild;
 mod salt;
 mod search;
 pub mod section;
 mod sketch;
 mod value;
+mod verified;
 mod weighing;
 
 #[cfg(test)]
@@ -66,7 +70,9 @@ pub use opaque::OpaqueKind;
 pub use outline::Outlined;
 pub use salt::{MAX_HEIGHT, MEAN_FANOUT, Salt};
 pub use section::{Rebuild, Section};
+pub(crate) use value::Written;
 pub use value::{Value, ValueRef};
+pub(crate) use verified::{Verified, Verifier};
 pub(crate) use weighing::Weighing;
 
 use crate::limits;
@@ -130,7 +136,7 @@ impl Tree {
         self.root.count == 0
     }
 
-    /// Returns the bytes of all keys and values; O(1).
+    /// Returns the bytes of all keys and values, with their trailers; O(1).
     pub fn bytes(&self) -> u64 {
         self.root.bytes
     }
@@ -184,7 +190,7 @@ impl Tree {
                 }
                 Kind::Leaf(leaf) => {
                     let (Ok(end) | Err(end)) = leaf.search(key);
-                    let size = |at| leaf.key(at).len() as u64 + leaf.value(at).len();
+                    let size = |at| leaf.entry(at).bytes();
                     return bytes + (0..end).map(size).sum::<u64>();
                 }
             }
@@ -214,7 +220,7 @@ impl Tree {
         check_lengths(key, value)?;
         edit::insert(&mut self.root, &self.salt, key, &mut |before| {
             before.into_iter().for_each(&mut *last);
-            Some(value)
+            Some(value.into())
         });
         Ok(())
     }
@@ -224,14 +230,14 @@ impl Tree {
     pub(crate) fn update<'v>(
         &mut self,
         key: &[u8],
-        change: impl FnOnce(Option<ValueRef<'_>>) -> Option<&'v [u8]>,
+        change: impl FnOnce(Option<ValueRef<'_>>) -> Option<Written<'v>>,
     ) -> Result<Option<&'v [u8]>, InsertError> {
         check_lengths(key, &[])?;
         let (mut change, mut written) = (Some(change), Ok(None));
         edit::insert(&mut self.root, &self.salt, key, &mut |before| {
-            let value = change.take()?(before)?;
-            written = check_lengths(key, value).map(|()| Some(value));
-            written.ok()?
+            let item = change.take()?(before)?;
+            written = check_lengths(key, item.value).map(|()| Some(item.value));
+            written.is_ok().then_some(item)
         });
         written
     }

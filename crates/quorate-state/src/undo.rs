@@ -5,14 +5,15 @@
 
 use crate::{
     limits,
-    tree::{Tree, Value, ValueRef},
+    tree::{Tree, Value, ValueRef, Written},
 };
 
 #[derive(Debug)]
 pub(crate) struct Undo {
     /// The length of each key that was written before the snapshot, and its previous value.
     items: Vec<(usize, Previous)>,
-    /// The key of each item, followed by its previous value if that is inline.
+    /// The key of each item, followed by its previous trailer, and by its previous value if that is
+    /// inline.
     bytes: Vec<u8>,
     /// The tree before the first write that `items` does not cover.
     snapshot: Option<Tree>,
@@ -21,8 +22,8 @@ pub(crate) struct Undo {
 #[derive(Debug)]
 enum Previous {
     Absent,
-    Inline { len: usize },
-    Large(Value),
+    Inline { trailer: usize, len: usize },
+    Large { trailer: usize, value: Value },
 }
 
 impl Undo {
@@ -50,13 +51,20 @@ impl Undo {
 
     pub(crate) fn record(&mut self, key: &[u8], previous: Option<ValueRef<'_>>) {
         self.bytes.extend_from_slice(key);
+        let trailer = previous.map_or(&[][..], |value| value.trailer());
+        self.bytes.extend_from_slice(trailer);
+        let trailer = trailer.len();
         let previous = match previous {
             None => Previous::Absent,
-            Some(value) if value.len() > limits::INLINE_VALUE => Previous::Large(value.to_value()),
+            Some(value) if value.len() > limits::INLINE_VALUE => {
+                let value = value.to_value();
+                Previous::Large { trailer, value }
+            }
             Some(value) => {
                 let value = value.in_one_piece();
                 self.bytes.extend_from_slice(&value);
-                Previous::Inline { len: value.len() }
+                let len = value.len();
+                Previous::Inline { trailer, len }
             }
         };
         self.items.push((key.len(), previous));
@@ -72,15 +80,21 @@ impl Undo {
             &self.bytes[end..][..len]
         };
         for (key_len, previous) in self.items.into_iter().rev() {
-            match previous {
-                Previous::Absent => Ok(tree.remove(pop(key_len))),
-                Previous::Inline { len } => {
-                    let value = pop(len);
-                    tree.insert(pop(key_len), value)
+            let large;
+            let (value, trailer) = match previous {
+                Previous::Absent => {
+                    tree.remove(pop(key_len));
+                    continue;
                 }
-                Previous::Large(value) => tree.insert(pop(key_len), &value.into_bytes()),
-            }
-            .expect("the tree has held this item before");
+                Previous::Inline { trailer, len } => (pop(len), trailer),
+                Previous::Large { trailer, value } => {
+                    large = value.into_bytes();
+                    (&large[..], trailer)
+                }
+            };
+            let trailer = pop(trailer);
+            tree.update(pop(key_len), |_| Some(Written { value, trailer }))
+                .expect("the tree has held this item before");
         }
     }
 }

@@ -169,3 +169,41 @@ fn reads_are_refused_by_an_old_machine_and_a_poisoned_group() {
     host.on_event(&GroupEvent::Poisoned { reason: "a test" });
     assert_eq!(host.read_refusal(), Some(Reply::Closed));
 }
+
+#[test]
+fn workers_verify_in_any_order_and_an_install_waits_for_them() {
+    let mut host = StateHost::new(replica()).with_workers(2.try_into().unwrap());
+    let [restore, verify, install] = restore_ops();
+    for op in [BEGIN, restore] {
+        run(&mut host, op);
+    }
+    for op in [verify.clone(), verify.clone(), verify, install] {
+        host.push(op);
+    }
+    let (mut jobs, mut verdicts) = (Vec::new(), Vec::new());
+    for running in [2, 2, 1] {
+        while let Some(step) = host.step() {
+            assert!(step.into_reply().is_none());
+        }
+        jobs.extend(effects(&mut host));
+        assert!(host.is_idle() && jobs.len() == running);
+        let Some(HostEffect::RunJob(mut job)) = jobs.pop() else {
+            panic!("no job");
+        };
+        job.run();
+        let Some(StateDone::Verified { verdict, .. }) = host.job_finished(job).into_reply() else {
+            panic!("no verdict");
+        };
+        verdicts.push(verdict);
+    }
+    use quorate_core::Verdict::{Kept, Known};
+    assert!(matches!(verdicts[..], [Kept { .. }, Known, Known]));
+    let installed = host.step().unwrap().into_reply();
+    assert!(matches!(
+        installed,
+        Some(StateDone::Installed {
+            restored: Some(_),
+            ..
+        })
+    ));
+}

@@ -22,6 +22,7 @@ use object_store::{Error, PutMode};
 use crate::{
     catalog::{Catalog, Newest},
     checkpoint::{CheckpointId, ListedCheckpoint, check_identifier},
+    create::Prepared,
     error::{ChangeError, Unusable, VaultError, is_out_of_space},
     flight::Flight,
     limits,
@@ -46,6 +47,7 @@ pub struct Checkpointer {
     /// Whether the newest catalog in the store may differ from `catalog`.
     may_be_stale: bool,
     pub(crate) flight: Flight,
+    pub(crate) prepared: Option<Prepared>,
     lock: Option<DirLock>,
 }
 
@@ -102,6 +104,7 @@ impl Checkpointer {
             catalogs: BTreeMap::new(),
             may_be_stale: true,
             flight: Flight::default(),
+            prepared: None,
             lock,
         }
     }

@@ -192,6 +192,7 @@ impl Checkpointer {
     /// Commits `next`, and deletes the unmarked objects.
     async fn sweep(&mut self, marks: Marks, next: Catalog) -> Result<Swept, VaultError> {
         let Marks { mut stored, needed } = marks;
+        self.prepared = None;
         let garbage = stored.keys().filter(|name| !needed.contains(name));
         let is_manifest = |name: &Name| matches!(name, Name::Manifest(_));
         let (manifests, chunks): (Vec<Name>, Vec<Name>) = garbage.copied().partition(is_manifest);

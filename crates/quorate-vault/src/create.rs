@@ -11,6 +11,9 @@
 //! checkpoint also reads a sample of the parts that it reuses, to detect bit rot. Keys are compared
 //! only within one fingerprint, because another kind of state may encode the same content
 //! differently.
+//!
+//! Parts can be *prepared*: written before their checkpoint is created. They are unlisted objects
+//! until then, so a crash or a garbage collection removes them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -143,7 +146,65 @@ struct Draft {
     progress: Progress,
 }
 
+/// The parts that were written ahead of their checkpoint.
+#[derive(Debug)]
+pub(crate) struct Prepared {
+    fingerprint: String,
+    draft: Draft,
+}
+
+impl Draft {
+    /// Makes the parts that `earlier` has written reusable.
+    fn adopt(&mut self, earlier: Self) {
+        let entries = earlier.known.by_key.into_values();
+        for entry in entries.filter(|it| earlier.fresh.contains(&it.object)) {
+            self.known.by_key.insert(entry.key, entry);
+            self.known.sound.insert(entry.object);
+        }
+        (self.fresh, self.written) = (earlier.fresh, earlier.written);
+        self.progress.bytes_written = earlier.progress.bytes_written;
+    }
+}
+
 impl Checkpointer {
+    /// Writes parts ahead of a checkpoint with this fingerprint, and returns when they are durable.
+    /// The next [`Self::create`] reuses them, unless a garbage collection has removed them.
+    ///
+    /// # Errors
+    /// See [`CreateError`]. All prepared parts are then discarded.
+    pub async fn prepare<'a>(
+        &mut self,
+        fingerprint: &str,
+        parts: impl Iterator<Item = Part<'a>> + Send,
+    ) -> Result<(), CreateError> {
+        self.settle().await?;
+        let mut draft = match self.take_prepared(fingerprint) {
+            Some(draft) => draft,
+            None => self.new_draft(fingerprint).await?,
+        };
+        let always = &mut |_| ControlFlow::Continue(());
+        if let Err(error) = self.write_parts(&mut draft, parts, always).await {
+            self.abandon(draft).await;
+            return Err(error);
+        }
+        draft.parts.clear();
+        let fingerprint = fingerprint.to_owned();
+        self.prepared = Some(Prepared { fingerprint, draft });
+        Ok(())
+    }
+
+    fn take_prepared(&mut self, fingerprint: &str) -> Option<Draft> {
+        let prepared = self.prepared.take()?;
+        (prepared.fingerprint == fingerprint).then_some(prepared.draft)
+    }
+
+    async fn new_draft(&self, fingerprint: &str) -> Result<Draft, VaultError> {
+        Ok(Draft {
+            known: Known::read(&self.vault.objects, self.list(), fingerprint).await?,
+            ..Draft::default()
+        })
+    }
+
     /// Writes a checkpoint that consists of `parts`, and returns when it is durable.
     ///
     /// `progress` is called before each part and once after the last. Returning `Break` or dropping
@@ -171,11 +232,10 @@ impl Checkpointer {
         if self.list().len() >= limits::CHECKPOINTS {
             return Err(CreateError::TooMany);
         }
-        let known = Known::read(&self.vault.objects, self.list(), &about.fingerprint).await?;
-        let mut draft = Draft {
-            known,
-            ..Draft::default()
-        };
+        let mut draft = self.new_draft(&about.fingerprint).await?;
+        if let Some(prepared) = self.take_prepared(&about.fingerprint) {
+            draft.adopt(prepared);
+        }
         let (least, most) = parts.size_hint();
         draft.progress.parts_known = most.filter(|most| *most == least).map(|parts| parts as u64);
         let written = self.write_parts(&mut draft, parts, &mut progress).await;

@@ -115,6 +115,22 @@ impl Vault {
     pub async fn latest<T, F>(
         &self,
         wanted: Wanted<'_>,
+        load: impl FnMut(&ListedCheckpoint, Parts) -> F,
+    ) -> Result<Latest<T>, LatestError>
+    where
+        F: Future<Output = Result<T, Unusable>>,
+    {
+        self.latest_accepting(wanted, &[], load).await
+    }
+
+    /// As [`Self::latest`], for a caller that can also load states with the fingerprints `others`.
+    ///
+    /// # Errors
+    /// See [`LatestError`].
+    pub async fn latest_accepting<T, F>(
+        &self,
+        wanted: Wanted<'_>,
+        others: &[String],
         mut load: impl FnMut(&ListedCheckpoint, Parts) -> F,
     ) -> Result<Latest<T>, LatestError>
     where
@@ -127,6 +143,14 @@ impl Vault {
             damaged_catalogs: listing.damaged_catalogs,
         };
         for checkpoint in listing.checkpoints.into_iter().rev() {
+            let other = others
+                .iter()
+                .find(|it| **it == checkpoint.about.fingerprint);
+            let fingerprint = other.map_or(wanted.fingerprint, String::as_str);
+            let wanted = Wanted {
+                fingerprint,
+                ..wanted
+            };
             let why = match self.parts_wanted(&checkpoint, wanted).await? {
                 Ok(parts) => match load(&checkpoint, parts).await {
                     Ok(loaded) => {

@@ -6,4 +6,5 @@ pub(crate) mod host_port;
 pub(crate) mod name;
 pub(crate) mod position;
 pub(crate) mod replacement;
+pub(crate) mod stored_tree;
 pub(crate) mod ticket;

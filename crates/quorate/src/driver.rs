@@ -244,9 +244,7 @@ impl Driver {
             () = poll_fn(|cx| self.shared.mailbox.poll_ready(cx)) => {}
             event = self.events.recv() => self.first = event,
             () = self.log.ready() => {}
-            Some(outcome) = self.outcomes.1.recv() => {
-                take_outcome(&mut self.hosts, &mut self.done, outcome);
-            }
+            Some(outcome) = self.outcomes.1.recv() => self.take_outcome(outcome),
             () = self.discovery.ready() => {}
             () = timer.wait() => {}
         }
@@ -303,13 +301,6 @@ fn other_members(peer: &Peer, hosts: &Hosts) -> BTreeSet<PeerId> {
 }
 
 /// Passes the result of background work to its group, and queues the reply for the core.
-fn take_outcome(hosts: &mut Hosts, done: &mut VecDeque<Input>, (group, outcome): GroupOutcome) {
-    let answer = hosts
-        .get_mut(&group)
-        .and_then(|host| host.complete(outcome));
-    done.extend(answer.map(|done| Input::State { group, done }));
-}
-
 /// The timer for the next deadline. It is reset only when the deadline changes.
 struct Timer {
     at: Option<Time>,

@@ -218,6 +218,11 @@ pub const CHECKPOINT_JOBS: usize = 8;
 /// which absorbs a short disk stall.
 pub const STAGED_CHUNKS: usize = 16;
 
+/// Chunks or stored parts that one group decodes at once, if there are as many cores. A session has
+/// no more chunks of the largest size in flight.
+pub(crate) const RESTORE_WORKERS: std::num::NonZero<usize> =
+    std::num::NonZero::new(16).expect("not zero");
+
 /// Snapshots for which one catch-up stages chunks. With more, each would hold too little to be
 /// useful.
 pub const STAGED_SNAPSHOTS: usize = 4;
@@ -226,8 +231,8 @@ pub const STAGED_SNAPSHOTS: usize = 4;
 /// room.
 pub const CHECKPOINT_RESULTS: usize = 64;
 
-/// Bytes of applied entries between checkpoints, by default. This is how much a restart replays,
-/// and half of the log's size in memory and on disk.
+/// The least bytes of applied entries between checkpoints, by default. The interval is how much a
+/// restart replays, and half of the log's size in memory and on disk.
 pub const CHECKPOINT_BYTES: u64 = 32 << 20;
 
 /// The part of [`CLOSE_TIME`] for transferring leadership and leaving groups. The rest is for

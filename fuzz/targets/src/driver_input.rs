@@ -38,6 +38,10 @@ pub(crate) fn decode(bytes: &[u8], link: LinkId, now: Time) -> PeerInput {
             link,
             at: Time(now.0.saturating_sub(number)),
         },
+        2 if small % 2 == 1 => PeerInput::CheckpointCost {
+            group,
+            bytes: number,
+        },
         2 => PeerInput::FreeSpace { bytes: number },
         3 => {
             let mut profile = MemberProfile::default();

@@ -109,6 +109,26 @@ fn new_operations_wait_for_the_last_peer_of_the_first_release() {
 }
 
 #[test]
+fn a_released_peer_is_refused_a_snapshot_that_it_cannot_read() {
+    let (world, old, new) = (World::new(), Program::old(), Program::this_build());
+    let peers: Vec<Up> = (0..PEERS).map(|nth| start(&world, &new, nth)).collect();
+    compact_logs(&peers);
+    assert_eq!(peers[0].status()["version"], 3);
+    let mut joiner = start(&world, &old, PEERS);
+    if Program::released().is_some() {
+        let says = |peer: &Up, text| peer.lines().iter().any(|line| line.contains(text));
+        let is_told = |peer: &Up| says(peer, "cannot read the state at machine version 3");
+        eventually("the leader names the cause", || {
+            peers.iter().any(is_told).then_some(())
+        });
+        assert!(!says(&joiner, "verification"), "{:?}", joiner.lines());
+        joiner.kill();
+        joiner = start(&world, &new, PEERS);
+    }
+    joiner.wait_ready();
+}
+
+#[test]
 fn a_released_directory_is_recovered_and_upgraded() {
     let (old, new) = (Program::old(), Program::this_build());
     let world = World::new();

@@ -8,6 +8,9 @@
 //!
 //! - The log is retained from the older of the two latest checkpoints. If the latest is corrupt,
 //!   the older one and the log give the same state.
+//! - The limit in bytes grows with the cost of the latest checkpoint. Scattered writes make each
+//!   checkpoint rewrite the whole state, so with a fixed limit the disk traffic per write would grow
+//!   with the state. Appends keep the short limit, and with it a short log in memory.
 //! - A checkpoint counts only once it is reported durable.
 //! - An install cancels the checkpoint in progress. The installed state is itself checkpointed
 //!   before the install is answered, because the log now starts after it.
@@ -57,13 +60,16 @@ pub(crate) struct Checkpoints {
     writing: Option<Cursor>,
     /// The time and the applier's byte count when the last checkpoint, or the state, was started.
     since: (Time, u64),
+    /// The bytes that the latest checkpoint has written, if the driver reports them.
+    cost: u64,
     /// When to retry after a failed checkpoint.
     retry_at: Option<Time>,
     /// The number of consecutive failed checkpoints.
     given_up: u32,
     asked: Vec<Asked>,
     /// The index from which a checkpoint is due regardless of the policy's limits. It is set if a
-    /// checkpoint is corrupt, or if the log pins shared disk space and is too large to rewrite.
+    /// checkpoint is corrupt or has failed, or if the log pins shared disk space and is too large to
+    /// rewrite.
     wanted: Option<Index>,
     pub(super) compaction: Compaction,
 }
@@ -204,15 +210,28 @@ impl Group {
         }
     }
 
+    pub(crate) fn note_checkpoint_cost(&mut self, bytes: u64) {
+        self.checkpoints.cost = bytes;
+    }
+
+    /// Returns the bytes of entries that pay for the latest checkpoint. The log holds two such
+    /// intervals in memory, which must fit into the room that the state leaves in its quota.
+    fn proportional_interval(&self) -> u64 {
+        let quota = self.directory.own.max_state_bytes.unwrap_or(u64::MAX);
+        let room = quota.saturating_sub(self.applier.bytes);
+        (self.checkpoints.cost / 3 * 2).min(room / 2)
+    }
+
     /// Starts a checkpoint if one is due.
     pub(super) fn maybe_checkpoint(&mut self, now: Now, out: &mut Outbox) {
-        let Some(policy) = self.profile.checkpoints else {
+        let Some(mut policy) = self.profile.checkpoints else {
             return;
         };
         let (anchor, bytes) = (self.applier.handed(), self.applier.bytes_handed());
         if !self.may_checkpoint() {
             return;
         }
+        policy.bytes = policy.bytes.map(|it| it.max(self.proportional_interval()));
         let over_budget = bytes.saturating_sub(self.checkpoints.since.1) >= self.log_budget();
         let due = self
             .checkpoints
@@ -284,6 +303,7 @@ impl Group {
         kept: bool,
         out: &mut Outbox,
     ) {
+        let is_automatic = self.checkpoints_automatically();
         let checkpoints = &mut self.checkpoints;
         if kept && anchor == checkpoints.kept[1] && checkpoints.writing != Some(anchor) {
             // The driver found no space for a new checkpoint and has duplicated the latest one.
@@ -311,6 +331,10 @@ impl Group {
             let wait = RETRY * 2_u32.pow(checkpoints.given_up.min(DOUBLINGS));
             checkpoints.given_up = checkpoints.given_up.saturating_add(1);
             checkpoints.retry_at = Some(now.time.after(wait));
+            if is_automatic {
+                // The attempt has reset the policy's limits, which an idle group never reaches.
+                checkpoints.wanted = Some(Index(0));
+            }
         }
         checkpoints.answer(kept, anchor, out);
         self.compact_log(out);

@@ -10,7 +10,7 @@ use crate::{
     outbox::Outbox,
     raft::membership::directory::Contact,
     time::{Now, Time},
-    wire::{Address, MemberMessage},
+    wire::{Address, Capabilities, MemberMessage},
 };
 
 impl Group {
@@ -29,12 +29,14 @@ impl Group {
         &mut self,
         now: Time,
         member: Member,
-        capable: bool,
+        capabilities: Capabilities,
         out: &mut Outbox,
     ) {
         let contact = Contact {
             profile: MemberProfile::default(),
-            capable,
+            capable: capabilities.contains(Capabilities::MEMBERSHIP),
+            reads_tree_2: capabilities.contains(Capabilities::TREE_2),
+            was_refused: false,
             linked_at: now,
         };
         // `links` is bounded, and keeps every member.

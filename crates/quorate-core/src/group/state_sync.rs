@@ -10,13 +10,14 @@ use crate::{
     canary::Canary,
     cursor::{Cursor, Index},
     entry::{Body, Marker, Requester},
+    event::{GroupEvent, Refusal},
     id::{Digest, Member, SessionId},
     outbox::{Chunk, Outbox},
     profile::GroupProfile,
     state_op::{StateDone, StateOp},
     sync::{
         FetchRequest, Leading, MarkerApplied, Phase, Provider, Requests, Session, SyncOut,
-        authorize, pass_on,
+        authorize, pass_on, refuse_request,
     },
     time::{Now, Time},
     wire::Message,
@@ -189,6 +190,9 @@ impl Group {
 
     /// Handles a request for a marker, or forwards it to the leader.
     pub(super) fn on_snapshot_request(&mut self, from: Member, requester: Requester) {
+        if self.refuse_unreadable(requester) {
+            return;
+        }
         let Some(raft) = &self.raft else { return };
         let StateSync {
             requests, effects, ..
@@ -201,6 +205,29 @@ impl Group {
         } else {
             pass_on(from, requester, raft.leader(), &self.profile, effects);
         }
+    }
+
+    /// On the leader: refuses a request if the requester's release cannot read the snapshot. That
+    /// release would take every chunk for a provider's lie. Returns true if it has refused.
+    fn refuse_unreadable(&mut self, requester: Requester) -> bool {
+        let (version, peer) = (self.applier.version(), requester.member.peer);
+        let leads = self.raft.as_ref().is_some_and(|raft| raft.is_leader());
+        let is_tree_2 = (self.directory.own.tree_2_version).is_some_and(|first| version >= first);
+        let contact = self.directory.others.get_mut(&peer);
+        let Some(contact) = contact.filter(|it| leads && is_tree_2 && !it.reads_tree_2) else {
+            return false;
+        };
+        let effects = &mut self.state_sync.effects;
+        if !std::mem::replace(&mut contact.was_refused, true) {
+            effects.push(SyncOut::Event(GroupEvent::SnapshotWithheld {
+                peer,
+                version,
+            }));
+        }
+        // The released reasons have none for this case, and a session ignores the reason.
+        let (to, wait) = (requester.member, self.profile.request_timeout);
+        refuse_request(to, requester.session, Refusal::Busy, wait, effects);
+        true
     }
 
     fn on_authorize(&mut self, from: Member, session: SessionId, anchor: Cursor) {

@@ -108,7 +108,7 @@ impl Raft {
     }
 
     /// Returns the active version, or `None` if the local state does not connect to the log.
-    fn version_in_effect(&self) -> Option<u32> {
+    pub(super) fn version_in_effect(&self) -> Option<u32> {
         let known = !self.lacks_state && self.active_version.upto >= self.log.base().index;
         known.then_some(self.active_version.version)
     }

@@ -38,13 +38,16 @@ impl Capabilities {
     pub const LOG_FETCH: Self = Self(1 << 4);
     /// The peer may answer a request for an outline with a sketch.
     pub const SKETCH: Self = Self(1 << 6);
+    /// The peer reads snapshots in the second tree format.
+    pub const TREE_2: Self = Self(1 << 7);
     /// All capabilities of this build.
     pub const SUPPORTED: Self = Self(
         Self::ROUND_TRIP.0
             | Self::MEMBERSHIP.0
             | Self::QUIESCENCE.0
             | Self::LOG_FETCH.0
-            | Self::SKETCH.0,
+            | Self::SKETCH.0
+            | Self::TREE_2.0,
     );
 
     /// Returns true if `self` includes every capability of `other`.

@@ -250,6 +250,7 @@ fn take_profile(reader: &mut Reader) -> Result<MemberProfile, Malformed> {
         name,
         leader_priority,
         max_log_bytes: None,
+        tree_2_version: None,
         max_state_bytes: setting()?,
         is_default_limit: setting()?.is_some(),
         held_version: setting()?.map(narrow),

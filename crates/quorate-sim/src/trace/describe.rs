@@ -61,6 +61,7 @@ pub(crate) fn request(input: &PeerInput) -> Option<String> {
             format!("<- {} {}", verb(change.change), change.peer.text())
         }
         PeerInput::QueryMembers { .. } => "<- list members".to_owned(),
+        PeerInput::CheckpointCost { bytes, .. } => format!("<- a checkpoint wrote {bytes} bytes"),
         PeerInput::HoldLog {
             after, max_bytes, ..
         } => {

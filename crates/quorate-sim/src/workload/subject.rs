@@ -440,6 +440,10 @@ impl Machine for Guarded {
         self.machine.name()
     }
 
+    fn versions(&self) -> std::ops::RangeInclusive<u32> {
+        self.machine.versions()
+    }
+
     fn opaque(&self) -> Option<OpaqueKind> {
         self.machine.opaque()
     }

@@ -3,7 +3,7 @@
 //! A write takes time and can fail, at random or for lack of space. As in the driver, the write of
 //! an installed snapshot is retried until it succeeds or is cancelled.
 
-use quorate_core::{Cursor, DiskOp, DiskWrite, GenesisId, Index};
+use quorate_core::{Cursor, DiskOp, DiskWrite, GenesisId, Index, PeerInput};
 use quorate_state::{Fork, limits::CHECKPOINT_RETRY};
 
 use super::{SimEvent, World, host::HostId};
@@ -120,7 +120,12 @@ impl World {
         let fits = free.is_none_or(|free| free >= write.fork.tree.bytes());
         let anchor = write.fork.anchor;
         if fits && !fails {
-            node.disk.vault_mut().keep(write.genesis, write.fork);
+            let (group, bytes) = (self.group_at(id.place), write.fork.tree.bytes());
+            (self.nodes[id.peer].disk.vault_mut()).keep(write.genesis, write.fork);
+            // Peers with a fixed interval and peers with a growing one share a group.
+            if id.peer % 2 == 1 {
+                self.call_peer(id.peer, |_| PeerInput::CheckpointCost { group, bytes });
+            }
             if write.required {
                 self.mark("checkpoint: snapshot is durable");
             }

@@ -3,6 +3,8 @@
 //! The policy is the driver's own. This module adds only delays: of each operation, and of each
 //! blocking job, which finishes in a later event as it would on another thread.
 
+use std::num::NonZero;
+
 use quorate_core::{Cursor, Event, Input, StateDone, StateOp};
 use quorate_state::{BlockingJob, HostEffect, staged};
 
@@ -14,6 +16,12 @@ use crate::{
 
 /// The time that a machine takes to serialize or deserialize an opaque state.
 const JOB_TIME: DurationRange = DurationRange::micros(100, 300_000);
+
+/// The time that a worker takes for a chunk. It varies enough to reorder the replies.
+const CHUNK_TIME: DurationRange = DurationRange::micros(20, 3_000);
+
+/// The number of chunks that a peer verifies at once.
+pub(super) const WORKERS: NonZero<usize> = NonZero::new(3).expect("not zero");
 
 /// Identifies the state host of one group in one run of a peer's process.
 #[derive(Clone, Copy, Debug)]
@@ -126,6 +134,7 @@ impl World {
         }
         self.mark(match step.result() {
             None => "job: result no longer wanted",
+            Some(StateDone::Verified { .. }) => "job: chunk verified",
             Some(_) if installs => "job: state deserialized",
             Some(_) => "job: state serialized",
         });
@@ -169,7 +178,8 @@ impl World {
                     self.start_checkpoint(id, fork, required);
                 }
                 HostEffect::RunJob(job) => {
-                    let at = self.at + self.nodes[id.peer].rng.jobs.nanos(JOB_TIME);
+                    let time = job.chunk().map_or(JOB_TIME, |_| CHUNK_TIME);
+                    let at = self.at + self.nodes[id.peer].rng.jobs.nanos(time);
                     self.schedule(at, SimEvent::Job(id, Box::new(job)));
                 }
                 HostEffect::BeginStaging {
@@ -182,6 +192,8 @@ impl World {
                     staging.begin(genesis, staged::header(items, digest));
                 }
                 HostEffect::StageChunk(chunk) => self.stage_chunk(id, &chunk),
+                // A simulated checkpoint is stored whole.
+                HostEffect::PrepareCheckpoint(_) => {}
                 HostEffect::ClearStaging => self.clear_staging(id),
                 _ => unreachable!("the simulator handles every effect of its state host"),
             }

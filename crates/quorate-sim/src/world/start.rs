@@ -111,7 +111,8 @@ impl World {
         let others = others.map(|_| StateHost::new(machine::replica(None, limits, bug)));
         let hosts = iter::once(first).chain(others);
         hosts
-            .map(|host| Hosted::new(host.with_storage(self.has_checkpoints())))
+            .map(|host| host.with_storage(self.has_checkpoints()))
+            .map(|host| Hosted::new(host.with_workers(super::host::WORKERS)))
             .collect()
     }
 

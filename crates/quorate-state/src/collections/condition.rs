@@ -9,7 +9,7 @@ use super::{
     Collection, Kind, Metadata, Raw, RawRange, Refusal, Revision,
     cell::counter_value,
     command::{decode, encode},
-    layout::{Index, count, record},
+    layout::count,
     lease::{self, Fence},
     list::List,
     map, priority_queue, registry,
@@ -246,7 +246,7 @@ fn has_value(kind: Kind, stored: ValueRef<'_>, expected: Raw<'_>) -> bool {
 }
 
 fn metadata(view: View<'_>, map: Collection<'_>, key: &[u8]) -> Option<Metadata> {
-    map.get(view, key).map(|_| map::metadata(view, map, key))
+    map::entry(view, map, key).map(|(_, metadata)| metadata)
 }
 
 /// Returns true if a range is unchanged since `since`. An insert or an update leaves a later
@@ -263,7 +263,5 @@ fn is_unchanged(
         return Ok(false);
     }
     *budget = budget.checked_sub(len).ok_or(Refusal::ScanTooLarge)?;
-    let stored = map.items(view, map.index_ranks(view, Index::Metadata, range));
-    let mut stored = stored.filter_map(|(_, value)| record::<map::Stored>(value));
-    Ok(stored.all(|stored| stored.modified <= since))
+    Ok(map::revisions(view, map, range).all(|modified| modified <= since))
 }

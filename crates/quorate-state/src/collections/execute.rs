@@ -1,4 +1,4 @@
-//! Execution of commands under machine version 2, and the encoding of their outcomes.
+//! Execution of commands from machine version 2 on, and the encoding of their outcomes.
 //!
 //! A refused command changes nothing. Preparing for a rollback has a cost, so most single
 //! operations check everything before their first write.

@@ -3,7 +3,7 @@
 //! ```text
 //! 1 kind length name key    an item; the key of a list or a queue is a position or an id
 //! 2 0 name                  the registry's record: kind, last write, a queue's next ids
-//! 2 1 length name key       a map key's revisions and lease
+//! 2 1 length name key       a map key's revisions and lease, if version 2 wrote it last
 //! 2 2 length name order     a priority queue's keys, by priority and arrival
 //! 2 3 length name id        a claimed job's lease and deliveries
 //! 2 4 length name id        the deliveries of a job that was given back
@@ -11,9 +11,6 @@
 //! ```
 //!
 //! An index key has the same length as its item's key, so both fit the tree's limit or neither.
-//!
-//! Rejected alternative: revisions in a header of a map's value. That would save a write, but the
-//! header could not be told apart from a value of machine version 1.
 
 use std::ops::Range;
 

@@ -1,13 +1,15 @@
 //! Maps: keys and values, ordered by the keys' encodings.
 //!
-//! A key's revisions and lease are a hidden item of their own. A header in the value would be
-//! cheaper, but could not be told apart from a value that was written under machine version 1.
+//! Machine version 3 stores a key's revisions and lease in the trailer of its item. Version 2 stores
+//! them in a hidden item, which version 3 reads until the key's next write removes it. A key never
+//! has both, so an upgrade needs no sweep. A header inside the value could not be told apart from a
+//! value of an earlier version.
 
 use serde::{Deserialize, Serialize};
 
 use super::{
     Cause, Collection, End, Kind, MapOp, MapOutcome, Metadata, OpOutcome, Raw, RawRange, Refusal,
-    Revision,
+    Revision, TREE_2_VERSION,
     event::Note,
     execute::Outcomes,
     layout::{CollectionView, Index, count, record},
@@ -17,13 +19,13 @@ use super::{
 use crate::{
     limits,
     machine::{ApplyContext, Items, View},
-    tree::{Value, ValueRef},
+    tree::{Value, ValueRef, Written},
 };
 
 /// The stored form of [`Metadata`].
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Stored {
-    pub(super) modified: Revision,
+struct Stored {
+    modified: Revision,
     created: Created,
     lease: Option<LeaseId>,
 }
@@ -44,6 +46,34 @@ impl Stored {
         postcard::to_slice(&self, buffer).expect("the buffer fits the longest encoding")
     }
 
+    /// Returns the record in the trailer of `value`.
+    fn in_trailer(value: ValueRef<'_>) -> Option<Self> {
+        postcard::from_bytes(value.trailer()).ok()
+    }
+
+    /// Returns the record in the hidden item of `key`.
+    fn in_hidden_item(view: View<'_>, map: Collection<'_>, key: &[u8]) -> Option<Self> {
+        record(view.get_own(&map.index_key(Index::Metadata, key))?)
+    }
+
+    /// Returns the record after a write at `modified` to a key that had the record `old`.
+    fn after(old: Option<Self>, existed: bool, modified: Revision, lease: NewLease) -> Self {
+        let created = match old.and_then(Self::created) {
+            Some(revision) => Created::At(revision),
+            None if existed => Created::UnderVersion1,
+            None => Created::WhenModified,
+        };
+        let lease = match lease {
+            NewLease::Keep => old.and_then(|old| old.lease),
+            NewLease::Set(lease) => lease,
+        };
+        Self {
+            modified,
+            created,
+            lease,
+        }
+    }
+
     fn created(self) -> Option<Revision> {
         match self.created {
             Created::WhenModified => Some(self.modified),
@@ -52,6 +82,8 @@ impl Stored {
         }
     }
 }
+
+const _: () = assert!(Stored::MAX_LEN <= limits::TRAILER);
 
 /// The lease that a write gives to its key.
 #[derive(Clone, Copy)]
@@ -119,9 +151,10 @@ pub(super) fn apply(
             out.push(&OpOutcome::Count(count))
         }
         MapOp::Get(key) => {
-            let value = map.get(cx.view(), key.0).map(|value| value.in_one_piece());
-            let entry = |value| (Raw(value), metadata(cx.view(), map, key.0));
-            out.push(&OpOutcome::Entry(value.as_deref().map(entry)))
+            let entry = entry(cx.view(), map, key.0);
+            let entry = entry.map(|(value, metadata)| (value.in_one_piece(), metadata));
+            let entry = entry.as_ref().map(|(value, it)| (Raw(value), *it));
+            out.push(&OpOutcome::Entry(entry))
         }
         MapOp::Range { range, from, limit } => read_range(cx.view(), map, range, from, limit, out),
     }
@@ -144,57 +177,96 @@ fn put<T>(
     new_lease: NewLease,
     previous: impl FnOnce(Option<ValueRef<'_>>) -> T,
 ) -> Result<T, Refusal> {
-    let map = open.collection;
-    let (mut own, mut found) = (map.own(key), None);
-    cx.replace_own(&own, value, |old| {
-        found = Some((old.is_some(), previous(old)))
-    })?;
-    let (existed, result) = found.expect("a write that succeeds has seen the previous value");
+    let (map, mut result) = (open.collection, None);
+    let previous = |old: Option<ValueRef<'_>>| result = Some(previous(old));
+    let old = match cx.collections_version() {
+        ..TREE_2_VERSION => put_two_items(cx, map, (key, value), new_lease, previous),
+        TREE_2_VERSION.. => put_one_item(cx, map, (key, value), new_lease, previous),
+    }?;
     open.changed = true;
-    let (modified, mut old_lease) = (cx.revision(), None);
-    let buffer = &mut [0; Stored::MAX_LEN];
-    Collection::make_index_key(Index::Metadata, &mut own);
-    cx.update_hidden(&own, |old| {
-        let old = old.and_then(record::<Stored>);
-        old_lease = old.and_then(|old| old.lease);
-        let created = match old.and_then(Stored::created) {
-            Some(revision) => Created::At(revision),
-            None if existed => Created::UnderVersion1,
-            None => Created::WhenModified,
-        };
-        let lease = match new_lease {
-            NewLease::Keep => old_lease,
-            NewLease::Set(lease) => lease,
-        };
-        let stored = Stored {
-            modified,
-            created,
-            lease,
-        };
-        stored.encode(buffer)
-    })?;
-    if let (NewLease::Set(None), Some(lease)) = (new_lease, old_lease) {
+    if let (NewLease::Set(None), Some(lease)) = (new_lease, old.and_then(|old| old.lease)) {
         lease::detach(cx, lease, &map.item_key(key));
     }
-    Ok(result)
+    Ok(result.expect("a write that succeeds has seen the previous value"))
+}
+
+/// Writes a value and its hidden item, and returns the key's previous record.
+fn put_two_items(
+    cx: &mut ApplyContext<'_>,
+    map: Collection<'_>,
+    (key, value): (&[u8], &[u8]),
+    lease: NewLease,
+    previous: impl FnOnce(Option<ValueRef<'_>>),
+) -> Result<Option<Stored>, Refusal> {
+    let (mut own, mut existed, mut old) = (map.own(key), false, None);
+    cx.replace_own(&own, value, |found| {
+        existed = found.is_some();
+        previous(found);
+    })?;
+    let (modified, buffer) = (cx.revision(), &mut [0; Stored::MAX_LEN]);
+    Collection::make_index_key(Index::Metadata, &mut own);
+    cx.update_hidden(&own, |found| {
+        old = found.and_then(record);
+        Stored::after(old, existed, modified, lease).encode(buffer)
+    })?;
+    Ok(old)
+}
+
+/// Writes a value with its trailer, and returns the key's previous record.
+fn put_one_item(
+    cx: &mut ApplyContext<'_>,
+    map: Collection<'_>,
+    (key, value): (&[u8], &[u8]),
+    lease: NewLease,
+    previous: impl FnOnce(Option<ValueRef<'_>>),
+) -> Result<Option<Stored>, Refusal> {
+    let (own, modified, mut old) = (map.own(key), cx.revision(), None);
+    let (buffer, mut is_older) = (&mut [0; Stored::MAX_LEN], false);
+    cx.update_item(&own, |found| {
+        previous(found);
+        old = found.and_then(Stored::in_trailer);
+        is_older = found.is_some() && old.is_none();
+        let trailer = Stored::after(old, found.is_some(), modified, lease).encode(buffer);
+        (!is_older).then_some(Written { value, trailer })
+    })?;
+    if is_older {
+        old = Stored::in_hidden_item(cx.view(), map, key);
+        let trailer = Stored::after(old, true, modified, lease).encode(buffer);
+        cx.update_item(&own, |_| Some(Written { value, trailer }))?;
+        cx.remove_hidden(&map.index_key(Index::Metadata, key));
+    }
+    Ok(old)
 }
 
 fn remove(cx: &mut ApplyContext<'_>, open: &mut Open<'_>, Raw(key): Raw<'_>) -> Option<Value> {
     let map = open.collection;
-    let previous = cx.remove_own(&map.own(key))?;
+    let (previous, stored) = take(cx, map, key)?;
     open.changed = true;
-    if let Some(lease) = metadata(cx.view(), map, key).lease {
+    if let Some(lease) = stored.and_then(|stored| stored.lease) {
         lease::detach(cx, lease, &map.item_key(key));
     }
-    cx.remove_hidden(&map.index_key(Index::Metadata, key));
     Some(previous)
 }
 
 /// Removes a key as expired.
 pub(super) fn expire(cx: &mut ApplyContext<'_>, map: Collection<'_>, key: &[u8]) {
     map.note(cx, &Note::Cause(Cause::Expired, Raw(&map.item_key(key))));
-    cx.remove_own(&map.own(key));
-    cx.remove_hidden(&map.index_key(Index::Metadata, key));
+    take(cx, map, key);
+}
+
+/// Removes a key's item and its hidden item, and returns its value and its record.
+fn take(
+    cx: &mut ApplyContext<'_>,
+    map: Collection<'_>,
+    key: &[u8],
+) -> Option<(Value, Option<Stored>)> {
+    let last = |value: ValueRef<'_>| (value.to_value(), Stored::in_trailer(value));
+    let (value, mut stored) = cx.remove_item(&map.own(key), last)?;
+    if stored.is_none() {
+        stored = Stored::in_hidden_item(cx.view(), map, key);
+        cx.remove_hidden(&map.index_key(Index::Metadata, key));
+    }
+    Some((value, stored))
 }
 
 fn read_range(
@@ -217,15 +289,33 @@ fn read_range(
     out.push(&OpOutcome::Items(items.collect()))
 }
 
-/// Returns a key's metadata, which is empty if the key is absent or from machine version 1.
-pub(super) fn metadata(view: View<'_>, map: Collection<'_>, key: &[u8]) -> Metadata {
-    let stored = view.get_own(&map.index_key(Index::Metadata, key));
-    let stored = stored.and_then(record::<Stored>);
-    stored.map_or_else(Metadata::default, |stored| Metadata {
+/// Returns a key's value and its metadata, which is empty if the key is from machine version 1.
+pub(super) fn entry<'v>(
+    view: View<'v>,
+    map: Collection<'_>,
+    key: &[u8],
+) -> Option<(ValueRef<'v>, Metadata)> {
+    let value = map.get(view, key)?;
+    let stored = Stored::in_trailer(value).or_else(|| Stored::in_hidden_item(view, map, key));
+    let metadata = stored.map_or_else(Metadata::default, |stored| Metadata {
         created: stored.created(),
         modified: Some(stored.modified),
         lease: stored.lease,
-    })
+    });
+    Some((value, metadata))
+}
+
+/// Returns the modified revisions of the keys in `range` that have one, in no particular order.
+pub(super) fn revisions<'v>(
+    view: View<'v>,
+    map: Collection<'_>,
+    range: RawRange<'_>,
+) -> impl Iterator<Item = Revision> + use<'v> {
+    let items = map.items(view, map.ranks(view, range));
+    let hidden = map.items(view, map.index_ranks(view, Index::Metadata, range));
+    let stored = items.filter_map(|(_, value)| Stored::in_trailer(value));
+    let stored = stored.chain(hidden.filter_map(|(_, value)| record(value)));
+    stored.map(|stored| stored.modified)
 }
 
 /// A read-only view of one map.
@@ -255,8 +345,7 @@ impl<'a> MapView<'a> {
 
     /// Returns the value of `key` with its metadata, in one lookup less than two calls take.
     pub fn entry(&self, key: &[u8]) -> Option<(ValueRef<'a>, Metadata)> {
-        let value = self.get(key)?;
-        Some((value, metadata(self.0.state, self.0.collection(), key)))
+        entry(self.0.state, self.0.collection(), key)
     }
 
     /// Returns the number of items; O(log n).

@@ -3,6 +3,7 @@
 mod bulk;
 mod models;
 mod registry;
+mod trailers;
 mod transactions;
 mod version_1;
 
@@ -14,12 +15,17 @@ use crate::{
     tree::{Salt, Tree},
 };
 
+/// The index after which a fixture upgrades from version 2, so that longer tests convert keys.
+const UPGRADE_AFTER: u64 = 12;
+
 /// Two replicas of a group. Only the first one is asked for outcomes and changes.
 struct Fixture {
     tree: Tree,
     follower: Tree,
     /// Only the follower has the cache, so every test compares results with and without it.
     known_map: crate::known_map::KnownMap,
+    /// A replica that never upgrades beyond version 2, and must give the same results.
+    older: Tree,
     version: u32,
     index: u64,
     /// The outcome and the changes of the last command.
@@ -32,6 +38,7 @@ impl Fixture {
         let tree = Tree::new(Salt([3; 32]));
         Self {
             follower: tree.clone(),
+            older: tree.clone(),
             known_map: Default::default(),
             tree,
             version: 2,
@@ -52,6 +59,9 @@ impl Fixture {
 
     /// Applies a command. Checks that the replicas agree, and that a refusal changes nothing.
     fn run(&mut self, command: &Command<'_>) -> Outcome<'_> {
+        if self.index == UPGRADE_AFTER && self.version == 2 {
+            self.version = 3;
+        }
         self.index += 1;
         self.changes.clear();
         let (cursor, command, before) = (self.revision().cursor, command.encode(), self.digest());
@@ -67,6 +77,10 @@ impl Fixture {
         cx.set_known_map(&mut self.known_map);
         Collections.apply(&mut cx, &command);
         assert_eq!(self.digest(), self.follower.digest());
+        let (mut changes, version) = (Vec::new(), self.version.min(2));
+        let mut cx = ApplyContext::new(&mut self.older, cursor, version, Some(&mut changes));
+        assert_eq!(Collections.apply(&mut cx, &command), self.outcome);
+        assert_eq!(changes, self.changes);
         let outcome = Outcome::decode(&self.outcome).unwrap();
         assert_eq!(outcome.encode(), self.outcome);
         if matches!(outcome, Outcome::Refused(_)) {

@@ -1,15 +1,16 @@
-//! Blocking jobs: serialization and deserialization of opaque state, which are O(state size).
+//! Blocking jobs: the work of a replica that is too long for the driver's task, or worth a core.
 //!
-//! All other work of a replica is bounded or sliced. A machine writes its state in one call, which
-//! takes seconds for gigabytes and would delay writes and heartbeats. Three operations therefore
-//! have two halves for an opaque state. The replica forks or assembles the state and hands out a
-//! [`BlockingJob`]. The caller runs the job on any thread and returns it to get the reply.
+//! A machine writes its opaque state in one call, which takes seconds for gigabytes and would delay
+//! writes and heartbeats. Verifying chunks is nearly all the work of a restore. These operations
+//! therefore have two halves. The replica hands out a [`BlockingJob`], and the caller runs the job
+//! on any thread and returns it to get the reply.
 //!
 //! | Operation | The job |
 //! |---|---|
-//! | `Cut` | serializes the state; later operations continue meanwhile |
+//! | `Cut` | serializes an opaque state; later operations continue meanwhile |
 //! | the first `Gather` | the same |
-//! | `Install` | deserializes the state; no other operation may run until it ends |
+//! | `Install` | deserializes an opaque state; no other operation may run until it ends |
+//! | `Verify` | verifies and decodes a chunk; the restore must not change until it ends |
 //!
 //! [`crate::StateHost`] turns jobs on. A bare replica runs each job inside its operation. A job
 //! gets no reply if its snapshot, catch-up or history was dropped while it ran.
@@ -20,14 +21,25 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
+use bytes::Bytes;
 use quorate_core::{Cursor, GenesisId, SessionId, StateDone, limits::FAILURE_TEXT};
 
-use super::{Replica, Snapshot, salt};
+use super::{Replica, Snapshot, restore::ChunkJob, salt};
 use crate::tree::{OpaqueKind, Tree};
 
-/// The serialization or deserialization of an opaque state, to be run off the driver's task.
+/// Work to be run off the driver's task: the serialization or deserialization of an opaque state,
+/// or the verification of a chunk.
 #[derive(Clone, Debug)]
-pub struct BlockingJob {
+pub struct BlockingJob(Work);
+
+#[derive(Clone, Debug)]
+enum Work {
+    Opaque(Box<OpaqueJob>),
+    Chunk(Box<ChunkJob>),
+}
+
+#[derive(Clone, Debug)]
+struct OpaqueJob {
     number: u64,
     purpose: Purpose,
     kind: OpaqueKind,
@@ -48,6 +60,8 @@ enum Purpose {
 pub(super) struct BlockingJobs {
     /// Whether the caller runs the jobs, instead of the replica.
     external: bool,
+    /// Whether chunks are verified in jobs.
+    pub(super) for_chunks: bool,
     /// The job that the last operation created, until it is taken.
     next: Option<BlockingJob>,
     /// The number of jobs created so far, which numbers them.
@@ -59,8 +73,39 @@ pub(super) struct BlockingJobs {
 }
 
 impl BlockingJob {
-    /// Runs the job. Blocks while the machine serializes or deserializes its state.
+    /// Runs the job. Blocks for as long as the machine serializes or deserializes its state, or for
+    /// a few milliseconds for a chunk.
     pub fn run(&mut self) {
+        match &mut self.0 {
+            Work::Opaque(job) => job.run(),
+            Work::Chunk(job) => job.run(),
+        }
+    }
+
+    /// Returns true if no other operation may run until this job has finished.
+    pub fn is_awaited(&self) -> bool {
+        matches!(&self.0, Work::Opaque(job) if matches!(job.purpose, Purpose::Install { .. }))
+    }
+
+    /// Returns the chunk that the job verifies, if it is such a job.
+    pub fn chunk(&self) -> Option<&Bytes> {
+        match &self.0 {
+            Work::Opaque(_) => None,
+            Work::Chunk(job) => Some(&job.chunk),
+        }
+    }
+
+    /// Returns the machine's error or panic message, if the job has failed.
+    pub fn failure(&self) -> Option<&str> {
+        match &self.0 {
+            Work::Opaque(job) => Some(job.done.as_ref()?.as_ref().err()?),
+            Work::Chunk(_) => None,
+        }
+    }
+}
+
+impl OpaqueJob {
+    fn run(&mut self) {
         let work = || match self.purpose {
             Purpose::Install { .. } => self.kind.wake(&self.tree),
             Purpose::Cut { .. } | Purpose::Gather { .. } => self.tree.written(),
@@ -69,20 +114,13 @@ impl BlockingJob {
         // The job's clone of the state may be large, so free it here and not on the driver's task.
         self.tree.set_opaque(None);
     }
-
-    /// Returns true if no other operation may run until this job has finished.
-    pub fn is_awaited(&self) -> bool {
-        matches!(self.purpose, Purpose::Install { .. })
-    }
-
-    /// Returns the machine's error or panic message, if the job has failed.
-    pub fn failure(&self) -> Option<&str> {
-        let failed = self.done.as_ref()?.as_ref().err()?;
-        Some(failed)
-    }
 }
 
 impl BlockingJobs {
+    pub(super) fn queue_chunk(&mut self, job: ChunkJob) {
+        self.next = Some(BlockingJob(Work::Chunk(Box::new(job))));
+    }
+
     /// Discards the pending job of a snapshot that has been dropped.
     pub(super) fn forget(&mut self, forgotten: Cursor) {
         let is_of = |it: &Purpose| matches!(it, Purpose::Cut { anchor } if *anchor == forgotten);
@@ -115,6 +153,11 @@ impl Replica {
         self
     }
 
+    /// Makes the verification of a chunk a job too.
+    pub(crate) fn use_jobs_for_chunks(&mut self) {
+        self.jobs.for_chunks = true;
+    }
+
     /// Takes the job that the last operation created. Call this after every operation.
     ///
     /// Run the job, and pass it to [`Replica::finish`] to get the operation's reply.
@@ -124,7 +167,14 @@ impl Replica {
 
     /// Takes back a finished job, and returns its operation's reply if that is still wanted.
     pub fn finish(&mut self, job: BlockingJob) -> Option<StateDone> {
-        let BlockingJob {
+        match job.0 {
+            Work::Opaque(job) => self.finish_opaque(*job),
+            Work::Chunk(job) => self.finish_chunk(*job),
+        }
+    }
+
+    fn finish_opaque(&mut self, job: OpaqueJob) -> Option<StateDone> {
+        let OpaqueJob {
             number,
             purpose,
             tree,
@@ -289,13 +339,13 @@ impl Replica {
         let jobs = &mut self.jobs;
         jobs.count += 1;
         jobs.wanted.push((jobs.count, purpose));
-        jobs.next = Some(BlockingJob {
+        jobs.next = Some(BlockingJob(Work::Opaque(Box::new(OpaqueJob {
             number: jobs.count,
             purpose,
             kind,
             tree,
             done: None,
-        });
+        }))));
         None
     }
 }

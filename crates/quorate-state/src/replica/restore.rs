@@ -1,11 +1,15 @@
 //! Restoring a snapshot: verifies received chunks, and indexes local nodes for reuse.
 
-use quorate_core::{Canary, Cursor, Part, SessionId, StateDone, Verdict};
+use bytes::Bytes;
+use quorate_core::{Canary, Cursor, FetchId, Part, SessionId, StateDone, Verdict};
 
 use super::Replica;
 use crate::{
     limits,
-    tree::{Assembly, LocalNodeIndex, Tree, assembly::piece_of},
+    tree::{
+        Assembly, LocalNodeIndex, Tree, Verified, Verifier,
+        assembly::{Rejected, piece_of},
+    },
     verdict,
 };
 
@@ -15,6 +19,23 @@ pub(super) struct Restore {
     pub(super) session: SessionId,
     pub(super) anchor: Cursor,
     pub(super) assembly: Assembly,
+}
+
+/// The verification of one chunk.
+#[derive(Clone, Debug)]
+pub(super) struct ChunkJob {
+    session: SessionId,
+    fetch: FetchId,
+    part: Part,
+    verifier: Verifier,
+    pub(super) chunk: Bytes,
+    done: Option<Result<Verified, Rejected>>,
+}
+
+impl ChunkJob {
+    pub(super) fn run(&mut self) {
+        self.done = Some(self.verifier.verify(&self.chunk));
+    }
 }
 
 impl Replica {
@@ -97,26 +118,59 @@ impl Replica {
         local_index
     }
 
-    pub(super) fn verify(&mut self, session: SessionId, part: Part, chunk: &[u8]) -> Verdict {
+    /// Verifies a chunk, or creates the job that does.
+    pub(super) fn verify(
+        &mut self,
+        (session, fetch): (SessionId, FetchId),
+        part: Part,
+        chunk: Bytes,
+    ) -> Option<StateDone> {
         let restore = self.restore.as_mut().filter(|r| r.session == session);
-        let Some(restore) = restore else {
-            return Verdict::Known;
+        let verdict = match (restore, part, &mut self.local_index) {
+            (None, ..) | (_, Part::Outline { .. }, None) => Verdict::Known,
+            (
+                Some(Restore { assembly, .. }),
+                Part::Outline { start, end, .. },
+                Some((_, index)),
+            ) => verdict::of_outline(assembly.offer_outline((start, end), &chunk, index)),
+            (_, Part::Piece { rank, piece }, _) if piece_of(&chunk) != Some((rank, piece)) => {
+                verdict::ANOTHER_PART
+            }
+            (Some(restore), ..) if self.jobs.for_chunks => {
+                self.jobs.queue_chunk(ChunkJob {
+                    session,
+                    fetch,
+                    part,
+                    verifier: restore.assembly.verifier(),
+                    chunk,
+                    done: None,
+                });
+                return None;
+            }
+            (Some(restore), ..) => verdict::of(restore.assembly.offer(&chunk), part),
         };
-        if let Part::Outline { start, end, .. } = part {
-            let Some((_, local_index)) = &mut self.local_index else {
-                return Verdict::Known;
-            };
-            let outlined = restore
-                .assembly
-                .offer_outline((start, end), chunk, local_index);
-            return verdict::of_outline(outlined);
-        }
-        if let Part::Piece { rank, piece } = part
-            && piece_of(chunk) != Some((rank, piece))
-        {
-            return verdict::ANOTHER_PART;
-        }
-        verdict::of(restore.assembly.offer(chunk), part)
+        Some(StateDone::Verified {
+            session,
+            fetch,
+            verdict,
+        })
+    }
+
+    /// Keeps the result of a job, unless a failure of the machine has ended its restore.
+    pub(super) fn finish_chunk(&mut self, job: ChunkJob) -> Option<StateDone> {
+        let is_its = |it: &&mut Restore| it.assembly.verifier() == job.verifier;
+        let assembly = &mut self.restore.as_mut().filter(is_its)?.assembly;
+        let kept = job.done?.and_then(|verified| assembly.keep(verified));
+        Some(StateDone::Verified {
+            session: job.session,
+            fetch: job.fetch,
+            verdict: verdict::of(kept, job.part),
+        })
+    }
+
+    /// Returns the leading items of the snapshot that is being restored; see [`Assembly::prefix`].
+    pub(crate) fn restored_prefix(&mut self) -> Option<Tree> {
+        self.restore.as_mut()?.assembly.prefix()
     }
 
     pub(super) fn abandon(&mut self, session: SessionId) {

@@ -1,11 +1,12 @@
 //! The receiving side of a transfer: assembles a tree from chunks, in any order and from any peer.
 //!
 //! Every chunk is verified against the digest before it is kept, so its sender, the order,
-//! duplicates and the range boundaries do not matter. Received leaves become nodes at once, and
-//! subtrees that exist locally are reused whole. The inner nodes above them are built at the end,
-//! and the digest is checked again before the tree is returned.
+//! duplicates and the range boundaries do not matter. A chunk becomes nodes as it is verified,
+//! and subtrees that exist locally are reused whole. The digest is checked again once the nodes are
+//! linked, before the tree is returned.
 
 mod gaps;
+mod link;
 mod relay;
 mod sketches;
 
@@ -14,34 +15,36 @@ use std::{
     ops::Range,
 };
 
+use bytes::Bytes;
 use quorate_core::Digest;
 
 use super::{
-    Tree,
-    build::Spine,
-    chunk::{RANGE, VALUE, VERSION},
+    chunk::{Leaves, RANGE, VALUE, VERSION},
     codec::Reader,
+    digest::Hash,
     leaf::Leaf,
     local_index::LocalNodeIndex,
-    node::{self, Child, Hashed, Kind},
+    node::{self, Child, Kind},
     outline::{OUTLINE, OUTLINE_OF_NODE, Outlined, Sealed},
     pieces::Pieces,
-    proof::{Found, FoundBody, piece_matches, summary_of, verify, verify_outline},
+    proof::{summary_of, verify_outline},
     salt::Salt,
     sketch::SKETCH,
+    value::piece_len,
+    verified::{Content, LeafHead, Received, Verified, Verifier},
 };
-use crate::limits;
-use relay::Skeleton;
+use link::Linker;
+pub(super) use relay::Skeleton;
 
 pub use super::proof::Rejected;
 
 /// The parts of a tree that were received and verified so far.
 #[derive(Clone, Debug)]
 pub struct Assembly {
-    digest: Digest,
-    salt: Salt,
-    len: u64,
-    /// Received leaves and reused local nodes, by the rank of their first item.
+    tree: Verifier,
+    /// The leading nodes, as far as [`Self::prefix`] has linked them.
+    prefix: Linker,
+    /// Received nodes and reused local nodes, by the rank of their first item.
     nodes: BTreeMap<u64, Child>,
     /// Leaves over 256 KiB of which pieces are missing, by the rank of their first item.
     oversize: BTreeMap<u64, Oversize>,
@@ -57,17 +60,13 @@ pub struct Assembly {
     bytes: u64,
     /// The number of values that lack pieces.
     unfinished_values: u64,
-    /// Planted bugs: `mixed` skips the final digest check, and `skips_verification` also accepts
-    /// chunks of any digest.
+    /// Planted bug: skips the final digest check.
     mixed: bool,
-    skips_verification: bool,
 }
 
 #[derive(Clone, Debug)]
 struct Oversize {
-    count: u64,
-    bytes: u64,
-    hashed: Hashed,
+    head: LeafHead,
     pieces: Pieces,
 }
 
@@ -84,7 +83,7 @@ pub struct Accepted {
     /// first missing piece.
     pub unfinished: Option<(u64, u64)>,
     /// The large values that its new leaves need: (rank, length in bytes). Pieces are of
-    /// [`limits::PIECE`] bytes, the last one shorter.
+    /// [`crate::limits::PIECE`] bytes, the last one shorter.
     pub wanted: Vec<(u64, u64)>,
     /// Bytes of encoded items and pieces that were new.
     pub bytes: u64,
@@ -124,9 +123,13 @@ impl Assembly {
     /// Starts to assemble the tree with this digest, length and salt. Allocates nothing.
     pub fn new(digest: Digest, len: u64, salt: Salt) -> Self {
         Self {
-            digest,
-            salt,
-            len,
+            tree: Verifier {
+                digest,
+                salt,
+                len,
+                accepts_any: false,
+            },
+            prefix: Linker::default(),
             nodes: BTreeMap::new(),
             told: BTreeMap::new(),
             skeletons: BTreeMap::new(),
@@ -136,18 +139,16 @@ impl Assembly {
             bytes: 0,
             unfinished_values: 0,
             mixed: false,
-            skips_verification: false,
         }
     }
 
     /// Planted bug: copies the leaves of another assembly by rank.
     pub(crate) fn mix_in(&mut self, other: &Self) {
         self.mixed = true;
-        let small = |child: &Child| {
-            leaf_of(child).is_some_and(|leaf| !leaf.entries().any(|entry| entry.large))
-        };
+        let small =
+            |child: &Child| leaf_of(child).is_some_and(|leaf| leaf.large_values().next().is_none());
         for (rank, child) in other.nodes.iter().filter(|(_, child)| small(child)) {
-            if rank + child.count <= self.len {
+            if rank + child.count <= self.tree.len {
                 self.items += child.count;
                 self.nodes.insert(*rank, child.clone());
             }
@@ -156,17 +157,17 @@ impl Assembly {
 
     /// Planted bug: accepts chunks whether or not they belong to the digest.
     pub(crate) fn skip_verification(&mut self) {
-        (self.mixed, self.skips_verification) = (true, true);
+        (self.mixed, self.tree.accepts_any) = (true, true);
     }
 
     /// Returns the digest of the tree being assembled.
     pub fn digest(&self) -> Digest {
-        self.digest
+        self.tree.digest
     }
 
     /// Returns the number of items kept, and the total number.
     pub fn items(&self) -> (u64, u64) {
-        (self.items, self.len)
+        (self.items, self.tree.len)
     }
 
     /// Returns the bytes kept: encoded items and pieces.
@@ -176,12 +177,12 @@ impl Assembly {
 
     /// Tells whether every item and every piece is there.
     pub fn is_complete(&self) -> bool {
-        self.items == self.len && self.unfinished_values == 0
+        self.items == self.tree.len && self.unfinished_values == 0
     }
 
     /// Verifies an encoded chunk (a range or a piece) and keeps its new content.
     ///
-    /// Costs a hash of the chunk, and for new leaves one short hash per item.
+    /// Costs a hash of the chunk, and one short hash per item.
     ///
     /// # Errors
     ///
@@ -189,22 +190,28 @@ impl Assembly {
     /// [`Rejected::NotCanonical`] means that the digest itself is invalid. Everything kept is then
     /// useless, and may include a part of this chunk.
     pub fn offer(&mut self, chunk: &[u8]) -> Result<Accepted, Rejected> {
-        let mut reader = Reader::new(chunk);
-        let (Some(version), Some(kind)) = (reader.byte(), reader.byte()) else {
-            return Err(Rejected::Malformed);
-        };
-        if version != VERSION {
-            return Err(Rejected::Version);
-        }
-        let rest = &chunk[2..];
-        match kind {
-            RANGE => self.offer_range(rest),
-            VALUE => {
-                let rank = reader.varint().ok_or(Rejected::Malformed)?;
-                let number = reader.varint().ok_or(Rejected::Malformed)?;
-                self.offer_piece(rank, number, &chunk[chunk.len() - reader.remaining()..])
-            }
-            _ => Err(Rejected::Malformed),
+        self.keep(self.tree.verify(chunk)?)
+    }
+
+    /// Returns what another thread needs to verify chunks for [`Self::keep`].
+    pub(crate) fn verifier(&self) -> Verifier {
+        self.tree
+    }
+
+    /// Keeps the new content of a chunk that this assembly's verifier has accepted.
+    pub(crate) fn keep(&mut self, Verified(content): Verified) -> Result<Accepted, Rejected> {
+        match content {
+            Content::Range {
+                ranks,
+                nodes,
+                skeleton,
+            } => self.keep_range(ranks, nodes, skeleton),
+            Content::Piece {
+                rank,
+                number,
+                hash,
+                piece,
+            } => self.keep_piece((rank, number), &hash, piece),
         }
     }
 
@@ -223,7 +230,7 @@ impl Assembly {
     ) -> Result<Outlined, Rejected> {
         let mut nodes = match chunk {
             [VERSION, OUTLINE, rest @ ..] => verify_outline(rest, 0, |top| {
-                top.count == self.len && top.root_digest(&self.salt) == self.digest
+                top.count == self.tree.len && top.root_digest(&self.tree.salt) == self.tree.digest
             }),
             [VERSION, OUTLINE_OF_NODE, rest @ ..] => verify_outline(rest, start, |top| {
                 let told = self.told.get(&(start, end));
@@ -235,7 +242,7 @@ impl Assembly {
             _ => Err(Rejected::Malformed),
         }?;
         if nodes.iter().any(|node| node.height == 0) {
-            local_index.look_around(start..end, self.len);
+            local_index.look_around(start..end, self.tree.len);
         }
         nodes.retain(|node| start < node.rank + node.count && node.rank < end);
         Ok(self.reuse(nodes, 1, local_index))
@@ -247,10 +254,10 @@ impl Assembly {
         let mut outlined = Outlined::default();
         for node in nodes {
             let next = node.rank + node.count;
-            let known = local_index.find(&self.salt, &node.hash);
+            let known = local_index.find(&self.tree.salt, &node.hash);
             // Under a forged digest, a known hash may come with a different item count.
             if let Some(child) = known.filter(|child| child.count == node.count) {
-                self.take_over(node.rank, child);
+                self.take_over(node.rank, child, &mut |_, _| ());
                 Outlined::push(&mut outlined.here, node.rank, next);
             } else if node.height >= lowest {
                 self.told.insert((node.rank, next), node);
@@ -262,18 +269,19 @@ impl Assembly {
         outlined
     }
 
-    /// Reuses a local node, except for the parts that have been received already.
-    fn take_over(&mut self, rank: u64, child: &Child) {
+    /// Adds a node, except for the parts that are present already. Passes each new part to `added`.
+    fn take_over(&mut self, rank: u64, child: &Child, added: &mut dyn FnMut(u64, &Child)) {
         let next = rank + child.count;
-        if self.has(rank) && next <= self.end_of(rank) {
+        let has_first = self.has(rank);
+        if has_first && (next <= self.end_of(rank) || child.node.height() == 0) {
             return;
         }
         if let Kind::Inner(inner) = &child.node.kind
-            && self.nodes.range(rank..next).next().is_some()
+            && (has_first || self.nodes.range(rank..next).next().is_some())
         {
             let mut rank = rank;
             for child in &inner.children {
-                self.take_over(rank, child);
+                self.take_over(rank, child, added);
                 rank += child.count;
             }
             return;
@@ -284,6 +292,7 @@ impl Assembly {
             self.oversize.remove(&begun);
         }
         self.nodes.insert(rank, child.clone());
+        added(rank, child);
     }
 
     /// Returns true if the item at `rank` is present.
@@ -308,6 +317,15 @@ impl Assembly {
         number: u64,
         piece: &[u8],
     ) -> Result<Accepted, Rejected> {
+        self.keep(Verified::piece(rank, number, piece))
+    }
+
+    fn keep_piece(
+        &mut self,
+        (rank, number): (u64, u64),
+        hash: &Hash,
+        piece: Bytes,
+    ) -> Result<Accepted, Rejected> {
         let found = self.nodes.range(..=rank).next_back();
         let found = found.and_then(|(first, child)| Some((*first, leaf_of(child)?)));
         let (first, leaf) = found.ok_or(Rejected::NotWanted)?;
@@ -316,8 +334,9 @@ impl Assembly {
             return Err(Rejected::NotWanted);
         }
         let entry = leaf.entry(at);
-        let hash = entry.piece_hash(number).ok_or(Rejected::NotWanted)?;
-        if !piece_matches(piece, entry.len, number, &hash) {
+        let expected = entry.piece_hash(number).ok_or(Rejected::NotWanted)?;
+        let len = piece.len() as u64;
+        if len != piece_len(entry.len, number) || *hash != expected {
             return Err(Rejected::Digest);
         }
         let mut accepted = Accepted {
@@ -327,30 +346,44 @@ impl Assembly {
         let pieces = self.values.get_mut(&rank).ok_or(Rejected::NotWanted)?;
         if pieces.keep(number, piece) {
             accepted.new = true;
-            accepted.bytes = piece.len() as u64;
-            self.bytes += piece.len() as u64;
+            accepted.bytes = len;
+            self.bytes += len;
             self.unfinished_values -= u64::from(pieces.missing == 0);
         }
         Ok(accepted)
     }
 
-    fn offer_range(&mut self, input: &[u8]) -> Result<Accepted, Rejected> {
-        let own = self
-            .skips_verification
-            .then(|| summary_of(input, &self.salt))
-            .flatten();
-        let digest = own.map_or(self.digest, |(digest, _)| digest);
-        let found = verify(input, &digest, &self.salt, self.len)?;
-        let (Some(first), Some(last)) = (found.first(), found.last()) else {
-            return Err(Rejected::Malformed);
-        };
+    fn keep_range(
+        &mut self,
+        ranks: Range<u64>,
+        nodes: Vec<(u64, Received)>,
+        skeleton: Skeleton,
+    ) -> Result<Accepted, Rejected> {
         let mut accepted = Accepted {
-            ranks: first.rank..last.rank + last.count,
+            ranks,
             ..Accepted::default()
         };
-        let skeleton = Skeleton::of(input, &found, accepted.ranks.clone());
-        for found in found {
-            self.keep(found, &mut accepted)?;
+        for (rank, received) in nodes {
+            match received {
+                Received::Node(child) => {
+                    let bytes = self.keep_node(rank, &child, &mut accepted);
+                    self.count_new(bytes, &mut accepted);
+                }
+                Received::Pieces(..) if self.has(rank) => {}
+                Received::Pieces(head, len, pieces) => {
+                    let oversize = self.oversize.entry(rank).or_insert_with(|| Oversize {
+                        head,
+                        pieces: Pieces::new(len),
+                    });
+                    let mut bytes = 0;
+                    for (number, piece) in pieces {
+                        let len = piece.len() as u64;
+                        bytes += u64::from(oversize.pieces.keep(number, piece)) * len;
+                    }
+                    self.count_new(bytes, &mut accepted);
+                    self.close_oversize(rank, &mut accepted)?;
+                }
+            }
         }
         if accepted.new && accepted.unfinished.is_none() {
             self.keep_skeleton(skeleton);
@@ -358,56 +391,10 @@ impl Assembly {
         Ok(accepted)
     }
 
-    /// Keeps one verified leaf, or pieces of one.
-    fn keep(&mut self, found: Found<'_>, accepted: &mut Accepted) -> Result<(), Rejected> {
-        if self.has(found.rank) {
-            return Ok(());
-        }
-        match found.body {
-            FoundBody::Whole { encoded } => {
-                let hashed = Hashed {
-                    node: found.hash,
-                    pieces: Box::default(),
-                };
-                self.keep_leaf(
-                    found.rank,
-                    found.count,
-                    found.bytes,
-                    encoded,
-                    hashed,
-                    accepted,
-                )?;
-                accepted.new = true;
-                accepted.bytes += encoded.len() as u64;
-                self.bytes += encoded.len() as u64;
-                Ok(())
-            }
-            FoundBody::Pieces {
-                len,
-                hashes,
-                first,
-                data,
-            } => {
-                let rank = found.rank;
-                let oversize = self.oversize.entry(rank).or_insert_with(|| Oversize {
-                    count: found.count,
-                    bytes: found.bytes,
-                    hashed: Hashed {
-                        node: found.hash,
-                        pieces: hashes.into(),
-                    },
-                    pieces: Pieces::new(len),
-                });
-                for (number, piece) in (first..).zip(data.chunks(limits::PIECE)) {
-                    if oversize.pieces.keep(number, piece) {
-                        accepted.new = true;
-                        accepted.bytes += piece.len() as u64;
-                        self.bytes += piece.len() as u64;
-                    }
-                }
-                self.close_oversize(rank, accepted)
-            }
-        }
+    fn count_new(&mut self, bytes: u64, accepted: &mut Accepted) {
+        accepted.new |= bytes > 0;
+        accepted.bytes += bytes;
+        self.bytes += bytes;
     }
 
     /// Decodes and keeps an oversize leaf once all its pieces have arrived.
@@ -419,92 +406,30 @@ impl Assembly {
         {
             accepted.ranks = rank..rank;
             accepted.unfinished = Some((rank, offset));
-            return Ok(());
+        } else if let Some(Oversize { head, pieces }) = self.oversize.remove(&rank) {
+            let encoded = pieces.concat();
+            let leaf = self.tree.leaf(rank, head, &encoded);
+            let (leaf, _) = leaf.inspect_err(|_| self.bytes -= encoded.len() as u64)?;
+            self.keep_node(rank, &leaf, accepted);
         }
-        match self.oversize.remove(&rank) {
-            Some(oversize) => {
-                let encoded = oversize.pieces.concat();
-                let (count, bytes) = (oversize.count, oversize.bytes);
-                self.keep_leaf(rank, count, bytes, &encoded, oversize.hashed, accepted)
-                    .inspect_err(|_| self.bytes -= encoded.len() as u64)
-            }
-            None => Ok(()),
-        }
-    }
-
-    fn keep_leaf(
-        &mut self,
-        rank: u64,
-        count: u64,
-        bytes: u64,
-        encoded: &[u8],
-        hashed: Hashed,
-        accepted: &mut Accepted,
-    ) -> Result<(), Rejected> {
-        let leaf = Leaf::decode(encoded).ok_or(Rejected::NotCanonical)?;
-        // A leaf's first key must be a boundary (except in the tree's first leaf), and no other key
-        // may be. Later inserts rely on this shape.
-        let mut large = Vec::new();
-        let misplaced = leaf.entries().enumerate().any(|(at, entry)| {
-            if entry.large {
-                large.push((at as u64, entry.len));
-            }
-            let boundary = self.salt.level(entry.key) > 0;
-            if at == 0 {
-                !boundary && rank > 0
-            } else {
-                boundary
-            }
-        });
-        if misplaced || leaf.len() as u64 != count || leaf.bytes() != bytes {
-            return Err(Rejected::NotCanonical);
-        }
-        for (at, len) in large {
-            accepted.wanted.push((rank + at, len));
-            self.values.insert(rank + at, Pieces::new(len));
-            self.unfinished_values += 1;
-        }
-        self.items += count;
-        self.nodes.insert(rank, Child::hashed_leaf(leaf, hashed));
         Ok(())
     }
 
-    /// Builds the tree.
-    ///
-    /// Costs O(nodes kept), hashing only the inner nodes above them.
-    ///
-    /// # Errors
-    ///
-    /// [`Unfinished::Missing`] leaves the assembly unchanged. After [`Unfinished::Mismatch`] it is
-    /// empty.
-    pub fn finish(&mut self) -> Result<Tree, Unfinished> {
-        if !self.is_complete() {
-            return Err(Unfinished::Missing);
-        }
-        let nodes = std::mem::take(&mut self.nodes);
-        let mut values = std::mem::take(&mut self.values);
-        (self.items, self.bytes) = (0, 0);
-        let mut spine = Spine::default();
-        let (mut last, mut before): (Option<Box<[u8]>>, u8) = (None, 0);
-        for (rank, child) in nodes {
-            let child = with_values(rank, child, &mut values);
-            let first: Box<[u8]> = child.edge(false).key(0).into();
-            let (level, height) = (self.salt.level(&first), child.node.height());
-            // A node's first key must be a boundary at its own height and at the previous node's.
-            let begins = level > height.max(before) || self.mixed;
-            if last.is_some_and(|last| *last >= *first || !begins) {
-                return Err(Unfinished::Mismatch);
+    /// Keeps the new leaves of a received node, and returns their encoded size.
+    fn keep_node(&mut self, rank: u64, child: &Child, accepted: &mut Accepted) -> u64 {
+        let (mut bytes, known) = (0, accepted.wanted.len());
+        self.take_over(rank, child, &mut |rank, new| {
+            for (within, _, leaf) in Leaves::at(new, 0) {
+                bytes += leaf.encoded().len() as u64;
+                let large = leaf.large_values();
+                (accepted.wanted).extend(large.map(|(at, len)| (rank + within + at, len)));
             }
-            before = height;
-            let leaf = child.edge(true);
-            last = Some(leaf.key(leaf.len() - 1).into());
-            spine.push_child(first, level, child);
+        });
+        for (rank, len) in &accepted.wanted[known..] {
+            self.values.insert(*rank, Pieces::new(*len));
+            self.unfinished_values += 1;
         }
-        let tree = spine.finish(self.salt);
-        if tree.digest() != self.digest && !self.mixed {
-            return Err(Unfinished::Mismatch);
-        }
-        Ok(tree)
+        bytes
     }
 }
 
@@ -549,6 +474,7 @@ impl Assembly {
     /// Returns everything kept, so that it can be freed incrementally.
     pub(super) fn into_remains(self) -> Remains {
         Remains {
+            prefix: Some(self.prefix.into_root(self.tree.salt)),
             nodes: self.nodes.into_values(),
             oversize: self.oversize.into_values(),
             values: self.values.into_values(),
@@ -559,6 +485,7 @@ impl Assembly {
 /// The contents of an abandoned assembly, waiting to be freed.
 #[derive(Debug)]
 pub(super) struct Remains {
+    prefix: Option<Child>,
     nodes: IntoValues<u64, Child>,
     oversize: IntoValues<u64, Oversize>,
     values: IntoValues<u64, Pieces>,
@@ -567,7 +494,7 @@ pub(super) struct Remains {
 impl Remains {
     /// Returns the next node to be freed.
     pub(super) fn next_node(&mut self) -> Option<Child> {
-        self.nodes.next()
+        self.prefix.take().or_else(|| self.nodes.next())
     }
 
     /// Frees one value or incomplete leaf. Returns false if none is left.

@@ -6,7 +6,7 @@ use super::{
     node::{Child, Inner, Kind},
     packed::Packed,
     salt::Salt,
-    value::Draft,
+    value::{Draft, Written},
 };
 
 /// Builds a tree from items in key order.
@@ -48,7 +48,12 @@ impl Builder {
     ///
     /// Refuses a key that is not greater than the last one, and whatever [`Tree::insert`] refuses.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), BuildError> {
-        check_lengths(key, value)?;
+        self.push_item(key, value.into())
+    }
+
+    /// As [`Self::push`], with a trailer.
+    pub(crate) fn push_item(&mut self, key: &[u8], value: Written<'_>) -> Result<(), BuildError> {
+        check_lengths(key, value.value)?;
         let mut level = 0;
         if !self.leaf.is_empty() {
             if self.leaf.key(self.leaf.len() - 1) >= key {
@@ -73,13 +78,13 @@ impl Builder {
 }
 
 /// The nodes that are still open, on the right edge of a tree being built from leaves.
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub(super) struct Spine {
     /// At position `i`, the open node of height `i + 1`.
     open: Vec<Open>,
 }
 
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 struct Open {
     /// The first key of the node's first child.
     first: Box<[u8]>,

@@ -11,7 +11,7 @@ use super::{
     node::{Child, Inner, Kind, Node, edit, take},
     packed::Packed,
     salt::Salt,
-    value::{Draft, ValueRef},
+    value::{Draft, ValueRef, Written},
 };
 
 /// What an insert did to a node.
@@ -31,7 +31,8 @@ enum Put {
 pub(super) type Last<'a> = &'a mut dyn FnMut(ValueRef<'_>);
 
 /// Receives the value of a key, if there is one, and returns the new value. `None` changes nothing.
-pub(super) type Make<'a, 'value> = &'a mut dyn FnMut(Option<ValueRef<'_>>) -> Option<&'value [u8]>;
+pub(super) type Make<'a, 'value> =
+    &'a mut dyn FnMut(Option<ValueRef<'_>>) -> Option<Written<'value>>;
 
 /// Sets `key` to the value that `make` returns, in the tree under `root`.
 pub(super) fn insert(root: &mut Child, salt: &Salt, key: &[u8], make: Make<'_, '_>) {
@@ -82,8 +83,9 @@ fn put_in_leaf(leaf: &mut Leaf, salt: &Salt, key: &[u8], make: Make<'_, '_>) -> 
     let Some(value) = make(old) else {
         return Put::Done;
     };
+    let lengths = (value.value.len() as u64, value.trailer.len());
     match old {
-        Some(old) if old.pieces().is_none() && old.len() == value.len() as u64 => {
+        Some(old) if old.pieces().is_none() && (old.len(), old.trailer().len()) == lengths => {
             leaf.overwrite(at, value);
         }
         Some(_) => leaf.replace(at, Draft::new(key, value)),

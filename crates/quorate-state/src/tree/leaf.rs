@@ -6,7 +6,7 @@ use super::{
     edit::Last,
     packed::Packed,
     search::Hint,
-    value::{Draft, Pieces, ValueRef, nth_hash, piece_count},
+    value::{Draft, Pieces, ValueRef, Written, nth_hash, piece_count},
 };
 use crate::limits;
 
@@ -15,7 +15,7 @@ pub(super) struct Leaf {
     items: Packed,
     /// The large values, in the order of their items.
     large: Box<[Pieces]>,
-    /// Bytes of all keys and values, large ones included.
+    /// Bytes of all keys, values and trailers, large values included.
     bytes: u64,
     pub(super) hint: Hint,
 }
@@ -29,6 +29,7 @@ pub(super) struct Entry<'a> {
     pub(super) large: bool,
     /// The value, or the hashes of its pieces.
     pub(super) body: &'a [u8],
+    pub(super) trailer: &'a [u8],
 }
 
 impl<'a> Entry<'a> {
@@ -37,11 +38,9 @@ impl<'a> Entry<'a> {
     pub(super) fn read(reader: &mut Reader<'a>) -> Option<Self> {
         let key_len = reader.varint()?;
         let tagged = reader.varint()?;
-        let (len, large) = (tagged >> 1, tagged & 1 == 1);
-        let fits = key_len <= limits::KEY as u64
-            && len <= limits::VALUE
-            && large == (len > limits::INLINE_VALUE);
-        if !fits {
+        let len = tagged >> 1;
+        let large = len > limits::INLINE_VALUE;
+        if key_len > limits::KEY as u64 || len > limits::VALUE {
             return None;
         }
         let key = reader.take(key_len)?;
@@ -50,11 +49,19 @@ impl<'a> Entry<'a> {
         } else {
             reader.take(len)?
         };
+        let trailer = if large == (tagged & 1 == 1) {
+            &[]
+        } else {
+            let is_valid = |len: &u8| (1..=limits::TRAILER).contains(&usize::from(*len));
+            let len = reader.byte().filter(is_valid)?;
+            reader.take(len.into())?
+        };
         Some(Self {
             key,
             len,
             large,
             body,
+            trailer,
         })
     }
 
@@ -86,7 +93,7 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.key.len() as u64 + self.len
+        (self.key.len() + self.trailer.len()) as u64 + self.len
     }
 
     /// Returns the hash of piece `number` of the value, if the value is large and has that piece.
@@ -173,6 +180,17 @@ impl Leaf {
         self.items.search(next, key, |item| Entry::key_of(item))
     }
 
+    /// Returns the position and the length of each large value. O(1) for a small leaf.
+    pub(super) fn large_values(&self) -> impl Iterator<Item = (u64, u64)> {
+        let searched = if self.bytes > limits::INLINE_VALUE {
+            self.len()
+        } else {
+            0
+        };
+        let entries = (0..).zip(self.entries().take(searched));
+        entries.filter_map(|(at, entry)| entry.large.then_some((at, entry.len)))
+    }
+
     /// The large values, in the order of their items.
     pub(super) fn large(&self) -> &[Pieces] {
         &self.large
@@ -205,9 +223,9 @@ impl Leaf {
     /// Returns the value of `entry`. `before` is the number of large values that precede it.
     pub(super) fn value_of<'a>(&'a self, entry: Entry<'a>, before: usize) -> ValueRef<'a> {
         if entry.large {
-            ValueRef::large(entry.len, &self.large[before])
+            ValueRef::large(entry.len, &self.large[before], entry.trailer)
         } else {
-            ValueRef::inline(entry.body)
+            ValueRef::inline(entry.body, entry.trailer)
         }
     }
 
@@ -220,12 +238,15 @@ impl Leaf {
         }
     }
 
-    /// Overwrites the value at `at`, which must be inline and as long as `value`.
+    /// Overwrites the item at `at`, whose value must be inline. The value and the trailer must keep
+    /// their lengths.
     #[inline]
-    pub(super) fn overwrite(&mut self, at: usize, value: &[u8]) {
+    pub(super) fn overwrite(&mut self, at: usize, Written { value, trailer }: Written<'_>) {
         let item = self.items.get_mut(at);
-        let start = item.len() - value.len();
-        item[start..].copy_from_slice(value);
+        let (rest, old) = item.split_at_mut(item.len() - trailer.len());
+        old.copy_from_slice(trailer);
+        let end = rest.len() - usize::from(!trailer.is_empty());
+        rest[end - value.len()..end].copy_from_slice(value);
     }
 
     /// Replaces the item at `at`.
@@ -304,6 +325,10 @@ mod tests {
             (good[..good.len() - 1].to_vec(), "cut short"),
             ([&good[..], &[0]].concat(), "something left over"),
             (item(b"a", 3, &[0; HASH_LEN]), "a small value in pieces"),
+            (item(b"a", 3, b"1"), "a missing trailer"),
+            (item(b"a", 3, b"1\0"), "an empty trailer"),
+            (item(b"a", 3, b"1\x02t"), "a short trailer"),
+            (item(b"a", 3, &[128; 130]), "a long trailer"),
             (
                 [&[1][..], &long_tag, b"a", &long].concat(),
                 "a large one inside",
@@ -316,6 +341,10 @@ mod tests {
         ] {
             assert!(Leaf::decode(&bad).is_none(), "{why}");
         }
+        let leaf = Leaf::decode(&item(b"a", 3, b"1\x02tt")).unwrap();
+        let entry = leaf.entry(0);
+        assert_eq!((entry.body, entry.trailer), (&b"1"[..], &b"tt"[..]));
+        assert_eq!(leaf.bytes(), 4);
         // The same large value as it should be.
         let tag = [0x83, 0x80, 0x04];
         let large = [&[1][..], &tag, b"a", &[0; HASH_LEN]].concat();

@@ -120,7 +120,16 @@ impl LocalNodeIndex {
                 return Some(next);
             }
             match self.begun.last_mut()?.take_whole() {
-                Some(node) => self.left.push(node),
+                // `closed` is keyed by rank, in which the nodes of several snapshots would collide.
+                Some((rank, child)) => match &child.node.kind {
+                    Kind::Inner(inner) if inner.height == 1 => {
+                        let leaves = inner.children.iter().map(|leaf| (rank, leaf.clone()));
+                        if (self.nodes.insert(*child.node.hash(), child.clone())).is_none() {
+                            self.left.extend(leaves);
+                        }
+                    }
+                    _ => self.left.push((rank, child)),
+                },
                 None => drop(self.begun.pop()),
             }
         }

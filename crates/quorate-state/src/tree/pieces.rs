@@ -29,14 +29,12 @@ impl Pieces {
         }
     }
 
-    /// Stores a copy of the piece, so that the frame it arrived in can be freed.
-    ///
-    /// Returns true if the piece is new.
-    pub(super) fn keep(&mut self, number: u64, piece: &[u8]) -> bool {
+    /// Stores a piece, and returns true if it is new.
+    pub(super) fn keep(&mut self, number: u64, piece: Bytes) -> bool {
         debug_assert_eq!(piece.len() as u64, piece_len(self.len, number));
         match self.kept.get_mut(number as usize) {
             Some(place @ None) => {
-                *place = Some(Bytes::copy_from_slice(piece));
+                *place = Some(piece);
                 self.missing -= 1;
                 true
             }

@@ -1,4 +1,4 @@
-//! Splits a tree into content-addressed parts for storage, and rebuilds it from them.
+//! Splits a tree into content-addressed parts for storage.
 //!
 //! A chunk (see [`super::chunk`]) includes a proof, so its bytes change whenever any other part of
 //! the tree does. That is unsuitable for storage, where a slightly changed tree should share almost
@@ -17,30 +17,37 @@
 //! Rejected alternative: content-defined chunking of the bytes, as in generic backup tools. The
 //! whole tree would have to be encoded just to find that nothing has changed.
 
+use std::ops::Range;
+
 use bytes::Bytes;
-use quorate_core::Digest;
 
 use super::{
     Tree,
-    build::Spine,
-    codec::{MAX_VARINT, Reader, write_varint},
+    codec::{MAX_VARINT, write_varint},
     digest::{Hash, fold, section_key},
     leaf::Leaf,
     node::{Child, Kind},
-    proof::piece_matches,
-    salt::Salt,
-    value::{piece_count, piece_len},
 };
 use crate::limits;
 
-/// The name of the parts' format. A store records it, and refuses to read any other format.
+pub use super::rebuild::{DecodedPart, NotTheTree, Rebuild};
+
+/// The name of the parts' format, if no item has a trailer. A store records the name, and refuses
+/// to read a format that it does not know.
 pub const FORMAT: &str = "tree 1";
+
+/// The name of the parts' format, if items may have trailers. [`Rebuild`] reads both formats.
+pub const FORMAT_2: &str = "tree 2";
 
 /// One stored part of a tree.
 #[derive(Clone, Copy, Debug)]
 pub struct Section<'a> {
     /// The section's sibling nodes.
     nodes: &'a [Child],
+    /// The rank of the section's first item.
+    rank: u64,
+    /// The total size of all parts of the section.
+    len: u64,
     /// The index of this part within the section.
     number: u64,
     /// The size of every part except the last.
@@ -52,6 +59,10 @@ pub struct Section<'a> {
 pub struct Sections<'a> {
     /// The remaining nodes at each height.
     path: Vec<&'a [Child]>,
+    /// The rank of the first remaining item.
+    rank: u64,
+    /// Sections that end at or before this rank are skipped.
+    from: u64,
     /// While a section is being split: the part returned last, and the number of parts.
     cut: Option<(Section<'a>, u64)>,
     /// The most bytes of keys and values in a section, unless it is a single leaf.
@@ -72,10 +83,20 @@ impl Tree {
         let root = (!self.is_empty()).then(|| std::slice::from_ref(&self.root));
         Sections {
             path: root.into_iter().collect(),
+            rank: 0,
+            from: 0,
             cut: None,
             most,
             part,
         }
+    }
+}
+
+impl Sections<'_> {
+    /// Skips the sections that end at or before `rank`, without visiting their leaves.
+    #[must_use]
+    pub fn after(self, rank: u64) -> Self {
+        Self { from: rank, ..self }
     }
 }
 
@@ -104,12 +125,19 @@ impl<'a> Iterator for Sections<'a> {
                 self.path.push(&inner.children);
                 continue;
             }
-            let section = Section {
+            let mut section = Section {
                 nodes: taken,
+                rank: self.rank,
+                len: 0,
                 number: 0,
                 part: self.part,
             };
-            let parts = section.len_of_all().div_ceil(self.part as u64);
+            self.rank = section.ranks().end;
+            if self.rank <= self.from {
+                continue;
+            }
+            section.len = section.len_of_all();
+            let parts = section.len.div_ceil(self.part as u64);
             self.cut = (parts > 1).then_some((section, parts));
             return Some(section);
         }
@@ -135,10 +163,15 @@ impl Section<'_> {
         section_key(&fold(self.nodes), self.number)
     }
 
+    /// Returns the ranks of the items in the section that the part belongs to.
+    pub fn ranks(&self) -> Range<u64> {
+        self.rank..self.rank + self.nodes.iter().map(|child| child.count).sum::<u64>()
+    }
+
     /// Returns the part's bytes, of which there are at most [`limits::SECTION_PART`].
     pub fn encode(&self) -> Bytes {
         let mut skip = self.number * self.part as u64;
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity((self.len - skip).min(self.part as u64) as usize);
         self.each_slice(&mut |slice| {
             let skipped = skip.min(slice.len() as u64);
             skip -= skipped;
@@ -183,167 +216,4 @@ fn show_leaf(leaf: &Leaf, show: &mut dyn FnMut(&[u8]) -> bool) -> bool {
     let len = write_varint(&mut head, leaf.encoded().len() as u64);
     let mut pieces = leaf.large().iter().flat_map(|value| value.iter());
     show(&head[..len]) && show(leaf.encoded()) && pieces.all(|piece| show(piece))
-}
-
-/// The parts do not form the expected tree.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the parts do not form a valid tree")]
-#[allow(clippy::exhaustive_structs, reason = "released")]
-pub struct NotTheTree;
-
-/// Rebuilds a tree from its parts.
-#[derive(Debug)]
-pub struct Rebuild {
-    salt: Salt,
-    spine: Spine,
-    /// The unparsed end of the last part: an incomplete leaf or piece.
-    rest: Vec<u8>,
-    open: Option<Open>,
-    empty: bool,
-}
-
-/// A leaf that is waiting for its large values.
-#[derive(Debug)]
-struct Open {
-    leaf: Leaf,
-    /// The position of the item whose value is being read into `pieces`.
-    at: usize,
-    pieces: Vec<Bytes>,
-    values: Vec<super::value::Pieces>,
-}
-
-impl Rebuild {
-    /// Starts a tree with this salt.
-    pub fn new(salt: Salt) -> Self {
-        Self {
-            salt,
-            spine: Spine::default(),
-            rest: Vec::new(),
-            open: None,
-            empty: true,
-        }
-    }
-
-    /// Adds the next part.
-    ///
-    /// # Errors
-    ///
-    /// Refuses malformed input, after which the rebuild is unusable. A well-formed part of another
-    /// tree is only detected by [`Self::finish`].
-    pub fn push(&mut self, part: &[u8]) -> Result<(), NotTheTree> {
-        if self.rest.is_empty() {
-            let taken = self.take(part)?;
-            self.rest.extend_from_slice(&part[taken..]);
-        } else {
-            let mut all = std::mem::take(&mut self.rest);
-            all.extend_from_slice(part);
-            let taken = self.take(&all)?;
-            all.drain(..taken);
-            self.rest = all;
-        }
-        Ok(())
-    }
-
-    /// Returns the tree, if it has this digest. Costs a hash of the whole tree.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the digest differs or parts are missing.
-    pub fn finish(self, digest: Digest) -> Result<Tree, NotTheTree> {
-        let whole = self.rest.is_empty() && self.open.is_none();
-        let tree = if self.empty {
-            Tree::new(self.salt)
-        } else {
-            self.spine.finish(self.salt)
-        };
-        let same = whole && tree.digest() == digest;
-        same.then_some(tree).ok_or(NotTheTree)
-    }
-
-    /// Parses all complete leaves and pieces in `input`. Returns the number of bytes consumed.
-    fn take(&mut self, input: &[u8]) -> Result<usize, NotTheTree> {
-        let mut reader = Reader::new(input);
-        loop {
-            let before = input.len() - reader.remaining();
-            let taken = match &mut self.open {
-                Some(open) => open.take_piece(&mut reader)?,
-                None => self.take_leaf(&mut reader)?,
-            };
-            if !taken {
-                return Ok(before);
-            }
-            if let Some(open) = self.open.take_if(|open| open.is_whole()) {
-                let Open {
-                    mut leaf, values, ..
-                } = open;
-                leaf.set_large(values);
-                self.add(leaf);
-            }
-        }
-    }
-
-    /// Parses a leaf. Returns false if the input ends first.
-    fn take_leaf(&mut self, reader: &mut Reader<'_>) -> Result<bool, NotTheTree> {
-        let Some(encoded) = reader.varint().and_then(|len| reader.take(len)) else {
-            return Ok(false);
-        };
-        let leaf = Leaf::decode(encoded).filter(|leaf| !leaf.is_empty());
-        let leaf = leaf.ok_or(NotTheTree)?;
-        if leaf.entries().any(|entry| entry.large) {
-            self.open = Some(Open::new(leaf));
-        } else {
-            self.add(leaf);
-        }
-        Ok(true)
-    }
-
-    fn add(&mut self, leaf: Leaf) {
-        let level = self.salt.level(leaf.key(0));
-        self.spine.push(leaf, level);
-        self.empty = false;
-    }
-}
-
-impl Open {
-    fn new(leaf: Leaf) -> Self {
-        let mut open = Self {
-            leaf,
-            at: 0,
-            pieces: Vec::new(),
-            values: Vec::new(),
-        };
-        open.skip_small();
-        open
-    }
-
-    fn is_whole(&self) -> bool {
-        self.at == self.leaf.len()
-    }
-
-    fn skip_small(&mut self) {
-        while self.at < self.leaf.len() && !self.leaf.entry(self.at).large {
-            self.at += 1;
-        }
-    }
-
-    /// Parses the next piece. Returns false if the input ends first.
-    fn take_piece(&mut self, reader: &mut Reader<'_>) -> Result<bool, NotTheTree> {
-        let entry = self.leaf.entry(self.at);
-        let number = self.pieces.len() as u64;
-        let Some(piece) = reader.take(piece_len(entry.len, number)) else {
-            return Ok(false);
-        };
-        let hash = entry.piece_hash(number).ok_or(NotTheTree)?;
-        if !piece_matches(piece, entry.len, number, &hash) {
-            return Err(NotTheTree);
-        }
-        let last = number + 1 == piece_count(entry.len);
-        self.pieces.push(Bytes::copy_from_slice(piece));
-        if last {
-            self.values.push(std::mem::take(&mut self.pieces).into());
-            self.at += 1;
-            self.skip_small();
-        }
-        Ok(true)
-    }
 }

@@ -48,7 +48,22 @@ impl fmt::Debug for Value {
 
 /// A value in the tree.
 #[derive(Clone, Copy)]
-pub struct ValueRef<'a>(Borrowed<'a>);
+pub struct ValueRef<'a>(Borrowed<'a>, &'a [u8]);
+
+/// A value and its trailer, to be written.
+#[derive(Clone, Copy)]
+pub(crate) struct Written<'a> {
+    pub(crate) value: &'a [u8],
+    /// At most [`limits::TRAILER`] bytes. An empty trailer is not stored.
+    pub(crate) trailer: &'a [u8],
+}
+
+impl<'a> From<&'a [u8]> for Written<'a> {
+    fn from(value: &'a [u8]) -> Self {
+        let trailer = &[];
+        Self { value, trailer }
+    }
+}
 
 #[derive(Clone, Copy)]
 enum Borrowed<'a> {
@@ -57,12 +72,17 @@ enum Borrowed<'a> {
 }
 
 impl<'a> ValueRef<'a> {
-    pub(super) fn inline(bytes: &'a [u8]) -> Self {
-        Self(Borrowed::Inline(bytes))
+    pub(super) fn inline(bytes: &'a [u8], trailer: &'a [u8]) -> Self {
+        Self(Borrowed::Inline(bytes), trailer)
     }
 
-    pub(super) fn large(len: u64, pieces: &'a Pieces) -> Self {
-        Self(Borrowed::Large { len, pieces })
+    pub(super) fn large(len: u64, pieces: &'a Pieces, trailer: &'a [u8]) -> Self {
+        Self(Borrowed::Large { len, pieces }, trailer)
+    }
+
+    /// Returns the item's trailer, which is empty if it has none. Comparisons ignore it.
+    pub(crate) fn trailer(&self) -> &'a [u8] {
+        self.1
     }
 
     /// Returns the value's length in bytes.
@@ -153,32 +173,40 @@ impl fmt::Debug for ValueRef<'_> {
     }
 }
 
-/// An item prepared for insertion into a leaf, as the three parts of its encoding.
+/// An item prepared for insertion into a leaf, as the parts of its encoding.
 ///
-/// An item is `varint(key length) varint(value length * 2 + large) key body`, where the body is
-/// the value or, for a large one, the hashes of its pieces.
+/// An item is `varint(key length) varint(value length * 2 + flag) key body`, where the body is the
+/// value or, for a large one, the hashes of its pieces. Without a trailer, the flag says whether
+/// the value is large. With a trailer the flag is inverted, and the trailer follows the body after
+/// one byte for its length. Items without trailers thus have the same bytes in both formats.
 pub(super) struct Draft<'a> {
     head: [u8; 2 * MAX_VARINT],
     head_len: usize,
     pub(super) key: &'a [u8],
     value: &'a [u8],
+    trailer: &'a [u8],
+    trailer_len: Option<u8>,
     hashes: Vec<u8>,
     pieces: Option<Pieces>,
 }
 
 impl<'a> Draft<'a> {
     /// Prepares an item; a large value is cut, copied and hashed here.
-    pub(super) fn new(key: &'a [u8], value: &'a [u8]) -> Self {
+    pub(super) fn new(key: &'a [u8], Written { value, trailer }: Written<'a>) -> Self {
+        assert!(trailer.len() <= limits::TRAILER);
         let large = value.len() as u64 > limits::INLINE_VALUE;
+        let trailer_len = (!trailer.is_empty()).then_some(trailer.len() as u8);
         let mut head = [0; 2 * MAX_VARINT];
         let mut head_len = write_varint(&mut head, key.len() as u64);
-        let tagged = ((value.len() as u64) << 1) | u64::from(large);
+        let tagged = ((value.len() as u64) << 1) | u64::from(large != trailer_len.is_some());
         head_len += write_varint(&mut head[head_len..], tagged);
         let mut draft = Self {
             head,
             head_len,
             key,
             value,
+            trailer,
+            trailer_len,
             hashes: Vec::new(),
             pieces: None,
         };
@@ -196,17 +224,18 @@ impl<'a> Draft<'a> {
         draft
     }
 
-    pub(super) fn parts(&self) -> [&[u8]; 3] {
+    pub(super) fn parts(&self) -> [&[u8]; 5] {
         let body = match self.pieces {
             Some(_) => &self.hashes,
             None => self.value,
         };
-        [&self.head[..self.head_len], self.key, body]
+        let (head, trailer_len) = (&self.head[..self.head_len], self.trailer_len.as_slice());
+        [head, self.key, body, trailer_len, self.trailer]
     }
 
-    /// Bytes of key and value.
+    /// Bytes of key, value and trailer.
     pub(super) fn bytes(&self) -> u64 {
-        (self.key.len() + self.value.len()) as u64
+        (self.key.len() + self.value.len() + self.trailer.len()) as u64
     }
 
     pub(super) fn into_pieces(self) -> Option<Pieces> {

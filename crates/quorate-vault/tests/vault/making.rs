@@ -275,3 +275,35 @@ async fn operations_run_in_tasks_of_their_own() {
     });
     assert!(task.await.expect("it ends").expect("nothing is refused"));
 }
+
+#[tokio::test]
+async fn prepared_parts_are_reused_unless_they_were_collected() {
+    for (is_collected, expected) in [(false, 1), (true, 4)] {
+        for place in Place::all() {
+            let (mut writer, encoded) = (place.open().await, AtomicU64::new(0));
+            make(&mut writer, 1, &["old"]).await;
+            let part = |key: u8| {
+                let encoded = &encoded;
+                Part::new([key; 32], move || {
+                    encoded.fetch_add(1, Relaxed);
+                    Bytes::from(vec![b'a' + key])
+                })
+            };
+            for keys in [0..2, 2..3, 9..10] {
+                writer.prepare(KIND, keys.map(part)).await.expect("written");
+            }
+            assert_eq!((encoded.swap(0, Relaxed), writer.list().len()), (4, 1));
+            if is_collected {
+                writer.gc(&[]).await.expect("collected");
+                assert_eq!(place.names("chunk").await.len(), 1);
+            }
+            let made = writer.create(about(2), (0..4).map(part), go_on).await;
+            made.expect("it is made");
+            assert_eq!(encoded.load(Relaxed), expected);
+            writer.gc(&[]).await.expect("collected");
+            assert_eq!(place.names("chunk").await.len(), 5);
+            let (_, words) = latest(&place.vault()).await.loaded.expect("it is there");
+            assert_eq!(words, ["a", "b", "c", "d"]);
+        }
+    }
+}

@@ -10,8 +10,13 @@ use quorate_state::{Collections, Machine, StateMachine, Typed};
 
 use super::group::{Group, request};
 use crate::{
+    base::stored_tree::tree_2_version,
     limits::{CHECKPOINT_BYTES, DIGEST_INTERVAL, MIN_DIGEST_INTERVAL},
-    mailbox::{members::MemberOp, request::Request, shared::Shared},
+    mailbox::{
+        members::MemberOp,
+        request::{CheckpointChoices, Request},
+        shared::Shared,
+    },
 };
 
 /// Configures and opens a group. Created by [`crate::Network::group`].
@@ -31,6 +36,8 @@ pub struct GroupBuilder<M = Collections> {
     own: bool,
     /// Whether recovery may skip a checkpoint of another kind.
     accept_older: bool,
+    /// Whether the application has left the checkpoint policy alone.
+    is_default_policy: bool,
 }
 
 /// A group could not be opened.
@@ -112,6 +119,7 @@ impl GroupBuilder {
             runs: Arc::new(Collections),
             own: true,
             accept_older: false,
+            is_default_policy: true,
         }
     }
 
@@ -141,6 +149,7 @@ impl<M> GroupBuilder<M> {
             machine,
             own: false,
             accept_older: self.accept_older,
+            is_default_policy: self.is_default_policy,
         }
     }
 
@@ -164,6 +173,7 @@ impl<M> GroupBuilder<M> {
     ///
     /// The checkpoint policy changes only if `profile` has one.
     pub fn profile(mut self, profile: GroupProfile) -> Self {
+        self.is_default_policy &= profile.checkpoints.is_none();
         self.profile = GroupProfile {
             checkpoints: profile.checkpoints.or(self.profile.checkpoints),
             ..profile
@@ -263,8 +273,9 @@ impl<M> GroupBuilder<M> {
 
     /// Sets when a peer with a data directory writes checkpoints.
     ///
-    /// The default is after every 32 MiB of applied entries. With `None`, the peer writes a
-    /// checkpoint only after it has installed a snapshot from other peers.
+    /// The default is after 32 MiB of applied entries, or after two thirds of the bytes that the
+    /// last checkpoint has written if that is more. With `None`, the peer writes a checkpoint only
+    /// after it has installed a snapshot from other peers.
     ///
     /// A restart loads the latest checkpoint, and the log is compacted up to the older of the two
     /// latest. Without checkpoints the whole log stays on disk and in memory, and a restart applies
@@ -273,7 +284,7 @@ impl<M> GroupBuilder<M> {
     /// A policy with any automatic trigger also gets checkpoints when the volume is small or almost
     /// full, and after deletes have shrunk the state.
     pub fn checkpoints(mut self, policy: impl Into<Option<CheckpointPolicy>>) -> Self {
-        self.profile.checkpoints = policy.into();
+        (self.profile.checkpoints, self.is_default_policy) = (policy.into(), false);
         self
     }
 
@@ -334,13 +345,17 @@ impl<M> GroupBuilder<M> {
         };
         let group = open.key.group_id(&open.machine);
         let open = Box::new(open);
-        let (runs, accept_older) = (Arc::clone(&self.runs), self.accept_older);
+        let runs = Arc::clone(&self.runs);
+        let checkpoints = CheckpointChoices {
+            accept_older: self.accept_older,
+            is_default_policy: self.is_default_policy,
+        };
         let group_shared = request(&self.shared, |reply| Request::Open {
             group,
             open,
             member: Box::new(member.clone()),
             machine: runs,
-            accept_older,
+            checkpoints,
             reply,
         });
         let most = quorate_core::limits::GROUPS;
@@ -366,6 +381,7 @@ impl<M> GroupBuilder<M> {
         let default = self.runs.opaque().is_none().then_some(DIGEST_INTERVAL);
         let interval = self.digest_interval.unwrap_or(default);
         let mut member = self.member.clone();
+        member.tree_2_version = tree_2_version(self.runs.name());
         member.digest_interval = interval
             .filter(|_| member.held_version.is_none())
             .map(|it| it.max(MIN_DIGEST_INTERVAL));
@@ -427,6 +443,7 @@ impl<M> Clone for GroupBuilder<M> {
             machine: Arc::clone(&self.machine),
             runs: Arc::clone(&self.runs),
             own: self.own,
+            is_default_policy: self.is_default_policy,
             accept_older: self.accept_older,
         }
     }

@@ -75,6 +75,7 @@ impl Backup {
         };
         let attach = |reply| TapRequest::Attach {
             interval,
+            is_default: options.snapshot_interval.is_none(),
             hold,
             reply,
         };

@@ -18,7 +18,7 @@ const SNAPSHOT_INTERVAL: u64 = 1_000_000;
 pub struct BackupOptions {
     pub(super) store: StoreConfig,
     segment: Option<u64>,
-    snapshot_interval: Option<u64>,
+    pub(super) snapshot_interval: Option<u64>,
     pub(super) max_lag: Duration,
     pub(super) held_bytes: u64,
     pub(super) lease_timeout: Duration,
@@ -55,7 +55,8 @@ impl BackupOptions {
 
     /// Takes snapshots at multiples of `entries`, which must be a multiple of the segment size.
     ///
-    /// The default is 1,000,000, rounded up to a multiple of the segment size.
+    /// The default is 1,000,000, rounded up to a multiple of the segment size, and doubled until it
+    /// is at least half the number of items in the state.
     pub fn snapshot_interval(mut self, entries: u64) -> Self {
         self.snapshot_interval = Some(entries);
         self

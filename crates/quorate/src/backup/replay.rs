@@ -1,16 +1,19 @@
 //! Rebuilds a group's state from a backup, in a private replica on blocking threads.
 
-use std::{pin::pin, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use quorate_backup::{HistoryInfo, Reader, Snapshot};
 use quorate_core::{Body, Cursor, Digest, Entry, GenesisId, Index};
-use quorate_state::{Fork, Machine, Replica, replica::salt, tree::Rebuild};
+use quorate_state::{Fork, Machine, Replica};
 use tokio::task::spawn_blocking;
 
 use super::error::RestoreError;
-use crate::model::replay::{ReplayError, Replayer};
+use crate::{
+    base::stored_tree::{self, LoadError},
+    model::replay::{ReplayError, Replayer},
+};
 
 /// Runs `work` on a blocking thread.
 pub(super) async fn blocking<T: Send + 'static>(
@@ -67,18 +70,13 @@ pub(super) async fn load_parts(
         index,
         reason: reason.to_owned(),
     };
-    let mut parts = pin!(parts);
-    let mut rebuild = Rebuild::new(salt(genesis));
-    while let Some(part) = parts.next().await.transpose()? {
-        rebuild = blocking(move || match rebuild.push(&part) {
-            Ok(()) => Ok(rebuild),
-            Err(_) => Err(unusable("a part is malformed")),
-        })
-        .await?;
-    }
+    let loaded = stored_tree::load(genesis, digest, parts).await;
+    let tree = loaded.map_err(|error| match error {
+        LoadError::Part(error) => error,
+        LoadError::Invalid(_) => unusable("its parts do not have its digest"),
+        LoadError::Stopped(_) => RestoreError::Cancelled,
+    })?;
     blocking(move || {
-        let tree = rebuild.finish(digest);
-        let tree = tree.map_err(|_| unusable("its parts do not have its digest"))?;
         let replayer = Replayer::new(machine, genesis, Some(Fork { anchor, tree }));
         let replayer = replayer.ok_or_else(|| unusable("the state machine cannot read it"))?;
         Ok(replayer.replica)

@@ -7,11 +7,12 @@ use std::path::Path;
 
 use quorate_core::{Configuration, Digest, GenesisId, LogBase};
 use quorate_net::with_causes;
-use quorate_state::{replica::salt, space, tree::Rebuild};
+use quorate_state::space;
 use quorate_store::LogGap;
 use quorate_vault::{ListedCheckpoint, Unusable, Vault};
 
 use super::CHECKPOINTS;
+use crate::base::stored_tree::load_checkpoint;
 
 /// Returns the oldest intact checkpoint in a data directory that closes `gap`. Cost: O(state size)
 /// for each checkpoint that is tried.
@@ -46,12 +47,8 @@ async fn verify(
     checkpoint: &ListedCheckpoint,
     genesis: GenesisId,
 ) -> Result<Configuration, Unusable> {
-    let mut parts = vault.parts(checkpoint).await?;
-    let mut rebuild = Rebuild::new(salt(genesis));
-    while let Some(part) = parts.next().await? {
-        rebuild.push(&part).map_err(Unusable::content)?;
-    }
-    let tree = rebuild.finish(Digest(checkpoint.about.digest));
-    let configuration = space::configuration(&tree.map_err(Unusable::content)?);
+    let (digest, parts) = (checkpoint.about.digest, vault.parts(checkpoint).await?);
+    let tree = load_checkpoint(genesis, Digest(digest), parts, || false).await?;
+    let configuration = space::configuration(&tree);
     configuration.ok_or_else(|| Unusable::content("it has no configuration"))
 }

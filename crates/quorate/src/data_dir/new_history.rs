@@ -27,7 +27,6 @@ use quorate_core::{Cursor, DiskId, DiskOp, GenesisId, GroupId, Member, PeerId};
 use quorate_state::{
     Fork,
     new_history::{FirstState, Origin},
-    tree::section,
 };
 use quorate_vault::{About, Checkpointer, Part};
 use tokio::runtime::Handle;
@@ -194,16 +193,11 @@ fn unmark(path: &Path) -> Result<(), DataDirError> {
     removed.map_err(|error| DataDirError::io(&marker, "remove", error))
 }
 
-/// Returns the fingerprint of a machine's checkpoints.
-pub(super) fn fingerprint(machine: &str) -> String {
-    format!("{machine}, {}", section::FORMAT)
-}
-
 async fn write_checkpoint(vault: &Path, machine: &str, state: &Fork) -> Result<(), HistoryError> {
     let Fork { anchor, tree } = state;
     let about = About {
         identifier: None,
-        fingerprint: fingerprint(machine),
+        fingerprint: crate::base::stored_tree::fingerprint(machine, tree),
         cursor: *anchor,
         commands: None,
         items: tree.len(),

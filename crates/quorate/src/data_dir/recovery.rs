@@ -12,21 +12,18 @@ use quorate_core::{
 };
 use quorate_net::with_causes;
 use quorate_state::{
-    Collections, Fork, Machine, StateMachine, Typed, View,
-    collections::Command,
-    new_history::replay_log,
-    replica::salt,
-    space,
-    tree::{Rebuild, Tree},
+    Collections, Fork, Machine, StateMachine, Typed, View, collections::Command,
+    new_history::replay_log, space,
 };
 use quorate_store::{Damage, LogGap};
-use quorate_vault::{LatestError, Parts, Unusable, Vault, Wanted};
+use quorate_vault::{LatestError, Vault, Wanted};
 use tokio::runtime::Handle;
 
 use super::{
     Bootstrapped, CHECKPOINTS, DataDir, DataDirError, HistoryError, LOG, NewHistory, gaps,
-    history_error::run_blocking, inspection::read_directory, is_in_use, new_history::fingerprint,
+    history_error::run_blocking, inspection::read_directory, is_in_use,
 };
+use crate::base::stored_tree;
 
 /// Turns the state of a stopped peer into a new history, in which that peer is the only voter.
 ///
@@ -207,13 +204,14 @@ impl Recovery {
             return Ok((None, Vec::new()));
         }
         let vault = Vault::local(&path).map_err(|error| HistoryError::checkpoint(&path, error))?;
+        let fingerprints = stored_tree::fingerprints(self.machine.name());
         let wanted = Wanted {
-            fingerprint: &fingerprint(self.machine.name()),
+            fingerprint: &fingerprints[0],
             accept_older: false,
             not_before: log.base.index,
         };
-        let latest = vault.latest(wanted, |checkpoint, parts| {
-            load_tree(genesis, Digest(checkpoint.about.digest), parts)
+        let latest = vault.latest_accepting(wanted, &fingerprints, |checkpoint, parts| {
+            stored_tree::load_checkpoint(genesis, Digest(checkpoint.about.digest), parts, || false)
         });
         let latest = match latest.await {
             Ok(latest) => latest,
@@ -283,12 +281,4 @@ fn has_collections(log: &RecoveredGroup) -> bool {
         Body::Named(named) => Command::decode(&named.bytes).is_ok(),
         _ => true,
     })
-}
-
-async fn load_tree(genesis: GenesisId, digest: Digest, mut parts: Parts) -> Result<Tree, Unusable> {
-    let mut rebuild = Rebuild::new(salt(genesis));
-    while let Some(part) = parts.next().await? {
-        rebuild.push(&part).map_err(Unusable::content)?;
-    }
-    rebuild.finish(digest).map_err(Unusable::content)
 }

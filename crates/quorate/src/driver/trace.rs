@@ -98,6 +98,10 @@ pub(super) fn group(label: &str, event: &GroupEvent) {
             let what = "this peer's state machine does not support the active version";
             error!(target: GROUP, group = label, version, %runs, "{what}");
         }
+        GroupEvent::SnapshotWithheld { peer, version, .. } => {
+            let what = "a peer's release cannot read this group's snapshots: upgrade that peer";
+            warn!(target: GROUP, group = label, peer = peer.short(), version, "{what}");
+        }
         GroupEvent::Poisoned { reason } => {
             error!(target: GROUP, group = label, reason,
                 "this peer stopped participating in the group"

@@ -14,10 +14,10 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     Driver, Waiter,
-    checkpoint::task::{CheckpointOptions, CheckpointTask},
+    checkpoint::task::{CheckpointOptions, CheckpointTask, GroupOutcome, Outcome},
     discovery::bootstrap_lock,
     group::{change_log::Pending, host::Host, jobs::BlockingJobs},
-    other_members, take_outcome, trace,
+    other_members, trace,
 };
 use crate::{
     base::{clock::Clock, name::IdempotencyKey},
@@ -26,7 +26,7 @@ use crate::{
         call::CallError,
         group_shared::GroupShared,
         members::MemberOp,
-        request::{ReadRequest, Request, SubmitRequest, WriteRequest},
+        request::{CheckpointChoices, ReadRequest, Request, SubmitRequest, WriteRequest},
     },
     model::event::is_streamed,
     model::{event::EventsSubscriber, meter::CheckpointMeter},
@@ -43,7 +43,7 @@ impl Driver {
         self.take_events(now);
         self.discovery.take_updates();
         while let Ok(outcome) = self.outcomes.1.try_recv() {
-            take_outcome(&mut self.hosts, &mut self.done, outcome);
+            self.take_outcome(outcome);
         }
         self.link_reports
             .report(now, &self.transport, &mut self.peer, &mut self.output);
@@ -66,6 +66,18 @@ impl Driver {
         self.show();
         self.answer_member_requests();
         stop
+    }
+
+    /// Takes the result of background work.
+    pub(super) fn take_outcome(&mut self, (group, outcome): GroupOutcome) {
+        if let Outcome::Cost { bytes } = outcome {
+            let now = self.shared.clock.now();
+            return self.step(now, PeerInput::CheckpointCost { group, bytes });
+        }
+        let host = self.hosts.get_mut(&group);
+        let done = host.and_then(|host| host.complete(outcome));
+        self.done
+            .extend(done.map(|done| Input::State { group, done }));
     }
 
     /// Returns true if no work can be done without a new event.
@@ -313,11 +325,11 @@ impl Driver {
                 open,
                 member,
                 machine,
-                accept_older,
+                checkpoints,
                 reply,
             } => {
                 let is_new = self.hosts.get(&group).is_none();
-                let group_shared = self.open(now, group, open, machine, accept_older);
+                let group_shared = self.open(now, group, open, machine, checkpoints);
                 if is_new {
                     self.take_member_op(now, group, MemberOp::SetProfile(*member));
                 }
@@ -539,7 +551,7 @@ impl Driver {
         group: GroupId,
         open: Box<OpenGroup>,
         machine: Arc<dyn Machine>,
-        accept_older: bool,
+        choices: CheckpointChoices,
     ) -> Option<Arc<GroupShared>> {
         if let Some(host) = self.hosts.get(&group) {
             return Some(host.group_shared());
@@ -558,7 +570,7 @@ impl Driver {
             let meter = CheckpointMeter::new(&self.shared.meters, open.key.label());
             let options = CheckpointOptions {
                 policy,
-                accept_older,
+                choices,
                 opaque: machine.opaque(),
             };
             let told = self.outcomes.0.clone();

@@ -6,11 +6,7 @@ use futures::{StreamExt as _, stream};
 use quorate_backup::{Reader, Snapshot as StoredSnapshot};
 use quorate_core::{Cursor, Digest, Index};
 use quorate_net::with_causes;
-use quorate_state::{
-    Fork,
-    replica::salt,
-    tree::{Rebuild, Tree, section},
-};
+use quorate_state::{Fork, tree::Tree};
 use quorate_vault::ListedCheckpoint;
 
 use super::{
@@ -20,6 +16,7 @@ use super::{
     sources::Sources,
 };
 use crate::{
+    base::stored_tree::{self, LoadError},
     driver::group::{change_log::load_checkpoint, jobs::written},
     model::replay::Replayer,
     model::snapshot::Snapshot,
@@ -46,9 +43,9 @@ impl BaseState {
                 (peers.group.shared.disk.as_ref()).zip(peers.group.checkpoints())
         {
             let vault = vaults.join(sources.genesis.to_string());
-            let fingerprint = format!("{}, {}", options.machine.name(), section::FORMAT);
+            let fingerprints = stored_tree::fingerprints(options.machine.name());
             let kept = checkpoints.kept.iter();
-            let usable = kept.filter(|it| it.about.fingerprint == fingerprint);
+            let usable = kept.filter(|it| fingerprints.contains(&it.about.fingerprint));
             states.extend(usable.map(|it| Self::Checkpoint(vault.clone(), Box::new(it.clone()))));
         }
         if let Some(reader) = &options.backup {
@@ -119,19 +116,14 @@ async fn download(
         Task::spawn(download).join()
     });
     let window = SNAPSHOT_PARTS.min(sources.options.prefetch);
-    let mut downloads = downloads.buffered(window).boxed();
-    let mut rebuild = Rebuild::new(salt(sources.genesis));
-    while let Some(part) = downloads.next().await {
-        let part = part??;
-        let pushing = Task::blocking(move || rebuild.push(&part).map(|()| rebuild));
-        let pushed = pushing.join().await?;
-        rebuild = pushed.map_err(|error| unusable(anchor, &error))?;
-    }
+    let parts = downloads.buffered(window).map(|joined| joined?).boxed();
     let digest = Digest(snapshot.about.digest);
-    let finished = Task::blocking(move || rebuild.finish(digest))
-        .join()
-        .await?;
-    finished.map_err(|error| unusable(anchor, &error))
+    let loaded = stored_tree::load(sources.genesis, digest, parts).await;
+    loaded.map_err(|error| match error {
+        LoadError::Part(error) => error,
+        LoadError::Invalid(error) => unusable(anchor, &error),
+        LoadError::Stopped(error) => unusable(anchor, &error),
+    })
 }
 
 fn unusable(anchor: Cursor, error: &(dyn std::error::Error + 'static)) -> RecoveryError {

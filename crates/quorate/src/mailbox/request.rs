@@ -41,8 +41,7 @@ pub(crate) enum Request {
         /// Set in the same turn, so that an upgrade hold precedes the first ack.
         member: Box<MemberProfile>,
         machine: Arc<dyn Machine>,
-        /// Whether a checkpoint of another machine or format may be skipped for an older one.
-        accept_older: bool,
+        checkpoints: CheckpointChoices,
         /// `None` if the limit on open groups is reached.
         reply: oneshot::Sender<Option<Arc<GroupShared>>>,
     },
@@ -141,4 +140,13 @@ impl Request {
             _ => 0,
         }
     }
+}
+
+/// The application's choices about a group's checkpoints, beside their policy.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CheckpointChoices {
+    /// Whether a checkpoint of another machine or format may be skipped for an older one.
+    pub(crate) accept_older: bool,
+    /// Whether the policy is the default, whose interval grows with the cost of a checkpoint.
+    pub(crate) is_default_policy: bool,
 }

@@ -11,6 +11,8 @@ pub(crate) enum TapRequest {
     /// Start to fork the state at multiples of `interval`. The reply is false if a backup runs.
     Attach {
         interval: u64,
+        /// Whether a large state is forked only at some of those multiples.
+        is_default: bool,
         hold: Hold,
         reply: oneshot::Sender<bool>,
     },

@@ -234,6 +234,11 @@ impl EventLog {
                  supports {runs}: the peer still replicates and votes, but applies nothing until \
                  it receives a state that it supports"
             )),
+            GroupEvent::SnapshotWithheld { peer, version, .. } => self.line(format!(
+                "ALARM: peer {} cannot catch up, because its release cannot read the state at \
+                 machine version {version}; start that peer with this release",
+                words::id(&peer.to_string(), self.words.full_ids)
+            )),
             GroupEvent::Conflict { other } => self.line(format!(
                 "ALARM: split brain: the group has a second history ({}), which cannot be merged \
                  with this one; {}",

@@ -20,6 +20,10 @@ pub(crate) struct Contact {
     pub(crate) profile: MemberProfile,
     /// Whether the peer has [`crate::wire::Capabilities::MEMBERSHIP`].
     pub(crate) capable: bool,
+    /// Whether the peer has [`crate::wire::Capabilities::TREE_2`].
+    pub(crate) reads_tree_2: bool,
+    /// Whether the peer was refused a snapshot for lack of that capability.
+    pub(crate) was_refused: bool,
     pub(crate) linked_at: Time,
 }
 

@@ -37,6 +37,10 @@ impl Raft {
         };
         let members = configuration.members();
         let newest = members.iter().copied().map(supported).max().flatten();
+        // A member that can take the next upgrade delays nothing yet. Writes that wait for that
+        // upgrade fail at once if a member is marked, also in release 0.1.1.
+        let active = self.version_in_effect().unwrap_or(u32::MAX);
+        let is_outdated = |last| Some(last) < newest && last <= active;
         let row = |member: Member| {
             let matched = match leader.followers.get(&member) {
                 _ if member == self.me => Some(self.commit),
@@ -49,7 +53,7 @@ impl Raft {
             Row {
                 key: Row::key_of(member),
                 reachable: member == self.me || self.reaches(now, member),
-                outdated: supported(member).is_some_and(|last| Some(last) < newest),
+                outdated: supported(member).is_some_and(is_outdated),
                 learner: learner.filter(|_| configuration.is_learner(member)),
                 lag: lag.unwrap_or(Row::UNKNOWN_LAG),
             }

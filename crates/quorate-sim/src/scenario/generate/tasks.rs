@@ -73,8 +73,14 @@ fn add_tasks(
         at += Duration::from_micros(rng.below(2 * every));
     }
     scenario.operations.sort_by_key(|operation| operation.at);
+    // A quarter of the groups stay at version 2, and a quarter upgrade as their peers restart.
+    let newest: &[u32] = match scenario.seed / 4 % 4 {
+        0 => &[2],
+        1 => &[2, 3],
+        _ => &[3],
+    };
     for plan in scenario.peers.iter_mut().filter(|it| it.reads.is_empty()) {
-        plan.reads.extend(Versions::new(1..=2));
+        plan.reads = Vec::from_iter(newest.iter().filter_map(|last| Versions::new(1..=*last)));
     }
 }
 

@@ -144,7 +144,11 @@ impl World {
 
     /// Gives a running peer an input at once, and schedules the turn in which it settles. `input`
     /// gets the time on the peer's clock.
-    fn call_peer(&mut self, number: usize, input: impl FnOnce(Time) -> PeerInput) -> Option<()> {
+    pub(crate) fn call_peer(
+        &mut self,
+        number: usize,
+        input: impl FnOnce(Time) -> PeerInput,
+    ) -> Option<()> {
         let node = self.nodes.get(number).filter(|node| node.paused == 0)?;
         let living = node.process.as_ref()?;
         let (process, input) = (living.number, input(living.clock.now(self.at).time));

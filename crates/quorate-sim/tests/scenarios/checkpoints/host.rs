@@ -79,6 +79,21 @@ fn a_peer_keeps_its_log_while_its_checkpoints_fail() {
     }
 }
 
+#[test]
+fn an_idle_peer_repeats_a_failed_checkpoint() {
+    const FAILED: &str = "checkpoint: could not be written";
+    let mut world = three(1);
+    (0..3).for_each(|peer| world.fail_checkpoints(peer, true));
+    Load::new(&[0]).until(&mut world, 60, "a failure", |world| {
+        count(world, FAILED) > 0
+    });
+    wait(&mut world, 60, "retries", |world| count(world, FAILED) > 9);
+    (0..3).for_each(|peer| world.fail_checkpoints(peer, false));
+    wait(&mut world, 200, "checkpoints", |world| {
+        count(world, "checkpoint.kept") >= 3
+    });
+}
+
 /// A machine whose opaque state is the sum of its commands.
 struct Sum;
 

@@ -20,7 +20,7 @@ use crate::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A state at machine version 2, with a map "m".
+/// A state with a map "m". Its first commands run under machine version 2, and the others under 3.
 struct State {
     tree: Tree,
     applied: Cursor,
@@ -45,7 +45,9 @@ impl State {
     fn apply(&mut self, command: &[u8]) -> bytes::Bytes {
         self.applied.index = self.applied.index.next();
         self.feed.clear();
-        let mut cx = ApplyContext::new(&mut self.tree, self.applied, 2, Some(&mut self.feed));
+        let version = if self.applied.index < Index(8) { 2 } else { 3 };
+        let feed = Some(&mut self.feed);
+        let mut cx = ApplyContext::new(&mut self.tree, self.applied, version, feed);
         Collections.apply(&mut cx, command)
     }
 

@@ -422,7 +422,8 @@ proptest! {
             assert!(copy.iter().eq(model.iter().map(|(key, (value, ..))| (key, value))));
             // No metadata outlives its key.
             let record = u64::from(kind_of(fixture.view(), NAME).is_some());
-            assert_eq!(fixture.tree.len(), neighbors + record + 2 * map.len());
+            let hidden = map.iter().filter(|(_, value)| value.trailer().is_empty()).count() as u64;
+            assert_eq!(fixture.tree.len(), neighbors + record + map.len() + hidden);
         }
     }
 

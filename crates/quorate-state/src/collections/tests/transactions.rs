@@ -245,6 +245,7 @@ fn a_range_is_unchanged_until_a_write_within_it_or_a_new_history() {
         fixture.run(&Command::All(writes));
         space::set_epoch(&mut fixture.tree, epoch);
         space::set_epoch(&mut fixture.follower, epoch);
+        space::set_epoch(&mut fixture.older, epoch);
         let test = Test::RangeUnchanged {
             name: "m",
             range,

@@ -16,7 +16,7 @@ impl Assembly {
             .nodes
             .iter()
             .map(|(rank, child)| (*rank, child.count))
-            .chain(std::iter::once((self.len, 0)));
+            .chain(std::iter::once((self.tree.len, 0)));
         for (rank, count) in kept {
             if next < rank {
                 self.missing_items(next..rank, max, &mut missing);
@@ -44,7 +44,7 @@ impl Assembly {
             if next < *rank {
                 missing.push(items(next, *rank, 0));
             }
-            next = rank + oversize.count;
+            next = rank + oversize.head.count;
             for number in oversize.pieces.missing() {
                 if missing.len() >= max {
                     return;

@@ -27,14 +27,14 @@ use crate::tree::{
 
 /// A verified chunk without its leaves.
 #[derive(Clone, Debug)]
-pub(super) struct Skeleton {
+pub(in crate::tree) struct Skeleton {
     ranks: Range<u64>,
     bytes: Arc<[u8]>,
 }
 
 impl Skeleton {
     /// Builds the skeleton of the chunk `input`, whose leaves are `found`.
-    pub(super) fn of(input: &[u8], found: &[Found<'_>], ranks: Range<u64>) -> Self {
+    pub(in crate::tree) fn of(input: &[u8], found: &[Found<'_>], ranks: Range<u64>) -> Self {
         let (mut bytes, mut at) = (Vec::new(), 0);
         for Found { span, .. } in found {
             bytes.extend_from_slice(&input[at..span.start]);

@@ -13,6 +13,7 @@ use crate::tree::{
         Sketch, encode_summary, encoded_items, is_sketchable, item_fingerprint, read_item,
         read_summary,
     },
+    verified::LeafHead,
 };
 
 impl Assembly {
@@ -37,7 +38,7 @@ impl Assembly {
             return Ok(outlined);
         }
         if node.height == 1 {
-            local_index.look_around(range.0..range.1, self.len);
+            local_index.look_around(range.0..range.1, self.tree.len);
         }
         match rebuild_children(&node, &sketch, local_index) {
             // A differing leaf counts as a node here, so the session requests its sketch too.
@@ -71,10 +72,13 @@ impl Assembly {
             return Ok(false);
         }
         if !self.has(node.rank) {
-            let (bytes, encoded) = (leaf.bytes(), leaf.encoded());
-            let accepted = &mut Accepted::default();
-            self.keep_leaf(node.rank, node.count, bytes, encoded, hashed, accepted)?;
-            self.bytes += encoded.len() as u64;
+            let head = LeafHead {
+                count: node.count,
+                bytes: leaf.bytes(),
+                hashed,
+            };
+            let (leaf, _) = self.tree.leaf(node.rank, head, leaf.encoded())?;
+            self.bytes += self.keep_node(node.rank, &leaf, &mut Accepted::default());
         }
         Ok(true)
     }

@@ -7,7 +7,11 @@ use proptest::{prelude::*, sample::Index};
 use super::{model::model, *};
 use crate::{
     limits,
-    tree::{Rebuild, section::NotTheTree},
+    tree::{
+        Assembly, Rebuild,
+        chunk::Want,
+        section::{DecodedPart, NotTheTree},
+    },
 };
 
 /// The parts of a tree and their keys, with sections and parts of these sizes.
@@ -28,11 +32,15 @@ fn rebuild<'a>(
     tree: &Tree,
     parts: impl IntoIterator<Item = &'a Vec<u8>>,
 ) -> Result<Tree, NotTheTree> {
-    let mut rebuild = Rebuild::new(SALT);
+    let (mut plain, mut decoded) = (Rebuild::new(SALT), Rebuild::new(SALT));
     for part in parts {
-        rebuild.push(part)?;
+        let pushed = decoded.push_decoded(DecodedPart::new(part.clone().into()));
+        assert_eq!(plain.push(part), pushed);
+        pushed?;
     }
-    rebuild.finish(tree.digest())
+    let rebuilt = decoded.finish(tree.digest());
+    assert_eq!(plain.finish(tree.digest()).is_ok(), rebuilt.is_ok());
+    rebuilt
 }
 
 /// Sizes that cut small trees as the real ones cut large ones.
@@ -48,6 +56,39 @@ proptest! {
         let again = rebuild(&tree, parts.iter().map(|(_, bytes)| bytes)).unwrap();
         prop_assert_eq!(content(&again), model);
         prop_assert_eq!(spec::shape(&again), spec::shape(&tree));
+    }
+
+    #[test]
+    fn the_prefixes_of_a_restore_give_all_sections_but_the_last(
+        model in model(),
+        (most, part) in sizes(),
+        fetches in prop::collection::vec((any::<Index>(), 1_u64..80), 0..20),
+    ) {
+        let tree = build(&model);
+        prop_assume!(!tree.is_empty());
+        let mut assembly = Assembly::new(tree.digest(), tree.len(), SALT);
+        let fetches = fetches.iter().map(|(at, items)| (at.index(model.len()) as u64, *items));
+        let (mut written, mut next) = (Vec::new(), 0);
+        for (start, max_items) in fetches.chain([(0, u64::MAX)]) {
+            let want = Want { start, end: tree.len(), offset: 0, max_items, max_bytes: u64::MAX };
+            let accepted = assembly.offer(&tree.read_range(&want).unwrap().encoded).unwrap();
+            for (rank, len) in accepted.wanted {
+                for piece in 0..len.div_ceil(limits::PIECE as u64) {
+                    assembly.offer(&tree.read_piece(rank, piece).unwrap()).unwrap();
+                }
+            }
+            let Some(prefix) = assembly.prefix() else { continue };
+            let sections = prefix.sections_within(most, part).after(next);
+            for section in sections.take_while(|it| it.ranks().end < prefix.len()) {
+                written.push((section.key(), section.encode().to_vec()));
+                next = section.ranks().end;
+            }
+        }
+        let last = tree.sections_within(most, part).after(next);
+        prop_assert!(last.clone().all(|it| it.ranks() == (next..tree.len())));
+        written.extend(last.map(|it| (it.key(), it.encode().to_vec())));
+        prop_assert_eq!(written, parts(&tree, (most, part)));
+        prop_assert_eq!(spec::shape(&assembly.finish().unwrap()), spec::shape(&tree));
     }
 
     #[test]

@@ -492,7 +492,7 @@ fn leaves_in_the_wrong_order_make_no_tree() {
     let mut spine = Spine::default();
     for key in [boundaries[1], boundaries[0]] {
         let mut leaf = Leaf::default();
-        leaf.insert(0, Draft::new(key, b"value"));
+        leaf.insert(0, Draft::new(key, b"value"[..].into()));
         spine.push(leaf, 1);
     }
     let lying = spine.finish(SALT);

@@ -9,10 +9,7 @@ use std::io;
 use chrono::{DateTime, Utc};
 use quorate_backup::{About, Part, Position, Writer};
 use quorate_core::{Digest, Index};
-use quorate_state::{
-    limits::HASH_SLICE,
-    tree::{Tree, section},
-};
+use quorate_state::{limits::HASH_SLICE, tree::Tree};
 use tokio::{runtime::Handle, time::Instant};
 
 use super::{
@@ -21,6 +18,7 @@ use super::{
 };
 use crate::{
     backup::{boundaries::next_snapshot, status::BackupRole, tap},
+    base::stored_tree::fingerprint,
     driver::{checkpoint::background, group::jobs::written},
     limits::BACKUP_TAIL_ENTRIES,
     mailbox::tap::Forked,
@@ -164,7 +162,7 @@ async fn upload(
     let tree = written(&forked.fork.tree).await.map_err(StepError::State)?;
     let about = About {
         identifier: None,
-        fingerprint: format!("{}, {}", session.context.machine, section::FORMAT),
+        fingerprint: fingerprint(&session.context.machine, &tree),
         cursor: forked.fork.anchor,
         commands: None,
         items: tree.len(),

@@ -33,8 +33,7 @@ use quorate_net::with_causes;
 use quorate_state::{
     BlockingJob, Fork,
     limits::{CHECKPOINT_RETRY, HASH_SLICE, SWEEP_SLICE},
-    replica::salt,
-    tree::{Assembly, DropQueue, OpaqueKind, Rebuild, Tree, section},
+    tree::{Assembly, DropQueue, OpaqueKind, Tree},
 };
 use quorate_vault::{
     About, ChangeError, Checkpointer, CreateError, ListedCheckpoint, Part, Parts, Progress,
@@ -47,15 +46,20 @@ use tokio::{
 };
 
 mod error;
+mod prepare;
 mod space;
 mod spawn;
 
-use self::error::{CheckpointTaskError, GONE, NoneUsable, is_foreign, is_transient, text};
+use self::{
+    error::{CheckpointTaskError, GONE, NoneUsable, is_foreign, is_transient, text},
+    prepare::{Prefix, Preparation},
+};
 use crate::{
-    base::clock,
+    base::{clock, stored_tree},
     data_dir::{STAGING, volume},
     driver::group::{jobs::written, staging},
     limits::CHECKPOINT_JOBS,
+    mailbox::request::CheckpointChoices,
     model::{
         checkpoints::{
             Activity, CheckpointFailure, CheckpointHandle, Checkpoints, Naming, StartedFrom,
@@ -72,6 +76,9 @@ const UNLOCK_POLL: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub(in crate::driver) struct CheckpointTask {
     jobs: mpsc::Sender<(u64, Job)>,
+    prefixes: mpsc::Sender<Prefix>,
+    /// Counts the restores that have begun or ended.
+    restores: AtomicU64,
     /// Incremented to cancel all earlier jobs.
     generation: Arc<AtomicU64>,
     /// Counts applied batches.
@@ -84,8 +91,7 @@ pub(in crate::driver) struct CheckpointTask {
 pub(in crate::driver) struct CheckpointOptions {
     /// When checkpoints are due. The core enforces the policy; the task only shows it.
     pub(in crate::driver) policy: CheckpointPolicy,
-    /// Whether a checkpoint of another machine or format may be skipped for an older one.
-    pub(in crate::driver) accept_older: bool,
+    pub(in crate::driver) choices: CheckpointChoices,
     /// How the machine's opaque state is read, if it has one.
     pub(in crate::driver) opaque: Option<OpaqueKind>,
 }
@@ -124,6 +130,8 @@ pub(in crate::driver) enum Outcome {
     },
     /// A write has ended. `kept` is true if the checkpoint is durable.
     Written { anchor: Cursor, kept: bool },
+    /// A checkpoint under the default policy has written this many bytes. `Written` follows.
+    Cost { bytes: u64 },
     /// A blocking job has finished. Jobs share the queue of the checkpoint task.
     Ran(BlockingJob),
     /// A burst of writes has ended.
@@ -142,13 +150,14 @@ impl CheckpointTask {
     ) -> (Self, CheckpointHandle) {
         let (jobs, asked) = mpsc::channel(CHECKPOINT_JOBS);
         let (names, to_name) = mpsc::channel(CHECKPOINT_JOBS);
+        let (prefixes, to_prepare) = mpsc::channel(CHECKPOINT_JOBS);
         let (shown, status) = watch::channel(Checkpoints::of(options.policy));
         let generation = Arc::new(AtomicU64::new(0));
         let writes = Arc::new(AtomicU64::new(0));
         let work = Worker {
             group,
             directory: directory.to_owned(),
-            fingerprint: format!("{machine}, {}", section::FORMAT),
+            machine: machine.to_owned(),
             generation: Generation {
                 now: Arc::clone(&generation),
                 job: 0,
@@ -157,13 +166,16 @@ impl CheckpointTask {
             vault: None,
             history: None,
             duplicated: None,
+            preparation: Preparation::default(),
             meter,
             shown,
             told,
         };
-        let task = tokio::spawn(work.run(asked, to_name, Arc::clone(&writes)));
+        let task = tokio::spawn(work.run(asked, to_name, to_prepare, Arc::clone(&writes)));
         let checkpoint_task = Self {
             jobs,
+            prefixes,
+            restores: AtomicU64::new(0),
             generation,
             writes,
             task,
@@ -212,8 +224,8 @@ struct Worker {
     group: GroupId,
     /// The directory that holds one vault per history.
     directory: PathBuf,
-    /// Identifies the machine and the format of its checkpoints.
-    fingerprint: String,
+    /// The name of the state machine.
+    machine: String,
     generation: Generation,
     options: CheckpointOptions,
     /// The vault of the history, once there is one.
@@ -221,6 +233,7 @@ struct Worker {
     history: Option<GenesisId>,
     /// The cursor of the checkpoint that was last duplicated for lack of space.
     duplicated: Option<Cursor>,
+    preparation: Preparation,
     meter: CheckpointMeter,
     shown: watch::Sender<Checkpoints>,
     told: mpsc::Sender<GroupOutcome>,
@@ -231,6 +244,7 @@ impl Worker {
         mut self,
         mut asked: mpsc::Receiver<(u64, Job)>,
         mut to_name: mpsc::Receiver<Naming>,
+        mut to_prepare: mpsc::Receiver<Prefix>,
         writes: Arc<AtomicU64>,
     ) {
         loop {
@@ -242,6 +256,10 @@ impl Worker {
                 },
                 Some(naming) = to_name.recv() => {
                     self.name(naming).await;
+                    continue;
+                }
+                Some(prefix) = to_prepare.recv() => {
+                    self = self.prepare(prefix).await;
                     continue;
                 }
             };
@@ -302,6 +320,7 @@ impl Worker {
         self.vault = None;
         self.history = Some(genesis);
         self.duplicated = None;
+        self.preparation.end();
         self.shown
             .send_modify(|shown| *shown = Checkpoints::of(shown.policy));
         self.meter.show(&[]);
@@ -341,13 +360,14 @@ impl Worker {
     ) -> Result<Option<Counted>, CheckpointTaskError> {
         let began = Instant::now();
         let vault = self.open(path).await?.vault().clone();
+        let fingerprints = stored_tree::fingerprints(&self.machine);
         let wanted = Wanted {
-            fingerprint: &self.fingerprint,
-            accept_older: self.options.accept_older,
+            fingerprint: &fingerprints[0],
+            accept_older: self.options.choices.accept_older,
             not_before: Index(0),
         };
         let latest = vault
-            .latest(wanted, |checkpoint, parts| {
+            .latest_accepting(wanted, &fingerprints, |checkpoint, parts| {
                 let digest = Digest(checkpoint.about.digest);
                 load(
                     genesis,
@@ -441,6 +461,9 @@ impl Worker {
     async fn write_with_retries(&mut self, state: &Counted, required: bool) -> bool {
         let since = clock::today();
         let mut may_use_ballast = true;
+        if required {
+            self.preparation.end();
+        }
         loop {
             self.show(Activity::InProgress {
                 since: clock::today(),
@@ -488,7 +511,7 @@ impl Worker {
         let tree = &written(tree).await?;
         let about = About {
             identifier: None,
-            fingerprint: self.fingerprint.clone(),
+            fingerprint: stored_tree::fingerprint(&self.machine, tree),
             cursor: *anchor,
             commands: state.commands,
             items: tree.len(),
@@ -518,6 +541,11 @@ impl Worker {
         };
         let checkpoint = vault.create(about, parts, report).await?;
         self.meter.written(written, began.elapsed());
+        if self.options.choices.is_default_policy {
+            let cost = (self.group, Outcome::Cost { bytes: written });
+            // The send fails only if the driver has stopped.
+            self.told.send(cost).await.unwrap_or(());
+        }
         tracing::debug!(
             target: "quorate::disk",
             id = %checkpoint.id, cursor = %anchor, bytes = checkpoint.bytes, "wrote a checkpoint"
@@ -528,6 +556,7 @@ impl Worker {
     /// Deletes obsolete checkpoints and publishes the list of the remaining ones.
     async fn collect(&mut self) {
         let Some(vault) = &mut self.vault else { return };
+        self.preparation.has_parts = false;
         let collected = vault.gc(&[]).await;
         if volume::is_exhausted(&self.directory) {
             // The record that shortens the log needs a block too.
@@ -603,23 +632,17 @@ async fn free(tree: Tree) {
 async fn load(
     genesis: GenesisId,
     digest: Digest,
-    mut parts: Parts,
+    parts: Parts,
     opaque: Option<OpaqueKind>,
     generation: &Generation,
 ) -> Result<Tree, Unusable> {
-    let mut rebuild = Rebuild::new(salt(genesis));
-    while let Some(part) = parts.next().await? {
-        if generation.is_cancelled() {
-            return Err(Unusable::content("the load was cancelled"));
-        }
-        rebuild.push(&part).map_err(Unusable::content)?;
-    }
-    let finished = tokio::task::spawn_blocking(move || {
-        let tree = rebuild.finish(digest).map_err(Unusable::content)?;
-        let awake = opaque.map(|kind| kind.wake(&tree).map_err(Unusable::content));
-        awake.unwrap_or(Ok(tree))
-    });
-    finished.await.map_err(Unusable::content)?
+    let is_cancelled = || generation.is_cancelled();
+    let tree = stored_tree::load_checkpoint(genesis, digest, parts, is_cancelled).await?;
+    let Some(kind) = opaque else {
+        return Ok(tree);
+    };
+    let awake = tokio::task::spawn_blocking(move || kind.wake(&tree)).await;
+    awake.map_err(Unusable::content)?.map_err(Unusable::content)
 }
 
 #[cfg(test)]

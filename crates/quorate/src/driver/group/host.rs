@@ -40,6 +40,7 @@ use crate::{
         broadcast::{Broadcast, Limit},
         clock::{self, Clock},
         replacement::Replacement,
+        stored_tree,
     },
     data_dir::STAGING,
     driver::{
@@ -154,7 +155,9 @@ impl Host {
         Self {
             group_shared: Arc::new(group_shared),
             status: sender,
-            state: StateHost::new(replica).with_storage(checkpoint_task.is_some()),
+            state: StateHost::new(replica)
+                .with_storage(checkpoint_task.is_some())
+                .with_workers(stored_tree::workers()),
             jobs,
             idle_hashing: IdleHashing::default(),
             checkpoint_task,
@@ -273,6 +276,7 @@ impl Host {
             }
             Outcome::Written { anchor, kept } => self.state.checkpoint_written(anchor, kept),
             Outcome::Ran(job) => self.finish_job(job),
+            Outcome::Cost { .. } => None,
             Outcome::Quiet => {
                 let (items, _) = self.current_items();
                 let hashing = self.idle_hashing.hash(items.digesting());
@@ -333,11 +337,18 @@ impl Host {
                         items,
                         digest,
                     },
-                    _,
+                    Some(task),
                     Some(staging),
-                ) => staging.begin(genesis, session, items, digest),
+                ) => {
+                    task.discard_prepared();
+                    staging.begin(genesis, session, items, digest);
+                }
                 (HostEffect::StageChunk(chunk), _, Some(staging)) => staging.append(chunk),
-                (HostEffect::ClearStaging, _, Some(staging)) => staging.clear(),
+                (HostEffect::PrepareCheckpoint(prefix), Some(task), _) => task.prepare(prefix),
+                (HostEffect::ClearStaging, Some(task), Some(staging)) => {
+                    task.discard_prepared();
+                    staging.clear();
+                }
                 _ => {
                     unreachable!("a state host asks for storage only if there is a data directory")
                 }

@@ -1,7 +1,7 @@
-//! Runs blocking jobs, which serialize and deserialize opaque state, off the driver task.
+//! Runs blocking jobs off the driver task: they serialize opaque state, or verify chunks.
 //!
-//! A job is O(state size) and may take seconds, and a leader whose driver stalls that long loses
-//! its leadership. Jobs run on tokio's blocking threads and return through the queue of the
+//! Serializing is O(state size) and may take seconds, and a leader whose driver stalls that long
+//! loses its leadership. Jobs run on tokio's blocking threads and return through the queue of the
 //! checkpoint tasks.
 
 use std::{io, time::Duration};

@@ -54,16 +54,17 @@ impl Worker {
 
     /// Returns a spare worker that takes over if this one is lost in a panic. The spare reopens the
     /// vault.
-    fn without_vault(&self) -> Self {
+    pub(super) fn without_vault(&self) -> Self {
         Self {
             group: self.group,
             directory: self.directory.clone(),
-            fingerprint: self.fingerprint.clone(),
+            machine: self.machine.clone(),
             generation: self.generation.clone(),
             options: self.options,
             vault: None,
             history: self.history,
             duplicated: self.duplicated,
+            preparation: self.preparation,
             meter: self.meter.clone(),
             shown: self.shown.clone(),
             told: self.told.clone(),

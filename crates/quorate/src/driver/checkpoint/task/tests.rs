@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)] // All of it is tests.
 
 use quorate_core::Term;
+use quorate_state::replica::salt;
 use tokio::time::timeout;
 
 use super::*;
@@ -22,22 +23,37 @@ fn state(index: u64, items: u32) -> Counted {
     }
 }
 
-#[tokio::test]
-async fn a_checkpoint_shows_its_progress_and_can_be_cancelled_for_a_required_one() {
-    let directory = tempfile::tempdir().unwrap();
+async fn start(
+    directory: &Path,
+    is_default_policy: bool,
+) -> (
+    CheckpointTask,
+    CheckpointHandle,
+    mpsc::Receiver<GroupOutcome>,
+) {
     let (told, mut outcomes) = mpsc::channel(4);
     let options = CheckpointOptions {
         policy: CheckpointPolicy::ONLY_RESTORED,
-        accept_older: false,
+        choices: CheckpointChoices {
+            accept_older: false,
+            is_default_policy,
+        },
         opaque: None,
     };
     let meter = CheckpointMeter::new(&Meters::default(), "test");
     let group = GroupId([1; 16]);
     let (checkpoint_task, checkpoint_handle) =
-        CheckpointTask::start(directory.path(), group, "test", options, meter, told);
+        CheckpointTask::start(directory, group, "test", options, meter, told);
     assert!(checkpoint_task.load(GENESIS, false));
     let (_, begun) = outcomes.recv().await.unwrap();
     assert!(matches!(begun, Outcome::Found { state: None, .. }));
+    (checkpoint_task, checkpoint_handle, outcomes)
+}
+
+#[tokio::test]
+async fn a_checkpoint_shows_its_progress_and_can_be_cancelled_for_a_required_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let (checkpoint_task, checkpoint_handle, mut outcomes) = start(directory.path(), false).await;
     let mut status = checkpoint_handle.shown;
 
     // While others write it rests after every few of its slices.
@@ -63,4 +79,47 @@ async fn a_checkpoint_shows_its_progress_and_can_be_cancelled_for_a_required_one
     let cursors: Vec<Index> = kept.iter().map(|one| one.about.cursor.index).collect();
     assert_eq!(cursors, [Index(20)]);
     checkpoint_task.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn prepared_sections_are_deleted_with_their_restore_and_reused_by_its_checkpoint() {
+    let directory = tempfile::tempdir().unwrap();
+    let (task, _handle, mut outcomes) = start(directory.path(), true).await;
+    let parts = directory.path().join(GENESIS.to_string()).join("chunk");
+    let files = || {
+        let entries = std::fs::read_dir(&parts).into_iter().flatten().flatten();
+        let whole = entries.filter(|it| !it.file_name().to_string_lossy().contains('#'));
+        Vec::from_iter(
+            whole.filter_map(|it| Some((it.path(), it.metadata().ok()?.modified().ok()?))),
+        )
+    };
+    let whole = state(20, 50_000);
+    let sections = whole.fork.tree.sections().count();
+    for (prefix, expected) in [
+        (Some(20_000), None),
+        (None, Some(0)),
+        (Some(50_000), Some(sections - 1)),
+    ] {
+        task.discard_prepared();
+        let prefix = prefix.map(|items| state(20, items).fork.tree);
+        let expected = expected.unwrap_or_else(|| prefix.as_ref().unwrap().sections().count() - 1);
+        prefix.into_iter().for_each(|prefix| task.prepare(prefix));
+        let began = Instant::now();
+        while files().len() != expected {
+            assert!(began.elapsed() < PATIENCE);
+            tokio::task::yield_now().await;
+        }
+    }
+    let prepared = files();
+    task.cancel();
+    assert!(task.write(whole.clone(), true));
+    let (cost, written) = (
+        outcomes.recv().await.unwrap().1,
+        outcomes.recv().await.unwrap().1,
+    );
+    assert!(matches!(cost, Outcome::Cost { bytes } if bytes > whole.fork.tree.bytes()));
+    assert!(matches!(written, Outcome::Written { kept: true, .. }));
+    let stored = files();
+    assert!(stored.len() == sections && prepared.iter().all(|it| stored.contains(it)));
+    task.close().await.unwrap();
 }

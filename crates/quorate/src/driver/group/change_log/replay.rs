@@ -25,7 +25,7 @@ use std::{
 use bytes::Bytes;
 use quorate_core::{Digest, GenesisId, GroupId, Index};
 use quorate_net::with_causes;
-use quorate_state::{Change, Fork, Machine, collections::concerns, replica::salt, tree::Rebuild};
+use quorate_state::{Change, Fork, Machine, collections::concerns};
 use quorate_vault::{CheckpointId, ListedCheckpoint, Vault};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
@@ -35,6 +35,7 @@ use tokio::{
 
 use crate::{
     base::position::Position,
+    base::stored_tree,
     limits::REPLAY_STALL,
     mailbox::{
         replay::{Resume, Resumed, Start},
@@ -265,13 +266,9 @@ pub(crate) async fn load(
     checkpoint: &ListedCheckpoint,
 ) -> Result<Replayer, Box<dyn std::error::Error + Send + Sync>> {
     let vault = Vault::local(vault)?;
-    let mut parts = vault.parts(checkpoint).await?;
-    let mut rebuild = Rebuild::new(salt(genesis));
-    while let Some(part) = parts.next().await? {
-        rebuild = spawn_blocking(move || rebuild.push(&part).map(|()| rebuild)).await??;
-    }
+    let parts = vault.parts(checkpoint).await?;
     let (anchor, digest) = (checkpoint.about.cursor, Digest(checkpoint.about.digest));
-    let tree = spawn_blocking(move || rebuild.finish(digest)).await??;
+    let tree = stored_tree::load_checkpoint(genesis, digest, parts, || false).await?;
     let replayer = Replayer::new(machine, genesis, Some(Fork { anchor, tree }));
     Ok(replayer.ok_or("the checkpoint does not hold a group's state")?)
 }

@@ -12,7 +12,7 @@ use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
 use quorate_core::{Cursor, GroupId, GroupView};
-use quorate_state::{Machine, tree::section};
+use quorate_state::Machine;
 use quorate_vault::CheckpointId;
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     base::position::Position,
+    base::stored_tree,
     limits::{QUEUED_REPLAYS, RUNNING_REPLAYS},
     mailbox::{
         replay::{Resume, Resumed, Start},
@@ -70,7 +71,7 @@ pub(crate) struct Replays {
     context: Arc<ReplayContext>,
     checkpoints: watch::Receiver<Checkpoints>,
     /// Identifies the checkpoints that this machine can load.
-    fingerprint: String,
+    fingerprints: [String; 2],
     /// Checkpoints that a replay could not load; no later replay tries them.
     unusable: BTreeSet<CheckpointId>,
     /// One permit for each replay that is queued or running.
@@ -88,7 +89,7 @@ impl Replays {
         checkpoints: watch::Receiver<Checkpoints>,
     ) -> Self {
         Self {
-            fingerprint: format!("{}, {}", machine.name(), section::FORMAT),
+            fingerprints: stored_tree::fingerprints(machine.name()),
             context: Arc::new(ReplayContext {
                 shared: Arc::clone(shared),
                 group,
@@ -205,7 +206,7 @@ impl Replays {
         let kept = Arc::clone(&self.checkpoints.borrow().kept);
         let usable = kept.iter().filter(|checkpoint| {
             checkpoint.about.cursor.index >= base.index
-                && checkpoint.about.fingerprint == self.fingerprint
+                && self.fingerprints.contains(&checkpoint.about.fingerprint)
                 && !self.unusable.contains(&checkpoint.id)
         });
         let earlier = usable

@@ -22,6 +22,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Tap {
     interval: u64,
+    is_default: bool,
     /// The newest fork at a multiple of `interval` and its machine version, until a poll takes it.
     boundary: Option<(Fork, u32)>,
 }
@@ -44,6 +45,7 @@ impl Host {
             (
                 TapRequest::Attach {
                     interval,
+                    is_default,
                     hold,
                     reply,
                 },
@@ -51,7 +53,11 @@ impl Host {
             ) => {
                 reply.send(true).ok()?;
                 let boundary = None;
-                self.tap = Some(Tap { interval, boundary });
+                self.tap = Some(Tap {
+                    interval,
+                    is_default,
+                    boundary,
+                });
                 return Some(hold);
             }
             (TapRequest::Detach, _) => {
@@ -99,12 +105,17 @@ impl Host {
         let Some(tap) = &mut self.tap else {
             return self.state.step();
         };
-        self.state.step_with(|replica, op| tap.execute(replica, op))
+        let interval = match tap.is_default {
+            true => grown(tap.interval, self.items),
+            false => tap.interval,
+        };
+        self.state
+            .step_with(|replica, op| tap.execute(replica, op, interval))
     }
 }
 
 impl Tap {
-    fn execute(&mut self, replica: &mut Replica, op: StateOp) -> Option<StateDone> {
+    fn execute(&mut self, replica: &mut Replica, op: StateOp, interval: u64) -> Option<StateDone> {
         let StateOp::Apply {
             first,
             entries,
@@ -114,7 +125,7 @@ impl Tap {
             return replica.execute(op);
         };
         let last = first.index.0 + entries.len() as u64 - 1;
-        let boundary = last - last % self.interval;
+        let boundary = last - last % interval;
         let Some(offset) = boundary.checked_sub(first.index.0) else {
             return replica.execute(op);
         };
@@ -142,6 +153,13 @@ impl Tap {
         }
         Some(tail)
     }
+}
+
+/// Doubles `interval` until it is at least half the number of items. Scattered writes make each
+/// snapshot upload the whole state, so a fixed interval would cost more per write as the state
+/// grows. A doubled interval's multiples are still multiples of the segment size.
+fn grown(interval: u64, items: u64) -> u64 {
+    interval.saturating_mul((items / 2).div_ceil(interval).next_power_of_two())
 }
 
 fn fork(replica: &mut Replica) -> Option<(Fork, u32)> {
@@ -227,4 +245,16 @@ fn scan(genesis: GenesisId, view: &GroupView<'_>, after: Index, replica: &mut Re
         }
     }
     scanned
+}
+
+#[cfg(test)]
+mod tests {
+    use super::grown;
+
+    #[test]
+    fn the_default_interval_doubles_with_the_state() {
+        let intervals = [0, 200, 202, 400, 1_000, 1_602].map(|items| grown(100, items));
+        assert_eq!(intervals, [100, 100, 200, 200, 800, 1_600]);
+        assert_eq!(grown(u64::MAX, u64::MAX), u64::MAX);
+    }
 }
