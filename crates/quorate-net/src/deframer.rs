@@ -12,7 +12,8 @@
 //! The buffer then grows with the received bytes: its spare capacity is at most their size or
 //! [`RESERVE_AHEAD`], whichever is larger. A peer that announces a large frame and sends nothing
 //! therefore costs no memory. Reserving the announced length at once would save a few allocations,
-//! but would let a peer exhaust memory by opening many streams.
+//! but would let a peer exhaust memory by opening many streams. The few bulk messages that a link
+//! reads at a time are the exception, because growing their buffers would copy each chunk again.
 
 use bytes::{Buf, Bytes};
 
@@ -36,6 +37,8 @@ pub(crate) enum FrameFault {
 #[derive(Debug)]
 pub(crate) struct Deframer {
     limit: usize,
+    /// The spare capacity that the buffer may always reserve.
+    ahead: usize,
     head: [u8; HEAD],
     head_len: usize,
     /// Length of the frame being received; zero between frames.
@@ -48,11 +51,18 @@ impl Deframer {
     pub(crate) fn new(limit: usize) -> Self {
         Self {
             limit,
+            ahead: RESERVE_AHEAD,
             head: [0; HEAD],
             head_len: 0,
             need: 0,
             body: Vec::new(),
         }
+    }
+
+    /// Allocates each frame's whole buffer when its first bytes arrive.
+    pub(crate) fn reserving_whole_frames(self) -> Self {
+        let ahead = self.limit;
+        Self { ahead, ..self }
     }
 
     /// Takes the stream's next chunk and appends the frames that it completes.
@@ -104,7 +114,7 @@ impl Deframer {
         let missing = self.need - self.body.len();
         let take = missing.min(chunk.len());
         if self.body.capacity() - self.body.len() < take {
-            let ahead = take.max(self.body.len()).max(RESERVE_AHEAD);
+            let ahead = take.max(self.body.len()).max(self.ahead);
             self.body.reserve_exact(missing.min(ahead));
         }
         self.body.extend_from_slice(&chunk[..take]);

@@ -62,6 +62,7 @@ pub const INBOX_PARCELS: usize = 1 << 20;
 pub const CONTROL_STREAK: u32 = 64;
 
 /// Bulk messages of one link that are reassembled at a time. The others wait in QUIC's window.
+/// Each of them reserves its announced length, so a link reserves at most 16 MiB.
 pub const BULK_READERS: usize = 4;
 
 /// Bytes of one introduction: the addresses of several hundred peers.

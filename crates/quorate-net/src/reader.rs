@@ -169,14 +169,15 @@ async fn read_entries(mut recv: RecvStream, shared: &Shared) -> Result<(), Fault
 /// arrived, so a peer that starts many messages and finishes none uses little memory.
 async fn read_bulk(recv: RecvStream, shared: &Shared) -> Result<(), Fault> {
     let _turn = shared.bulk.acquire().await.map_err(|_| Fault::Lost)?;
-    let frame = read_message(recv, frame_limit(Lane::Bulk)).await?;
+    let deframer = Deframer::new(frame_limit(Lane::Bulk)).reserving_whole_frames();
+    let frame = read_message(recv, deframer).await?;
     Ok(shared.data.deliver(Lane::Bulk, vec![frame]).await?)
 }
 
 /// Reads one introduction.
 async fn read_introduction(recv: RecvStream, shared: &Shared) -> Result<(), Fault> {
     let _turn = shared.bulk.acquire().await.map_err(|_| Fault::Lost)?;
-    let list = read_message(recv, INTRODUCTION).await?;
+    let list = read_message(recv, Deframer::new(INTRODUCTION)).await?;
     let peers = introduction::decode(&list).ok_or_else(|| {
         let reason = "malformed introduction".to_owned();
         Fault::code(CloseCode::BadFrame, reason)
@@ -185,8 +186,7 @@ async fn read_introduction(recv: RecvStream, shared: &Shared) -> Result<(), Faul
 }
 
 /// Reads the one frame of a stream.
-async fn read_message(mut recv: RecvStream, limit: usize) -> Result<Bytes, Fault> {
-    let mut deframer = Deframer::new(limit);
+async fn read_message(mut recv: RecvStream, mut deframer: Deframer) -> Result<Bytes, Fault> {
     let (mut chunks, mut frames) = (vec![Bytes::new(); READ_CHUNKS], Vec::new());
     while let Some(count) = recv.read_many_chunks(&mut chunks).await? {
         for chunk in &mut chunks[..count] {

@@ -223,6 +223,12 @@ pub const STAGED_CHUNKS: usize = 16;
 pub(crate) const RESTORE_WORKERS: std::num::NonZero<usize> =
     std::num::NonZero::new(16).expect("not zero");
 
+/// Bytes per second above which a restore is not staged at first: half of a gigabit link.
+pub(crate) const UNSTAGED_RATE: u64 = 60 << 20;
+
+/// How long such a restore is not staged, and so the most of its time that a crash wastes.
+pub(crate) const UNSTAGED_TIME: Duration = Duration::from_secs(2);
+
 /// Snapshots for which one catch-up stages chunks. With more, each would hold too little to be
 /// useful.
 pub const STAGED_SNAPSHOTS: usize = 4;

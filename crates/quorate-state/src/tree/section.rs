@@ -171,7 +171,12 @@ impl Section<'_> {
     /// Returns the part's bytes, of which there are at most [`limits::SECTION_PART`].
     pub fn encode(&self) -> Bytes {
         let mut skip = self.number * self.part as u64;
-        let mut out = Vec::with_capacity((self.len - skip).min(self.part as u64) as usize);
+        let len = (self.len - skip).min(self.part as u64) as usize;
+        // Buffers of one size let the allocator hand the same memory to every part.
+        let mut out = Vec::with_capacity(match len {
+            ..limits::SMALL_PART => len,
+            _ => len.max(limits::PART_BUFFER),
+        });
         self.each_slice(&mut |slice| {
             let skipped = skip.min(slice.len() as u64);
             skip -= skipped;

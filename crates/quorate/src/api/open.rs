@@ -253,7 +253,8 @@ impl<M> GroupBuilder<M> {
     /// feature and no storage format that the previous program lacks. A hold cannot undo an
     /// upgrade, and the peer still runs a later version that is already in effect.
     ///
-    /// The collections have version 1 in release 0.1.0 and version 2 in release 0.1.1.
+    /// The collections have version 1 in release 0.1.0 and version 2 in release 0.1.1. Their
+    /// newest version is 3.
     pub fn hold_upgrade(mut self, version: u32) -> Self {
         self.member.held_version = Some(version);
         self

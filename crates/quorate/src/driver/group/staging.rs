@@ -8,6 +8,9 @@
 //! disk is full, chunks are dropped and fetched again when needed. [`quorate_state::StateHost`] has
 //! the files deleted once the peer has caught up, by a snapshot or by the log.
 //!
+//! A restore that arrives as fast as a disk writes is not staged for its first seconds. Fetching
+//! those chunks again after a crash takes no longer than that, and most restores end sooner.
+//!
 //! Rejected alternative: storing chunks as parts of a checkpoint. Each part needs a name, an fsync
 //! and a catalog entry, and data that is verified on every read needs none of them.
 
@@ -20,13 +23,14 @@ use std::{
         atomic::{AtomicBool, Ordering},
         mpsc::{Receiver, SyncSender, sync_channel},
     },
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use quorate_core::{Digest, GenesisId, SessionId};
 use quorate_state::{staged, tree::Assembly};
 
-use crate::limits::{STAGED_CHUNKS, STAGED_SNAPSHOTS};
+use crate::limits::{STAGED_CHUNKS, STAGED_SNAPSHOTS, UNSTAGED_RATE, UNSTAGED_TIME};
 
 /// The staging files of one group.
 #[derive(Debug)]
@@ -47,6 +51,9 @@ struct Writing {
     /// Tells the thread to delete its file, which it may create only after [`Staging::clear`] has
     /// deleted the others.
     over: Arc<AtomicBool>,
+    began: Instant,
+    /// The bytes of the chunks received since `began`.
+    received: u64,
 }
 
 impl Staging {
@@ -84,6 +91,8 @@ impl Staging {
         self.writing = Some(Writing {
             chunks: sender,
             over: Arc::clone(&over),
+            began: Instant::now(),
+            received: 0,
         });
         let header = staged::header(items, digest);
         let work = move || {
@@ -106,9 +115,13 @@ impl Staging {
         }
     }
 
-    /// Queues a new chunk for writing, unless the queue is full.
+    /// Queues a new chunk for writing, unless the queue is full or the restore is fast.
     pub(in crate::driver) fn append(&mut self, chunk: Bytes) {
-        if let Some(writing) = &self.writing {
+        let Some(writing) = &mut self.writing else {
+            return;
+        };
+        writing.received += chunk.len() as u64;
+        if is_worth_staging(writing.received, writing.began.elapsed()) {
             // A dropped chunk is fetched again after a restart, if it is still needed.
             writing.chunks.try_send(chunk).unwrap_or_default();
         }
@@ -150,6 +163,14 @@ pub(in crate::driver) fn load(directory: &Path, genesis: GenesisId) -> Vec<(Path
     found
 }
 
+/// Returns false while a restore that has `received` these bytes is both fast and young.
+fn is_worth_staging(received: u64, elapsed: Duration) -> bool {
+    // The first chunks of any restore arrive in a burst, which says nothing about its rate.
+    let elapsed = elapsed.max(UNSTAGED_TIME / 16);
+    let is_fast = u128::from(received) * 1_000 > u128::from(UNSTAGED_RATE) * elapsed.as_millis();
+    elapsed > UNSTAGED_TIME || !is_fast
+}
+
 fn prefix(genesis: GenesisId) -> String {
     format!("{genesis}-")
 }
@@ -177,5 +198,17 @@ fn write(path: &Path, header: &[u8], chunks: &Receiver<Bytes>) -> io::Result<()>
 fn remove(files: &[PathBuf]) {
     for path in files {
         fs::remove_file(path).unwrap_or_default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_seconds_of_a_fast_restore_are_not_staged() {
+        let stages = |mib: u64, ms| is_worth_staging(mib << 20, Duration::from_millis(ms));
+        assert!(stages(4, 0) && stages(40, 1_000) && stages(900, 2_001));
+        assert!(!stages(9, 10) && !stages(100, 1_000));
     }
 }
