@@ -219,7 +219,7 @@ impl Group {
     fn proportional_interval(&self) -> u64 {
         let quota = self.directory.own.max_state_bytes.unwrap_or(u64::MAX);
         let room = quota.saturating_sub(self.applier.bytes);
-        (self.checkpoints.cost / 3 * 2).min(room / 2)
+        self.checkpoints.cost.min(room) / 2
     }
 
     /// Starts a checkpoint if one is due.

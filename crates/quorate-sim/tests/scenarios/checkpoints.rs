@@ -5,10 +5,10 @@ mod space;
 
 use std::time::Duration;
 
-use quorate_core::{Bootstrap, CheckpointPolicy};
+use quorate_core::{Bootstrap, CheckpointPolicy, GroupEvent};
 use quorate_sim::{FaultKind, Scenario, Storage, World};
 
-use crate::cluster::{Load, settle, wait, world, write, write_at_last};
+use crate::cluster::{Load, events, settle, wait, world, write, write_at_last};
 
 const AWAY: Duration = Duration::from_millis(200);
 
@@ -152,4 +152,27 @@ fn damage_that_a_checkpoint_covers_costs_no_later_entry() {
         write_at_last(&mut world, peer, 900);
         settle(&mut world);
     }
+}
+
+/// In the simulator, the peers with odd numbers report the cost of their checkpoints.
+#[test]
+fn the_interval_grows_with_the_cost_of_a_checkpoint() {
+    let mut world = world(1, &[Bootstrap::Expect(3); 3], |scenario| {
+        checkpoint_often(scenario);
+        scenario.profile.checkpoints = Some(CheckpointPolicy {
+            bytes: Some(1_000),
+            ..CheckpointPolicy::default()
+        });
+    });
+    settle(&mut world);
+    write(&mut world, 0, 0..100, 20_000);
+    let written = |world: &World, peer| {
+        let is_checkpoint = |it: &GroupEvent| matches!(it, GroupEvent::Checkpointed { .. });
+        events(world, peer, |it| is_checkpoint(it).then_some(())).len()
+    };
+    let before = [0, 1].map(|peer| written(&world, peer));
+    Load::new(&[0]).until(&mut world, 120, "checkpoints", |world| {
+        written(world, 0) > before[0] + 12
+    });
+    assert!(written(&world, 1) <= before[1] + 3);
 }

@@ -274,7 +274,7 @@ impl<M> GroupBuilder<M> {
 
     /// Sets when a peer with a data directory writes checkpoints.
     ///
-    /// The default is after 32 MiB of applied entries, or after two thirds of the bytes that the
+    /// The default is after 32 MiB of applied entries, or after half of the bytes that the
     /// last checkpoint has written if that is more. With `None`, the peer writes a checkpoint only
     /// after it has installed a snapshot from other peers.
     ///
