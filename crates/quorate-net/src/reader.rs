@@ -166,7 +166,7 @@ async fn read_entries(mut recv: RecvStream, shared: &Shared) -> Result<(), Fault
 }
 
 /// Reads one bulk message. Only a few are read at a time, in the order in which their streams
-/// arrived, so a peer that starts many messages and finishes none uses little memory.
+/// arrived, so a peer that starts many messages and finishes none uses bounded memory.
 async fn read_bulk(recv: RecvStream, shared: &Shared) -> Result<(), Fault> {
     let _turn = shared.bulk.acquire().await.map_err(|_| Fault::Lost)?;
     let deframer = Deframer::new(frame_limit(Lane::Bulk)).reserving_whole_frames();

@@ -47,7 +47,8 @@ pub const SECTION_PART: usize = 4 << 20;
 /// Bytes of the buffer for a part, which fits a full section with the lengths of its items.
 pub(crate) const PART_BUFFER: usize = SECTION_BYTES as usize / 8 * 9;
 
-/// Bytes of a part from which it gets such a buffer. Allocators serve smaller ones from their pools.
+/// Bytes of a part from which it gets such a buffer. Allocators serve smaller ones from their
+/// pools.
 pub(crate) const SMALL_PART: usize = 64 << 10;
 
 /// Bytes that a restore receives before it offers more sections to the checkpoint's writer.

@@ -48,6 +48,7 @@ pub struct Checkpointer {
     may_be_stale: bool,
     pub(crate) flight: Flight,
     pub(crate) prepared: Option<Prepared>,
+    pub(crate) loadable: Vec<String>,
     lock: Option<DirLock>,
 }
 
@@ -105,6 +106,7 @@ impl Checkpointer {
             may_be_stale: true,
             flight: Flight::default(),
             prepared: None,
+            loadable: Vec::new(),
             lock,
         }
     }
@@ -122,6 +124,12 @@ impl Checkpointer {
         };
         opened.damaged_catalogs = damaged.iter().map(ToString::to_string).collect();
         Ok((self, opened))
+    }
+
+    /// Sets the fingerprints that this program can load besides that of the newest checkpoint, so
+    /// that [`Self::gc`] counts their checkpoints as fallbacks.
+    pub fn set_loadable(&mut self, fingerprints: Vec<String>) {
+        self.loadable = fingerprints;
     }
 
     /// Returns the vault, for reading.

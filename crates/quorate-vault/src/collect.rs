@@ -111,7 +111,7 @@ impl Checkpointer {
     ///
     /// A damaged checkpoint is removed once an intact one is newer. Pinned and excepted checkpoints
     /// do not count toward the two newest. Neither does one whose fingerprint differs from the
-    /// newest's, because the current program could not fall back to it.
+    /// newest's, because the current program could not fall back to it; see [`Self::set_loadable`].
     ///
     /// # Errors
     /// See [`ChangeError`].
@@ -145,7 +145,9 @@ impl Checkpointer {
                 source,
             })?;
             marks.needed.extend(looked.needs);
-            let counts = looked.is_whole && !held && kind == Some(&*checkpoint.about.fingerprint);
+            let fingerprint = &checkpoint.about.fingerprint;
+            let loads = kind == Some(fingerprint) || self.loadable.contains(fingerprint);
+            let counts = looked.is_whole && !held && loads;
             whole += usize::from(counts);
             next.checkpoints.push(checkpoint.clone());
         }

@@ -9,8 +9,8 @@
 //! - The log is retained from the older of the two latest checkpoints. If the latest is corrupt,
 //!   the older one and the log give the same state.
 //! - The limit in bytes grows with the cost of the latest checkpoint. Scattered writes make each
-//!   checkpoint rewrite the whole state, so with a fixed limit the disk traffic per write would grow
-//!   with the state. Appends keep the short limit, and with it a short log in memory.
+//!   checkpoint rewrite the whole state, so with a fixed limit the disk traffic per write would
+//!   grow with the state. Appends keep the short limit, and with it a short log in memory.
 //! - A checkpoint counts only once it is reported durable.
 //! - An install cancels the checkpoint in progress. The installed state is itself checkpointed
 //!   before the install is answered, because the log now starts after it.
@@ -68,8 +68,8 @@ pub(crate) struct Checkpoints {
     given_up: u32,
     asked: Vec<Asked>,
     /// The index from which a checkpoint is due regardless of the policy's limits. It is set if a
-    /// checkpoint is corrupt or has failed, or if the log pins shared disk space and is too large to
-    /// rewrite.
+    /// checkpoint is corrupt or has failed, or if the log pins shared disk space and is too large
+    /// to rewrite.
     wanted: Option<Index>,
     pub(super) compaction: Compaction,
 }

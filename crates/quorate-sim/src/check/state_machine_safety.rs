@@ -271,7 +271,7 @@ impl StateModel {
             return Ok(());
         };
         let expected = model.peek_tree();
-        let Some(difference) = expected.differences(tree).next() else {
+        let Some(difference) = expected.differences(tree).with_trailers().next() else {
             self.compared += 1;
             return Ok(());
         };

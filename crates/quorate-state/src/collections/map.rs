@@ -1,9 +1,9 @@
 //! Maps: keys and values, ordered by the keys' encodings.
 //!
-//! Machine version 3 stores a key's revisions and lease in the trailer of its item. Version 2 stores
-//! them in a hidden item, which version 3 reads until the key's next write removes it. A key never
-//! has both, so an upgrade needs no sweep. A header inside the value could not be told apart from a
-//! value of an earlier version.
+//! Machine version 3 stores a key's revisions and lease in the trailer of its item. Version 2
+//! stores them in a hidden item, which version 3 reads until the key's next write removes it. A key
+//! never has both, so an upgrade needs no sweep. A header inside the value could not be told apart
+//! from a value of an earlier version.
 
 use serde::{Deserialize, Serialize};
 

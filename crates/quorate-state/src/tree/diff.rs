@@ -30,10 +30,12 @@ pub struct Difference<'a> {
 pub struct Differences<'a> {
     old: Walk<'a>,
     new: Walk<'a>,
+    compares_trailers: bool,
 }
 
 impl Tree {
-    /// Iterates over the items in which `newer` differs from this tree.
+    /// Iterates over the items in which `newer` differs from this tree. Trailers are ignored, so
+    /// trees without differences can have different digests.
     ///
     /// Costs O(differences * log n) if one tree was derived from the other or both have been
     /// hashed, and O(n) otherwise.
@@ -41,6 +43,7 @@ impl Tree {
         Differences {
             old: Walk::new(&self.root),
             new: Walk::new(&newer.root),
+            compares_trailers: false,
         }
     }
 
@@ -50,6 +53,7 @@ impl Tree {
         Differences {
             old: Walk::starting(&self.root, from),
             new: Walk::starting(&newer.root, from),
+            compares_trailers: false,
         }
     }
 }
@@ -160,6 +164,14 @@ impl<'a> Walk<'a> {
 }
 
 impl<'a> Differences<'a> {
+    /// Also yields the items that differ only in their trailers, for the simulator's checks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_trailers(mut self) -> Self {
+        self.compares_trailers = true;
+        self
+    }
+
     /// Skips the current nodes if they are equal, and otherwise descends into the higher one.
     ///
     /// Returns false once the walks must compare items.
@@ -222,7 +234,10 @@ impl<'a> Iterator for Differences<'a> {
                 old: old.map(|(_, value)| value),
                 new: new.map(|(_, value)| value),
             };
-            if difference.old != difference.new {
+            let trailer = |value: Option<ValueRef<'a>>| value.map(|it| it.trailer());
+            if difference.old != difference.new
+                || (self.compares_trailers && trailer(difference.old) != trailer(difference.new))
+            {
                 return Some(difference);
             }
         }

@@ -307,3 +307,25 @@ async fn prepared_parts_are_reused_unless_they_were_collected() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_loadable_fingerprint_counts_as_a_fallback_and_loads() {
+    let place = Place::memory();
+    let mut writer = place.open().await;
+    for index in 1..=2 {
+        make(&mut writer, index, &["old"]).await;
+    }
+    let (mut newer, others) = (about(3), ["newer".to_owned()]);
+    newer.fingerprint.clone_from(&others[0]);
+    let made = writer
+        .create(newer, parts(&["new"]).into_iter(), go_on)
+        .await;
+    made.expect("it is made");
+    writer.set_loadable(vec![KIND.to_owned()]);
+    writer.gc(&[]).await.expect("collected");
+    assert_eq!(ids(writer.list()), [2, 3]);
+    let vault = place.vault();
+    let latest = vault.latest_accepting(WANTED, &others, |_, parts| read_words(parts));
+    let (_, words) = latest.await.expect("listed").loaded.expect("loaded");
+    assert_eq!(words, ["new"]);
+}

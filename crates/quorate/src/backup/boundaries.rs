@@ -1,7 +1,8 @@
 //! The indexes at which segments end and snapshots are taken.
 //!
 //! Both depend only on what is stored, so every member computes the same boundaries, and the
-//! boundaries realign after a partial segment or a changed setting.
+//! boundaries realign after a partial segment or a changed setting. The driver may skip the forks
+//! at some multiples of the default interval.
 
 use std::ops::RangeInclusive;
 

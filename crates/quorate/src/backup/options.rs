@@ -55,8 +55,8 @@ impl BackupOptions {
 
     /// Takes snapshots at multiples of `entries`, which must be a multiple of the segment size.
     ///
-    /// The default is 1,000,000, rounded up to a multiple of the segment size, and doubled until it
-    /// is at least half the number of items in the state.
+    /// The default is 1,000,000, rounded up to a multiple of the segment size. Under the default,
+    /// multiples are skipped until the log has grown by half of the state's size.
     pub fn snapshot_interval(mut self, entries: u64) -> Self {
         self.snapshot_interval = Some(entries);
         self

@@ -1,5 +1,5 @@
-//! A state's tree as the parts of a checkpoint or of a backup's snapshot: the fingerprint that names
-//! their format, and loading them on all cores.
+//! A state's tree as the parts of a checkpoint or of a backup's snapshot: the fingerprint that
+//! names their format, and loading them on all cores.
 
 use std::{num::NonZero, pin::pin, sync::LazyLock, thread};
 

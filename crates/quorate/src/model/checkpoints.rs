@@ -29,7 +29,8 @@ pub use quorate_vault::{
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Checkpoints {
-    /// The policy that triggers checkpoints.
+    /// The policy that triggers checkpoints. The default policy's limit in bytes is a minimum; see
+    /// [`crate::GroupBuilder::checkpoints`].
     pub policy: CheckpointPolicy,
     /// The current activity of the checkpoint task.
     pub activity: Activity,

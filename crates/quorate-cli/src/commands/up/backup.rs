@@ -57,7 +57,7 @@ pub(crate) struct BackupFlags {
     backup_segment: Option<u64>,
     /// Take snapshots at multiples of N entries. N must be a multiple of --backup-segment.
     ///
-    /// [default: 1000000, doubled until it is half the number of keys]
+    /// [default: 1000000, but only after the log has grown by half of the state's size]
     #[arg(long, value_name = "N", requires = "backup", value_parser = entries)]
     backup_snapshot_interval: Option<u64>,
     /// Upload a partial segment once its oldest entry has waited this long.

@@ -83,6 +83,7 @@ fn a_range_condition_sees_revisions_in_both_places() {
     fixture.one(insert("m", b"3", b"value")).unwrap();
     assert_ne!(fixture.digest(), before.digest());
     assert_eq!(View::new(&before).differences(fixture.view()).count(), 0);
+    assert_eq!(before.differences(&fixture.tree).with_trailers().count(), 1);
 }
 
 #[test]

@@ -416,7 +416,7 @@ impl Worker {
     async fn open(&mut self, path: &Path) -> Result<&mut Checkpointer, CheckpointTaskError> {
         if self.vault.is_none() {
             let until = Instant::now() + UNLOCK_TIMEOUT;
-            let (vault, opened) = loop {
+            let (mut vault, opened) = loop {
                 match Checkpointer::open_local(path).await {
                     // The directory is this peer's. Only the task of a network that was dropped in
                     // this process can hold the lock, and that task is about to end.
@@ -436,6 +436,7 @@ impl Worker {
                 target: "quorate::disk", removed = opened.leftovers, stay = opened.failed_deletes,
                 why = opened.unswept, "deleted unreferenced checkpoint files"
             );
+            vault.set_loadable(stored_tree::fingerprints(&self.machine).into());
             self.vault = Some(vault);
             self.show_list();
             let bytes = opened.bytes_in_use;

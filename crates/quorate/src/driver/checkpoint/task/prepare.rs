@@ -1,16 +1,16 @@
-//! Writes the sections of a snapshot while it is being restored, so that its checkpoint has only the
-//! last few left to write.
+//! Writes the sections of a snapshot while it is being restored, so that its checkpoint has only
+//! the last few left to write.
 //!
-//! This is only an optimization. A prefix that finds the queue full is dropped, because the next one
-//! includes it. A failure ends the preparation, and the checkpoint itself then reports the cause.
-//! The sections of a snapshot that was given up are deleted before those of the next are written,
-//! so at most one unfinished snapshot takes space.
+//! This is only an optimization. A prefix that finds the queue full is dropped, because the next
+//! one includes it. A failure ends the preparation, and the checkpoint itself then reports the
+//! cause. The sections of a snapshot that was given up are deleted before those of the next are
+//! written, so at most one unfinished snapshot takes space.
 
-use std::sync::atomic::Ordering;
+use std::{sync::atomic::Ordering, thread};
 
 use quorate_state::{replica::salt, tree::Tree};
 use quorate_vault::Part;
-use tokio::{runtime::Handle, task::spawn_blocking};
+use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{CheckpointTask, CheckpointTaskError, Worker, free, text};
 use crate::base::stored_tree;
@@ -56,7 +56,8 @@ impl CheckpointTask {
 }
 
 impl Worker {
-    /// Writes the sections that `prefix` has completed, on a blocking thread.
+    /// Writes the sections that `prefix` has completed, on a thread of its own. A blocking task
+    /// would wait for the vault's file operations, which need threads of the same pool.
     pub(super) async fn prepare(mut self, Prefix(restore, prefix): Prefix) -> Self {
         if restore != self.preparation.restore {
             (self.preparation.restore, self.preparation.next) = (restore, Some(0));
@@ -75,6 +76,7 @@ impl Worker {
             return self;
         }
         let (spare, runtime) = (self.without_vault(), Handle::current());
+        let (done, worker) = oneshot::channel();
         let work = move || {
             match runtime.block_on(self.write_sections(&prefix, from)) {
                 Ok(next) => self.preparation.next = Some(next),
@@ -83,9 +85,11 @@ impl Worker {
                     tracing::debug!(target: "quorate::disk", error, "cannot prepare a checkpoint");
                 }
             }
-            self
+            drop((prefix, done.send(self)));
         };
-        spawn_blocking(work).await.unwrap_or(spare)
+        // If the thread does not start or panics, the spare worker takes over.
+        drop(thread::Builder::new().spawn(work));
+        worker.await.unwrap_or(spare)
     }
 
     /// Writes complete sections after the rank `from`, and returns the rank after the last.

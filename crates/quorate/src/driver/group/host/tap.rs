@@ -22,7 +22,13 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Tap {
     interval: u64,
+    /// Whether multiples are skipped until the log has grown by half of the state's size. Scattered
+    /// writes make each snapshot upload the whole state, so a fixed interval would cost more per
+    /// write as the state grows.
     is_default: bool,
+    /// The bytes of entries since the last fork. The first multiple is never skipped, so that
+    /// restarts cannot postpone snapshots for ever.
+    logged: u64,
     /// The newest fork at a multiple of `interval` and its machine version, until a poll takes it.
     boundary: Option<(Fork, u32)>,
 }
@@ -52,12 +58,7 @@ impl Host {
                 _,
             ) => {
                 reply.send(true).ok()?;
-                let boundary = None;
-                self.tap = Some(Tap {
-                    interval,
-                    is_default,
-                    boundary,
-                });
+                self.tap = Some(Tap::new(interval, is_default));
                 return Some(hold);
             }
             (TapRequest::Detach, _) => {
@@ -105,17 +106,25 @@ impl Host {
         let Some(tap) = &mut self.tap else {
             return self.state.step();
         };
-        let interval = match tap.is_default {
-            true => grown(tap.interval, self.items),
-            false => tap.interval,
-        };
+        let least = if tap.is_default { self.bytes / 2 } else { 0 };
         self.state
-            .step_with(|replica, op| tap.execute(replica, op, interval))
+            .step_with(|replica, op| tap.execute(replica, op, least))
     }
 }
 
 impl Tap {
-    fn execute(&mut self, replica: &mut Replica, op: StateOp, interval: u64) -> Option<StateDone> {
+    fn new(interval: u64, is_default: bool) -> Self {
+        Self {
+            interval,
+            is_default,
+            logged: u64::MAX,
+            boundary: None,
+        }
+    }
+
+    /// Runs `op`, and forks at a multiple if at least `least` bytes were logged since the last
+    /// fork.
+    fn execute(&mut self, replica: &mut Replica, op: StateOp, least: u64) -> Option<StateDone> {
         let StateOp::Apply {
             first,
             entries,
@@ -125,10 +134,15 @@ impl Tap {
             return replica.execute(op);
         };
         let last = first.index.0 + entries.len() as u64 - 1;
-        let boundary = last - last % interval;
-        let Some(offset) = boundary.checked_sub(first.index.0) else {
+        let boundary = last - last % self.interval;
+        self.logged = self.logged.saturating_add(entries.bytes() as u64);
+        let Some(offset) = boundary
+            .checked_sub(first.index.0)
+            .filter(|_| self.logged >= least)
+        else {
             return replica.execute(op);
         };
+        self.logged = 0;
         let count = offset as usize + 1;
         let part = |start: usize, end: usize| StateOp::Apply {
             first: Cursor::new(entries[start].term, Index(first.index.0 + start as u64)),
@@ -153,13 +167,6 @@ impl Tap {
         }
         Some(tail)
     }
-}
-
-/// Doubles `interval` until it is at least half the number of items. Scattered writes make each
-/// snapshot upload the whole state, so a fixed interval would cost more per write as the state
-/// grows. A doubled interval's multiples are still multiples of the segment size.
-fn grown(interval: u64, items: u64) -> u64 {
-    interval.saturating_mul((items / 2).div_ceil(interval).next_power_of_two())
 }
 
 fn fork(replica: &mut Replica) -> Option<(Fork, u32)> {
@@ -249,12 +256,26 @@ fn scan(genesis: GenesisId, view: &GroupView<'_>, after: Index, replica: &mut Re
 
 #[cfg(test)]
 mod tests {
-    use super::grown;
+    use quorate_core::Term;
+    use quorate_state::Collections;
+
+    use super::*;
 
     #[test]
-    fn the_default_interval_doubles_with_the_state() {
-        let intervals = [0, 200, 202, 400, 1_000, 1_602].map(|items| grown(100, items));
-        assert_eq!(intervals, [100, 100, 200, 200, 800, 1_600]);
-        assert_eq!(grown(u64::MAX, u64::MAX), u64::MAX);
+    fn multiples_after_the_first_are_skipped_until_enough_is_logged() {
+        let mut replica = Replica::new(Arc::new(Collections));
+        let mut tap = Tap::new(2, true);
+        let mut forks = Vec::new();
+        for index in 1..=15 {
+            let (term, body) = (Term(1), Body::Command(vec![0; 1_000].into()));
+            let op = StateOp::Apply {
+                first: Cursor::new(term, Index(index)),
+                entries: vec![Entry { term, body }].into(),
+                outcomes: false,
+            };
+            tap.execute(&mut replica, op, 5_000);
+            forks.extend(tap.boundary.take().map(|(fork, _)| fork.anchor.index.0));
+        }
+        assert_eq!(forks, [2, 8, 14]);
     }
 }
