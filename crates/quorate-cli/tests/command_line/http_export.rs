@@ -2,11 +2,11 @@
 
 use std::{
     fs,
-    io::{BufRead as _, BufReader, Read as _},
+    io::{BufRead as _, BufReader, Read as _, Write as _},
     process::{Child, ChildStdout, Stdio},
 };
 
-use crate::common::{Ran, Request, Up, World};
+use crate::common::{Ran, Request, Up, World, eventually};
 
 fn put(up: &Up, key: &str, value: impl Into<Vec<u8>>) {
     let put = Request::put(format!("/v1/kv/{key}"), value);
@@ -95,10 +95,29 @@ fn a_bad_line_in_a_file_is_named_before_anything_is_written() {
     assert_eq!(world.run(&["list"]).code(0).out, "");
     // A pipe cannot be read twice, so the error says what was written.
     let piped = world.run_with(&["import", "-"], input.as_bytes());
-    piped.fails(1, "stdin, line 2502", "up to line 2000 was imported");
-    assert_eq!(world.run(&["list"]).code(0).out.lines().count(), 2_000);
+    piped.fails(1, "stdin, line 2502", "up to line 2500 was imported");
+    assert_eq!(world.run(&["list"]).code(0).out.lines().count(), 2_500);
     let missing = world.run(&["import", "no-such-file"]);
     missing.fails(1, "cannot read no-such-file", "JSON lines");
+}
+
+#[test]
+fn a_line_in_a_slow_pipe_is_written_before_the_next_arrives() {
+    let world = World::new();
+    let up = world.alone();
+    let mut command = world.command(&["import", "-"]);
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    let mut import = command.stdin(Stdio::piped()).spawn().unwrap();
+    let mut pipe = import.stdin.take().unwrap();
+    for (number, line) in lines(2).lines().enumerate() {
+        pipe.write_all(format!("{line}\r\n").as_bytes()).unwrap();
+        let get = Request::get(format!("/v1/kv/k{number:05}"));
+        eventually("the key is written", || {
+            get.send(up.http).filter(|it| it.status == 200)
+        });
+    }
+    drop(pipe);
+    assert!(import.wait().unwrap().success());
 }
 
 #[test]

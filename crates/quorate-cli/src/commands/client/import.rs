@@ -1,7 +1,7 @@
 //! `import`: writes the keys and values of an export, in batches.
 //!
 //! A regular file is read twice, first to check every line and then to send it. A pipe can be read
-//! only once, so its batches are sent as they fill, and an error says how far the import came.
+//! only once, so its lines are sent as they arrive, and an error says how far the import came.
 //!
 //! A thread reads the next batch while one is being committed. Batches are sent one at a time, so
 //! that the keys are written in the order of their lines.
@@ -158,10 +158,17 @@ impl Input {
         Ok(Some(keys))
     }
 
-    /// Passes each batch to `send`, until that returns false.
+    /// Passes each batch to `send`, until that returns false. The lines before a bad one are sent.
     fn read_batches(&self, mut send: impl FnMut(Batch) -> bool) -> Result<(), Failure> {
         let (mut lines, mut batch) = (self.lines()?, Batch::default());
-        while let Some(entry) = self.next(&mut lines)? {
+        loop {
+            let entry = match self.next(&mut lines) {
+                Ok(Some(entry)) => entry,
+                end => {
+                    send(batch);
+                    return end.map(drop);
+                }
+            };
             let fits = batch.body.len() + entry.line_len() <= IMPORT_BYTES;
             if !fits && !send(std::mem::take(&mut batch)) {
                 return Ok(());
@@ -172,12 +179,11 @@ impl Input {
             entry.write_line(&mut batch.body);
             batch.entries.push(entry);
             batch.last_line = lines.number();
-            if batch.entries.len() == IMPORT_ITEMS && !send(std::mem::take(&mut batch)) {
+            let is_due = batch.entries.len() == IMPORT_ITEMS || lines.is_drained();
+            if is_due && !send(std::mem::take(&mut batch)) {
                 return Ok(());
             }
         }
-        send(batch);
-        Ok(())
     }
 
     fn lines(&self) -> Result<InputLines<'_>, Failure> {

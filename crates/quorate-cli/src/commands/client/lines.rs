@@ -3,7 +3,7 @@
 //! The input may be UTF-8 or UTF-16, with or without a byte order mark, and its lines may end in
 //! LF, CRLF or CR. Invalid text is an error, because a replacement character would change a key.
 
-use std::io::{self, BufRead, Chain, Cursor, Read as _};
+use std::io::{self, BufRead, BufReader, Chain, Cursor, Read as _};
 
 /// The lines of one input.
 pub(super) struct Lines<R> {
@@ -20,6 +20,15 @@ pub(super) struct Lines<R> {
 enum Encoding {
     Utf8,
     Utf16 { big_endian: bool },
+}
+
+impl<R> Lines<BufReader<R>> {
+    /// Returns true if the next line has not begun to arrive, so that reading it may block.
+    pub(super) fn is_drained(&self) -> bool {
+        let (_, rest) = self.input.get_ref();
+        let is_blank = |byte: &u8| *byte == 0 || byte.is_ascii_whitespace();
+        rest.buffer().iter().all(is_blank)
+    }
 }
 
 impl<R: BufRead> Lines<R> {
