@@ -229,8 +229,10 @@ pub(crate) const UNSTAGED_RATE: u64 = 60 << 20;
 /// How long such a restore is not staged, and so the most of its time that a crash wastes.
 pub(crate) const UNSTAGED_TIME: Duration = Duration::from_secs(2);
 
-/// Snapshots for which one catch-up stages chunks. With more, each would hold too little to be
-/// useful.
+/// Staging files of one group. Each attempt to catch up has one.
+pub(crate) const STAGED_FILES: usize = 256;
+
+/// Whole snapshots that the staging files of one group may hold together.
 pub const STAGED_SNAPSHOTS: usize = 4;
 
 /// Results of checkpoint tasks queued for the driver. Each task has at most one, and waits for

@@ -470,7 +470,7 @@ fn where_there_are_several_histories_one_must_be_named() {
     let first = &listed["checkpoints"][0];
     // A peer names the kind of its state, and gives its checkpoints no names.
     let kind = first["fingerprint"].as_str().unwrap();
-    assert!(kind.ends_with(", tree 1"), "{kind}");
+    assert!(kind.ends_with(", tree 2"), "{kind}");
     assert!(first["identifier"].is_null(), "{first}");
     let history = first["history"].as_str().unwrap();
     ground

@@ -67,3 +67,30 @@ fn a_peer_whose_disk_is_full_serves_reads_and_goes_on_when_there_is_space() {
     let written = load.finish();
     all_have(&peers, &written);
 }
+
+#[test]
+fn a_joiner_deletes_its_staged_chunks_if_its_checkpoint_needs_their_space() {
+    let world = World::new();
+    let Some(volume) = Volume::mount(&world, 11) else {
+        return;
+    };
+    let directory = world.path("data-1");
+    let options = ["--bootstrap", "alone", "--checkpoint", "1MiB", "--data-dir"];
+    let first = world.up(&[&options[..], &[directory.to_str().unwrap()]].concat());
+    first.wait_ready();
+    // The state has 6 MiB, which is too little to go unstaged and too much to fit twice.
+    let mut written = 0;
+    eventually("the log is compacted", || {
+        written += 1;
+        Request::put(
+            format!("/v1/kv/{}", written % 12),
+            vec![written as u8; LARGE],
+        )
+        .send(first.http)?;
+        (written >= 12 && first.status()["base"].as_u64()? > 1).then_some(())
+    });
+    let joiner = world.up(&["--bootstrap", "join", "--data-dir", &volume.data_dir()]);
+    joiner.wait_ready();
+    let read = Request::get("/v1/kv/0?consistency=local").send(joiner.http);
+    assert_eq!(read.unwrap().body.len(), LARGE);
+}

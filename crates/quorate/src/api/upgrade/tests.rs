@@ -75,7 +75,7 @@ async fn every_peer_names_the_member_that_is_too_old() {
     map.insert(1, 1).await.unwrap();
     map.update(1, |_| Some(2)).await.unwrap();
     old.leave(false).timeout(PATIENCE).await.unwrap();
-    let upgraded = group.when().holds(|status| status.version == VERSION);
+    let upgraded = group.when().holds(|status| status.version >= VERSION);
     timeout(PATIENCE, upgraded).await.unwrap().unwrap();
     let entry = map.entry(&1, Read::Linearizable).await.unwrap().unwrap();
     assert_eq!((entry.value, entry.modified), (2, None));

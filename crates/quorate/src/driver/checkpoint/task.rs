@@ -132,6 +132,8 @@ pub(in crate::driver) enum Outcome {
     Written { anchor: Cursor, kept: bool },
     /// A checkpoint under the default policy has written this many bytes. `Written` follows.
     Cost { bytes: u64 },
+    /// The checkpoint of an installed snapshot does not fit beside the snapshot's staged chunks.
+    NeedsSpace,
     /// A blocking job has finished. Jobs share the queue of the checkpoint task.
     Ran(BlockingJob),
     /// A burst of writes has ended.
@@ -486,6 +488,10 @@ impl Worker {
                     let full = is_out_of_space(&*error);
                     if full && std::mem::take(&mut may_use_ballast) && self.delete_ballast() {
                         continue;
+                    }
+                    if full && required {
+                        // The send fails only if the driver has stopped.
+                        (self.told.send((self.group, Outcome::NeedsSpace)).await).unwrap_or(());
                     }
                     if full && !required && self.make_room(state.fork.anchor).await {
                         self.show(Activity::Idle);

@@ -268,15 +268,19 @@ impl Host {
                 newest,
                 staged,
             } => {
-                let (files, staged) = staged.into_iter().unzip();
+                let (files, staged): (_, Vec<_>) = staged.into_iter().unzip();
                 if let Some(staging) = &mut self.staging {
-                    staging.take_over(files);
+                    staging.take_over(files, &staged);
                 }
                 Some(self.finish_load(genesis, state, newest, staged))
             }
             Outcome::Written { anchor, kept } => self.state.checkpoint_written(anchor, kept),
             Outcome::Ran(job) => self.finish_job(job),
             Outcome::Cost { .. } => None,
+            Outcome::NeedsSpace => {
+                self.staging.iter_mut().for_each(Staging::clear);
+                None
+            }
             Outcome::Quiet => {
                 let (items, _) = self.current_items();
                 let hashing = self.idle_hashing.hash(items.digesting());

@@ -30,14 +30,15 @@ use bytes::Bytes;
 use quorate_core::{Digest, GenesisId, SessionId};
 use quorate_state::{staged, tree::Assembly};
 
-use crate::limits::{STAGED_CHUNKS, STAGED_SNAPSHOTS, UNSTAGED_RATE, UNSTAGED_TIME};
+use crate::limits::{STAGED_CHUNKS, STAGED_FILES, STAGED_SNAPSHOTS, UNSTAGED_RATE, UNSTAGED_TIME};
 
 /// The staging files of one group.
 #[derive(Debug)]
 pub(in crate::driver) struct Staging {
     directory: PathBuf,
-    /// The files of the current history. Those from before the restart come first.
-    files: Vec<PathBuf>,
+    /// The files of the current history, each with the share of its snapshot that it may hold.
+    /// Those from before the restart come first.
+    files: Vec<(PathBuf, f64)>,
     /// The number of files created so far, which makes their names unique.
     count: u64,
     /// The newest file, while it is being written.
@@ -68,11 +69,14 @@ impl Staging {
     }
 
     /// Takes over the files of a history from before the restart.
-    pub(in crate::driver) fn take_over(&mut self, files: Vec<PathBuf>) {
-        self.files = files;
+    pub(in crate::driver) fn take_over(&mut self, files: Vec<PathBuf>, staged: &[Assembly]) {
+        let share = |(kept, all): (u64, u64)| kept as f64 / all.max(1) as f64;
+        let shares = staged.iter().map(|it| share(it.items()));
+        self.files = files.into_iter().zip(shares).collect();
     }
 
-    /// Starts the file of another snapshot. The files of the latest earlier snapshots stay.
+    /// Starts the file of another snapshot. The latest earlier files stay, up to
+    /// [`STAGED_SNAPSHOTS`] whole snapshots, so that many short attempts add up.
     pub(in crate::driver) fn begin(
         &mut self,
         genesis: GenesisId,
@@ -83,9 +87,9 @@ impl Staging {
         self.count += 1;
         let name = format!("{}{session:016x}-{}", prefix(genesis), self.count);
         let path = self.directory.join(name);
-        let beyond = (self.files.len() + 1).saturating_sub(STAGED_SNAPSHOTS);
-        let old: Vec<PathBuf> = self.files.drain(..beyond).collect();
-        self.files.push(path.clone());
+        self.files.push((path.clone(), 1.0));
+        let beyond = excess(self.files.iter().map(|(_, share)| *share));
+        let old = Vec::from_iter(self.files.drain(..beyond).map(|(path, _)| path));
         let (sender, chunks) = sync_channel(STAGED_CHUNKS);
         let over = Arc::new(AtomicBool::new(false));
         self.writing = Some(Writing {
@@ -127,12 +131,12 @@ impl Staging {
         }
     }
 
-    /// Deletes all files, because the peer has caught up.
+    /// Deletes all files, because the peer has caught up or its checkpoint needs the space.
     pub(in crate::driver) fn clear(&mut self) {
         if let Some(writing) = self.writing.take() {
             writing.over.store(true, Ordering::Release);
         }
-        let files = std::mem::take(&mut self.files);
+        let files = Vec::from_iter(self.files.drain(..).map(|(path, _)| path));
         if !files.is_empty() {
             tokio::task::spawn_blocking(move || remove(&files));
         }
@@ -161,6 +165,16 @@ pub(in crate::driver) fn load(directory: &Path, genesis: GenesisId) -> Vec<(Path
         }
     }
     found
+}
+
+/// Returns how many of the files with these shares must go, oldest first.
+fn excess(shares: impl DoubleEndedIterator<Item = f64> + ExactSizeIterator) -> usize {
+    let (count, mut total) = (shares.len(), 0.0);
+    let fits = |share: &f64| {
+        total += share;
+        total <= STAGED_SNAPSHOTS as f64
+    };
+    count - shares.rev().take(STAGED_FILES).take_while(fits).count()
 }
 
 /// Returns false while a restore that has `received` these bytes is both fast and young.
@@ -204,6 +218,13 @@ fn remove(files: &[PathBuf]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn short_attempts_add_up_within_the_limits() {
+        let excess = |count, share| excess(vec![share; count].into_iter());
+        assert_eq!([excess(4, 1.0), excess(6, 1.0), excess(30, 0.1)], [0, 2, 0]);
+        assert_eq!(excess(STAGED_FILES + 3, 0.0), 3);
+    }
 
     #[test]
     fn only_the_first_seconds_of_a_fast_restore_are_not_staged() {
