@@ -236,10 +236,10 @@ async fn a_recovery_continues_through_a_compaction_of_the_backup() {
 #[tokio::test]
 async fn a_machine_version_that_the_program_lacks_stops_the_replay() {
     let mut log = StoredLog::generate(7, 60);
-    log.entries[44].body = Body::Upgrade { version: 3 };
+    log.entries[44].body = Body::Upgrade { version: 99 };
     let reader = log.store(&faulty_store(7).1, &[]).await.reader();
     let error = recover(docs(&reader)).await.unwrap_err().to_string();
-    assert!(error.contains("index 45 needs version 3"), "{error}");
+    assert!(error.contains("index 45 needs version 99"), "{error}");
 }
 
 #[tokio::test]
