@@ -265,8 +265,9 @@ pub struct Membership {
     pub target_voters: usize,
     /// Whether the leader has answered. If not, lag, reachability and learner reasons are unknown.
     pub from_leader: bool,
-    /// Whether this peer is a learner that waits to take the place of a missing voter. False for a
-    /// reader, a peer with a [`Hold`], and a learner that the group does not need.
+    /// Whether this peer waits to take the place of a missing voter: as a learner, or in the joint
+    /// configuration that promotes it. False for a reader, a peer with a [`Hold`], and a learner
+    /// that the group does not need.
     pub awaits_promotion: bool,
 }
 

@@ -74,9 +74,7 @@ pub(crate) async fn readyz(
     let membership = membership.map_err(|error| not_ready(error.to_string()))?;
     let status = app.group.status();
     if membership.awaits_promotion {
-        return Err(not_ready(
-            "this peer is a learner that waits for a missing voter's place",
-        ));
+        return Err(not_ready("this peer waits for a missing voter's place"));
     }
     if !spare {
         return Ok(response);

@@ -114,6 +114,11 @@ impl Raft {
         let Some(me) = membership.members.iter().find(|it| it.member == self.me) else {
             return false;
         };
+        // Until a joint configuration ends, the group still depends on the voters that it replaces.
+        let configuration = &self.configurations.latest().1;
+        if me.voter && configuration.is_joint() {
+            return !configuration.outgoing.contains(&self.me);
+        }
         let ineligible = matches!(me.learner, Some(Leaving | OtherVersion | Stranger));
         if me.voter || me.hold.is_some() || self.profile.reader || ineligible {
             return false;
@@ -121,7 +126,7 @@ impl Raft {
         let linked = |member: Member| self.linked.contains(&member);
         let is_missing =
             |it: &MemberStatus| it.voter && !it.reachable.unwrap_or_else(|| linked(it.member));
-        let voters = self.configurations.latest().1.voters.len();
+        let voters = configuration.voters.len();
         let completes_odd = voters.is_multiple_of(2) && voters < membership.target_voters;
         me.learner == Some(Next) || completes_odd || membership.members.iter().any(is_missing)
     }
